@@ -36,7 +36,7 @@ pub(crate) static BUILD: Action = Action {
     names: &["build"],
     usage: "[OPTIONS] --version VERSION FILE DIRECTORY",
     summary: "Build a release of the host OS from a LinuxKit file",
-    details: "A PACKAGE is a .deb file, or a name that this machine's apt downloads. The default packages are\napparmor, bash, cryptsetup-bin, curl, dosfstools, mdadm, tzdata and xfsprogs.\n\n--image takes an image's name, an archive from isopod save, or a directory with a compose\nfile or a Dockerfile. Only a directory needs the engine.",
+    details: "A PACKAGE is a .deb file, or a name that this machine's apt downloads. The default packages are\napparmor, bash, cryptsetup-bin, curl, dosfstools, drbd-utils, mdadm, tzdata and xfsprogs.\n\n--image takes an image's name, an archive from isopod save, or a directory with a compose\nfile or a Dockerfile. Only a directory needs the engine.",
     examples: &[
         (
             "build --version 1.0 --kernel linux-image-cloud-amd64 --iso host.iso host.yml release",

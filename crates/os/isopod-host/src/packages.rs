@@ -8,8 +8,17 @@ use crate::apt::Deb;
 use crate::image::WRITABLE;
 
 /// The packages of every release that is not built with `--minimal`.
-pub(crate) const DEFAULT_PACKAGES: [&str; 8] =
-    ["apparmor", "bash", "cryptsetup-bin", "curl", "dosfstools", "mdadm", "tzdata", "xfsprogs"];
+pub(crate) const DEFAULT_PACKAGES: [&str; 9] = [
+    "apparmor",
+    "bash",
+    "cryptsetup-bin",
+    "curl",
+    "dosfstools",
+    "drbd-utils",
+    "mdadm",
+    "tzdata",
+    "xfsprogs",
+];
 /// Dependencies that serve only maintainer scripts and services, and would bring Perl and PAM.
 pub(crate) const NEEDLESS: [&str; 9] = [
     "adduser",

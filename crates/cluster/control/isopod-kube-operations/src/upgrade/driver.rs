@@ -15,7 +15,7 @@ use super::health::{self, Checks};
 use super::workloads::Workloads;
 use super::{
     Action, CURRENT, Cluster, Phase, Plan, PlanOptions, PlannedStep, Step, Target, Upgrade, binary,
-    drain,
+    drain, replicas,
 };
 use crate::relocation::{ImageCheck, StopOrder};
 use crate::status::{Members, Node};
@@ -201,6 +201,8 @@ impl<'a> Driver<'a> {
                 return Err(Stop::Failed(obstacle));
             }
             images.warnings.iter().for_each(|warning| (self.say)(warning));
+            until(timeout, Duration::ZERO, async || replicas::missing_standby(client, name).await)
+                .await?;
         }
 
         until(timeout, Duration::ZERO, async || health::cordon(client, name).await.map(|()| None))

@@ -15,6 +15,7 @@ mod machine;
 mod os;
 mod planner;
 pub(crate) mod records;
+mod replicas;
 mod trial;
 mod workloads;
 
