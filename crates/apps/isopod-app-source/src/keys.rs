@@ -71,6 +71,12 @@ impl PublicKey {
         self.0.split_whitespace().nth(1).unwrap_or_default()
     }
 
+    /// Returns whether a line of `authorized_keys` has this key, with any options.
+    #[must_use]
+    pub fn is_in(&self, line: &str) -> bool {
+        !line.starts_with('#') && line.split_whitespace().any(|word| word == self.blob())
+    }
+
     /// Returns the text after the key.
     #[must_use]
     pub fn comment(&self) -> &str {
@@ -89,7 +95,9 @@ impl PublicKey {
 }
 
 impl LimitedKey {
-    fn parse(line: &str) -> Option<Self> {
+    /// Reads a line of `authorized_keys`, if it is a limited key's.
+    #[must_use]
+    pub fn parse(line: &str) -> Option<Self> {
         let (names, key) = line.strip_prefix(OPTIONS_START)?.split_once("\" ")?;
         let applications = names.split(' ').map(str::to_owned).collect();
         Some(Self { key: key.to_owned().try_into().ok()?, applications })
@@ -145,11 +153,7 @@ impl AuthorizedKeys {
     }
 
     fn has_full_access(&self, key: &PublicKey) -> bool {
-        let others = self
-            .0
-            .iter()
-            .filter(|line| !line.starts_with('#') && LimitedKey::parse(line).is_none());
-        others.flat_map(|line| line.split_whitespace()).any(|word| word == key.blob())
+        self.0.iter().any(|line| key.is_in(line) && LimitedKey::parse(line).is_none())
     }
 
     /// Returns the keys that may deploy an application.

@@ -7,12 +7,12 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use isopod_app_source::LimitedKey;
 use rustix::fs::{Mode, OFlags, mkdirat, openat};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 pub(crate) const FILE: &str = ".ssh/authorized_keys";
-const OPTIONS_START: &str = "restrict,command=\"isopod deploy shell ";
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -38,7 +38,8 @@ impl DeployKey {
     /// Returns an account's keys that may deploy an application.
     pub(crate) fn list(home: &Path, application: &str) -> io::Result<Vec<Self>> {
         let may_deploy = |line: &&str| {
-            split(line).is_some_and(|(names, _)| names.split(' ').any(|name| name == application))
+            LimitedKey::parse(line)
+                .is_some_and(|it| it.applications.iter().any(|name| name == application))
         };
         let text = read_text(&home.join(FILE))?;
         let lines = text.lines().filter(may_deploy);
@@ -46,20 +47,20 @@ impl DeployKey {
     }
 
     pub(crate) fn name(&self) -> String {
-        let (names, key) = split(&self.line).unwrap_or_default();
-        let comment = key.splitn(3, ' ').nth(2).unwrap_or("without a comment");
+        let key = LimitedKey::parse(&self.line);
+        let comment = key.as_ref().map(|it| it.key.comment()).filter(|it| !it.is_empty());
+        let comment = comment.unwrap_or("without a comment");
+        let names = key.as_ref().map(|it| it.applications.join(" ")).unwrap_or_default();
         format!("the deploy key {comment} for {names}, in {}", self.home.join(FILE).display())
     }
 
     /// Appends the line, unless the file has the key with any options.
     pub(crate) fn install(&self) -> Result<()> {
-        let key = split(&self.line).filter(|_| !self.line.contains(['\n', '\r']));
-        let blob = key.and_then(|(_, key)| key.split_whitespace().nth(1));
-        let blob = blob.context("it is no limited key")?;
+        let limited = LimitedKey::parse(&self.line).filter(|_| !self.line.contains(['\n', '\r']));
+        let key = limited.context("it is no limited key")?.key;
 
         let text = read_text(&self.home.join(FILE))?;
-        let lines = text.lines().filter(|line| !line.starts_with('#'));
-        if lines.flat_map(str::split_whitespace).any(|word| word == blob) {
+        if text.lines().any(|line| key.is_in(line)) {
             return Ok(());
         }
 
@@ -70,6 +71,7 @@ impl DeployKey {
     }
 
     /// Follows no link, by which the account could lead root to the keys of another.
+    /// `AuthorizedKeys::edit` follows links, and so is only for administrators' accounts.
     fn open_to_append(&self) -> Result<File> {
         let home = File::open(&self.home).context("cannot open the account's home directory")?;
         let account = home.metadata()?;
@@ -96,11 +98,6 @@ impl DeployKey {
     }
 }
 
-/// Returns the applications and the public key of a limited key's line.
-fn split(line: &str) -> Option<(&str, &str)> {
-    line.strip_prefix(OPTIONS_START)?.split_once("\" ")
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -111,7 +108,10 @@ mod tests {
     fn only_the_applications_keys_come_back_and_only_once() -> Result<()> {
         let home = tempfile::tempdir()?;
         let file = home.path().join(FILE);
-        let limited = |names, blob| format!("{OPTIONS_START}{names}\" ssh-ed25519 {blob} ci\n");
+        let limited = |names, last| {
+            let key = format!("ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAA{last}");
+            format!("restrict,command=\"isopod deploy shell {names}\" {key} ci\n")
+        };
         fs::create_dir(home.path().join(".ssh"))?;
         fs::write(&file, limited("blog shop", "A") + &limited("shop2", "B") + "ssh-rsa OLD\n")?;
         let keys = DeployKey::list(home.path(), "shop")?;
