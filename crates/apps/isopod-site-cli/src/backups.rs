@@ -22,9 +22,14 @@ const SET_FLAGS: &[Flag] = &[
     ),
     text("password-file", 'p', "File on this machine with the password (default: a generated one)"),
     text("recovery-file", ' ', "File to write on this machine, which opens the repository"),
+    list(
+        "remote",
+        ' ',
+        "SSH destination, such as an agent, that this server backs up too; replaces its list",
+    ),
     text("schedule", ' ', "Cron expression, or off (at first: 0 3 * * *)"),
     text("time-zone", ' ', "Time zone of the schedule, such as Europe/Berlin (at first: UTC)"),
-    boolean("verify", ' ', "Restore the engine's projects as a trial after each scheduled backup"),
+    boolean("verify", ' ', "Restore the running projects as a trial after each scheduled backup"),
 ];
 
 const RETENTION_FLAGS: &[Flag] = &[
@@ -90,7 +95,7 @@ pub(crate) static RECOVER: Action = Action {
 };
 
 fn set(site: &Site, flags: &Parsed) -> Result<()> {
-    let Survey { record, manual_backups } = site.call(Call::Survey)?;
+    let Survey { record, manual_backups, .. } = site.call(Call::Survey)?;
     let stored = record.backups;
     let mut backups = stored.clone().or(manual_backups).unwrap_or_else(|| first_backups(flags));
     edit_access(&mut backups.access, flags)?;
@@ -107,8 +112,14 @@ fn set(site: &Site, flags: &Parsed) -> Result<()> {
 
     let summary = format!("Backups go to {} {}", backups.access.location()?, backups.times());
     let base = stored.map(|it| it.revision);
-    let failures: Vec<String> = site.call(Call::SetBackups { base, backups })?;
+    let mut failures: Vec<String> = site.call(Call::SetBackups { base, backups })?;
     file.map(RecoveryFile::commit).transpose()?;
+
+    if flags.given("remote") {
+        let list = flags.list("remote").iter().filter(|it| !it.is_empty()).cloned().collect();
+        let failure = site.call::<()>(Call::SetRemotes(list)).err();
+        failures.extend(failure.map(|error| format!("--remote is not changed: {error:#}")));
+    }
 
     ensure!(failures.is_empty(), "the settings are stored, but:\n  {}", failures.join("\n  "));
     say(summary)

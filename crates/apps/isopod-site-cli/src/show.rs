@@ -49,7 +49,7 @@ pub(crate) fn print(site: &Site) -> Result<()> {
 }
 
 fn settings(site: &Site) -> Result<Settings> {
-    let Survey { record, manual_backups } = site.call(Call::Survey)?;
+    let Survey { record, manual_backups, remotes } = site.call(Call::Survey)?;
     if manual_backups.is_some() {
         isopod_site::note(
             "The server has a backup.yaml, which `isopod site backups set` takes over.",
@@ -60,7 +60,12 @@ fn settings(site: &Site) -> Result<Settings> {
     for (name, channel) in record.channels {
         alerts.insert(name, channel.describe()?.into());
     }
-    Ok(Settings { backups: record.backups.map(describe).transpose()?.unwrap_or_default(), alerts })
+
+    let mut backups = record.backups.map(describe).transpose()?.unwrap_or_default();
+    if !backups.is_empty() && !remotes.is_empty() {
+        backups.insert("remote".to_owned(), remotes.into());
+    }
+    Ok(Settings { backups, alerts })
 }
 
 fn describe(backups: Backups) -> Result<BTreeMap<String, Value>> {

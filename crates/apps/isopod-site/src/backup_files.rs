@@ -17,6 +17,7 @@ const VARIABLES: &str = "backup.env";
 const ORIGINAL: &str = "backup.yaml.before-site";
 /// The machine's own keys. A backup leaves out `backup.*`, but saves this.
 const OWN_KEYS: &str = "site-own-backup.yaml";
+const REMOTE_KEY: &str = "remote";
 const HEADER: &str =
     "# `isopod site backups set` writes this file. Keys that it does not set are kept.\n";
 /// The end of the variables that the user has written.
@@ -116,10 +117,21 @@ pub(crate) fn adopt(directory: &Path) -> Result<Option<Backups>> {
     Ok(Some(Backups { options: keys, ..Backups::new(access) }))
 }
 
-/// Returns whether this machine's own keys list other machines to back up.
-pub(crate) fn has_remotes(directory: &Path) -> Result<bool> {
-    let keys = read_keys(&directory.join(OWN_KEYS))?;
-    Ok(keys.get("remote").and_then(Value::as_array).is_some_and(|list| !list.is_empty()))
+/// Returns the other machines that this one backs up.
+pub(crate) fn remotes(directory: &Path) -> Result<Vec<String>> {
+    let list = read_keys(&directory.join(SETTINGS))?.remove(REMOTE_KEY).unwrap_or_default();
+    let list: Option<_> = serde_json::from_value(list)
+        .with_context(|| format!("`{REMOTE_KEY}` in {SETTINGS} is no list of SSH destinations"))?;
+    Ok(list.unwrap_or_default())
+}
+
+/// Replaces that list.
+pub(crate) fn set_remotes(directory: &Path, backups: &Backups, list: &[String]) -> Result<()> {
+    let mut options = backups.options.clone();
+    options.insert(REMOTE_KEY.to_owned(), list.into());
+    write(directory, &backups.access, &options, Keys::new())?;
+    // The record lacks the key, so from here on it is one of the machine's own.
+    apply(directory, backups)
 }
 
 /// Returns the variables of `backup.env`.
@@ -179,10 +191,13 @@ mod tests {
             assert_eq!(fs::read_to_string(etc.join(ORIGINAL))?, yaml);
         }
 
+        set_remotes(etc, &backups, &["root@b".to_owned()])?;
+
         // A restore brings back only the copy of the machine's own keys.
         fs::remove_file(etc.join(SETTINGS))?;
         apply_access(etc, &backups.access)?;
         assert_eq!(read_keys(&etc.join(SETTINGS))?["path"][0], "/srv");
+        assert_eq!(remotes(etc)?, ["root@b"]);
         Ok(())
     }
 

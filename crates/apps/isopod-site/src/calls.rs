@@ -14,7 +14,7 @@ use crate::channel::Channel;
 use crate::record::{Access, Backups, Record};
 pub use crate::repository::Need;
 use crate::upgrade::Upgrade;
-use crate::{operations, recovery, repository, upgrade};
+use crate::{operations, recovery, remotes, repository, upgrade};
 
 /// The internal command that answers one call.
 pub const PART: &str = "site-call";
@@ -36,6 +36,8 @@ pub enum Call {
         /// The new settings.
         backups: Backups,
     },
+    /// Tests and stores the SSH destinations that this server backs up with itself.
+    SetRemotes(Vec<String>),
     /// Sends a test message to a channel, and then stores it under a name.
     AddChannel(String, Channel),
     /// Removes a channel.
@@ -58,6 +60,9 @@ pub struct Survey {
     pub record: Record,
     /// The backups of a hand-written `backup.yaml`, if the record has none.
     pub manual_backups: Option<Backups>,
+    /// The SSH destinations that this server backs up with itself.
+    #[serde(default)]
+    pub remotes: Vec<String>,
 }
 
 /// The process has ended without a reply.
@@ -111,6 +116,7 @@ fn answer(call: Call) -> Result<Value> {
         Call::Survey => to_value(operations::survey()?),
         Call::UsesIngress => to_value(operations::uses_ingress()?),
         Call::SetBackups { base, backups } => to_value(operations::set_backups(base, backups)?),
+        Call::SetRemotes(list) => to_value(remotes::set(&list)?),
         Call::AddChannel(name, channel) => to_value(operations::add_channel(name, channel)?),
         Call::RemoveChannel(name) => to_value(operations::remove_channel(&name)?),
         Call::TestChannel(name) => to_value(operations::test_channel(&name)?),

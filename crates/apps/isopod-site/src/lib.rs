@@ -24,6 +24,7 @@ mod operations;
 #[doc(hidden)]
 pub mod record;
 mod recovery;
+mod remotes;
 mod report;
 mod repository;
 mod schedule;
@@ -42,6 +43,8 @@ pub use launcher::launch_agent;
 pub use report::status_part;
 #[doc(hidden)]
 pub use repository::adopt_credentials;
+#[doc(hidden)]
+pub use smtp::fuzz as fuzz_smtp;
 
 const CONFIG_DIRECTORY: &str = "/etc/isopod";
 const STATE_DIRECTORY: &str = "/var/lib/isopod/site";

@@ -29,7 +29,8 @@ pub(crate) fn survey() -> Result<Survey> {
         Some(_) => None,
         None => backup_files::adopt(Path::new(CONFIG_DIRECTORY))?,
     };
-    Ok(Survey { record, manual_backups })
+    let remotes = backup_files::remotes(Path::new(CONFIG_DIRECTORY))?;
+    Ok(Survey { record, manual_backups, remotes })
 }
 
 pub(crate) fn uses_ingress() -> Result<bool> {
@@ -50,14 +51,9 @@ pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<
             backups.options.insert(key.to_owned(), format!("{hours}h").into());
         }
     }
-    if backups.verifies && Cluster::of_this_machine()?.is_some() {
-        note(
-            "warning: --verify applies only to servers with projects on their engine; try the cluster's with `isopod backup verify`",
-        );
-    }
 
     // A repository that was there before must not be replaced by an empty one on the wrong disk.
-    let Survey { record, manual_backups } = survey()?;
+    let Survey { record, manual_backups, .. } = survey()?;
     let earlier = record.backups.or(manual_backups);
     let is_known = earlier.is_some_and(|it| it.access.repository == backups.access.repository);
     note(format!("Testing {} from {}", backups.access.location()?, host_name()));
@@ -83,7 +79,7 @@ fn await_servers(revision: &str) -> Result<Vec<String>> {
     let Some(cluster) = Cluster::of_this_machine()? else { return Ok(Vec::new()) };
     for agent in cluster.agents()? {
         note(format!(
-            "warning: the agent {agent} gets no password; list it under `remote` in a server's backup.yaml"
+            "The agent {agent} stores no password: its data is saved if one server has `--remote root@{agent}`"
         ));
     }
 

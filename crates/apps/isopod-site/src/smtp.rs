@@ -195,6 +195,23 @@ fn is_address(text: &str) -> bool {
     text.split_once('@').is_some_and(|(name, domain)| is_atom(name) && is_atom(domain))
 }
 
+/// Reads a line as a URL, and the rest as the replies to EHLO and a login. It connects to nothing.
+pub fn fuzz(input: &[u8]) {
+    let mut parts = input.splitn(2, |byte| *byte == b'\n');
+    Mailer::new(&String::from_utf8_lossy(parts.next().unwrap_or_default()), "a@b", &[]).ok();
+
+    let replies = std::io::Cursor::new(parts.next().unwrap_or_default().to_vec());
+    let mut session =
+        Session(BufReader::new(Box::new(tokio::io::join(replies, tokio::io::sink()))));
+    let dialogue = async {
+        let extensions = session.expect('2').await?;
+        session.log_in(&extensions, "user", "password").await
+    };
+    if let Err(error) = crate::block_on(dialogue) {
+        assert!(!error.to_string().contains('\x1b'), "a reply must not drive the terminal");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::io::Write;
@@ -239,6 +256,17 @@ mod tests {
         let remote = Mailer::new("smtp://mail.test", "a@b", &[]).unwrap();
         let (result, got) = send(remote.security, "220|250 AUTH PLAIN|502|", "full");
         assert!(result.is_err() && got.ends_with("STARTTLS\r\n") && !got.contains("AUTH"), "{got}");
+    }
+
+    #[test]
+    fn damaged_replies_cause_no_panic() {
+        let input = b"smtp://me:p@[::1]:25\n250-a\r\n250 AUTH LOGIN\r\n334\r\n334\r\n535 no\r\n";
+        for (head, tail) in (0..input.len()).map(|at| input.split_at(at)) {
+            fuzz(head);
+            for noise in ["é".as_bytes(), b"\xff", b"\x1b[2J", b"\n"] {
+                fuzz(&[head, noise, tail].concat());
+            }
+        }
     }
 
     #[test]

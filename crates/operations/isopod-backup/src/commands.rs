@@ -48,6 +48,11 @@ static CREATE: Action = Action {
         &[
             boolean("dry-run", ' ', "List what would be saved, and change nothing"),
             typed("every", ' ', "duration", "Keep running, and back up at this interval"),
+            boolean(
+                "verify-own",
+                ' ',
+                "Afterwards verify the running projects, if any, except those whose data only other nodes save",
+            ),
         ],
     ],
     operands: Operands::None,

@@ -252,7 +252,9 @@ impl State {
     pub(crate) fn record_verification(&self, result: &Result<Vec<String>>) {
         let message = result.as_ref().map_or_else(one_line, |projects| projects.join(", "));
         let verification = Verification { time: Timestamp::now(), passed: result.is_ok(), message };
-        self.update(|status| status.last_verification = Some(verification));
+        // With nothing to try, an earlier failure is that of a project which has left.
+        let has_tried = !result.as_ref().is_ok_and(Vec::is_empty);
+        self.update(|status| status.last_verification = has_tried.then_some(verification));
     }
 
     pub(crate) fn record_failure(&self, error: &anyhow::Error) {

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use isopod_client::ServiceManager;
-use isopod_docker_types::Filters;
 use isopod_status::monitor;
 
 use crate::record::Backups;
@@ -14,8 +13,6 @@ use crate::repository::{self, Need};
 use crate::schedule::{Progress, Start};
 
 const RETEST_PAUSE: Duration = Duration::from_secs(5 * 60);
-const ENGINE_TIMEOUT: Duration = Duration::from_secs(30);
-const PROJECT_LABEL: &str = "com.docker.compose.project";
 
 #[derive(Default)]
 pub(super) struct Runner {
@@ -77,22 +74,10 @@ fn start(backups: &Backups) -> Result<Child> {
     check_agreement(backups)?;
     let mut command = repository::command("backup", &backups.access)?;
     command.arg("create").stdin(Stdio::null());
-    // A verification fails if it has nothing to try, as on a server that has just joined.
-    // If the engine does not answer, the backup records that itself.
-    if backups.verifies && crate::block_on(has_projects()).unwrap_or(true) {
-        command.arg("--verify=*");
-    }
+    command.args(backups.verifies.then_some("--verify-own"));
 
     tracing::info!("starting the scheduled backup");
     Ok(command.spawn()?)
-}
-
-async fn has_projects() -> Result<bool> {
-    let engine = crate::engine(true);
-    let all = Filters::default();
-    let running =
-        tokio::time::timeout(ENGINE_TIMEOUT, engine.containers().list(false, &all)).await??;
-    Ok(running.iter().any(|container| container.labels.contains_key(PROJECT_LABEL)))
 }
 
 /// Says what starts this machine's backups in place of the agent, if anything does.

@@ -154,14 +154,13 @@ impl Agent {
         let findings = findings.with_site(self.troubles());
         // A backup that still runs may yet fail its trial.
         let is_good = findings.has_good_backup() && !self.runner.is_running();
-        let has_remotes =
-            self.check(Step::OwnKeys, backup_files::has_remotes(Path::new(CONFIG_DIRECTORY)));
+        let remotes = self.check(Step::OwnKeys, backup_files::remotes(Path::new(CONFIG_DIRECTORY)));
         let report = Report {
             time_s: now_s(),
             problems: findings.problems(),
             good_backup_s: monitor::last_backup_s().filter(|_| is_good),
             repository_test: self.runner.test().cloned(),
-            has_remotes: has_remotes.unwrap_or_default(),
+            has_remotes: remotes.is_some_and(|list| !list.is_empty()),
         };
         self.undelivered = self.state.outbox.announce(&channels, &findings, &host_name());
 

@@ -28,6 +28,16 @@ pub(crate) struct Request<'a> {
     pub(crate) backup: Option<&'a str>,
     pub(crate) from_host: Option<&'a str>,
     pub(crate) projects: &'a [String],
+    pub(crate) breadth: Breadth,
+}
+
+/// The meaning of "all projects".
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Breadth {
+    /// The whole site's, of which there must be one.
+    Site,
+    /// This server's share, where every server verifies. It may be empty.
+    Own,
 }
 
 pub(crate) fn command(flags: &Parsed) -> Result<()> {
@@ -37,6 +47,7 @@ pub(crate) fn command(flags: &Parsed) -> Result<()> {
         backup: catalog::named_id(flags.get("backup")),
         from_host: flags.get("from-host"),
         projects: &flags.operands,
+        breadth: Breadth::Site,
     };
     run(&settings, &State::lock()?, &request)
 }
@@ -77,6 +88,9 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>>
         if wants_all && !is_led || projects.iter().any(|project| label_value(project) == name) {
             for namespace in &namespaces {
                 let saved = SavedApplication::read(&whole, backup, &backups, &name, namespace)?;
+                if request.breadth == Breadth::Own && saved.is_saved_by_others(&manifest)? {
+                    continue;
+                }
                 if !wants_all || !saved.running_services()?.is_empty() {
                     on_cluster.push((name.clone(), saved));
                 }
@@ -87,6 +101,9 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>>
         let running = manifest.containers.iter().filter(|container| container.state.running);
         let names = running.filter_map(project_of).chain(on_cluster.iter().map(|(name, _)| name));
         projects = Vec::from_iter(BTreeSet::from_iter(names.cloned()));
+    }
+    if projects.is_empty() && request.breadth == Breadth::Own {
+        return Ok(projects);
     }
     ensure!(
         !projects.is_empty(),

@@ -39,20 +39,26 @@ use crate::engine::Engine;
 use crate::manifest::Manifest;
 use crate::output::{note, say, warn};
 use crate::remote::Starter;
-use crate::restore::{trials, verify};
+use crate::restore::trials;
+use crate::restore::verify::{self, Breadth};
 use crate::settings::{RETENTION_FLAGS, Settings};
 use crate::state::State;
 use crate::{maintain, pause, rootless};
 
 pub(crate) fn command(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     check_pin(flags)?;
+    ensure!(
+        !(flags.on("verify-own") && flags.given("verify")),
+        "pass either --verify or --verify-own"
+    );
     let settings = || anyhow::Ok(Settings::load(flags)?.with_starter(starter.clone()));
     settings().iter().for_each(rootless::enter_for_engine);
     if flags.on("dry-run") {
         return dry_run(&settings()?);
     }
+    let breadth = if flags.on("verify-own") { Breadth::Own } else { Breadth::Site };
     if !flags.given("every") {
-        return run_and_record(settings);
+        return run_and_record(settings, breadth);
     }
 
     let interval = Duration::from_nanos(flags.duration_ns("every").try_into().unwrap_or(0));
@@ -60,7 +66,7 @@ pub(crate) fn command(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     Settings::load(flags)?.location()?;
     loop {
         let began = Instant::now();
-        if let Err(error) = run_and_record(settings) {
+        if let Err(error) = run_and_record(settings, breadth) {
             crate::report(&error, 1);
         }
         std::thread::sleep(interval.saturating_sub(began.elapsed()));
@@ -107,17 +113,18 @@ fn dry_run(settings: &Settings) -> Result<()> {
 }
 
 /// Loads the settings only now, so that a mistake in them is recorded as a failure too.
-fn run_and_record(settings: impl Fn() -> Result<Settings>) -> Result<()> {
+fn run_and_record(settings: impl Fn() -> Result<Settings>, breadth: Breadth) -> Result<()> {
     let state = State::lock()?;
     state.record_start();
     let saved = settings().and_then(|settings| Ok((run(&settings, &state)?, settings)));
     let (id, settings) = saved.inspect_err(|error| state.record_failure(error))?;
-    if settings.verify.is_empty() {
-        return Ok(());
-    }
+    let projects = match breadth {
+        Breadth::Own => &[][..],
+        Breadth::Site if settings.verify.is_empty() => return Ok(()),
+        Breadth::Site => &settings.verify,
+    };
 
-    let request =
-        verify::Request { backup: Some(&id), from_host: None, projects: &settings.verify };
+    let request = verify::Request { backup: Some(&id), from_host: None, projects, breadth };
     verify::run(&settings, &state, &request)
 }
 

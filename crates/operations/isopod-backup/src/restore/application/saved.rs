@@ -289,6 +289,18 @@ impl SavedApplication {
         Ok((found, gaps))
     }
 
+    /// Returns whether it has data, and all of that is in backups that other nodes made by themselves.
+    pub(in crate::restore) fn is_saved_by_others(&self, server: &Manifest) -> Result<bool> {
+        let led = server.companions.iter().filter(|it| it.destination.is_some());
+        let own = server.cluster.iter().flat_map(|cluster| &cluster.node);
+        let nodes = BTreeSet::from_iter(led.map(|it| &it.node).chain(own));
+
+        let (data, gaps) = self.data()?;
+        let is_foreign =
+            |it: &InBackup<Data>| it.node.as_ref().is_some_and(|node| !nodes.contains(node));
+        Ok(gaps.is_empty() && !data.is_empty() && data.values().all(is_foreign))
+    }
+
     /// Returns whether none of its data was left out.
     pub(super) fn has_all_data(&self) -> Result<bool> {
         Ok(self.data()?.0.values().all(|data| data.item.outcome == Outcome::Saved))
