@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{
     self, Application, Author, Commit, Inventory, Lock, Lookup, Message, Operation, Options, Place,
@@ -219,9 +219,7 @@ async fn find_outcome(
         Lookup::Known(application) => application.releases,
         Lookup::Unknown | Lookup::Unsupported => Vec::new(),
     };
-    let own = releases.iter().find(|release| release.request_id == request_id);
-    let release = own.ok_or_else(|| anyhow!("the server has not begun the release: try again"))?;
-    isopod_app_service::recorded_result(release).map_err(anyhow::Error::msg)
+    isopod_app_service::recorded_result(&releases, request_id).map_err(anyhow::Error::msg)
 }
 
 fn announce(name: &str, holder: &Author) {

@@ -148,7 +148,6 @@ async fn change(
         keeps_values: flags.on("generate"),
         stand_in: None,
     };
-    let is_released = update.is_released();
 
     let on_cluster = locate(session, flags, &name).await?;
     let record = match &on_cluster {
@@ -159,13 +158,24 @@ async fn change(
         },
     };
     let mut services = record.current_release().into_iter().flat_map(|it| it.services.values());
-    if is_released && services.any(|service| service.source_id.is_empty()) {
+    if update.is_released() && services.any(|service| service.source_id.is_empty()) {
         update.stand_in = stand_in(session, flags, &name, &record).await?;
     }
 
-    if let Some(found) = on_cluster {
-        return cluster::run(found.deployed.change_variables(&update)).await;
+    match on_cluster {
+        Some(found) => cluster::run(found.deployed.change_variables(&update)).await,
+        None => send_to_engine(session, flags, &record, update).await,
     }
+}
+
+/// Sends a change in a form that the engine's version understands.
+async fn send_to_engine(
+    session: &Session,
+    flags: &Parsed,
+    record: &Application,
+    update: VariableUpdate,
+) -> Result<i32> {
+    let name = &record.name;
     let has_password = update.changes.values.values().flatten().any(|it| it.is_password);
     ensure!(
         !has_password || session.client.apps().protocol().await? >= PASSWORDS_PROTOCOL,
@@ -173,17 +183,17 @@ async fn change(
     );
     if session.client.apps().is_current().await? {
         let operation = Operation::ChangeVariables(update.into());
-        application::operate(session, &Console::new(flags), &name, "env", operation).await?;
+        application::operate(session, &Console::new(flags), name, "env", operation).await?;
         return Ok(0);
     }
 
-    fetch(session, &name).await?;
+    fetch(session, name).await?;
     ensure!(
-        !is_released || record.current.is_none(),
+        !update.is_released() || record.current.is_none(),
         "the server's isopod is too old to release a change of variables: upgrade it, or add \
          --no-release and deploy as usual"
     );
-    session.client.apps().change_variables(&name, &update.changes).await?;
+    session.client.apps().change_variables(name, &update.changes).await?;
     let names = Vec::from_iter(update.changes.values.into_keys()).join(", ");
     writeln!(stderr(), "Changed {names}, for the next deployment.")?;
     Ok(0)

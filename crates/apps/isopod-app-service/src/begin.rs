@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use isopod_app::{
-    Application, Origin, PendingVariables, Release, ServiceSummary, Source, VariableChanges,
+    Application, Author, Origin, Outcome, PendingVariables, Release, ServiceSummary, Source,
+    VariableChanges,
 };
+use isopod_base::times::Timestamp;
 use isopod_compose::Project;
 use isopod_transaction::baseline::{self, Findings};
+use isopod_transaction::plan::{self, Before};
 use isopod_transaction::{history, machine};
 
 use crate::error::Error;
@@ -36,6 +39,15 @@ pub struct Proposal<Model, Work> {
     pub timeout_s: Option<u64>,
     /// The changes that are stored if it succeeds.
     pub variables: Option<VariableChanges>,
+}
+
+/// The sender of a command.
+#[derive(Clone, Debug, Default)]
+pub struct Requester {
+    /// The ID by which the client finds its release.
+    pub id: String,
+    /// The person and the command.
+    pub author: Author,
 }
 
 /// A project, as the origin of some of a release's services.
@@ -73,8 +85,15 @@ pub async fn assess<R: Runtime>(
         tracing::debug!(service = name, "a service does not answer before the release");
     }
 
-    let findings = Findings { observation, unreachable, slow };
+    let replicas = site.replicas().await?;
+    let findings = Findings { observation, replicas, unreachable, slow };
     history::judge_current(application, &findings.healths());
+    // Only its end shows that a service which has outlasted the verification is a long migration.
+    if R::TELLS_EXIT_FROM_STOP
+        && let Some(last) = application.releases.last_mut().filter(|it| it.outcome == Outcome::Good)
+    {
+        history::note_jobs(last, &findings.healths());
+    }
     settle_variables(site, application).await?;
     Ok(findings)
 }
@@ -89,9 +108,12 @@ pub async fn begin<R: Runtime>(
     application: &mut Application,
     findings: &Findings,
     proposal: Proposal<R::Model, R::Work>,
+    requester: Requester,
 ) -> Result<(), R::Error> {
     let Proposal { mut release, model, work, applied, deployments, timeout_s, variables } =
         proposal;
+    release.request_id = requester.id;
+    release.author = Author { time: Timestamp::now().rfc3339(), ..requester.author };
     if variables.is_none() && release.origin == Origin::Up {
         check_variables(site, application, &deployments).await?;
     }
@@ -109,7 +131,9 @@ pub async fn begin<R: Runtime>(
     let preferred = base.map(|it| it.number);
     describe(site, application, preferred, &mut release.services, deployments).await?;
 
-    let fallback = history::fallback(application, &findings.healths());
+    // A return starts no service that somebody has removed, so with all gone there is none.
+    let fallback = history::fallback(application, &findings.healths())
+        .filter(|_| !findings.observation.is_empty());
     let mut baseline = baseline::take(application, findings, &release.services, &applied, fallback);
     baseline.timeout_s = timeout_s;
 
@@ -125,6 +149,13 @@ pub async fn begin<R: Runtime>(
         application.id = isopod_base::id::full();
     }
     machine::begin(application, release, fallback, baseline);
+
+    let fallback = fallback.and_then(|number| application.release(number));
+    let return_plan =
+        fallback.map(|it| plan::way_back(application, it, &Before::new(findings, applied)));
+    if let Some(open) = &mut application.transaction {
+        open.return_plan = return_plan;
+    }
     Ok(())
 }
 

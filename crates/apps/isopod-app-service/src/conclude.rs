@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use isopod_app::{Application, Baseline, Phase, Release, Scrutiny, ServiceBaseline, Transaction};
 use isopod_transaction::machine::{self, Next, Remains, Return, Verdict};
+use isopod_transaction::plan::{self, Before};
 use isopod_transaction::verdict::{Health, Instance, Observation, RECOVERY_TIME, healths};
 use isopod_transaction::{baseline, history, summary};
 
@@ -15,7 +16,8 @@ use crate::variables::settle_variables;
 use crate::verify::{Outcome, POLL_INTERVAL, Watch};
 
 const GIVEN_UP: &str = "it was interrupted three times";
-const CANCELED: &str = "the release was canceled";
+/// The cause of a failure after `rollback --cancel`.
+pub const CANCELED: &str = "the release was canceled";
 
 /// The failure of a release.
 struct Failure {
@@ -50,7 +52,7 @@ pub async fn conclude<R: Runtime>(
             Next::GiveUp(Phase::Apply | Phase::Verify) => Err(Failure::from(GIVEN_UP.to_owned())),
             Next::Perform(Phase::Revert) | Next::GiveUp(Phase::Revert) => {
                 let (result, cause) = match next {
-                    Next::Perform(_) => recover(site, application).await?,
+                    Next::Perform(_) => undo(site, application).await?,
                     Next::GiveUp(_) => (Return::Incomplete, GIVEN_UP.to_owned()),
                 };
                 conclusion.return_cause = cause;
@@ -130,7 +132,7 @@ async fn verify<R: Runtime>(
         services.retain(|name| healths.get(name).is_some_and(|it| *it != Health::Stopped));
     }
 
-    let patience = guidance::<R>(release, open, &baseline).patience;
+    let patience = baseline::patience(release, &baseline, open.fallback.is_some(), R::LIMITS);
     let watched = services.clone();
     let watch = Watch { release, baseline: &baseline, patience, services, is_new: true };
     let observation = match watch.run(site).await? {
@@ -220,7 +222,7 @@ async fn observe_settled<R: Runtime>(
 }
 
 /// Returns to the fallback, apart from the services that turn out to need the failed release.
-async fn recover<R: Runtime>(
+async fn undo<R: Runtime>(
     site: &mut R,
     application: &mut Application,
 ) -> Result<(Return, String), R::Error> {
@@ -258,8 +260,28 @@ async fn revert<R: Runtime>(
 
     // The user's --wait-timeout may be the very cause of the failure.
     let baseline = Baseline { timeout_s: None, ..baseline_of(failed, open) };
-    let guidance = Guidance { is_resumed: true, ..guidance::<R>(fallback, open, &baseline) };
-    if let Err(cause) = site.revert(application, &guidance).await? {
+    let mut guidance = Guidance {
+        is_resumed: true,
+        is_undone_on_failure: false,
+        outlasts_failures: true,
+        ..guidance::<R>(fallback, open, &baseline)
+    };
+    let mut plan = match &open.return_plan {
+        Some(plan) => plan.clone(),
+        None => {
+            let before = Before::recall(fallback, open.baseline.as_ref(), site.earlier_journal());
+            plan::way_back(application, fallback, &before)
+        }
+    };
+    plan.removed.retain(|name| !open.spared.contains(name));
+    plan.services.retain(|name, _| !open.spared.contains(name));
+
+    // These go first: a renamed service has the ports and volumes of its former self.
+    let removal = site.remove(&plan.removed).await?;
+    if removal.is_err() {
+        guidance.finished = plan::rivals_of_removed(&plan, failed, fallback);
+    }
+    if let Err(cause) = site.revert(fallback.number, &plan, &guidance).await?.and(removal) {
         return Ok((Return::Incomplete, cause));
     }
 
@@ -283,7 +305,7 @@ async fn revert<R: Runtime>(
             format!("service {name} was failing before this release, and is not checked again");
         site.report(Event::Warning(&text));
     }
-    let patience = guidance.patience;
+    let patience = baseline::patience(fallback, &baseline, true, R::LIMITS);
     let watch = Watch { release: fallback, baseline: &baseline, patience, services, is_new: false };
     Ok(match watch.run(site).await? {
         Outcome::Works(_) => (Return::Works, String::new()),
@@ -305,9 +327,15 @@ fn keep_spared_definitions<R: Runtime>(
 }
 
 fn guidance<R: Runtime>(release: &Release, open: &Transaction, baseline: &Baseline) -> Guidance {
+    let has_fallback = open.fallback.is_some();
+    let patience = baseline::patience_while_applying(release, baseline, has_fallback, R::LIMITS);
     Guidance {
         is_resumed: open.attempts > 1,
-        patience: baseline::patience(release, baseline, open.fallback.is_some(), R::LIMITS),
+        is_undone_on_failure: has_fallback,
+        outlasts_failures: false,
+        timeout: patience.values().map(|it| it.starting).max(),
+        kinds: release.services.iter().map(|(name, it)| (name.clone(), it.policy.kind)).collect(),
+        patience,
         finished: BTreeSet::new(),
         broken: with_scrutiny(baseline, &[Scrutiny::Attempted, Scrutiny::Excused]),
     }

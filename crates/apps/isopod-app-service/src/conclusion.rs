@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use isopod_app::{Origin, Outcome, Release};
+use isopod_app::{Application, Origin, Outcome, Release};
 use isopod_transaction::machine::{Return, Verdict};
 
 const CHOICES: &str = "Wait and run `isopod up` again, deploy a fix, or return with `isopod rollback`.\n\
@@ -30,12 +30,35 @@ pub struct Conclusion {
 ///
 /// # Errors
 /// It has failed, or has not ended.
-pub fn recorded_result(release: &Release) -> Result<(), String> {
+pub fn recorded_result(releases: &[Release], request_id: &str) -> Result<(), String> {
+    let release = releases.iter().find(|release| release.request_id == request_id);
+    let release = release
+        .ok_or("the record has no release of this command: see `isopod releases`, and try again")?;
     let Release { number, cause, .. } = release;
     match release.outcome {
         Outcome::Good | Outcome::Unchecked => Ok(()),
         Outcome::Failed => Err(format!("release {number} has failed: {cause}")),
         Outcome::Pending => Err(format!("release {number} is unfinished: see `isopod releases`")),
+    }
+}
+
+/// Returns the release that `rollback --cancel` ends.
+///
+/// # Errors
+/// None is under way.
+pub fn open_release(application: &Application) -> Result<&Release, String> {
+    let open = application.releases.last().filter(|_| application.transaction.is_some());
+    open.ok_or_else(|| format!("no release of {} is under way", application.name))
+}
+
+/// Returns the last line of `rollback --cancel`, from the record after its release has ended.
+///
+/// # Errors
+/// The release has succeeded.
+pub fn recorded_cancellation(application: &Application, number: u64) -> Result<String, String> {
+    match application.release(number).map(|release| release.outcome) {
+        Some(Outcome::Failed) => Ok(format!("Release {number}  Canceled")),
+        _ => Err(format!("release {number} was done before it was canceled")),
     }
 }
 

@@ -33,6 +33,7 @@ mod conclusion;
 pub mod data;
 mod error;
 mod faults;
+mod finish;
 #[doc(hidden)]
 pub mod logins;
 mod mounts;
@@ -45,17 +46,19 @@ mod variables;
 mod verify;
 
 #[doc(hidden)]
-pub use begin::{Deployment, Proposal, assess, begin, describe};
+pub use begin::{Deployment, Proposal, Requester, assess, begin, describe};
 #[doc(hidden)]
 pub use commit::{COMMIT_QUERY, Provenance, parse_commit};
 #[doc(hidden)]
-pub use conclude::{conclude, without_checks};
+pub use conclude::{CANCELED, conclude, without_checks};
 #[doc(hidden)]
-pub use conclusion::{Conclusion, recorded_result};
+pub use conclusion::{Conclusion, open_release, recorded_cancellation, recorded_result};
 #[doc(hidden)]
 pub use error::Error;
 #[doc(hidden)]
 pub use faults::faults;
+#[doc(hidden)]
+pub use finish::{finish, recover};
 #[doc(hidden)]
 pub use mounts::{Mount, check_mounts, is_data_path};
 #[doc(hidden)]
@@ -67,4 +70,4 @@ pub use rollback::{RollbackPlan, RollbackRequest, plan_rollback};
 #[doc(hidden)]
 pub use site::{Event, Guidance, Probe, Runtime, StepResult, Store};
 #[doc(hidden)]
-pub use variables::{VariablePlan, plan_variables, settle_variables, stays_at_rest};
+pub use variables::{StandIn, plan_variables, settle_variables};

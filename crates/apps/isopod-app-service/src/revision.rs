@@ -104,9 +104,13 @@ impl Revision {
         image(&self.after).filter(|new| Some(new) != image(&self.before).as_ref())
     }
 
+    /// Returns its part of the [`Changes`](isopod_transaction::plan::Changes).
+    pub(crate) fn changes(&self) -> impl Iterator<Item = (String, Option<u32>)> {
+        self.changed.iter().map(|name| (name.clone(), self.new_scale(name)))
+    }
+
     /// Returns a service's new number of replicas, if the change gives it another.
-    #[must_use]
-    pub fn new_scale(&self, service: &str) -> Option<u32> {
+    fn new_scale(&self, service: &str) -> Option<u32> {
         let scale = |project: &Project| project.service(service).map(Service::scale);
         scale(&self.after).filter(|new| Some(*new) != scale(&self.before))
     }

@@ -8,12 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use isopod_app::{
-    Application, Patience, PendingVariables, Source, StoredVariables, VariableChanges, Variables,
+    Application, Patience, PendingVariables, Plan, ServiceKind, Source, StoredVariables,
+    VariableChanges, Variables,
 };
 use isopod_transaction::baseline::RuntimeLimits;
+use isopod_transaction::plan::EarlierJournal;
 use isopod_transaction::verdict::{Instance, Observation};
 
 use crate::begin::Proposal;
+use crate::conclusion::Conclusion;
 use crate::error::Error;
 use crate::revision::Revision;
 
@@ -38,6 +41,9 @@ pub trait Store {
 
     /// Stores the instructions for the transaction that is about to open.
     fn set_work(&mut self, work: Self::Work) -> Result<(), Self::Error>;
+
+    /// Reads the instructions that an earlier isopod has stored for the open transaction.
+    fn earlier_journal(&self) -> EarlierJournal;
 
     /// Returns a source, if the store has it.
     async fn source(&self, id: &str) -> Result<Option<Source>, Self::Error>;
@@ -68,9 +74,15 @@ pub trait Runtime: Store {
     const INSTANCE: &'static str;
     /// The limits that follow from its health checks.
     const LIMITS: RuntimeLimits;
+    /// Whether only an instance that has ended by itself shows an exit with 0. On an engine, so may
+    /// one that a shutdown has stopped.
+    const TELLS_EXIT_FROM_STOP: bool;
 
     /// Returns the application's instances.
     async fn observe(&self) -> Result<Observation, Self::Error>;
+
+    /// Returns the number of replicas of each service that has one. A stopped one has those that a start gives it.
+    async fn replicas(&self) -> Result<BTreeMap<String, u32>, Self::Error>;
 
     /// Sends a request through each route of a service, as a visitor would.
     async fn probe(&self, service: &str, instances: &[Instance]) -> Result<Probe, Self::Error>;
@@ -78,6 +90,15 @@ pub trait Runtime: Store {
     /// Returns what else is known of a failed instance, such as its last output, as the end of a
     /// sentence. It may hold secrets.
     async fn explain(&self, service: &str, instance: &Instance) -> String;
+
+    /// Reports whether the open transaction waits for its services to work.
+    fn is_verified(&self) -> bool;
+
+    /// Restores the data that the open transaction still lacks. A failure closes the transaction.
+    async fn restore_data(
+        &mut self,
+        application: &mut Application,
+    ) -> Result<StepResult, Self::Error>;
 
     /// Brings the services to the last release. It waits only as far as their order requires.
     async fn apply(
@@ -89,27 +110,35 @@ pub trait Runtime: Store {
     /// Does the steps of the last release that only follow its success.
     async fn complete(&mut self, application: &Application) -> Result<StepResult, Self::Error>;
 
-    /// Brings the services back to the transaction's fallback, apart from those that it spares. It
-    /// does every step that does not need a failed one, and runs no job.
+    /// Removes the instances of services, and waits until they are gone.
+    async fn remove(&mut self, services: &BTreeSet<String>) -> Result<StepResult, Self::Error>;
+
+    /// Brings the services of a plan back to the release `fallback`.
     async fn revert(
         &mut self,
-        application: &Application,
+        fallback: u64,
+        plan: &Plan,
         guidance: &Guidance,
     ) -> Result<StepResult, Self::Error>;
 
     /// Returns `model` with the definitions that some `services` have in `other`.
     fn mix(model: Self::Model, other: &Self::Model, services: &BTreeSet<String>) -> Self::Model;
 
-    /// Plans a release that differs from the current one only by these revisions. It builds
-    /// nothing, keeps the numbers of replicas, and leaves stopped services stopped.
-    async fn plan_revisions(
+    /// Translates a release that differs from the `current` one only by these revisions, and its `plan`,
+    /// into the runtime's form. It builds nothing.
+    async fn translate(
         &mut self,
         application: &Application,
+        current: u64,
         revisions: &[Revision],
+        plan: &Plan,
     ) -> Result<Proposal<Self::Model, Self::Work>, Self::Error>;
 
     /// Adds what the runtime records of a release that has succeeded.
     fn commit(&self, application: &mut Application);
+
+    /// Deletes what an ended transaction has made needless. A failure is only a warning.
+    async fn clean_up(&mut self, application: &Application, conclusion: &Conclusion);
 
     /// Reports whether `rollback --cancel` has named this request.
     async fn is_canceled(&self, request_id: &str) -> bool;
@@ -134,8 +163,16 @@ pub type StepResult = Result<(), String>;
 pub struct Guidance {
     /// Whether an earlier attempt was interrupted.
     pub is_resumed: bool,
+    /// Whether a failure is followed by a return.
+    pub is_undone_on_failure: bool,
+    /// Whether every step is done that does not need a failed one, as in a return.
+    pub outlasts_failures: bool,
+    /// The limit for all waits together.
+    pub timeout: Option<Duration>,
     /// The time that each service gets while another waits for it.
     pub patience: BTreeMap<String, Patience>,
+    /// The kind of each service, for judging it meanwhile.
+    pub kinds: BTreeMap<String, ServiceKind>,
     /// The services to leave as they are, such as the jobs that an earlier attempt has finished.
     pub finished: BTreeSet<String>,
     /// The services that were broken before. Nothing waits for them, unless a dependent needs that.
@@ -167,6 +204,10 @@ pub enum Event<'a> {
         /// That of the fallback.
         to: u64,
     },
+    /// A line about the operation.
+    Note(&'a str),
+    /// The last line of a release that has succeeded.
+    Committed(&'a str),
     /// A problem that does not stop the operation.
     Warning(&'a str),
 }

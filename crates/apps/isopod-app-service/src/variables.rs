@@ -9,34 +9,34 @@ use isopod_app::{
     Application, Outcome, PREVIEW_INFIX, Release, Source, StoredVariables, VariableChanges,
     VariableUpdate,
 };
-use isopod_transaction::history;
+use isopod_transaction::baseline::Findings;
+use isopod_transaction::{history, plan};
 
 use crate::begin::Proposal;
 use crate::error::Error;
 use crate::revision::Revision;
 use crate::site::{Event, Runtime, Store};
 
-/// The way in which a change of variables takes effect.
-pub enum VariablePlan<Model, Work> {
-    /// It is stored, and needs no release. The text tells the user so.
-    Stored(String),
-    /// It takes this release.
-    Release(Box<Proposal<Model, Work>>),
+/// A client's project, for the services whose source the server lacks. An earlier isopod stored none.
+#[derive(Default)]
+pub struct StandIn {
+    /// Its files.
+    pub source: Source,
+    /// The hash of the definition that the runtime makes of each of its services.
+    pub hashes: BTreeMap<String, String>,
 }
 
 /// Stores a change of variables, or plans the release that must succeed first.
-///
-/// `stand_in` is for services whose source the server lacks: a source, with the services of the
-/// current release that the runtime has found it to reproduce exactly.
 ///
 /// # Errors
 /// The change cannot be released without the project's other files, or the site was lost.
 pub async fn plan_variables<R: Runtime>(
     site: &mut R,
     application: &Application,
+    findings: &Findings,
     update: &VariableUpdate,
-    stand_in: Option<(Source, BTreeSet<String>)>,
-) -> Result<VariablePlan<R::Model, R::Work>, R::Error> {
+    stand_in: Option<StandIn>,
+) -> Result<Option<Proposal<R::Model, R::Work>>, R::Error> {
     let mut variables = site.variables().await?;
     let stored = if update.changes.is_for_previews { &variables.previews } else { &variables.own };
     if update.keeps_values && !update.changes.is_for_previews {
@@ -51,7 +51,8 @@ pub async fn plan_variables<R: Runtime>(
         None => real_changes(&application.name, &requested, stored)?,
     };
     if changes.values.is_empty() {
-        return Ok(VariablePlan::Stored("Nothing has changed.".to_owned()));
+        site.report(Event::Note("Nothing has changed."));
+        return Ok(None);
     }
     let names = Vec::from_iter(changes.values.keys().map(String::as_str)).join(", ");
 
@@ -59,7 +60,8 @@ pub async fn plan_variables<R: Runtime>(
         application.current_release().filter(|it| update.is_released() && it.is_kept)
     else {
         store_now(site, &changes).await?;
-        return Ok(VariablePlan::Stored(format!("Changed {names}, for the next deployment.")));
+        site.report(Event::Note(&format!("Changed {names}, for the next deployment.")));
+        return Ok(None);
     };
 
     variables.change(changes.clone());
@@ -78,32 +80,20 @@ pub async fn plan_variables<R: Runtime>(
     }
     if revisions.iter().all(|revision| revision.changed.is_empty()) {
         store_now(site, &changes).await?;
-        return Ok(VariablePlan::Stored(format!("Changed {names}, which changes no service.")));
+        site.report(Event::Note(&format!("Changed {names}, which changes no service.")));
+        return Ok(None);
     }
 
-    let mut proposal = site.plan_revisions(application, &revisions).await?;
+    let plan =
+        plan::revision(current, findings, &revisions.iter().flat_map(Revision::changes).collect());
+    let mut proposal = site.translate(application, current.number, &revisions, &plan).await?;
+    for (name, summary) in &mut proposal.release.services {
+        // Only its earlier end may have shown that it is one.
+        summary.is_job |= current.services.get(name).is_some_and(|it| it.is_job);
+    }
     proposal.variables = Some(changes);
     proposal.deployments.extend(revisions.into_iter().map(Revision::into_deployment));
-    Ok(VariablePlan::Release(Box::new(proposal)))
-}
-
-/// Reports whether a change of variables leaves a service of the `current` release without a run.
-///
-/// A stopped service stays so. A job runs again only if it has changed, since it may write a variable
-/// into a file, and only if it can reach its dependencies.
-pub fn stays_at_rest(
-    current: &Release,
-    revisions: &[Revision],
-    service: &str,
-    is_stopped: impl Fn(&str) -> bool,
-) -> bool {
-    let Some(job) = current.services.get(service).filter(|it| it.is_job) else {
-        return is_stopped(service);
-    };
-    let is_out_of_reach =
-        |name: &String| current.services.get(name).is_some_and(|it| !it.is_job) && is_stopped(name);
-    let has_changed = revisions.iter().any(|revision| revision.changed.contains(service));
-    !has_changed || job.policy.dependencies.iter().any(is_out_of_reach)
+    Ok(Some(proposal))
 }
 
 /// Fails if the release that runs may have a value for a variable from its files or its shell. A
@@ -175,7 +165,7 @@ fn real_changes(
 async fn sources_of<S: Store>(
     store: &S,
     release: &Release,
-    stand_in: Option<(Source, BTreeSet<String>)>,
+    stand_in: Option<StandIn>,
 ) -> Result<Vec<(Source, BTreeSet<String>)>, S::Error> {
     let mut by_id = BTreeMap::<&str, BTreeSet<String>>::new();
     for (name, summary) in &release.services {
@@ -191,8 +181,9 @@ async fn sources_of<S: Store>(
         }
     }
 
-    let (source, reproduced) = stand_in.unwrap_or_default();
-    if let Some(service) = lacking.difference(&reproduced).next() {
+    let StandIn { source, hashes } = stand_in.unwrap_or_default();
+    let differs = |name: &&String| hashes.get(*name) != Some(&release.services[*name].config_hash);
+    if let Some(service) = lacking.iter().find(differs) {
         return Err(Error::NoSource { service: service.clone() }.into());
     }
     if !lacking.is_empty() {

@@ -188,7 +188,7 @@ impl Watch<'_> {
         for ((service, _, instances), probe) in open.into_iter().zip(probes) {
             let patience = self.patience.get(service).copied().unwrap_or_default();
             let is_healthy = instances.iter().any(|instance| instance.check == Check::Passing);
-            let limit = if is_healthy { patience.unreachable } else { patience.silent };
+            let limit = patience.for_routes(is_healthy);
 
             match probe? {
                 Probe::Answers => drop(progress.probed.insert(service.clone())),

@@ -19,6 +19,56 @@ pub struct Transaction {
     /// The services that the return leaves alone.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub spared: BTreeSet<String>,
+    /// The way back to the fallback. A transaction that an earlier isopod has begun lacks it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub return_plan: Option<Plan>,
+}
+
+/// The services that a runtime brings to a release. It leaves all others as they are.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Plan {
+    /// The services whose instances go first.
+    pub removed: BTreeSet<String>,
+    /// The services that get the release's definitions.
+    pub services: BTreeMap<String, ServicePlan>,
+}
+
+/// One service of a [`Plan`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServicePlan {
+    /// The change to its instances.
+    pub action: Action,
+    /// Their number.
+    pub replicas: u32,
+}
+
+/// The change to a service's instances.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    /// They get the definition, and run.
+    Run,
+    /// They have the definition, and go on running. Only a dependency's change may restart them.
+    Keep,
+    /// They get the definition, and stay stopped.
+    Redefine,
+    /// None is touched, and only the record has the definition.
+    Record,
+}
+
+impl Plan {
+    /// Returns the services that have one of these actions, with their numbers of replicas.
+    #[must_use]
+    pub fn with(&self, actions: &[Action]) -> BTreeMap<String, u32> {
+        let chosen = self.services.iter().filter(|(_, it)| actions.contains(&it.action));
+        chosen.map(|(name, it)| (name.clone(), it.replicas)).collect()
+    }
+
+    /// Returns the number of replicas of each service.
+    #[must_use]
+    pub fn replicas(&self) -> BTreeMap<String, u32> {
+        self.services.iter().map(|(name, it)| (name.clone(), it.replicas)).collect()
+    }
 }
 
 /// A step of a transaction.

@@ -23,7 +23,9 @@ mod variables;
 pub mod verdict;
 
 #[doc(hidden)]
-pub use journal::{Baseline, Phase, Scrutiny, ServiceBaseline, Transaction};
+pub use journal::{
+    Action, Baseline, Phase, Plan, Scrutiny, ServiceBaseline, ServicePlan, Transaction,
+};
 #[doc(hidden)]
 pub use operation::{
     Message, Operation, Options, PROTOCOL, REVIEW_TIMES, Request, ServiceInfo, Submission,

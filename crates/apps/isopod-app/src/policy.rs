@@ -64,8 +64,18 @@ pub struct Patience {
     pub unhealthy: Duration,
     /// It keeps restarting.
     pub crashing: Duration,
+    /// The restarts that it gets even if they take longer than that.
+    pub restarts: u32,
     /// It has no health check, and does not run or does not answer its routes.
     pub silent: Duration,
     /// Its health check passes, and it does not answer its routes.
     pub unreachable: Duration,
+}
+
+impl Patience {
+    /// Returns the time in which a running service must answer its routes.
+    #[must_use]
+    pub fn for_routes(&self, has_passed_check: bool) -> Duration {
+        if has_passed_check { self.unreachable } else { self.silent }
+    }
 }

@@ -12,7 +12,7 @@ pub const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The same after a restart. The engine resets its restart delay after this time.
 pub const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// The restarts after which an instance may count as crashing.
-const CRASH_LOOP_RESTARTS: u32 = 3;
+pub const CRASH_LOOP_RESTARTS: u32 = 3;
 /// The time that it must then run to count as out of its loop, if no release has watched it.
 const LOOP_END_TIME: Duration = Duration::from_secs(60);
 
@@ -48,6 +48,8 @@ pub enum State {
     Pending,
     /// It cannot start, for this reason.
     Blocked(String),
+    /// The same, and waiting cannot change that.
+    Invalid(String),
     /// It has run for this long.
     Running(Duration),
     /// It has exited with this code, and its restart policy will start it again.
@@ -113,7 +115,9 @@ impl Instance {
             State::Pending => return Health::Starting,
             State::Stopped(_) => return Health::Stopped,
             State::Exited(0) => return Health::Completed,
-            State::Exited(_) | State::Restarting(_) | State::Blocked(_) => return Health::Crashing,
+            State::Exited(_) | State::Restarting(_) | State::Blocked(_) | State::Invalid(_) => {
+                return Health::Crashing;
+            }
             State::Running(age) => age,
         };
         match self.check {
@@ -183,6 +187,7 @@ impl Instance {
             (State::Stopped(None), _) => Judgement::Failed("is not running".to_owned()),
             (State::Pending, _) => until(patience.starting, "has not started".to_owned()),
             (State::Blocked(cause), _) => until(patience.silent, format!("cannot start: {cause}")),
+            (State::Invalid(cause), _) => Judgement::Failed(format!("cannot start: {cause}")),
             // A job may retry for as long as its restart policy allows.
             (State::Running(_) | State::Restarting(_), ServiceKind::Job) => {
                 until(patience.starting, "has not completed".to_owned())
@@ -190,8 +195,8 @@ impl Instance {
             // Its restart policy repeats a command that succeeds, as it would under Compose.
             (State::Restarting(0), ServiceKind::Worker) => Judgement::Works,
             (State::Restarting(code), _) => {
-                let is_loop = self.restarts >= CRASH_LOOP_RESTARTS;
-                let limit = if is_loop { patience.crashing } else { patience.silent };
+                let is_loop = self.restarts >= patience.restarts;
+                let limit = if is_loop { patience.crashing } else { patience.starting };
                 until(limit, format!("keeps restarting (last exit code {code})"))
             }
             (State::Running(age), _) => match &self.check {
@@ -231,6 +236,7 @@ mod tests {
             starting: seconds(100),
             unhealthy: seconds(30),
             crashing: seconds(5),
+            restarts: 3,
             silent: seconds(60),
             unreachable: seconds(10),
         };
@@ -257,6 +263,8 @@ mod tests {
             (Server, running(29), failing(), 0, 29, "NotReady"),
             (Server, running(30), failing(), 0, 30, "Failed"),
             (Server, State::Restarting(1), Check::Absent, 2, 6, "NotReady"),
+            (Server, State::Restarting(1), Check::Absent, 2, 99, "NotReady"),
+            (Server, State::Invalid(String::new()), Check::Absent, 0, 0, "Failed"),
             (Server, State::Restarting(1), Check::Absent, 3, 4, "NotReady"),
             (Server, State::Restarting(1), Check::Absent, 3, 5, "Failed"),
             (Server, State::Restarting(0), Check::Absent, 3, 5, "Failed"),

@@ -1,22 +1,24 @@
 //! The engine and its files as a site of the application service.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use isopod_app::{
-    Application, Options, PendingVariables, Source, StoredVariables, VariableChanges, Variables,
+    Application, PendingVariables, Plan, Source, StoredVariables, VariableChanges, Variables,
 };
-use isopod_app_service::{Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult, Store};
+use isopod_app_service::{
+    Conclusion, Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult, Store,
+};
 use isopod_client::api::optional;
 use isopod_compose::Condition;
 use isopod_compose_executor::{self as executor, Model, Object, Status, last_output, route_fault};
 use isopod_transaction::baseline::RuntimeLimits;
-use isopod_transaction::history::RollbackError;
+use isopod_transaction::plan::EarlierJournal;
 use isopod_transaction::verdict::{Check, Instance, Observation, State};
 
-use crate::engine::{PHASE_TIMEOUT, Role};
+use crate::engine::PHASE_TIMEOUT;
 use crate::error::{Error, Result};
-use crate::operations::{Worker, add_missing_variables};
+use crate::operations::{Worker, add_missing_variables, goal_of};
 use crate::store::{Goal, Task};
 
 pub(crate) struct EngineSite<'a> {
@@ -55,30 +57,12 @@ impl<'a> EngineSite<'a> {
     }
 
     /// Returns the goal that undoes the open transaction's release.
-    fn plan_return(&self, application: &Application) -> Result<Goal> {
-        let task = self.task()?;
-        let open = application.transaction.clone().unwrap_or_default();
-        let number = open.fallback.unwrap_or_default();
-        let release = application.release(number).ok_or(RollbackError::Unknown(number))?;
-
-        // One that had completed may be a job that nobody waits for.
-        let returns = |name: &String| {
-            task.present.contains(name)
-                && !task.completed.contains(name)
-                && !open.spared.contains(name)
-        };
-        let starts = |name: &String| returns(name) && !task.left_stopped.contains(name);
-        let flags = Options { wait_timeout_s: None, ..task.goal.options.clone() };
-        let mut goal = self.worker.return_to(release, starts, flags)?;
-
-        goal.idle.clone_from(&task.goal.idle);
-        goal.idle.retain(|name, _| release.services.contains_key(name));
-        let attempted = application.releases.last().into_iter().flat_map(|it| &it.services);
-        // A failed job's container stays, for its logs.
-        let added = attempted.filter(|(name, it)| !it.is_job && !task.present.contains(*name));
-        goal.removed = added.map(|(name, _)| name.clone()).collect();
-        goal.removed.retain(|name| !open.spared.contains(name));
-        add_missing_variables(&mut goal.model, &task.goal.model);
+    fn return_goal(&self, fallback: u64, plan: &Plan) -> Result<Goal> {
+        let attempt = &self.task()?.goal;
+        let mut goal = goal_of(self.worker.store.model(fallback)?, plan);
+        goal.is_return = true;
+        goal.options.stop_timeout_s = attempt.options.stop_timeout_s;
+        add_missing_variables(&mut goal.model, &attempt.model);
         Ok(goal)
     }
 }
@@ -111,6 +95,13 @@ impl Store for EngineSite<'_> {
         self.worker.store.save_task(&task)?;
         self.task = Some(task);
         Ok(())
+    }
+
+    fn earlier_journal(&self) -> EarlierJournal {
+        let Some(Task { present, completed, .. }) = self.task.clone() else {
+            return EarlierJournal::default();
+        };
+        EarlierJournal { present, completed, ..EarlierJournal::default() }
     }
 
     async fn source(&self, id: &str) -> Result<Option<Source>> {
@@ -149,11 +140,22 @@ impl Store for EngineSite<'_> {
 
 impl Runtime for EngineSite<'_> {
     const INSTANCE: &'static str = "container";
-    const LIMITS: RuntimeLimits =
-        RuntimeLimits { starting: PHASE_TIMEOUT, unhealthy: Duration::ZERO };
+    const TELLS_EXIT_FROM_STOP: bool = false;
+    const LIMITS: RuntimeLimits = RuntimeLimits {
+        starting: PHASE_TIMEOUT,
+        unhealthy: Duration::ZERO,
+        first_check: Duration::ZERO,
+        first_start: PHASE_TIMEOUT,
+        restart_times: &[],
+    };
 
     async fn observe(&self) -> Result<Observation> {
         self.worker.engine.observe(&self.worker.store.stops()).await
+    }
+
+    async fn replicas(&self) -> Result<BTreeMap<String, u32>> {
+        let survey = self.worker.engine.survey().await?;
+        Ok(survey.into_iter().map(|(name, deployed)| (name, deployed.replicas)).collect())
     }
 
     async fn probe(&self, _service: &str, instances: &[Instance]) -> Result<Probe> {
@@ -187,17 +189,23 @@ impl Runtime for EngineSite<'_> {
         }
     }
 
+    fn is_verified(&self) -> bool {
+        self.task.as_ref().is_some_and(|task| task.goal.options.wait)
+    }
+
+    async fn restore_data(&mut self, application: &mut Application) -> Result<StepResult> {
+        self.worker.restore(application, self.task()?).await
+    }
+
     async fn apply(
         &mut self,
         application: &Application,
         guidance: &Guidance,
     ) -> Result<StepResult> {
         self.has_changed_containers = true;
-        let has_fallback = application.transaction.as_ref().is_some_and(|it| it.fallback.is_some());
-        let role = if has_fallback { Role::Update } else { Role::First };
 
         let is_canceled = self.cancellation(application);
-        let applied = self.worker.engine.apply(&self.task()?.goal, role, guidance, &is_canceled);
+        let applied = self.worker.engine.apply(&self.task()?.goal, guidance, &is_canceled);
         self.judge_step(applied.await).await
     }
 
@@ -207,14 +215,20 @@ impl Runtime for EngineSite<'_> {
         self.judge_step(updated.await).await
     }
 
+    async fn remove(&mut self, services: &BTreeSet<String>) -> Result<StepResult> {
+        self.has_changed_containers = true;
+        self.judge_step(self.worker.engine.remove(&self.task()?.goal, services).await).await
+    }
+
     async fn revert(
         &mut self,
-        application: &Application,
+        fallback: u64,
+        plan: &Plan,
         guidance: &Guidance,
     ) -> Result<StepResult> {
         self.has_changed_containers = true;
-        let reverted = match self.plan_return(application) {
-            Ok(goal) => self.worker.engine.apply(&goal, Role::Return, guidance, &|| false).await,
+        let reverted = match self.return_goal(fallback, plan) {
+            Ok(goal) => self.worker.engine.apply(&goal, guidance, &|| false).await,
             Err(error) => Err(error),
         };
         self.judge_step(reverted).await
@@ -230,12 +244,14 @@ impl Runtime for EngineSite<'_> {
         model
     }
 
-    async fn plan_revisions(
+    async fn translate(
         &mut self,
         application: &Application,
+        current: u64,
         revisions: &[Revision],
+        plan: &Plan,
     ) -> Result<Proposal<Model, Task>> {
-        self.worker.plan_revisions(application, &self.observe().await?, revisions).await
+        self.worker.translate(application, current, revisions, plan).await
     }
 
     fn commit(&self, application: &mut Application) {
@@ -245,6 +261,14 @@ impl Runtime for EngineSite<'_> {
             data.extend(inventory.data_paths());
             application.inventory = isopod_app::Inventory { data, ..inventory.clone() };
         }
+    }
+
+    async fn clean_up(&mut self, application: &Application, conclusion: &Conclusion) {
+        let (Ok(ending) | Err(ending)) = conclusion.message();
+        if let Err(error) = self.worker.keep_output(application, &ending) {
+            self.worker.peer.warn(format!("the release's output is not kept: {}", error.summary()));
+        }
+        self.worker.remove_copies(conclusion.unused_copies.clone()).await;
     }
 
     async fn is_canceled(&self, request_id: &str) -> bool {
@@ -280,6 +304,7 @@ impl Runtime for EngineSite<'_> {
                 tracing::info!(to, "returning to the last good release");
                 peer.note(format_args!("Release {from}  Failed: returning to {to}"));
             }
+            Event::Note(text) | Event::Committed(text) => peer.note(text),
             Event::Warning(text) => peer.warn(text),
         }
     }

@@ -30,12 +30,11 @@ pub(crate) struct Task {
     pub(crate) goal: Goal,
     /// The application's inventory after a success.
     pub(crate) inventory: Option<Inventory>,
-    /// The services that had containers before, and those of them that had ended by themselves.
-    pub(crate) present: BTreeSet<String>,
+    /// Only an earlier isopod has written these, for its return.
+    #[serde(default, skip_serializing)]
+    pub(crate) present: Option<BTreeSet<String>>,
+    #[serde(default, skip_serializing)]
     pub(crate) completed: BTreeSet<String>,
-    /// The services that neither the release nor its return starts.
-    #[serde(default)]
-    pub(crate) left_stopped: BTreeSet<String>,
 }
 
 /// A state to bring the containers to.

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use isopod_app::{
-    Application, Baseline, OnFailure, Outcome, Patience, Release, Scrutiny, ServiceBaseline,
-    ServiceKind, ServiceSummary,
+    Application, Baseline, OnFailure, Origin, Outcome, Patience, Release, Scrutiny,
+    ServiceBaseline, ServiceKind, ServiceSummary,
 };
 
-use crate::verdict::{Health, Instance, Observation, State, healths};
+use crate::verdict::{CRASH_LOOP_RESTARTS, Health, Instance, Observation, State, healths};
 
 /// The time for a service that gives no sign either way.
 const DEFAULT_PATIENCE: Duration = Duration::from_secs(60);
@@ -25,6 +25,8 @@ const CRASH_PATIENCE_ALONE: Duration = Duration::from_secs(5);
 pub struct Findings {
     /// Its instances.
     pub observation: Observation,
+    /// The number of replicas of each service, where the runtime has one. Scaling is no release.
+    pub replicas: BTreeMap<String, u32>,
     /// The services that run, and do not answer their routes.
     pub unreachable: BTreeSet<String>,
     /// Those whose answer was not awaited. They may hang, or only be slow.
@@ -38,6 +40,26 @@ pub struct RuntimeLimits {
     pub starting: Duration,
     /// See [`Patience::unhealthy`]. It is zero if the health check has its own retries.
     pub unhealthy: Duration,
+    /// The same while a release is applied, if the runtime cannot tell "starting" from "unhealthy".
+    pub first_check: Duration,
+    /// The time for which a new service of a first release may keep restarting while that is applied.
+    pub first_start: Duration,
+    /// The times of a crashing instance's first restarts, if they are seconds apart.
+    pub restart_times: &'static [Duration],
+}
+
+impl RuntimeLimits {
+    /// Returns the restarts that go with a time to recover.
+    fn restarts(&self, crashing: Duration) -> u32 {
+        if self.restart_times.is_empty() {
+            return CRASH_LOOP_RESTARTS;
+        }
+
+        // What it waits for may have come up since its last try, so it gets one more.
+        let may_be_waiting = crashing > CRASH_PATIENCE_ALONE;
+        let in_time: u32 = self.restart_times.iter().map(|it| u32::from(*it <= crashing)).sum();
+        in_time + u32::from(may_be_waiting)
+    }
 }
 
 impl Findings {
@@ -176,11 +198,35 @@ pub fn patience(
             starting: limit(limits.starting),
             unhealthy: limit(if may_be_slow { DEFAULT_PATIENCE } else { limits.unhealthy }),
             crashing,
+            restarts: limits.restarts(crashing),
             silent: limit(DEFAULT_PATIENCE),
             unreachable: limit(if may_be_slow { DEFAULT_PATIENCE } else { PATIENCE_WHEN_HEALTHY }),
         }
     };
     release.services.iter().map(|(name, service)| (name.clone(), of(name, service))).collect()
+}
+
+/// Returns the time that each service gets before its release is verified.
+#[must_use]
+pub fn patience_while_applying(
+    release: &Release,
+    baseline: &Baseline,
+    has_fallback: bool,
+    limits: RuntimeLimits,
+) -> BTreeMap<String, Patience> {
+    let mut all = patience(release, baseline, has_fallback, limits);
+    for (name, patience) in &mut all {
+        patience.unhealthy = patience.unhealthy.max(limits.first_check);
+
+        // Giving up early gains nothing then, and it may wait long for its database by restarting.
+        let before = baseline.services.get(name).filter(|_| release.origin == Origin::Up);
+        let has_predecessor = before.is_some_and(|it| it.is_changed && !it.runs.is_empty());
+        if !has_predecessor && !has_fallback {
+            patience.crashing = patience.crashing.max(limits.first_start);
+            patience.restarts = limits.restarts(patience.crashing);
+        }
+    }
+    all
 }
 
 /// Returns the services of a failed release that its return must leave alone.

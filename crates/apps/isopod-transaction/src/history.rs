@@ -135,6 +135,12 @@ pub fn is_usable(release: &Release) -> bool {
     release.is_kept && matches!(release.outcome, Outcome::Good | Outcome::Unchecked)
 }
 
+/// Returns the releases whose definitions a service may have: the last good one, and those after it.
+pub fn possibly_applied(application: &Application) -> &[Release] {
+    let last_good = application.releases.iter().rposition(is_usable);
+    &application.releases[last_good.unwrap_or(0)..]
+}
+
 /// Returns the release to go back to if the next one fails. Call it before that one begins.
 pub fn fallback(application: &Application, healths: &Healths) -> Option<u64> {
     // An application that is down, or that others have replaced, has no state to return to.

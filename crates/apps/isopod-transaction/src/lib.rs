@@ -18,6 +18,8 @@ pub mod baseline;
 pub mod history;
 #[doc(hidden)]
 pub mod machine;
+#[doc(hidden)]
+pub mod plan;
 
 #[doc(hidden)]
 pub use isopod_app::verdict;

@@ -90,7 +90,7 @@ pub use release::{Rollback, find_rollback};
 #[doc(hidden)]
 pub use rollout::is_standby;
 #[doc(hidden)]
-pub use supervision::Supervision;
+pub use supervision::{Supervision, awaited_kind};
 pub use watch::Watcher;
 #[doc(hidden)]
 pub use {probe::route_fault, rollout::last_output, wait::last_check};

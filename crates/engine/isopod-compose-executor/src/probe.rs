@@ -40,14 +40,13 @@ pub(crate) async fn await_reachable(
         let Some(fault) = fault else { return Ok(None) };
 
         let has_check = container.state.health.as_ref().is_some_and(|it| it.status != "none");
-        let patience = executor.patience(&service.name);
-        let default = match has_check {
-            true => GRACE_WHEN_HEALTHY.max(patience.unreachable),
-            false => GRACE_WITHOUT_CHECK.max(patience.silent),
+        let default = match executor.patience(&service.name) {
+            Some(patience) => patience.for_routes(has_check),
+            None if has_check => GRACE_WHEN_HEALTHY,
+            None => GRACE_WITHOUT_CHECK,
         };
         let grace = service.duration("deploy.update_config.monitor").unwrap_or_default();
-        let is_late = began.elapsed() > grace.max(default)
-            || limits.deadline.is_some_and(|deadline| Instant::now() > deadline);
+        let is_late = began.elapsed() > grace.max(default) || limits.is_late();
         if is_late || !container.state.running {
             return Ok(Some(fault));
         }

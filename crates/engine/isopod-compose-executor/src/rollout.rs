@@ -9,6 +9,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use isopod_base::lock;
+use isopod_client::api::apps::ServiceKind;
 use isopod_client::api::{LogOptions, RemoveOptions, optional};
 use isopod_client::{Client, Payload, segment};
 use isopod_compose::{Condition, Node, Service, service_of};
@@ -23,7 +24,8 @@ use crate::execute::Executor;
 use crate::hooks;
 use crate::pre_start::PreStart;
 use crate::probe::await_reachable;
-use crate::wait::{Limits, judge, last_check, pause};
+use crate::supervision::Watch;
+use crate::wait::{Limits, last_check, meets, pause};
 
 /// The end of a standby name. No service's container has it, unless by its `container_name`.
 const STANDBY_SUFFIX: &str = ".standby";
@@ -288,7 +290,7 @@ async fn await_health(
 ) -> Result<Option<String>> {
     let began = Instant::now();
     let monitor = service.duration("deploy.update_config.monitor");
-    let patience = executor.patience(&service.name);
+    let mut watch = Watch::new(executor, &service.name, ServiceKind::Server);
     let mut restarts = 0;
     let mut running_since = began;
 
@@ -303,18 +305,21 @@ async fn await_health(
             restarts = container.restart_count;
             running_since = Instant::now();
         }
-        // It may be waiting, by restarting, for a database that the same release has replaced.
-        let is_hopeless = has_crashed && began.elapsed() >= patience.crashing;
+        if let Some(problem) = watch.as_mut().and_then(|it| it.failure(&container))
+            && !limits.is_late()
+        {
+            break problem;
+        }
 
-        let is_patient = began.elapsed() < patience.unhealthy;
-        match judge(state, Condition::Started, is_patient) {
+        let is_hopeless = has_crashed && watch.is_none();
+        match meets(state, Condition::Started, watch.is_some()) {
             Err(reason) => break reason,
             // A restart policy would hide that it crashes.
             _ if is_hopeless && state.restarting => break format!("exited ({})", state.exit_code),
             _ if is_hopeless => break "exited and was restarted".to_owned(),
             Ok(Some(_)) if running_since.elapsed() >= period => return Ok(None),
             _ if limits.is_canceled() => return Err(Error::Canceled),
-            _ if limits.deadline.is_some_and(|deadline| Instant::now() > deadline) => {
+            _ if limits.is_late() => {
                 break format!("was not ready in time{}", last_check(state));
             }
             _ => pause(began).await,

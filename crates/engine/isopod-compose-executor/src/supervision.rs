@@ -1,18 +1,20 @@
 //! The parts of an executor that only a server's release transaction uses.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use isopod_client::api::apps::Patience;
+use isopod_base::times::Timestamp;
+use isopod_client::api::apps::verdict::{Check, Judgement, State};
+use isopod_client::api::apps::{Patience, ServiceKind};
 use isopod_client::api::{RemoveOptions, optional};
-use isopod_compose::{Service, Step, service_of};
+use isopod_compose::{Condition, Service, Step, service_of};
+use isopod_docker_types::ContainerInspect;
+use isopod_engine_diagnosis::instance_of;
 
 use crate::error::{Error, Result};
 use crate::execute::Executor;
 use crate::observe::{Labeled, containers};
-
-/// The restarts after which a container may count as crashing.
-const CRASH_LOOP_RESTARTS: i64 = 3;
+use crate::wait::last_check;
 
 /// Options that make an executor stricter than Compose.
 #[derive(Clone, Debug, Default)]
@@ -25,9 +27,7 @@ pub struct Supervision {
     pub skips_pre_start: bool,
     /// Recreates containers that never started, since an interrupted plan may not have finished them.
     pub renews_unstarted: bool,
-    /// The time after which a wait for a container that keeps restarting fails.
-    pub crash_loop_limit: Option<Duration>,
-    /// The time that each service gets to become ready, where that is longer than Compose's.
+    /// The time that each service gets to become ready. Compose's own rules hold for any other.
     pub patience: BTreeMap<String, Patience>,
     /// The services whose containers are not created, replaced, started or waited for.
     pub untouched: BTreeSet<String>,
@@ -38,31 +38,70 @@ pub struct Supervision {
     pub outlasts_failures: bool,
 }
 
-/// Tells a container that keeps crashing from one that waits for its database by restarting.
-pub(crate) struct CrashLoop {
-    began: Instant,
-    first_count: Option<i64>,
-    limit: Option<Duration>,
+/// Returns the kind as which a service is judged while others wait for it to meet a condition.
+#[must_use]
+pub fn awaited_kind(condition: Condition) -> ServiceKind {
+    match condition {
+        Condition::Completed => ServiceKind::Job,
+        Condition::Started | Condition::Healthy => ServiceKind::Server,
+    }
 }
 
-impl CrashLoop {
-    pub(crate) fn new(executor: &Executor<'_>, service: &str) -> Self {
-        let patience = executor.patience(service).crashing;
-        let limit = executor.supervision.crash_loop_limit.map(|limit| limit.max(patience));
-        Self { began: Instant::now(), first_count: None, limit }
+/// Asks the release's verdict about a container that a plan waits for.
+pub(crate) struct Watch {
+    kind: ServiceKind,
+    patience: Patience,
+    began: Instant,
+    /// The restarts before the wait, which do not count.
+    earlier_restarts: Option<u32>,
+    /// Those since then, at the last look.
+    restarts: u32,
+}
+
+impl Watch {
+    /// Returns `None` outside a release.
+    pub(crate) fn new(executor: &Executor<'_>, service: &str, kind: ServiceKind) -> Option<Self> {
+        Some(Self {
+            kind,
+            patience: executor.patience(service)?,
+            began: Instant::now(),
+            earlier_restarts: None,
+            restarts: 0,
+        })
     }
 
-    /// Notes a container's restart count, and reports whether to give up on it.
-    pub(crate) fn is_hopeless(&mut self, count: i64) -> bool {
-        let restarts = count - *self.first_count.get_or_insert(count);
-        restarts >= CRASH_LOOP_RESTARTS && self.limit.is_some_and(|it| self.began.elapsed() > it)
+    /// Returns the problem of a container that has failed.
+    pub(crate) fn failure(&mut self, container: &ContainerInspect) -> Option<String> {
+        let mut instance = instance_of(container, &BTreeSet::new(), Timestamp::now());
+        if let Check::Failing(last) | Check::Starting(last) = &mut instance.check {
+            *last = last_check(&container.state);
+        }
+
+        let earlier = *self.earlier_restarts.get_or_insert(instance.restarts);
+        instance.restarts = instance.restarts.saturating_sub(earlier);
+        // The pause before a restart may fall between two looks.
+        let has_restarted =
+            std::mem::replace(&mut self.restarts, instance.restarts) < instance.restarts;
+        let was_missed = has_restarted && matches!(instance.state, State::Running(_));
+        if was_missed {
+            instance.state = State::Restarting(container.state.exit_code);
+        } else if instance.state == State::Stopped(None) {
+            instance.state = State::Pending;
+        }
+
+        match instance.judge(self.kind, &self.patience, self.began.elapsed()) {
+            // The new run has reset the exit code.
+            Judgement::Failed(_) if was_missed => Some("keeps restarting".to_owned()),
+            Judgement::Failed(problem) => Some(problem),
+            _ => None,
+        }
     }
 }
 
 impl Executor<'_> {
     /// Returns the patience that a release has with a service. Compose has none.
-    pub(crate) fn patience(&self, service: &str) -> Patience {
-        self.supervision.patience.get(service).copied().unwrap_or_default()
+    pub(crate) fn patience(&self, service: &str) -> Option<Patience> {
+        self.supervision.patience.get(service).copied()
     }
 
     /// Reports whether a step would bring up or wait for a container of [`Supervision::untouched`].

@@ -10,7 +10,7 @@ use isopod_docker_types::ContainerState;
 use crate::error::{Error, Result};
 use crate::event::{Event, Object, Status};
 use crate::execute::Executor;
-use crate::supervision::CrashLoop;
+use crate::supervision::{Watch, awaited_kind};
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
@@ -29,6 +29,10 @@ pub(crate) struct Limits<'a> {
 impl Limits<'_> {
     pub(crate) fn is_canceled(self) -> bool {
         self.canceled.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_late(self) -> bool {
+        self.deadline.is_some_and(|deadline| Instant::now() > deadline)
     }
 
     /// Completes once the plan is canceled.
@@ -50,13 +54,17 @@ pub(crate) async fn wait(
     for name in containers {
         let began = Instant::now();
         let mut explain_at = Some(began + EXPLAIN_AFTER);
-        let mut crash_loop = CrashLoop::new(executor, service);
+        let mut watch = Watch::new(executor, service, awaited_kind(condition));
         for attempt in 0_u64.. {
             let container = executor.client.containers().inspect(name).await?;
-            let is_crashing = crash_loop.is_hopeless(container.restart_count);
+            let is_late = limits.is_late();
+            let failure = watch.as_mut().and_then(|it| it.failure(&container)).filter(|_| !is_late);
             let state = container.state;
-            let is_patient = began.elapsed() < executor.patience(service).unhealthy;
-            match judge(&state, condition, is_patient) {
+            let progress = match (meets(&state, condition, watch.is_some()), failure) {
+                (Ok(None), Some(problem)) => Err(problem),
+                (progress, _) => progress,
+            };
+            match progress {
                 Ok(Some(status)) => {
                     executor.status(Object::Container, name, status);
                     break;
@@ -80,17 +88,14 @@ pub(crate) async fn wait(
                     return Err(Error::Failed(format!("{heading}container {name} {reason}")));
                 }
                 Ok(None) if limits.is_canceled() => return Err(Error::Canceled),
-                Ok(None) if limits.deadline.is_some_and(|deadline| Instant::now() > deadline) => {
+                Ok(None) if is_late => {
                     return Err(Error::Failed(format!(
                         "{}timeout waiting for container {name}{}",
                         timeout_heading(executor),
                         last_check(&state)
                     )));
                 }
-                // A job may retry for as long as its restart policy allows.
-                Ok(None) if is_crashing && condition != Condition::Completed => {
-                    return Err(Error::Failed(format!("container {name} keeps restarting")));
-                }
+
                 Ok(None) if attempt == 0 => {
                     executor.reporter.report(Event::Waiting(name, condition))
                 }
@@ -137,11 +142,11 @@ fn timeout_heading(executor: &Executor<'_>) -> String {
 }
 
 /// Returns the status that meets the condition, `None` to keep waiting, or why it cannot be met.
-/// A caller that `is_patient` keeps waiting for an unhealthy container.
-pub(crate) fn judge(
+/// Compose gives up on an unhealthy container. If that `is_watched`, its release decides instead.
+pub(crate) fn meets(
     state: &ContainerState,
     condition: Condition,
-    is_patient: bool,
+    is_watched: bool,
 ) -> std::result::Result<Option<Status>, String> {
     let health = state
         .health
@@ -155,7 +160,7 @@ pub(crate) fn judge(
         (Condition::Completed, _) => Ok(None),
         _ if !state.running || state.restarting => Ok(None),
         (_, Some("healthy")) => Ok(Some(Status::Healthy)),
-        (_, Some("unhealthy")) if !is_patient => Err(format!("is unhealthy{}", last_check(state))),
+        (_, Some("unhealthy")) if !is_watched => Err(format!("is unhealthy{}", last_check(state))),
         (_, Some(_)) => Ok(None),
         (Condition::Started, None) => Ok(Some(Status::Running)),
         (Condition::Healthy, None) => Err("has no healthcheck configured".to_owned()),

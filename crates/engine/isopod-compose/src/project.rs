@@ -133,8 +133,8 @@ impl Project {
     /// Reports whether services wait for this condition, and all of them with `required: false`.
     #[must_use]
     pub fn is_optional(&self, service: &str, condition: Condition) -> bool {
-        let required = self.waiting_for(service, condition).map(|dependency| dependency.required);
-        condition != Condition::Started && required.max() == Some(false)
+        condition != Condition::Started
+            && Dependency::are_optional(self.waiting_for(service, condition))
     }
 
     fn waiting_for(&self, service: &str, condition: Condition) -> impl Iterator<Item = Dependency> {
@@ -336,5 +336,13 @@ impl Service {
             "refresh" => self.duration("pull_refresh_after"),
             policy => parse_duration(policy.strip_prefix("every_")?),
         }
+    }
+}
+
+impl Dependency {
+    /// Reports whether a service with these dependencies on it may fail: it has some, and none is required.
+    #[doc(hidden)]
+    pub fn are_optional(all: impl Iterator<Item = Self>) -> bool {
+        all.map(|dependency| dependency.required).max() == Some(false)
     }
 }

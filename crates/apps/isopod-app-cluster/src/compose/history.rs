@@ -169,16 +169,18 @@ impl History {
         self.unsaved.insert(number);
     }
 
-    /// Notes that a service of the current release is a one-off task, if no other has run since.
-    pub(super) fn note_completed(&mut self, name: &str) {
-        let last = self.application.releases.last_mut();
-        if let Some(release) = last.filter(|release| release.outcome == Outcome::Good)
-            && let Some(services) = self.models.get_mut(&release.number)
-            && let Some(service) = services.get_mut(name).filter(|it| !it.has_completed)
-        {
-            service.has_completed = true;
-            release.services.entry(service.service.clone()).and_modify(|it| it.is_job = true);
-            self.unsaved.insert(release.number);
+    /// Marks the services in the models that the record has come to know as jobs.
+    pub(super) fn copy_job_marks(&mut self) {
+        for release in &self.application.releases {
+            for service in
+                self.models.get_mut(&release.number).into_iter().flat_map(Services::values_mut)
+            {
+                let is_job = release.services.get(&service.service).is_some_and(|it| it.is_job);
+                if is_job && !service.is_job() && service.controller()["kind"] != "CronJob" {
+                    service.has_completed = true;
+                    self.unsaved.insert(release.number);
+                }
+            }
         }
     }
 

@@ -6,7 +6,7 @@
 pub(super) mod data;
 mod data_job;
 mod domains;
-mod observe;
+pub(super) mod observe;
 pub(crate) mod output;
 mod overview;
 mod planning;
@@ -20,18 +20,17 @@ mod ticket;
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use anyhow::{Context, Result, ensure};
-use isopod_app_service::{self as service, Deployment, RollbackRequest, VariablePlan};
-use isopod_base::times::Timestamp;
-use isopod_client::api::apps::{self, Operation, Outcome, Release, Source, VariableUpdate};
-use isopod_command::output::{stderr, stdout};
+use anyhow::Result;
+use isopod_app_service::{self as service, Deployment, Requester, RollbackRequest, StandIn};
+use isopod_client::api::apps::{self, Operation, Source, VariableUpdate};
+use isopod_command::output::stdout;
 use isopod_compose::Project;
 use isopod_kube_client::{Client, Query};
 use isopod_kube_compose::Application;
 
 use super::history::{History, Services};
 use super::rollout::Options;
-use super::{Interrupted, lock, variables, warn};
+use super::{Interrupted, lock, variables};
 use crate::engine::Engine;
 use crate::server::Connection;
 pub(super) use domains::check as check_domains;
@@ -150,8 +149,8 @@ pub(crate) async fn submit(
     };
     ticket::follow(client, &id).await?;
     // Another command may have got the lock before the server, and finished the release.
-    let release = find(client, query, &id).await?;
-    service::recorded_result(&release).map_err(anyhow::Error::msg)
+    let releases = History::read(client, query).await?.application.releases;
+    service::recorded_result(&releases, &id).map_err(anyhow::Error::msg)
 }
 
 /// Makes a release in this process, for a server that keeps other commands away by itself.
@@ -170,16 +169,12 @@ pub(crate) async fn deploy(
 /// Makes the release that is under way fail, and waits for the return.
 pub(crate) async fn cancel(client: &Client, project: &str, query: &Query) -> Result<()> {
     let history = History::read(client, query).await?;
-    let application = &history.application;
-    let open = application.releases.last().filter(|_| application.transaction.is_some());
-    let release = open.with_context(|| format!("no release of {project} is under way"))?;
+    let release = service::open_release(&history.application).map_err(anyhow::Error::msg)?;
     history.cancel(client, &release.request_id).await?;
 
-    lock::hold(client, project, query, "rollback", recover(client, query)).await?;
-    let number = release.number;
-    let has_failed = find(client, query, &release.request_id).await?.outcome == Outcome::Failed;
-    ensure!(has_failed, "release {number} was done before it was canceled");
-    Ok(writeln!(stdout(), "Release {number}  Canceled")?)
+    let after = lock::hold(client, project, query, "rollback", recover(client, query)).await?;
+    let ending = service::recorded_cancellation(&after.application, release.number);
+    Ok(writeln!(stdout(), "{}", ending.map_err(anyhow::Error::msg)?)?)
 }
 
 /// Returns the history with a new transaction that is not saved yet, and the ID of its request.
@@ -191,11 +186,11 @@ async fn begin(
     options: &Options,
 ) -> Result<Option<(History, String)>> {
     let mut history = recover(client, query).await?;
-    planning::note_completed(client, &mut history).await?;
     let mut application = history.application.clone();
     let mut site = ClusterSite::new(client, &mut history, options);
     let findings = service::assess(&mut site, &mut application).await?;
     site.history.application.clone_from(&application);
+    site.history.copy_job_marks();
 
     let proposal = match request {
         Request::Up(change) => {
@@ -223,28 +218,26 @@ async fn begin(
         Request::Data(rollback) => Some(data::propose(client, &site, options, *rollback).await?),
         Request::Variables(change) => {
             let stand_in = stand_in(change, site.history).await?;
-            match service::plan_variables(&mut site, &application, change.update, stand_in).await? {
-                VariablePlan::Release(proposal) => Some(*proposal),
-                VariablePlan::Stored(note) => writeln!(stderr(), "{note}").map(|()| None)?,
-            }
+            service::plan_variables(&mut site, &application, &findings, change.update, stand_in)
+                .await?
         }
     };
-    let Some(mut proposal) = proposal else { return Ok(None) };
+    let Some(proposal) = proposal else { return Ok(None) };
 
-    let apps::Request { id, mut author, .. } = apps::request(request.command(), Operation::Lock);
-    author.time = Timestamp::now().rfc3339();
-    proposal.release.request_id.clone_from(&id);
-    proposal.release.author = author;
-    service::begin(&mut site, &mut application, &findings, proposal).await?;
+    let requester = requester(request.command());
+    let id = requester.id.clone();
+    service::begin(&mut site, &mut application, &findings, proposal, requester).await?;
     history.application = application;
     Ok(Some((history, id)))
 }
 
-/// Returns the client's project as a source, with the running services that it reproduces.
-async fn stand_in(
-    change: &VariableChange<'_>,
-    history: &History,
-) -> Result<Option<(Source, BTreeSet<String>)>> {
+fn requester(command: &str) -> Requester {
+    let apps::Request { id, author, .. } = apps::request(command, Operation::Lock);
+    Requester { id, author }
+}
+
+/// Converts the project that the client has sent for a release without a source.
+async fn stand_in(change: &VariableChange<'_>, history: &History) -> Result<Option<StandIn>> {
     let VariableChange { update, connection, engine } = change;
     let source = update.stand_in.as_ref().and_then(|stand_in| stand_in.source.clone());
     let Some(source) = source.filter(|_| history.application.current.is_some()) else {
@@ -260,19 +253,7 @@ async fn stand_in(
 /// the caller's.
 async fn recover(client: &Client, query: &Query) -> Result<History> {
     let mut history = History::read(client, query).await?;
-    if history.application.transaction.is_some() {
-        writeln!(stderr(), "Finishing the previous release first")?;
-        match site::finish(client, &mut history).await {
-            Err(error) if history.application.transaction.is_some() => return Err(error),
-            Err(error) => warn(format!("{error:#}")),
-            Ok(()) => {}
-        }
-    }
+    let mut application = history.application.clone();
+    service::recover(&mut ClusterSite::resuming(client, &mut history), &mut application).await?;
     Ok(history)
-}
-
-async fn find(client: &Client, query: &Query, request_id: &str) -> Result<Release> {
-    let releases = History::read(client, query).await?.application.releases;
-    let own = releases.into_iter().find(|release| release.request_id == request_id);
-    own.context("the release's outcome is unknown: see `isopod releases`")
 }

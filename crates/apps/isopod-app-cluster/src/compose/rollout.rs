@@ -1,5 +1,7 @@
 //! Applies a project's services in the order of `depends_on`, and waits for them.
 
+mod watch;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io::Write;
@@ -8,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_service::Guidance;
 use isopod_command::output::{align, sanitize, stdout};
-use isopod_compose::Condition;
+use isopod_compose::{Condition, Dependency};
 use isopod_kube_client::{Client, Key, Object, Patch, Query, Resource};
 use isopod_kube_compose::{Application, Component, PROJECT_LABEL};
 use isopod_kube_diagnosis::Finding;
@@ -17,6 +19,7 @@ use isopod_kube_workload::extension::RUN_ONCE;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use self::watch::Watch;
 use super::super::manifests::label;
 use super::super::{MANAGER, jobs, lifecycle, logs, readiness};
 use super::model::ControllerSpec;
@@ -27,10 +30,8 @@ use crate::causes::{self, Kubectl};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time for which a service must stay ready. A program that fails at once is ready for a moment.
 const SETTLING_TIME: Duration = Duration::from_secs(1);
-/// The restarts after which a service counts as failed. The fourth comes after about 70 s.
-const RESTARTS_MAX: i64 = 4;
-/// The times at which a node restarts a container that always crashes at once.
-const RESTART_TIMES_S: [u64; 4] = [0, 10, 30, 70];
+/// The restarts that a service gets outside a release. The fourth comes after about 70 s.
+const RESTARTS_MAX: u32 = 4;
 /// The time for which a published port may stay unavailable, or outside a release an image.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -48,16 +49,10 @@ pub(crate) struct Options {
     #[serde(default)]
     pub(crate) is_timeout_given: bool,
     pub(super) port_patience: Duration,
-    pub(super) restarts_max: i64,
+    pub(super) restarts_max: u32,
     pub(crate) kubectl: Kubectl,
     /// Whether the pods of a failed service stay, so that the user can ask for their logs.
     pub(crate) keeps_failed_pods: bool,
-    /// Whether the other services go on after one has failed.
-    #[serde(skip)]
-    outlasts_failures: bool,
-    /// The time for which a pod may lack its image, or fail to create its container.
-    #[serde(skip)]
-    start_patience: Option<Duration>,
 }
 
 impl Default for Options {
@@ -76,39 +71,13 @@ impl Options {
             restarts_max: RESTARTS_MAX,
             kubectl: Kubectl::of(address),
             keeps_failed_pods: true,
-            outlasts_failures: false,
-            start_patience: None,
         }
     }
 
-    /// Returns the settings for one service, which the rollout has `waited` for.
-    fn with_patience(&self, component: &Component, guidance: &Guidance, waited: Duration) -> Self {
-        let Some(patience) = guidance.patience.get(&component.name) else { return self.clone() };
-        let stops_first = controller(component)["spec"]["strategy"]["type"] == "Recreate";
-        let restarts_max = match restarts_within(patience.crashing) {
-            _ if waited < patience.crashing => i64::MAX,
-            // It has nothing to wait for, and its site is down until the return.
-            1 if stops_first => 1,
-            // What it waits for may have come up since its last try, so it gets one more.
-            restarts => self.restarts_max.max(restarts + 1),
-        };
-        Self {
-            port_patience: self.port_patience.max(patience.silent),
-            restarts_max,
-            start_patience: Some(patience.silent),
-            ..self.clone()
-        }
-    }
-
-    /// Returns the settings of the return after a failure, whose very cause may be a time-out.
+    /// Returns the settings of the return after a failure. Its pods stay if they fail.
     pub(super) fn for_return(&self) -> Self {
-        Self { kubectl: self.kubectl.clone(), outlasts_failures: true, ..Self::default() }
+        Self { kubectl: self.kubectl.clone(), ..Self::default() }
     }
-}
-
-/// Returns the number of restarts that a crashing container gets in a time, up to [`RESTARTS_MAX`].
-fn restarts_within(time: Duration) -> i64 {
-    RESTART_TIMES_S.iter().map(|at_s| i64::from(*at_s <= time.as_secs())).sum()
 }
 
 /// Creates the namespace and the claims, after checking that nothing is in the way.
@@ -195,10 +164,9 @@ pub(super) async fn deploy(
     options: &Options,
     guidance: &Guidance,
 ) -> Result<()> {
-    let limits = guidance.patience.values().map(|patience| patience.starting);
-    let timeout = limits.fold(options.timeout, Duration::max);
+    let timeout = guidance.timeout.unwrap_or(options.timeout);
     let mut withheld = BTreeMap::new();
-    let mut applied_at = BTreeMap::new();
+    let mut watch = Watch::new(application, options, guidance);
     let mut refusal = None;
     let (began, mut stages) = (Instant::now(), BTreeMap::<&str, Stage>::new());
     let (mut ready_since, mut finished) = (BTreeMap::new(), BTreeSet::new());
@@ -212,7 +180,7 @@ pub(super) async fn deploy(
                 continue;
             }
             if !stages.contains_key(name) {
-                let is_met = |it: &isopod_compose::Dependency| {
+                let is_met = |it: &Dependency| {
                     stages.get(it.service.as_str()).is_some_and(|stage| stage.meets(it.condition))
                 };
                 if guidance.finished.contains(name) {
@@ -222,10 +190,9 @@ pub(super) async fn deploy(
                     match apply(client, component, query).await {
                         Ok(objects) => {
                             withheld.insert(name, objects);
-                            applied_at.insert(name, Instant::now());
                             stages.insert(name, Stage::Applied);
                         }
-                        Err(error) if options.outlasts_failures => {
+                        Err(error) if guidance.outlasts_failures => {
                             refusal.get_or_insert(error);
                             stages.insert(name, Stage::Failed);
                             finished.insert(name);
@@ -248,12 +215,11 @@ pub(super) async fn deploy(
                 continue;
             }
 
-            let patient = options.with_patience(component, guidance, applied_at[name].elapsed());
-            let stage = observe(client, component, &pods, &patient).await?;
+            let stage = watch.stage(client, component, &pods).await?;
             if stages.insert(name, stage) != Some(stage) {
                 tracing::debug!(service = name, ?stage, "a service has reached a stage");
             }
-            let is_outlasted = stage == Stage::Failed && options.outlasts_failures;
+            let is_outlasted = stage == Stage::Failed && guidance.outlasts_failures;
             if matches!(stage, Stage::Ready | Stage::Completed) || is_outlasted {
                 for object in withheld.remove(name).unwrap_or_default() {
                     apply_object(client, object).await?;
@@ -263,8 +229,13 @@ pub(super) async fn deploy(
             let is_settled = stage.is_settled(ready_since.entry(name).or_default(), Instant::now());
             if stage == Stage::Failed {
                 let cause = explain(client, component, query, options).await;
-                let message = format!("{name} failed{cause}");
-                ensure!(is_outlasted || is_optional(application, component), "{message}");
+                let message = match began.elapsed() > timeout {
+                    true => format!("{name} is not ready after {} s{cause}", timeout.as_secs()),
+                    false => format!("{name} failed{cause}"),
+                };
+                let is_optional =
+                    Dependency::are_optional(dependents(application, component).cloned());
+                ensure!(is_outlasted || is_optional, "{message}");
                 warn(message);
             } else if stage.meets(goal) && is_settled {
                 let state = match stage {
@@ -304,7 +275,7 @@ pub(super) async fn deploy(
 fn dependents<'a>(
     application: &'a Application,
     component: &'a Component,
-) -> impl Iterator<Item = &'a isopod_compose::Dependency> {
+) -> impl Iterator<Item = &'a Dependency> {
     let all = application.services.iter().flat_map(|other| &other.dependencies);
     all.filter(|dependency| dependency.service == component.name)
 }
@@ -318,10 +289,6 @@ fn goal(application: &Application, component: &Component) -> Condition {
     } else {
         Condition::Healthy
     }
-}
-
-fn is_optional(application: &Application, component: &Component) -> bool {
-    dependents(application, component).map(|dependency| dependency.required).max() == Some(false)
 }
 
 pub(crate) fn controller(component: &Component) -> &Value {
@@ -426,61 +393,6 @@ pub(super) fn final_exit_code(pod: &Value) -> Option<i64> {
     pod["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"].as_i64()
 }
 
-async fn observe(
-    client: &Client,
-    component: &Component,
-    pods: &[Value],
-    options: &Options,
-) -> Result<Stage> {
-    // No run is a verdict on a release.
-    if is_scheduled(component) {
-        return Ok(Stage::Ready);
-    }
-
-    let applied = controller(component);
-    let object = client.get(&resource_of(applied)?, &applied.key()).await?;
-    let is_job = object["kind"] == "Job";
-    let current = Vec::from_iter(pods.iter().filter(|pod| is_current(pod, &object)));
-    let statuses = || current.iter().map(|pod| &pod["status"]["containerStatuses"][0]);
-    let is_ready = match is_job {
-        true => object["status"]["ready"].int() > 0,
-        false => readiness::is_ready(&object),
-    };
-    let completed = current.iter().filter(|pod| final_exit_code(pod) == Some(0)).count();
-    let running = statuses().filter(|status| status["ready"] == true).count();
-    let is_ready = is_ready || completed > 0 && completed + running == current.len();
-
-    // As on the engine, a restart policy may repeat a command that succeeds, unless it should serve.
-    let is_server = published(component).next().is_some()
-        || component.objects.iter().any(|it| it["kind"] == "Ingress");
-    let has_check = applied.pointer("/spec/template/spec/containers/0/readinessProbe").is_some();
-    if !is_server && !has_check && !current.is_empty() && statuses().all(rests_after_success) {
-        return Ok(Stage::Ready);
-    }
-
-    let is_deaf = |pod| closed_port(pod).is_some_and(|(_, time)| time > options.port_patience);
-    let has_failed = current.iter().any(|pod| is_failing(pod, options) || is_deaf(pod));
-
-    Ok(if object.is_condition_true("Complete") || completed > 0 && completed == current.len() {
-        Stage::Completed
-    } else if object.is_condition_true("Failed") || has_failed {
-        Stage::Failed
-    } else if is_ready {
-        Stage::Ready
-    } else if !current.is_empty() && statuses().all(|status| status["state"]["running"].is_object())
-    {
-        Stage::Started
-    } else {
-        Stage::Applied
-    })
-}
-
-/// Returns whether a container has exited with 0, and waits for its restart.
-fn rests_after_success(status: &Value) -> bool {
-    status["state"]["waiting"]["reason"] == "CrashLoopBackOff"
-        && status["lastState"]["terminated"]["exitCode"] == 0
-}
-
 /// Returns whether a pod was made from a controller's present template.
 pub(super) fn is_current(pod: &Value, controller: &Value) -> bool {
     let template = &controller["spec"]["template"];
@@ -506,24 +418,6 @@ fn closed_port(pod: &Value) -> Option<(i64, Duration)> {
     let started = status["state"]["running"]["startedAt"].seconds()?;
     let seconds = isopod_base::times::Timestamp::now().seconds().saturating_sub(started).max(0);
     (status["started"] != true).then(|| (port, Duration::from_secs(seconds.unsigned_abs())))
-}
-
-fn is_failing(pod: &Value, options: &Options) -> bool {
-    if let Some(code) = final_exit_code(pod) {
-        return code != 0;
-    }
-
-    let status = &pod["status"]["containerStatuses"][0];
-    match status["state"]["waiting"]["reason"].text() {
-        "CrashLoopBackOff" => status["restartCount"].int() >= options.restarts_max,
-        "InvalidImageName" | "ErrImageNeverPull" => true,
-        "ImagePullBackOff" | "CreateContainerError" | "CreateContainerConfigError" => {
-            let started_s = pod["status"]["startTime"].seconds().unwrap_or(i64::MAX);
-            let age_s = isopod_base::times::Timestamp::now().seconds().saturating_sub(started_s);
-            age_s > options.start_patience.unwrap_or(PATIENCE).as_secs().cast_signed()
-        }
-        _ => false,
-    }
 }
 
 async fn current(client: &Client, component: &Component) -> Option<Value> {
@@ -690,36 +584,8 @@ async fn await_ports(client: &Client, service: &Value) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use isopod_client::api::apps::Patience;
 
     use super::*;
-
-    #[test]
-    fn a_crashing_pod_gets_a_try_after_its_patience_unless_its_site_is_down() {
-        let options = Options { restarts_max: 2, ..Options::default() };
-        for (strategy, patience_s, waited_s, expected) in [
-            ("Recreate", 5, 4, i64::MAX),
-            ("Recreate", 5, 5, 1),
-            ("RollingUpdate", 5, 5, 2),
-            ("Recreate", 20, 20, 3),
-            ("Recreate", 60, 60, 4),
-        ] {
-            let component = Component {
-                name: "web".to_owned(),
-                object_name: "web".to_owned(),
-                objects: vec![json!({"spec": {"strategy": {"type": strategy}}})],
-                dependencies: Vec::new(),
-            };
-            let patience =
-                Patience { crashing: Duration::from_secs(patience_s), ..Patience::default() };
-            let mut guidance = Guidance::default();
-            guidance.patience.insert("web".to_owned(), patience);
-
-            let patient =
-                options.with_patience(&component, &guidance, Duration::from_secs(waited_s));
-            assert_eq!(patient.restarts_max, expected, "{strategy}, {patience_s} s, {waited_s} s");
-        }
-    }
 
     #[test]
     fn readiness_counts_only_without_interruption() {

@@ -56,7 +56,7 @@ pub(super) async fn reinstate<R: Runtime>(
     let mut staying = BTreeSet::new();
     for name in victims {
         let services = BTreeSet::from([name.clone()]);
-        let patience = guidance.patience.clone();
+        let patience = baseline::patience(failed, &baseline, true, R::LIMITS);
         let watch =
             Watch { release: failed, baseline: &baseline, patience, services, is_new: false };
         let works = matches!(watch.run(site).await?, Outcome::Works(_));

@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use isopod_app::{
-    Application, PendingVariables, Release, ServiceSummary, Source, StoredVariables,
+    Action, Application, PendingVariables, Plan, Release, ServiceSummary, Source, StoredVariables,
     VariableChanges, Variables,
 };
 use isopod_app_service::{
-    Error, Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult, Store, stays_at_rest,
+    Conclusion, Error, Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult, Store,
 };
 use isopod_compose::Project;
 use isopod_transaction::baseline::RuntimeLimits;
+use isopod_transaction::plan::EarlierJournal;
 use isopod_transaction::verdict::{Check, Instance, Observation, State};
 
 /// The time after which a `slow` program is healthy, and a `glacial` one.
@@ -67,6 +68,8 @@ pub(crate) struct Fake {
     /// The number of steps after which the site is lost.
     pub(crate) steps_left: Cell<Option<u32>>,
     pub(crate) is_canceling: bool,
+    /// The end of the last transaction.
+    pub(crate) conclusion: Option<Conclusion>,
 }
 
 impl Definition {
@@ -219,6 +222,10 @@ impl Store for Fake {
         self.effect(|fake| fake.work = work)
     }
 
+    fn earlier_journal(&self) -> EarlierJournal {
+        EarlierJournal::default()
+    }
+
     async fn source(&self, id: &str) -> Result<Option<Source>, Fault> {
         Ok(self.sources.get(id).cloned())
     }
@@ -251,13 +258,35 @@ impl Store for Fake {
 
 impl Runtime for Fake {
     const INSTANCE: &'static str = "container";
-    const LIMITS: RuntimeLimits =
-        RuntimeLimits { starting: Duration::from_secs(600), unhealthy: Duration::ZERO };
+    const TELLS_EXIT_FROM_STOP: bool = false;
+    const LIMITS: RuntimeLimits = RuntimeLimits {
+        starting: Duration::from_secs(600),
+        unhealthy: Duration::ZERO,
+        first_check: Duration::ZERO,
+        first_start: Duration::ZERO,
+        restart_times: &[],
+    };
 
     async fn observe(&self) -> Result<Observation, Fault> {
         self.step()?;
         let all = self.containers.iter();
         Ok(all.map(|(name, it)| (name.clone(), vec![self.instance(name, it)])).collect())
+    }
+
+    async fn replicas(&self) -> Result<BTreeMap<String, u32>, Fault> {
+        Ok(self.containers.keys().map(|name| (name.clone(), 1)).collect())
+    }
+
+    fn is_verified(&self) -> bool {
+        true
+    }
+
+    async fn restore_data(&mut self, _: &mut Application) -> Result<StepResult, Fault> {
+        Ok(Ok(()))
+    }
+
+    async fn clean_up(&mut self, _: &Application, conclusion: &Conclusion) {
+        self.conclusion = Some(conclusion.clone());
     }
 
     async fn probe(&self, service: &str, _: &[Instance]) -> Result<Probe, Fault> {
@@ -299,16 +328,19 @@ impl Runtime for Fake {
         self.step().map(Ok)
     }
 
+    async fn remove(&mut self, services: &BTreeSet<String>) -> Result<StepResult, Fault> {
+        self.effect(|fake| fake.containers.retain(|name, _| !services.contains(name))).map(Ok)
+    }
+
     async fn revert(
         &mut self,
-        application: &Application,
+        fallback: u64,
+        plan: &Plan,
         _: &Guidance,
     ) -> Result<StepResult, Fault> {
-        let open = application.transaction.as_ref().unwrap();
-        for (name, service) in &self.model(open.fallback.unwrap())? {
-            let is_stopped = self.containers.get(name).is_some_and(|it| it.is_stopped);
-            if service.is_job || is_stopped || open.spared.contains(name) || self.has(name, service)
-            {
+        let running = plan.with(&[Action::Run]);
+        for (name, service) in &self.model(fallback)? {
+            if !running.contains_key(name) || self.has(name, service) {
                 continue;
             }
             let holder = self.containers.get(name).filter(|it| it.definition.has_data);
@@ -325,21 +357,18 @@ impl Runtime for Fake {
         model
     }
 
-    async fn plan_revisions(
+    async fn translate(
         &mut self,
-        application: &Application,
+        _: &Application,
+        current: u64,
         revisions: &[Revision],
+        plan: &Plan,
     ) -> Result<Proposal<Model, Self::Work>, Fault> {
-        let mut model = self.model(application.current.unwrap())?;
+        let mut model = self.model(current)?;
         for revision in revisions {
             model = Self::mix(model, &model_of(&revision.after), &revision.changed);
         }
-        let servers = model.iter().filter(|(_, it)| !it.is_job).map(|(name, _)| name.clone());
-        let current = application.current_release().unwrap();
-        let is_stopped = |name: &str| self.containers.get(name).is_some_and(|it| it.is_stopped);
-        let applied =
-            servers.filter(|name| !stays_at_rest(current, revisions, name, is_stopped)).collect();
-        Ok(propose(model, applied))
+        Ok(propose(model, plan.with(&[Action::Run, Action::Keep]).into_keys().collect()))
     }
 
     fn commit(&self, _: &mut Application) {}

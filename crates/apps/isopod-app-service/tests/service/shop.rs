@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use futures_util::FutureExt;
 use isopod_app::{Application, Origin, Source, Variable, VariableChanges, VariableUpdate};
 use isopod_app_service::{
-    Conclusion, Deployment, Error, Proposal, RollbackRequest, Runtime, Store, VariablePlan, assess,
-    begin, conclude, plan_rollback, plan_variables, settle_variables,
+    Conclusion, Deployment, Error, Proposal, Requester, RollbackRequest, Runtime, Store, assess,
+    begin, finish, plan_rollback, plan_variables, recover,
 };
 use isopod_compose_executor::load_source;
 use isopod_transaction::baseline::Findings;
@@ -130,9 +130,9 @@ impl Fake {
             }
             Command::Set(name, value) | Command::SetPassword(name, value) => {
                 let update = update(name, value, matches!(command, Command::SetPassword(..)));
-                match plan_variables(self, &application, &update, None).await? {
-                    VariablePlan::Stored(_) => return Ok(None),
-                    VariablePlan::Release(proposal) => *proposal,
+                match plan_variables(self, &application, &findings, &update, None).await? {
+                    None => return Ok(None),
+                    Some(proposal) => proposal,
                 }
             }
         };
@@ -143,20 +143,21 @@ impl Fake {
         &mut self,
         mut application: Application,
         findings: &Findings,
-        mut proposal: Proposal<Model, <Self as Store>::Work>,
+        proposal: Proposal<Model, <Self as Store>::Work>,
     ) -> Result<Option<Conclusion>, Fault> {
-        proposal.release.request_id = isopod_base::id::full();
-        begin(self, &mut application, findings, proposal).await?;
-        conclude(self, &mut application, true).await
+        let requester = Requester { id: isopod_base::id::full(), ..Requester::default() };
+        begin(self, &mut application, findings, proposal, requester).await?;
+        let result = finish(self, &mut application).await?;
+        let conclusion = self.conclusion.take().unwrap();
+        assert_eq!(result, conclusion.message().map(drop));
+        Ok(Some(conclusion))
     }
 
     /// Does what a site does when it finds that a command has died.
     pub(crate) async fn recover(&mut self) -> Result<Option<Conclusion>, Fault> {
         let mut application = self.record.clone();
-        if application.transaction.is_none() {
-            return settle_variables(self, &application).await.map(|()| None);
-        }
-        conclude(self, &mut application, true).await
+        recover(self, &mut application).await?;
+        Ok(self.conclusion.take())
     }
 }
 

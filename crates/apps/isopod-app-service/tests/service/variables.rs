@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use isopod_app::VariableUpdate;
-use isopod_app_service::{
-    Error, RollbackRequest, VariablePlan, assess, plan_rollback, plan_variables,
-};
+use isopod_app_service::{Error, RollbackRequest, assess, plan_rollback, plan_variables};
 use isopod_transaction::machine::Verdict;
 
 use crate::fake::Fault;
@@ -87,8 +85,9 @@ fn generating_a_password_that_exists_only_marks_it() {
 
     let generated = VariableUpdate { keeps_values: true, ..update("PASSWORD", "random", true) };
     let record = fake.record.clone();
-    let plan = now(plan_variables(&mut fake, &record, &generated, None)).unwrap();
-    assert!(matches!(plan, VariablePlan::Stored(_)));
+    let plan =
+        now(plan_variables(&mut fake, &record, &Default::default(), &generated, None)).unwrap();
+    assert!(plan.is_none());
     assert_eq!(
         (fake.stored("PASSWORD"), fake.variables.own["PASSWORD"].is_password),
         (Some("first"), true)
@@ -101,7 +100,7 @@ fn no_password_is_generated_for_a_variable_that_the_files_may_define() {
         let mut fake = deployed();
         let generated = VariableUpdate { keeps_values: true, ..update(name, "random", true) };
         let record = fake.record.clone();
-        let plan = now(plan_variables(&mut fake, &record, &generated, None));
+        let plan = now(plan_variables(&mut fake, &record, &Default::default(), &generated, None));
         assert_eq!(matches!(plan, Err(Fault::Refused(Error::MayHaveValue(_)))), is_refused);
     }
 }

@@ -12,44 +12,28 @@ use super::{Engine, PHASE_TIMEOUT, plan, running};
 use crate::error::Result;
 use crate::store::Goal;
 
-/// The least time for a crashing dependency to recover, while the last good release waits to return.
-const CRASH_LOOP_LIMIT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The part that a goal has in its transaction.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
-    /// A release with nothing to return to.
-    First,
-    /// A release that is undone if it fails.
-    Update,
-    /// The return from one that has failed.
-    Return,
-}
 
 impl Engine<'_> {
     /// Brings the containers to a goal, apart from those of scheduled runs that are under way.
     pub(crate) async fn apply(
         &self,
         goal: &Goal,
-        role: Role,
+
         guidance: &Guidance,
         is_canceled: &dyn Fn() -> bool,
     ) -> Result<()> {
         let project = self.project(goal);
         let progress = self.progress(goal);
         let mut executor = self.executor(&project, goal, &progress);
-        let longest = guidance.patience.values().map(|patience| patience.starting).max();
-        executor.wait_timeout = longest.or(executor.wait_timeout);
+        executor.wait_timeout = guidance.timeout.or(executor.wait_timeout);
 
         let supervision = &mut executor.supervision;
         supervision.renews_unstarted = guidance.is_resumed;
         supervision.patience.clone_from(&guidance.patience);
-        supervision.is_undone_on_failure = role == Role::Update;
-        supervision.outlasts_failures = role == Role::Return;
-        // Without a fallback, giving up early gains nothing: a first start may wait long for its
-        // database by restarting.
-        supervision.crash_loop_limit = (role != Role::First).then_some(CRASH_LOOP_LIMIT);
+        supervision.is_undone_on_failure = guidance.is_undone_on_failure;
+        supervision.outlasts_failures = guidance.outlasts_failures;
+
         supervision.untouched.clone_from(&guidance.finished);
         if !goal.options.force_recreate {
             supervision.untouched.extend(self.runs_under_way().await?);
@@ -57,23 +41,25 @@ impl Engine<'_> {
 
         let work = async {
             executor.undo_interrupted_replacements().await?;
-            // These go first: a renamed service has the ports and volumes of its former self.
-            let removed = executor.execute(&self.removals(goal).await?).await;
-            // A return starts all that it can, also beside a container that cannot be removed.
-            let removed = match removed {
-                Err(error) if role != Role::Return => return Err(error.into()),
-                removed => removed,
-            };
+            executor.execute(&self.removals(&goal.removed).await?).await?;
 
             let plan = plan(&executor, &project, goal).await?;
             for (step, _) in &plan.steps {
                 tracing::debug!("planned: {step}");
             }
             executor.execute(&plan).await?;
-            self.replace_idle(&executor, &project, goal).await?;
-            Ok(removed?)
+            self.replace_idle(&executor, &project, goal).await
         };
         cancelable(&executor, work, is_canceled).await
+    }
+
+    /// Removes the containers of services that a goal has added.
+    pub(crate) async fn remove(&self, goal: &Goal, services: &BTreeSet<String>) -> Result<()> {
+        let project = self.project(goal);
+        let progress = self.progress(goal);
+        let mut executor = self.executor(&project, goal, &progress);
+        executor.supervision.outlasts_failures = true;
+        Ok(executor.execute(&self.removals(services).await?).await?)
     }
 
     /// Gives the stopped services of a goal their new definitions, and starts none of them.

@@ -5,7 +5,7 @@ mod checks;
 mod mounts;
 mod survey;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -16,7 +16,6 @@ use isopod_compose_executor::{
     self as executor, Executor, Labeled, Model, containers, last_output, plan_up,
 };
 
-pub(crate) use self::apply::Role;
 pub(crate) use self::survey::{Survey, describes};
 use crate::client::{Peer, Progress};
 use crate::error::{Error, Result};
@@ -68,7 +67,7 @@ impl<'a> Engine<'a> {
         let progress = self.progress(goal);
         let executor = self.executor(&project, goal, &progress);
 
-        let removals = self.removals(goal).await?.steps.into_iter();
+        let removals = self.removals(&goal.removed).await?.steps.into_iter();
         let mut text = String::from_iter(removals.map(|(step, _)| format!("  -  {step}\n")));
         text += &plan(&executor, &project, goal).await?.to_string();
         Ok(text)
@@ -108,12 +107,12 @@ impl<'a> Engine<'a> {
         text
     }
 
-    async fn removals(&self, goal: &Goal) -> Result<Plan> {
-        if goal.removed.is_empty() {
+    async fn removals(&self, services: &BTreeSet<String>) -> Result<Plan> {
+        if services.is_empty() {
             return Ok(Plan::default());
         }
         let mut all = containers(self.client, self.name).await?;
-        all.retain(|container| goal.removed.contains(container.service()));
+        all.retain(|container| services.contains(container.service()));
 
         let why = "the release to return to lacks its service";
         let steps = all

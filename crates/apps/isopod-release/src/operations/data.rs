@@ -4,6 +4,7 @@
 use std::process::Stdio;
 
 use isopod_app::{Application, ReleaseBackup};
+use isopod_app_service::StepResult;
 use isopod_app_service::data::{self, Failure, NOT_BEGUN};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
@@ -52,22 +53,28 @@ impl Worker<'_> {
 
     /// Restores the data that the open transaction still lacks, and leaves its containers stopped.
     /// A failure closes the transaction.
-    pub(super) async fn restore(&self, application: &mut Application, task: &Task) -> Result<()> {
-        let Some(id) = &task.goal.options.restore_from else { return Ok(()) };
+    pub(crate) async fn restore(
+        &self,
+        application: &mut Application,
+        task: &Task,
+    ) -> Result<StepResult> {
+        let Some(id) = &task.goal.options.restore_from else { return Ok(Ok(())) };
 
         let attempt = async || match self.run_child(&["restore", self.engine.name, id]).await {
             Err(_) if self.engine.client.version().await.is_err() => Err(Error::Interrupted),
             ended => Ok(ended.map(drop)),
         };
         let restored = data::restore(&mut EngineSite::new(self), application, id, attempt).await?;
-        restored.map_err(Error::Failed)?;
+        if restored.is_err() {
+            return Ok(restored);
+        }
 
         let mut task = task.clone();
         task.goal.options.restore_from = None;
         self.store.save_task(&task)?;
 
         self.peer.note(format_args!("Backup {id:.8}  Restored"));
-        Ok(())
+        Ok(Ok(()))
     }
 
     /// Returns the child's standard output, and passes its progress on.

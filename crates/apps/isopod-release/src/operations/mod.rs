@@ -13,14 +13,13 @@ use isopod_app::{
     Application, Author, Message, Operation, Options, Origin, Place, Request, Submission,
     VariableUpdate,
 };
-use isopod_app_service::{self as service, Deployment, RollbackRequest, VariablePlan};
+use isopod_app_service::{self as service, Deployment, Requester, RollbackRequest, StandIn};
 use isopod_compose_executor::{Model, remove_copies};
 use isopod_transaction::history;
-use isopod_transaction::verdict::healths;
 
 pub(crate) use self::adopt::add_missing_variables;
+pub(crate) use self::plan::goal_of;
 use self::plan::{Situation, defined_by};
-use self::transact::Requester;
 use crate::client::Peer;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
@@ -135,8 +134,7 @@ impl Worker<'_> {
         let goal = self.check(&submission).await?;
         let (application, survey, findings) = self.assess(&requester.author, &goal.model).await?;
 
-        let healths = healths(&findings.observation);
-        let situation = Situation { application: &application, survey: &survey, healths: &healths };
+        let situation = Situation { application: &application, survey: &survey };
         let proposal = self.plan_release(&situation, goal, submission).await?;
         self.transact(application, &findings, proposal, requester).await
     }
@@ -150,8 +148,7 @@ impl Worker<'_> {
         is_dry_run: bool,
     ) -> Result<()> {
         let (application, survey, findings) = self.assess(&requester.author, hints).await?;
-        let healths = healths(&findings.observation);
-        let situation = Situation { application: &application, survey: &survey, healths: &healths };
+        let situation = Situation { application: &application, survey: &survey };
         let restores_data = options.restore_from.is_some();
         let request = RollbackRequest { to, services: &options.services, restores_data };
         let plan = service::plan_rollback(&EngineSite::new(self), &application, request).await?;
@@ -173,8 +170,7 @@ impl Worker<'_> {
             self.assess(&requester.author, &Model::default()).await?;
         let goal = self.scale_goal(&application, options)?;
 
-        let healths = healths(&findings.observation);
-        let situation = Situation { application: &application, survey: &survey, healths: &healths };
+        let situation = Situation { application: &application, survey: &survey };
         let replicas = goal.options.scale.clone();
         let proposal = self.propose(&situation, goal, &replicas, Origin::Up).await?;
         self.transact(application, &findings, proposal, requester).await
@@ -185,18 +181,13 @@ impl Worker<'_> {
         let (application, _, findings) = self.assess(&requester.author, &hints).await?;
 
         let source = update.stand_in.as_ref().and_then(|stand_in| stand_in.source.clone());
-        let reproduced = application.current_release().map(|it| defined_by(&hints, &it.services));
+        let hashes = hints.services.into_iter().map(|(name, it)| (name, it.config_hash)).collect();
+        let stand_in = source.map(|source| StandIn { source, hashes });
+
         let mut site = EngineSite::new(self);
-        match service::plan_variables(&mut site, &application, update, source.zip(reproduced))
-            .await?
-        {
-            VariablePlan::Stored(note) => {
-                self.peer.send(&Message::Progress(format!("{note}\n")));
-                Ok(())
-            }
-            VariablePlan::Release(proposal) => {
-                self.transact(application, &findings, *proposal, requester).await
-            }
+        match service::plan_variables(&mut site, &application, &findings, update, stand_in).await? {
+            Some(proposal) => self.transact(application, &findings, proposal, requester).await,
+            None => Ok(()),
         }
     }
 
@@ -253,21 +244,13 @@ impl Worker<'_> {
 
     async fn cancel(&self, author: &Author) -> Result<()> {
         let application = self.store.load()?;
-        let open = application.releases.last().filter(|_| application.transaction.is_some());
-        let Some(release) = open else {
-            return Err(Error::Failed(format!("no release of {} is under way", application.name)));
-        };
+        let release = service::open_release(&application).map_err(Error::Failed)?;
         tracing::info!(release = release.number, "canceling the release");
         self.locks.cancel(&release.request_id)?;
 
         let _lock = self.lock(author).await?;
-        let after = self.store.load()?;
-        if after.release(release.number).is_none_or(|it| it.outcome != isopod_app::Outcome::Failed)
-        {
-            let number = release.number;
-            return Err(Error::Failed(format!("release {number} was done before it was canceled")));
-        }
-        self.peer.note(format_args!("Release {}  Canceled", release.number));
+        let ending = service::recorded_cancellation(&self.store.load()?, release.number);
+        self.peer.note(ending.map_err(Error::Failed)?);
         Ok(())
     }
 
@@ -306,7 +289,7 @@ impl Worker<'_> {
     }
 
     /// A copy that stays costs only space, so a failure does not fail the operation.
-    async fn remove_copies(&self, names: BTreeSet<String>) {
+    pub(crate) async fn remove_copies(&self, names: BTreeSet<String>) {
         if let Err(error) = remove_copies(self.engine.client, names).await {
             self.peer.warn(format!("cannot remove old files: {}", isopod_base::chain(&error)));
         }

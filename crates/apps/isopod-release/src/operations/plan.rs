@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_app::{
-    Application, Inventory, Message, Options, Origin, Release, ServiceSummary, Submission,
+    Action, Application, Inventory, Message, Options, Origin, Plan, Release, ServiceSummary,
+    Submission,
 };
-use isopod_app_service::{Deployment, Proposal, Revision, RollbackPlan, logins, stays_at_rest};
+use isopod_app_service::{Deployment, Proposal, Revision, RollbackPlan, logins};
 use isopod_client::api::optional;
 use isopod_compose::ordered;
 use isopod_compose_executor::{Model, ServiceModel, data};
-use isopod_transaction::history::{self, Healths};
-use isopod_transaction::verdict::{Health, Observation, healths};
+use isopod_transaction::history;
 
 use super::{Worker, add_missing_variables};
 use crate::engine::{Survey, summarize};
@@ -24,7 +24,6 @@ const IGNORE_ORPHANS: &str = "COMPOSE_IGNORE_ORPHANS";
 pub(super) struct Situation<'a> {
     pub(super) application: &'a Application,
     pub(super) survey: &'a Survey,
-    pub(super) healths: &'a Healths,
 }
 
 impl Worker<'_> {
@@ -55,7 +54,7 @@ impl Worker<'_> {
         options: Options,
         hints: &Model,
     ) -> Result<Goal> {
-        let Situation { application, survey, .. } = situation;
+        let Situation { application, survey } = situation;
         let named = options.services.clone();
         let target = plan.target;
         let is_selected = |name: &String| named.is_empty() || named.contains(name);
@@ -102,66 +101,31 @@ impl Worker<'_> {
         Ok(goal)
     }
 
-    /// Plans a change of variables.
-    pub(crate) async fn plan_revisions(
+    /// Translates a change of variables.
+    pub(crate) async fn translate(
         &self,
         application: &Application,
-        observation: &Observation,
+        current: u64,
         revisions: &[Revision],
+        plan: &Plan,
     ) -> Result<Proposal<Model, Task>> {
-        let current = application.current_release().cloned().unwrap_or_default();
-        let mut model = self.store.model(current.number)?;
-        let survey = self.engine.survey().await?;
-        let healths = healths(observation);
-
-        let mut replicas = BTreeMap::new();
-        for (name, summary) in &current.services {
-            replicas
-                .insert(name.clone(), survey.get(name).map_or(summary.replicas, |it| it.replicas));
-        }
-        let mut changed = BTreeSet::new();
+        let mut model = self.store.model(current)?;
         for revision in revisions {
             for name in &revision.changed {
                 self.revise(&mut model, revision, name).await?;
-                replicas.extend(revision.new_scale(name).map(|count| (name.clone(), count)));
-                changed.insert(name);
             }
         }
 
-        // A service without containers only gets its new definition recorded.
-        let is_up = |name: &str| {
-            healths.get(name).is_some_and(|it| !matches!(it, Health::Stopped | Health::Completed))
-        };
-        let mut scale = BTreeMap::new();
-        let mut idle = BTreeMap::new();
-        for name in current.services.keys().filter(|name| survey.contains_key(*name)) {
-            if !stays_at_rest(&current, revisions, name, |it| !is_up(it)) {
-                scale.insert(name.clone(), replicas[name]);
-            } else if changed.contains(name) {
-                idle.insert(name.clone(), replicas[name]);
-            }
-        }
-
-        model.variables.insert(IGNORE_ORPHANS.to_owned(), "true".to_owned());
-        let services = Vec::from_iter(scale.keys().cloned());
-        // For a goal that is no return, naming no service would mean all of them.
-        let is_return = services.is_empty();
-        let options = Options { services, scale, no_deps: true, wait: true, ..Options::default() };
-        let goal = Goal { model, options, removed: BTreeSet::new(), idle, is_return };
+        let goal = goal_of(model, plan);
         self.engine.check_host(&goal, &Submission::default()).await?;
-
-        let situation = Situation { application, survey: &survey, healths: &healths };
-        let mut proposal = self.propose(&situation, goal, &replicas, Origin::Up).await?;
-        for (name, summary) in &mut proposal.release.services {
-            summary.is_job |= current.services.get(name).is_some_and(|it| it.is_job);
-        }
+        let situation = Situation { application, survey: &self.engine.survey().await? };
+        let mut proposal = self.propose(&situation, goal, &plan.replicas(), Origin::Up).await?;
 
         let project = proposal.model.project(self.engine.name, &[]);
         let mut inventory: Inventory = application.inventory.clone();
         inventory.volumes.extend(data::volumes(&project));
         inventory.binds.extend(data::binds(&project));
         proposal.work.inventory = Some(inventory);
-        proposal.work.left_stopped = current.services.into_keys().filter(|it| !is_up(it)).collect();
         Ok(proposal)
     }
 
@@ -236,7 +200,7 @@ impl Worker<'_> {
     }
 
     /// Returns the goal that brings back the selected services of a release, without its jobs.
-    pub(crate) fn return_to(
+    fn return_to(
         &self,
         release: &Release,
         is_selected: impl Fn(&String) -> bool,
@@ -278,7 +242,6 @@ impl Worker<'_> {
         self.engine.check_goal(&goal).await?;
         let (model, services) = self.result_of(situation, &goal, replicas, origin)?;
 
-        let completed = situation.healths.iter().filter(|(_, it)| **it == Health::Completed);
         Ok(Proposal {
             release: Release { origin, services, copies: model.copies(), ..Release::default() },
             model,
@@ -286,20 +249,14 @@ impl Worker<'_> {
             deployments: Vec::new(),
             timeout_s: goal.options.wait_timeout_s,
             variables: None,
-            work: Task {
-                goal,
-                inventory: None,
-                present: situation.survey.keys().cloned().collect(),
-                completed: completed.map(|(name, _)| name.clone()).collect(),
-                left_stopped: BTreeSet::new(),
-            },
+            work: Task { goal, inventory: None, present: None, completed: BTreeSet::new() },
         })
     }
 
     /// Returns the model and the summary of all services after a goal is reached.
     fn result_of(
         &self,
-        Situation { application, survey, .. }: &Situation<'_>,
+        Situation { application, survey }: &Situation<'_>,
         goal: &Goal,
         replicas: &BTreeMap<String, u32>,
         origin: Origin,
@@ -339,6 +296,25 @@ impl Worker<'_> {
             inherit(target, &|name| !replicas.contains_key(name))?;
         }
         Ok((model, services))
+    }
+}
+
+/// Returns the goal that carries out one of the service's plans with the definitions of `model`.
+pub(crate) fn goal_of(mut model: Model, plan: &Plan) -> Goal {
+    model.variables.insert(IGNORE_ORPHANS.to_owned(), "true".to_owned());
+
+    // Compose's planner restarts a kept service if its dependency's change requires that.
+    let scale = plan.with(&[Action::Run, Action::Keep]);
+    let services = Vec::from_iter(scale.keys().cloned());
+    // For a goal that is no return, naming no service would mean all of them.
+    let is_return = services.is_empty();
+    let options = Options { services, scale, no_deps: true, wait: true, ..Options::default() };
+    Goal {
+        model,
+        options,
+        removed: BTreeSet::new(),
+        idle: plan.with(&[Action::Redefine]),
+        is_return,
     }
 }
 

@@ -6,14 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use isopod_app_service::data::{self, NOT_BEGUN};
-use isopod_app_service::{self as service, Deployment, Proposal, RollbackRequest};
-use isopod_base::times::Timestamp;
-use isopod_client::api::apps::{self, Application, Operation, Origin, ReleaseBackup};
+use isopod_app_service::{self as service, Deployment, Proposal, RollbackRequest, StepResult};
+use isopod_client::api::apps::{self, Application, Origin, ReleaseBackup};
 use isopod_command::output::{stderr, stdout};
 use isopod_kube_client::{Client, Query};
 use isopod_transaction::history::rollback_target;
 
-use super::super::Interrupted;
 use super::super::history::{History, Services};
 use super::super::rollout::Options;
 use super::data_job::{self, Action};
@@ -96,7 +94,7 @@ pub(super) async fn propose(
     proposal.applied = serving.clone().map(|(_, it)| it.service.clone()).collect();
     proposal.work.steps = serving.map(|(name, _)| Step::new(name)).collect();
     proposal.work.restore_from = Some(backup_id.to_owned());
-    // Without a fallback, giving up early gains nothing.
+    // Without a fallback, failed pods stay.
     proposal.work.options = options.clone();
     Ok(proposal)
 }
@@ -106,10 +104,10 @@ pub(super) async fn restore(
     client: &Client,
     site: &mut ClusterSite<'_>,
     application: &mut Application,
-) -> Result<()> {
+) -> Result<StepResult> {
     let Some(backup_id) = site.history.task.as_ref().and_then(|task| task.restore_from.clone())
     else {
-        return Ok(());
+        return Ok(Ok(()));
     };
     let release = application.releases.last().context("the transaction has no release")?;
     let job_id = format!("{}-data", release.request_id);
@@ -119,11 +117,14 @@ pub(super) async fn restore(
     let action = Action::Restore(backup_id.clone());
     let attempt =
         async || Ok(data_job::run(client, &project, &query, &job_id, &action).await?.map(drop));
-    let restored = data::restore(site, application, &backup_id, attempt).await;
-    restored.map_err(|error| error.context(Interrupted))?.map_err(|text| anyhow!(text))?;
+    let restored = data::restore(site, application, &backup_id, attempt).await?;
+    if restored.is_err() {
+        return Ok(restored);
+    }
 
     site.history.task.iter_mut().for_each(|task| task.restore_from = None);
-    Ok(writeln!(stderr(), "Backup {backup_id:.8}  Restored")?)
+    writeln!(stderr(), "Backup {backup_id:.8}  Restored")?;
+    Ok(Ok(()))
 }
 
 /// Makes a release on restored data, for a caller that has the lock. No later release may start on
@@ -150,9 +151,6 @@ pub(in crate::compose) async fn adopt(
     let findings = service::assess(&mut site, &mut application).await?;
 
     let mut proposal = Planner::new(client, site.history, options).await?.up(change).await?;
-    let apps::Request { id, author, .. } = apps::request("restore", Operation::Lock);
-    proposal.release.request_id = id;
-    proposal.release.author = apps::Author { time: Timestamp::now().rfc3339(), ..author };
     proposal.release.origin = Origin::Adopted;
     proposal.release.commit.clone_from(&change.commit);
     proposal.work.options = options.clone();
@@ -161,7 +159,8 @@ pub(in crate::compose) async fn adopt(
         proposal.deployments.push(Deployment { project, source: Some(source), services });
     }
 
-    service::begin(&mut site, &mut application, &findings, proposal).await?;
+    service::begin(&mut site, &mut application, &findings, proposal, super::requester("restore"))
+        .await?;
     application.transaction.iter_mut().for_each(|open| open.fallback = None);
     history.application = application;
     site::finish(client, &mut history).await

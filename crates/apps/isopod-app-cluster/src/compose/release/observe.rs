@@ -26,6 +26,7 @@ use super::domains::urls;
 use crate::lifecycle::{Controller, ControllerKind, claim_name, host_path, view};
 use crate::{readiness, visit};
 
+pub(in crate::compose) const UNSCHEDULED: &str = "no node takes it";
 const ANNOTATION_PREFIX: &str = "proxy.isopod.io/";
 /// The age from which a pod that is not ready counts as unhealthy. Kubernetes does not tell the two
 /// apart.
@@ -33,7 +34,7 @@ const UNREADY_LIMIT: Duration = Duration::from_secs(60);
 
 /// The times at which this process first saw each run of a container.
 #[derive(Default)]
-pub(super) struct Observer(RefCell<BTreeMap<String, Instant>>);
+pub(in crate::compose) struct Observer(RefCell<BTreeMap<String, Instant>>);
 
 impl Observer {
     pub(super) async fn observe(&self, client: &Client, history: &History) -> Result<Observation> {
@@ -54,7 +55,7 @@ impl Observer {
     }
 
     /// Returns a controller's pods. Where those do not tell its state, it is an instance itself.
-    fn instances(
+    pub(in crate::compose) fn instances(
         &self,
         controller: &Controller,
         object: &Value,
@@ -118,7 +119,7 @@ impl Observer {
         let state = match rollout::final_exit_code(value) {
             Some(code) => State::Exited(code),
             None if pod.status.phase == Some(PodPhase::Succeeded) => State::Exited(0),
-            None if pod.spec.node_name.is_empty() => State::Blocked("no node takes it".to_owned()),
+            None if pod.spec.node_name.is_empty() => State::Blocked(UNSCHEDULED.to_owned()),
             None => self.state(&status, &run),
         };
 
@@ -157,6 +158,9 @@ impl Observer {
         let ended = status.state.terminated.as_ref().or(status.last_state.terminated.as_ref());
         let reason = status.state.waiting.as_ref().map_or("", |waiting| waiting.reason.as_str());
         match ended {
+            _ if matches!(reason, "InvalidImageName" | "ErrImageNeverPull") => {
+                State::Invalid(reason.to_owned())
+            }
             _ if reason.contains("Image") || reason.ends_with("Error") => {
                 State::Blocked(reason.to_owned())
             }

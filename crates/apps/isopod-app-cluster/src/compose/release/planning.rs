@@ -1,13 +1,13 @@
-//! Turns a command into a proposal for the application service, and plans the return after a failure.
+//! Turns a command into a proposal for the application service.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use anyhow::{Context, Result, bail};
-use isopod_app_service::{Proposal, RollbackPlan};
-use isopod_client::api::apps::{Application, Origin, Release};
+use isopod_app_service::{Proposal, Revision, RollbackPlan};
+use isopod_client::api::apps::{Action, Application, Origin, Plan, Release};
 use isopod_command::output::stdout;
-use isopod_kube_client::{Client, Object, Resource};
+use isopod_kube_client::{Client, Object};
 use isopod_kube_compose::Component;
 use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
 use isopod_transaction::history;
@@ -18,22 +18,19 @@ use super::super::model::{ControllerSpec, is_store, summarize};
 use super::super::rollout::{self, Options};
 use super::super::volumes::{Deployed, shared_storage};
 use super::super::warn;
-use super::revise::{Revised, convert_revisions};
+use super::revise::convert_revisions;
 use super::task::{self, Step, Task};
 use super::{Change, Rollback, domains};
 use crate::lifecycle::{Controller, view};
 use crate::manifests::label;
 
-/// The restarts after which a service counts as failed, while a good release waits to return.
-const RESTARTS_MAX_WITH_FALLBACK: i64 = 2;
-
-/// The way back to the services of an earlier release.
-pub(super) struct Return {
-    /// The services that it lacks, by the names of their objects.
-    pub(super) removed: Vec<String>,
-    pub(super) steps: Vec<Step>,
-    /// Its services, with the present numbers of replicas.
-    pub(super) services: Services,
+/// The objects that `rollback` changes.
+struct RollbackSteps {
+    /// The services that its release lacks, by the names of their objects.
+    removed: Vec<String>,
+    steps: Vec<Step>,
+    /// That release's services, with the present numbers of replicas.
+    services: Services,
 }
 
 pub(super) struct Planner<'a> {
@@ -89,40 +86,49 @@ impl<'a> Planner<'a> {
         Ok(self.propose(Origin::Up, services, task))
     }
 
-    /// Plans a change of variables to the release with this number.
-    pub(super) async fn revise(
+    /// Translates a change of variables to the release with this number.
+    pub(super) async fn translate(
         &self,
         number: u64,
-        revised: Revised,
+        revisions: &[Revision],
+        plan: &Plan,
     ) -> Result<Proposal<Services, Task>> {
         let mut services = self.history.model(number)?.clone();
-        self.redefine(&mut services, &revised).await?;
-        let Revised { application, idle, .. } = revised;
+        let mut components = self.redefine(&mut services, revisions).await?;
 
-        let mut task = self.task(application.services.iter().map(Step::of).collect());
-        task.idle = idle.iter().map(|component| component.object_name.clone()).collect();
-        task.new_hosts = domains::new_hosts(self.client, &self.history.query, &application).await?;
+        // A service waits only for those that are applied with it.
+        let running = plan.with(&[Action::Run]);
+        components.retain(|component| running.contains_key(&component.name));
+        for component in &mut components {
+            component.dependencies.retain(|dependency| running.contains_key(&dependency.service));
+        }
 
-        Ok(self.propose(Origin::Up, services, task))
+        let mut task = self.task(components.iter().map(Step::of).collect());
+        task.idle = objects_with(plan, Action::Redefine);
+        let applied =
+            isopod_kube_compose::Application { services: components, ..Default::default() };
+        task.new_hosts = domains::new_hosts(self.client, &self.history.query, &applied).await?;
+        Ok(self.propose(Origin::Up, scaled(&services, plan), task))
     }
 
-    /// Gives services their revised definitions, and creates the stores of those.
-    async fn redefine(&self, services: &mut Services, revised: &Revised) -> Result<()> {
-        let mut replicas = self.replicas();
-        replicas.extend(revised.replicas.clone());
-
-        for component in revised.application.services.iter().chain(&revised.idle) {
-            let name = &component.object_name;
+    /// Gives services their revised definitions, creates the stores of those, and returns them.
+    async fn redefine(
+        &self,
+        services: &mut Services,
+        revisions: &[Revision],
+    ) -> Result<Vec<Component>> {
+        let components = convert_revisions(self.client, self.history, revisions).await?;
+        for component in &components {
             let mut service = ServiceRelease::of(component);
-            if let Some(old) = services.get(name) {
+            if let Some(old) = services.get(&component.object_name) {
                 service.dependencies.clone_from(&old.dependencies);
                 service.is_worker = old.is_worker;
             }
-            services.insert(name.clone(), service.scaled(replicas.get(name).copied()));
+            services.insert(component.object_name.clone(), service);
         }
 
-        self.create_stores(&revised.application.services).await?;
-        self.create_stores(&revised.idle).await
+        self.create_stores(&components).await?;
+        Ok(components)
     }
 
     async fn create_stores(&self, components: &[Component]) -> Result<()> {
@@ -161,8 +167,7 @@ impl<'a> Planner<'a> {
                 writeln!(stdout(), "keep the present passwords of {name}")?;
             }
         } else if !plan.revisions.is_empty() {
-            let revised = convert_revisions(self.client, self.history, &plan.revisions).await?;
-            self.redefine(&mut wanted, &revised).await?;
+            self.redefine(&mut wanted, &plan.revisions).await?;
         }
         if !request.services.is_empty() {
             wanted.retain(|_, service| request.services.contains(&service.service));
@@ -179,8 +184,8 @@ impl<'a> Planner<'a> {
             warn(history::old_secrets_warning(number, &changed));
         }
 
-        let Return { removed, mut steps, services } =
-            Return::plan(application, &wanted, &self.replicas());
+        let RollbackSteps { removed, mut steps, services } =
+            RollbackSteps::new(application, &wanted, &self.replicas());
         // A service that returns may need a stopped one, and would fail the rollback without it.
         for name in self.stopped() {
             let Some(service) = services.get(name) else { continue };
@@ -211,10 +216,10 @@ impl<'a> Planner<'a> {
 
     fn task(&self, steps: Vec<Step>) -> Task {
         let mut options = self.options.clone();
-        // Without a fallback, giving up early gains nothing.
         if self.history.fallback().is_some() {
             options.keeps_failed_pods = false;
-            options.restarts_max = RESTARTS_MAX_WITH_FALLBACK;
+            // A server with an earlier isopod takes its patience from here.
+            options.restarts_max = 2;
         }
         Task {
             removed_first: Vec::new(),
@@ -232,7 +237,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the present numbers of replicas. A stopped service has those that a start gives it.
-    fn replicas(&self) -> BTreeMap<String, u32> {
+    pub(super) fn replicas(&self) -> BTreeMap<String, u32> {
         let count = |it: &Value| {
             Some((workload(it).to_owned(), view::<Controller>(it).replicas_when_started()?))
         };
@@ -276,16 +281,11 @@ impl<'a> Planner<'a> {
     }
 }
 
-impl Return {
+impl RollbackSteps {
     /// Compares the wanted services with each release that may be applied: the last good one, and
     /// those after it. No job runs, and a failed one stays for its log.
-    pub(super) fn plan(
-        application: &Application,
-        wanted: &Services,
-        replicas: &BTreeMap<String, u32>,
-    ) -> Self {
-        let last_good = application.releases.iter().rposition(history::is_usable);
-        let applied = &application.releases[last_good.unwrap_or(0)..];
+    fn new(application: &Application, wanted: &Services, replicas: &BTreeMap<String, u32>) -> Self {
+        let applied = history::possibly_applied(application);
 
         let all = applied.iter().flat_map(|release| &release.services);
         let serving = all.filter(|(_, summary)| !summary.is_job).map(|(name, _)| object_name(name));
@@ -311,23 +311,16 @@ impl Return {
     }
 }
 
-/// Notes the services of the current release that have turned out to be one-off tasks. Only its end
-/// shows that a service without a restart policy is a migration, and no worker.
-pub(super) async fn note_completed(client: &Client, history: &mut History) -> Result<()> {
-    let pods = client.list(&Resource::PODS, &history.query).await?;
-    for pod in pods.iter().filter(|pod| rollout::final_exit_code(pod) == Some(0)) {
-        history.note_completed(workload(pod));
-    }
+/// Returns the services that a plan gives an action, by the names of their objects.
+pub(super) fn objects_with(plan: &Plan, action: Action) -> BTreeSet<String> {
+    plan.with(&[action]).keys().map(|name| object_name(name)).collect()
+}
 
-    let present = history.present();
-    for job in client.list(&Resource::JOBS, &history.query).await? {
-        if job.is_condition_true("Complete")
-            && present.get(workload(&job)).is_some_and(|it| it.is_worker)
-        {
-            history.note_completed(workload(&job));
-        }
-    }
-    Ok(())
+/// Returns a model with the numbers of replicas of a plan.
+pub(super) fn scaled(services: &Services, plan: &Plan) -> Services {
+    let replicas = plan.replicas();
+    let scale = |it: &ServiceRelease| it.scaled(replicas.get(&it.service).copied());
+    services.iter().map(|(name, service)| (name.clone(), scale(service))).collect()
 }
 
 fn workload(object: &Value) -> &str {

@@ -1,17 +1,14 @@
-//! Plans a change of variables: converts the release's own source again, without its files.
-
-use std::collections::{BTreeMap, BTreeSet};
+//! Translates a change of variables: converts the release's own source again, without its files.
 
 use anyhow::{Context, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use isopod_app_service::{Revision, stays_at_rest};
+use isopod_app_service::{Revision, StandIn};
 use isopod_client::api::apps::{Source, StoredVariables};
 use isopod_compose::Project;
 use isopod_compose_executor::load_source;
 use isopod_kube_client::{Client, Query, Resource};
 use isopod_kube_compose::{Application, Component, Target, convert};
-use isopod_kube_workload::object_name;
 use serde_json::Value;
 
 use super::super::history::{History, ServiceRelease, Services};
@@ -22,36 +19,17 @@ use crate::engine::Engine;
 use crate::lifecycle::{Controller, view};
 use crate::server::Connection;
 
-/// The services that a change of variables alters.
-#[derive(Default)]
-pub(super) struct Revised {
-    /// Those that are applied, each after those that it waits for.
-    pub(super) application: Application,
-    /// Those that are stopped or have no replicas, and only get their new definitions.
-    pub(super) idle: Vec<Component>,
-    /// The numbers of replicas that the change itself sets, by the names of the objects.
-    pub(super) replicas: BTreeMap<String, u32>,
-}
-
 /// Converts the changed services, and creates the claims that they lack.
 pub(super) async fn convert_revisions(
     client: &Client,
     history: &History,
     revisions: &[Revision],
-) -> Result<Revised> {
+) -> Result<Vec<Component>> {
     let query = &history.query;
     let deployed = Deployed::read(client, query).await?;
-    let controllers = deployed.typed_controllers();
     let contents = store_contents(client, query).await?;
-    let is_stopped = |name: &str| {
-        controllers
-            .iter()
-            .find(|it| it.workload() == object_name(name))
-            .is_none_or(Controller::is_stopped)
-    };
 
-    let current = history.application.current_release().cloned().unwrap_or_default();
-    let mut revised = Revised::default();
+    let mut revised = Vec::new();
     for revision in revisions.iter().filter(|revision| !revision.changed.is_empty()) {
         let mut project = revision.after.clone();
         let mut target = new_target(query);
@@ -70,21 +48,7 @@ pub(super) async fn convert_revisions(
         let namespace = super::super::namespace_object(&query.namespace, &project.name);
         rollout::prepare(client, &namespace, &application, query).await?;
 
-        for component in application.services {
-            let count = revision.new_scale(&component.name);
-            revised.replicas.extend(count.map(|count| (component.object_name.clone(), count)));
-            match stays_at_rest(&current, revisions, &component.name, is_stopped) {
-                true => revised.idle.push(component),
-                false => revised.application.services.push(component),
-            }
-        }
-    }
-
-    // A service waits only for those that are applied with it.
-    let applied =
-        BTreeSet::from_iter(revised.application.services.iter().map(|it| it.name.clone()));
-    for component in &mut revised.application.services {
-        component.dependencies.retain(|dependency| applied.contains(&dependency.service));
+        revised.extend(application.services);
     }
     Ok(revised)
 }
@@ -104,15 +68,14 @@ async fn convert_for(
     Ok(convert(project, target)?)
 }
 
-/// Converts a client's project, for a release that has no source. Returns it as a source, with the
-/// services of the current release that it reproduces exactly.
+/// Converts a client's project, for a release that has no source.
 pub(super) async fn reproduce(
     connection: &Connection,
     engine: &Engine,
     history: &History,
     mut source: Source,
     variables: StoredVariables,
-) -> Result<(Source, BTreeSet<String>)> {
+) -> Result<StandIn> {
     let client = &connection.client;
     let query = &history.query;
     let running: &Services =
@@ -136,11 +99,8 @@ pub(super) async fn reproduce(
 
     let application = convert_for(client, query, &deployed, &mut project, &mut target).await?;
     Inputs::record(&mut source, &target, &[])?;
-    let is_same = |component: &&Component| {
-        let hash = ServiceRelease::of(component).summary().config_hash;
-        running.get(&component.object_name).is_some_and(|it| it.summary().config_hash == hash)
-    };
-    Ok((source, application.services.iter().filter(is_same).map(|it| it.name.clone()).collect()))
+    let hash = |it: &Component| (it.name.clone(), ServiceRelease::of(it).summary().config_hash);
+    Ok(StandIn { source, hashes: application.services.iter().map(hash).collect() })
 }
 
 /// Returns the values of the project's Secrets and ConfigMaps that hold files.

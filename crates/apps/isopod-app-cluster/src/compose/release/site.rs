@@ -1,23 +1,26 @@
 //! The cluster and its Secrets as a site of the application service.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use isopod_app_service::{
-    self as service, Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult, Store,
+    self as service, Conclusion, Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult,
+    Store,
 };
 use isopod_client::api::apps::{
-    Application, Origin, PendingVariables, Source, StoredVariables, VariableChanges, Variables,
+    Action, Application, Origin, PendingVariables, Plan, Source, StoredVariables, VariableChanges,
+    Variables,
 };
 use isopod_command::output::{is_broken_pipe, stderr, stdout};
 use isopod_kube_client::{Client, Object, Resource};
 use isopod_kube_compose::Component;
 use isopod_kube_workload::object_name;
 use isopod_transaction::baseline::RuntimeLimits;
-use isopod_transaction::machine::{Return as Returned, Verdict};
+use isopod_transaction::machine::{Return, Verdict};
+use isopod_transaction::plan::EarlierJournal;
 use isopod_transaction::verdict::{Instance, Observation};
 use serde_json::json;
 use tracing::Instrument;
@@ -27,9 +30,9 @@ use super::super::rollout::{self, Options};
 use super::super::volumes::Deployed;
 use super::super::{Interrupted, of_services, placement, removal, status_of, variables, warn};
 use super::observe::{self, Observer};
-use super::planning::{Planner, Return};
+use super::planning::{Planner, objects_with, scaled};
 use super::task::{self, Step, Task};
-use super::{Change, domains, revise};
+use super::{Change, domains};
 use crate::manifests::label;
 
 const CANCEL_POLL: Duration = Duration::from_secs(1);
@@ -40,57 +43,19 @@ pub(super) struct ClusterSite<'a> {
     pub(super) history: &'a mut History,
     /// The settings of the command that plans a release.
     options: Options,
+    /// Whether the last release is no rollback. Its commit may merge it with one.
+    is_up: bool,
     observer: Observer,
     created: Instant,
 }
 
 /// Runs the record's transaction to its end. Fails unless it commits.
 pub(super) async fn finish(client: &Client, history: &mut History) -> Result<()> {
-    let span = tracing::info_span!(
-        "release",
-        namespace = %history.query.namespace,
-        release = history.application.releases.last().map(|release| release.number)
-    );
-    conclude(client, history).instrument(span).await
-}
-
-async fn conclude(client: &Client, history: &mut History) -> Result<()> {
-    let Some(task) = history.task.clone() else { return Ok(()) };
+    let span = tracing::info_span!("project", namespace = %history.query.namespace);
     let mut application = history.application.clone();
-    let is_up = application.releases.last().is_some_and(|release| release.origin == Origin::Up);
-
-    let mut site = ClusterSite::new(client, history, &task.options);
-    super::data::restore(client, &mut site, &mut application).await?;
-    let driven = service::conclude(&mut site, &mut application, true).await;
-    let Some(conclusion) = driven.map_err(|error| error.context(Interrupted))? else {
-        return Ok(());
-    };
-
-    match &conclusion.verdict {
-        verdict @ Verdict::Committed(_) => tracing::info!(?verdict, "the release is committed"),
-        verdict => tracing::warn!(?verdict, "the release has failed"),
-    }
-
-    let spared = match conclusion.verdict {
-        Verdict::Committed(_) if is_up => Some(&[][..]),
-        // A Job that did not run again stays for its log.
-        Verdict::Committed(_) | Verdict::Returned { result: Returned::Works, .. } => {
-            Some(&[Resource::JOBS][..])
-        }
-        Verdict::Returned { .. } | Verdict::Stayed | Verdict::Failed => None,
-    };
-    // The next release deletes what stays.
-    if let Some(spared) = spared
-        && let Err(error) = removal::prune(client, history, &history.query, spared).await
-    {
-        warn(format!("cannot delete the objects of older releases: {error:#}"));
-    }
-
-    match conclusion.message() {
-        Ok(line) => Ok(writeln!(stdout(), "{line}")?),
-
-        Err(text) => Err(anyhow!(text)),
-    }
+    let mut site = ClusterSite::resuming(client, history);
+    let result = service::finish(&mut site, &mut application).instrument(span).await;
+    result.context(Interrupted)?.map_err(|text| anyhow!(text))
 }
 
 impl Store for ClusterSite<'_> {
@@ -116,6 +81,11 @@ impl Store for ClusterSite<'_> {
     fn set_work(&mut self, task: Task) -> Result<()> {
         self.history.task = Some(task);
         Ok(())
+    }
+
+    fn earlier_journal(&self) -> EarlierJournal {
+        let replicas = self.history.task.as_ref().map(|task| self.by_service(&task.replicas));
+        EarlierJournal { replicas: replicas.unwrap_or_default(), ..EarlierJournal::default() }
     }
 
     async fn source(&self, id: &str) -> Result<Option<Source>> {
@@ -149,11 +119,27 @@ impl Store for ClusterSite<'_> {
 
 impl Runtime for ClusterSite<'_> {
     const INSTANCE: &'static str = "pod";
-    const LIMITS: RuntimeLimits =
-        RuntimeLimits { starting: Duration::from_secs(300), unhealthy: Duration::from_secs(60) };
+    const TELLS_EXIT_FROM_STOP: bool = true;
+    const LIMITS: RuntimeLimits = RuntimeLimits {
+        starting: Duration::from_secs(300),
+        unhealthy: Duration::from_secs(60),
+        first_check: Duration::from_secs(300),
+        first_start: Duration::from_secs(60),
+        restart_times: &[
+            Duration::ZERO,
+            Duration::from_secs(10),
+            Duration::from_secs(30),
+            Duration::from_secs(70),
+        ],
+    };
 
     async fn observe(&self) -> Result<Observation> {
         self.observer.observe(self.client, self.history).await
+    }
+
+    async fn replicas(&self) -> Result<BTreeMap<String, u32>> {
+        let counts = Planner::new(self.client, self.history, &self.options).await?.replicas();
+        Ok(self.by_service(&counts))
     }
 
     async fn probe(&self, service: &str, instances: &[Instance]) -> Result<Probe> {
@@ -175,6 +161,14 @@ impl Runtime for ClusterSite<'_> {
         rollout::explain(self.client, &component, &self.history.query, &self.options).await
     }
 
+    fn is_verified(&self) -> bool {
+        true
+    }
+
+    async fn restore_data(&mut self, application: &mut Application) -> Result<StepResult> {
+        super::data::restore(self.client, self, application).await
+    }
+
     async fn apply(
         &mut self,
         application: &Application,
@@ -191,12 +185,18 @@ impl Runtime for ClusterSite<'_> {
         judge_step(self.cancelable(&release.request_id, work).await)
     }
 
+    async fn remove(&mut self, services: &BTreeSet<String>) -> Result<StepResult> {
+        let names = Vec::from_iter(services.iter().map(|name| object_name(name)));
+        judge_step(self.remove_controllers(&names).await)
+    }
+
     async fn revert(
         &mut self,
-        application: &Application,
+        fallback: u64,
+        plan: &Plan,
         guidance: &Guidance,
     ) -> Result<StepResult> {
-        judge_step(self.return_to_fallback(application, guidance).await)
+        judge_step(self.return_to(fallback, plan, guidance).await)
     }
 
     fn mix(mut model: Services, other: &Services, services: &BTreeSet<String>) -> Services {
@@ -205,17 +205,37 @@ impl Runtime for ClusterSite<'_> {
         model
     }
 
-    async fn plan_revisions(
+    async fn translate(
         &mut self,
-        application: &Application,
+        _: &Application,
+        current: u64,
         revisions: &[Revision],
+        plan: &Plan,
     ) -> Result<Proposal<Services, Task>> {
-        let revised = revise::convert_revisions(self.client, self.history, revisions).await?;
-        let current = application.current.context("no release runs")?;
-        Planner::new(self.client, self.history, &self.options).await?.revise(current, revised).await
+        Planner::new(self.client, self.history, &self.options)
+            .await?
+            .translate(current, revisions, plan)
+            .await
     }
 
     fn commit(&self, _: &mut Application) {}
+
+    async fn clean_up(&mut self, _: &Application, conclusion: &Conclusion) {
+        let spared = match conclusion.verdict {
+            Verdict::Committed(_) if self.is_up => &[][..],
+            // A Job that did not run again stays for its log.
+            Verdict::Committed(_) | Verdict::Returned { result: Return::Works, .. } => {
+                &[Resource::JOBS][..]
+            }
+            // The next release deletes what stays.
+            Verdict::Returned { .. } | Verdict::Stayed | Verdict::Failed => return,
+        };
+        if let Err(error) =
+            removal::prune(self.client, self.history, &self.history.query, spared).await
+        {
+            warn(format!("cannot delete the objects of older releases: {error:#}"));
+        }
+    }
 
     async fn is_canceled(&self, request_id: &str) -> bool {
         // The work itself meets an API that does not answer.
@@ -240,6 +260,8 @@ impl Runtime for ClusterSite<'_> {
                 // The return goes on without a reader.
                 writeln!(stderr(), "The release has failed; returning to release {to}").ok();
             }
+            Event::Note(text) => drop(writeln!(stderr(), "{text}")),
+            Event::Committed(text) => drop(writeln!(stdout(), "{text}")),
             Event::Warning(text) => warn(text),
         }
     }
@@ -248,7 +270,27 @@ impl Runtime for ClusterSite<'_> {
 impl<'a> ClusterSite<'a> {
     pub(super) fn new(client: &'a Client, history: &'a mut History, options: &Options) -> Self {
         let options = options.clone();
-        Self { client, history, options, observer: Observer::default(), created: Instant::now() }
+        let is_up = history.application.releases.last().is_some_and(|it| it.origin == Origin::Up);
+        Self {
+            client,
+            history,
+            options,
+            is_up,
+            observer: Observer::default(),
+            created: Instant::now(),
+        }
+    }
+
+    /// Returns the site with the settings of the open transaction.
+    pub(super) fn resuming(client: &'a Client, history: &'a mut History) -> Self {
+        let options = history.task.as_ref().map(|task| task.options.clone()).unwrap_or_default();
+        Self::new(client, history, &options)
+    }
+
+    /// Turns numbers by the names of objects into numbers by the names of services.
+    fn by_service(&self, counts: &BTreeMap<String, u32>) -> BTreeMap<String, u32> {
+        let with_count = |name: &String| Some((name.clone(), *counts.get(&object_name(name))?));
+        self.history.services().filter_map(with_count).collect()
     }
 
     fn variable_store(&self) -> variables::Store<'_> {
@@ -271,13 +313,13 @@ impl<'a> ClusterSite<'a> {
             task::assemble(self.client, &query.namespace, services, &task.steps).await?;
 
         self.remove_controllers(&task.removed_first).await?;
-        self.replace_idle(services).await?;
+        self.replace_idle(services, &task.idle).await?;
         rollout::deploy(self.client, &application, query, &task.options, guidance).await
     }
 
-    /// Gives the stopped services of the task their definitions in a model, and starts none of them.
-    async fn replace_idle(&self, services: &Services) -> Result<()> {
-        let idle = self.task()?.idle.iter().filter(|name| services.contains_key(*name));
+    /// Gives stopped services their definitions in a model, and starts none of them.
+    async fn replace_idle(&self, services: &Services, names: &BTreeSet<String>) -> Result<()> {
+        let idle = names.iter().filter(|name| services.contains_key(*name));
         let steps = Vec::from_iter(idle.map(|name| Step::new(name)));
         let namespace = &self.history.query.namespace;
         for component in task::assemble(self.client, namespace, services, &steps).await?.services {
@@ -310,38 +352,18 @@ impl<'a> ClusterSite<'a> {
         Ok(())
     }
 
-    async fn return_to_fallback(
-        &self,
-        application: &Application,
-        guidance: &Guidance,
-    ) -> Result<()> {
-        let open = application.transaction.as_ref().context("no transaction is open")?;
-        let fallback = open.fallback.context("there is no release to return to")?;
+    async fn return_to(&self, fallback: u64, plan: &Plan, guidance: &Guidance) -> Result<()> {
         let task = self.task()?;
         let query = &self.history.query;
 
-        let Return { mut removed, mut steps, services } =
-            Return::plan(application, self.history.model(fallback)?, &task.replicas);
-        let is_spared = |name: &str| open.spared.iter().any(|it| object_name(it) == name);
-        removed.retain(|name| !is_spared(name));
-        steps.retain(|step| !is_spared(&step.name) && !task.idle.contains(&step.name));
+        let services = scaled(self.history.model(fallback)?, plan);
+        let steps =
+            Vec::from_iter(objects_with(plan, Action::Run).iter().map(|name| Step::new(name)));
         let earlier = task::assemble(self.client, &query.namespace, &services, &steps).await?;
 
-        let removal = self.remove_controllers(&removed).await;
-        let mut guidance = guidance.clone();
-        if removal.is_err() {
-            // One of them may be a renamed database, which must be gone before the old one starts.
-            let before = |name: &String| open.baseline.as_ref()?.services.get(name);
-            let names = earlier.services.iter().map(|component| component.name.clone());
-            guidance
-                .finished
-                .extend(names.filter(|name| before(name).is_none_or(|it| it.writes_data)));
-        }
-
-        let replaced = self.replace_idle(&services).await;
-        rollout::deploy(self.client, &earlier, query, &task.options.for_return(), &guidance)
-            .await?;
-        removal.and(replaced)
+        let replaced = self.replace_idle(&services, &objects_with(plan, Action::Redefine)).await;
+        rollout::deploy(self.client, &earlier, query, &task.options.for_return(), guidance).await?;
+        replaced
     }
 
     /// Runs `work` until `rollback --cancel` names its request.
@@ -354,7 +376,7 @@ impl<'a> ClusterSite<'a> {
             loop {
                 tokio::time::sleep(CANCEL_POLL).await;
                 if self.is_canceled(request_id).await {
-                    bail!("the release was canceled");
+                    bail!(service::CANCELED);
                 }
             }
         };
