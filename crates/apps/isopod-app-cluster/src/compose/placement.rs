@@ -82,7 +82,7 @@ pub(crate) async fn nodes(client: &Client) -> Vec<Node> {
 }
 
 /// Fails if a service must run only once, and a server's controllers would not wait for its end.
-pub(super) async fn check_singletons(client: &Client, application: &Application) -> Result<()> {
+pub(crate) async fn check_singletons(client: &Client, application: &Application) -> Result<()> {
     let singleton = application.services.iter().find(|component| {
         let controller: Controller = view(rollout::controller(component));
         controller.template().metadata.annotations.get_str(SINGLETON) == Some("true")

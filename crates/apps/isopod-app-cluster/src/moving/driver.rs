@@ -191,6 +191,7 @@ impl Driver<'_> {
         }
         let copied = domains::copy_certificates(self.client, &self.engine, &self.record.plan).await;
         self.record.progress.notes.extend(copied.context("the certificates cannot be copied")?);
+        domains::compare(self.client, &self.engine, &self.record.plan).await?;
 
         self.pairs().await?.values().try_for_each(Pair::set_aside)?;
         self.mirrors = self.new_mirrors().await?;
@@ -283,9 +284,11 @@ impl Driver<'_> {
         self.await_answers().await?;
         self.record.started_at_ms = first_answer_ms.unwrap_or_else(now_ms);
 
-        // The old place may have got a certificate during the copy.
-        domains::copy_certificates(self.client, &self.engine, plan).await?;
-        domains::compare(self.client, &self.engine, plan).await
+        // The project serves by now, and a return would be worse than a certificate that is ordered again.
+        if let Err(error) = domains::compare(self.client, &self.engine, plan).await {
+            self.record.progress.notes.insert(format!("Check its certificates: {error:#}."));
+        }
+        Ok(())
     }
 
     async fn await_answers(&self) -> Result<()> {

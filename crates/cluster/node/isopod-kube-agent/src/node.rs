@@ -85,7 +85,7 @@ fn initial_node(agent: &Agent) -> Node {
     metadata.labels.extend(&options.node_labels);
     metadata.annotations.insert("volumes.kubernetes.io/controller-managed-attach-detach", "true");
     // A kubelet or an earlier isopod lacks these, and nobody may then count on what they promise.
-    metadata.annotations.insert("isopod.io/stops-singletons", "all");
+    metadata.annotations.insert("isopod.io/stops-singletons", "true");
     metadata.annotations.insert("isopod.io/takes-data-paths", "true");
     node
 }

@@ -13,7 +13,7 @@ use super::replace::own_node;
 use super::{Last, Request, ServerProjects, ask, last_transfer, print_plan, relocation, say};
 
 /// The question that follows the plan.
-pub const QUESTION: &str = "The services start on these files, however old they are. Adopt them?";
+pub const QUESTION: &str = "The old machine must be off, and these files may be old. Adopt them?";
 
 /// Ties each project whose data is here to this server. `allows_empty` takes the others too.
 pub async fn run(client: &Client, request: &Request, allows_empty: bool) -> Result<()> {
@@ -54,6 +54,12 @@ pub async fn run(client: &Client, request: &Request, allows_empty: bool) -> Resu
         adopted.push(paths);
     }
     ensure!(!rows.is_empty(), "no project has a relative path on {name}");
+    for volume in survey.inventory(name).volumes {
+        rows.push(format!(
+            "LEAVE\tclaim {}\tits pods wait until this command runs without --adopt",
+            volume.claim()
+        ));
+    }
     print_plan(&format!("Adopt the paths of {name}:"), &rows)?;
     if request.is_dry_run {
         return Ok(());

@@ -11,9 +11,9 @@ use isopod_base::times::Timestamp;
 use isopod_command::output::ago;
 use isopod_kube_client::Client;
 use isopod_kube_operations::relocation::is_up;
+use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, NodeAddressType};
 use isopod_kube_types::lean::Pod;
-use isopod_kube_types::{ConditionType, Meta};
 use isopod_kube_workload::extension::SINGLETON;
 
 use super::backups::{Backup, Repository};
@@ -64,6 +64,12 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
     let member = survey.members.servers.iter().find(|server| server.name == *name);
     let node = survey.node(name);
     if node.is_none() && member.is_none() && !inventory.has_data() {
+        if !rows.is_empty() {
+            print_plan(&format!("Replace {name}:"), &rows)?;
+            anyhow::bail!(
+                "these paths cannot be restored by this command: put them on this server with `isopod backup extract`, and add --adopt"
+            );
+        }
         let done = last.filter(|it| it.kind == Kind::Replace && it.source == *name);
         let done = done.with_context(|| format!("the cluster has nothing of a machine {name}"))?;
         return resume(client, request, &done).await;
@@ -73,16 +79,6 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
         "{name} is up, or was lost less than a minute ago; `isopod cluster drain {name}` moves \
          the volumes of a running server, and loses no write"
     );
-
-    // A node that is only cut off has stopped them by the time that it counts as not ready.
-    let is_singleton = |pod: &&Pod| pod.annotation(SINGLETON) == Some("true");
-    if let Some(pod) = inventory.pods.iter().find(is_singleton) {
-        ensure!(
-            !node.is_some_and(|it| it.status.conditions.is_true(ConditionType::Ready)),
-            "{name} may not have stopped the singleton {} yet; try again in half a minute",
-            pod.key()
-        );
-    }
 
     // Only this machine is known to have the repository's settings.
     let wanted = match inventory.has_data() {
@@ -100,6 +96,15 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
         inventory.runs.iter().map(|pod| format!("fail\tpod {}\ta scheduled run", pod.key())),
     );
     rows.extend(other_rows(&inventory));
+    // The controllers have deleted those that the node is known to have stopped.
+    let on_node = survey.pods.iter().filter(|it| it.spec.node_name == *name && !it.is_terminal());
+    let singletons = Vec::from_iter(on_node.filter(|it| it.annotation(SINGLETON) == Some("true")));
+    for pod in &singletons {
+        rows.push(format!(
+            "TWICE\tpod {}\tthis singleton may still run, unless {name} is off",
+            pod.key()
+        ));
+    }
     print_plan(&format!("Replace {name}:"), &rows)?;
     let advice = advice_on_secrets(client, &chosen).await;
     advice.iter().try_for_each(|line| say(line))?;
@@ -111,6 +116,10 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
     ensure!(
         choice.allows_empty || is_whole,
         "no backup has the data that is marked EMPTY; --allow-empty accepts that"
+    );
+    ensure!(
+        singletons.is_empty() || request.is_forced,
+        "the pods that are marked TWICE must run only once: turn {name} off, and confirm that with --force"
     );
     ask(QUESTION, request.is_confirmed)?;
     preflight::check(client, request, &survey, &mut inventory, Some(&target)).await?;

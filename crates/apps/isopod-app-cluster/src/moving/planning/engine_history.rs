@@ -6,7 +6,10 @@ use anyhow::{Context, Result, ensure};
 use isopod_client::api::apps::{DataPaths, Inventory, Release, Source};
 use isopod_client::api::optional;
 use isopod_compose_executor::{Model, data, load_source, routes, uncopied_files};
+use isopod_kube_client::Query;
+use isopod_kube_operations::objects;
 use isopod_kube_types::Meta;
+use isopod_kube_types::core::Node;
 use isopod_kube_workload::object_name;
 use isopod_release::Archive;
 
@@ -23,12 +26,31 @@ impl Planner<'_> {
         let mut left = LeftBehind::default();
         for release in history.application.releases.iter().filter(|release| release.is_kept) {
             match self.translate(&history, release, &mut BTreeMap::new()).await {
-                Ok(_) => {}
+                Ok(_) => {
+                    left.0.extend(self.lost_image(release).await?.map(|why| (release.number, why)))
+                }
                 Err(error) if is_outage(&error) => return Err(error),
                 Err(error) => drop(left.0.insert(release.number, error.to_string())),
             }
         }
         Ok(left)
+    }
+
+    /// Names a built image of a release that no node has any more. Other images can be pulled.
+    async fn lost_image(&self, release: &Release) -> Result<Option<String>> {
+        let images = release.services.values().map(|it| &it.image);
+        for image in images.filter(|it| it.contains(":id-")) {
+            if optional(self.engine.client.images().inspect(image).await)?.is_some() {
+                continue;
+            }
+            let nodes: Vec<Node> =
+                objects::list(&self.connection.client, &Query::default()).await?;
+            let mut names = nodes.iter().flat_map(|it| &it.status.images).flat_map(|it| &it.names);
+            if !names.any(|name| name.ends_with(image)) {
+                return Ok(Some(format!("no node lists its image {image}")));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the model of the release that runs, if that can be translated.

@@ -53,6 +53,7 @@ impl Planner<'_> {
         self.pin_images(&mut target, proposal).await?;
         let mut application = convert(self.project, &target)?;
         application.warnings.iter().for_each(warn);
+        compose::placement::check_singletons(client, &application).await?;
 
         let Proposal { plan, rows, .. } = proposal;
         for (name, object) in &mut application.claims {

@@ -27,8 +27,6 @@ const PROJECT_LABEL: &str = "isopod.io/project";
 const RUN_LABEL: &str = "isopod.io/run-of";
 /// The annotation of a node that stops its singletons when it cannot renew its Lease.
 const STOPS_SINGLETONS: &str = "isopod.io/stops-singletons";
-/// Its value if that includes those with a claim, which an earlier release spares.
-const ALL_SINGLETONS: &str = "all";
 /// The time after its last renewal by which it has done so. The agent's `fence.rs` has the sum.
 const FENCE_TIME: Millis = 45 * SECOND;
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
@@ -173,13 +171,6 @@ pub(super) fn has_local_volume(cache: &Cache, pod: &Pod) -> bool {
 /// Reports whether a pod is stateless and another node meets its constraints. Only the agent may
 /// be down, so a pod that has nowhere to go is left to serve.
 pub(super) fn can_move(cache: &Cache, silent: &Node, pod: &Pod) -> bool {
-    // Kubernetes' eviction has begun, and the successor waits for an end that nobody can report.
-    let is_stopped =
-        is_singleton(pod) && silent.annotation(STOPS_SINGLETONS) == Some(ALL_SINGLETONS);
-    if is_stopped && pod.is_terminating() && !has_local_volume(cache, pod) {
-        return true;
-    }
-
     let rules = NodeRules::of_pod(&pod.spec);
     let might_run_twice = is_singleton(pod) && silent.annotation(STOPS_SINGLETONS).is_none();
     is_stateless(cache, pod)

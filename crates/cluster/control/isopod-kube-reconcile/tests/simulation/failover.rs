@@ -230,26 +230,6 @@ fn a_singleton_moves_only_once_its_node_has_had_the_time_to_stop_it() {
 }
 
 #[test]
-fn an_evicted_singleton_with_a_shared_volume_makes_way_for_its_successor() {
-    let nfs = json!({"nfs": {"server": "nas", "path": "/"}});
-    for (source, promise, expected) in [
-        (&nfs, "all", vec!["mailer@45", "web@13"]),
-        (&nfs, "true", vec!["web@13"]),
-        (&json!({"local": {"path": "/data"}}), "all", vec!["web@13"]),
-    ] {
-        let [mut pod, claim, volume] = with_claim("mailer", source.clone());
-        pod["metadata"]["annotations"] = json!({"isopod.io/singleton": "true"});
-        pod["metadata"]["deletionTimestamp"] = "2020-01-01T00:00:00Z".into();
-        let mut fencing = node("a", json!([]));
-        fencing["metadata"]["annotations"] = json!({"isopod.io/stops-singletons": promise});
-        fencing["metadata"]["resourceVersion"] = "1000".into();
-
-        let further_objects = vec![pod, claim, volume, fencing];
-        assert_eq!(Scenario { further_objects, ..Scenario::default() }.deletions(), expected);
-    }
-}
-
-#[test]
 fn a_node_stays_silent_across_a_restart_of_the_controllers_until_it_renews() {
     let taints = json!([{"key": "isopod.io/silent", "effect": "NoSchedule"}]);
     let mut manager = manager_with(vec![node("a", taints), lease("a", 13, 0)]);

@@ -15,6 +15,7 @@ use isopod_cri::v1;
 use isopod_kube_pods::Reason;
 use isopod_kube_pods::typed::Pod;
 use isopod_kube_types::Meta;
+use isopod_kube_types::core::{NodeSelectorOperator, PodSpec};
 use tokio::time::{sleep, timeout};
 
 use self::watchdog::Handover;
@@ -34,8 +35,8 @@ const PATIENCE_AT_START: Duration = Duration::from_secs(10);
 const GRACE_MAX_S: i64 = 10;
 
 pub(crate) async fn fence_singletons(agent: Arc<Agent>) {
-    let mut deadline = Instant::now() + PATIENCE_AT_START;
     let mut handover = Handover::new(&agent.options);
+    let mut deadline = Instant::now() + handover.patience_left().max(PATIENCE_AT_START);
     let mut is_alone = handover.was_alone();
     loop {
         sleep(POLL_INTERVAL).await;
@@ -83,17 +84,30 @@ pub(crate) fn sandbox_annotations(pod: &Pod) -> BTreeMap<String, String> {
     annotations
 }
 
-/// A pod with a volume counts too, since `cluster replace` starts it elsewhere from a backup.
 fn is_fenced(pod: &Pod) -> bool {
-    pod.annotation(SINGLETON) == Some("true") && !pod.is_static()
+    pod.annotation(SINGLETON) == Some("true") && !pod.is_static() && !is_tied_to_node(pod.spec())
 }
 
-/// Kills the running singletons whose UIDs are chosen.
+/// The controllers move no such pod off a silent node, so stopping it would only take a
+/// database down with each outage of the API. `cluster replace` demands that its machine is off.
+fn is_tied_to_node(pod: &PodSpec) -> bool {
+    let required =
+        pod.affinity.as_ref().and_then(|it| it.node_affinity.as_ref()?.required.as_ref());
+    let terms = required.into_iter().flat_map(|selector| &selector.node_selector_terms);
+    let is_pinned = terms.flat_map(|term| &term.match_expressions).any(|rule| {
+        rule.key == "kubernetes.io/hostname" && rule.operator == Some(NodeSelectorOperator::In)
+    });
+    is_pinned || pod.volumes.iter().any(|volume| volume.persistent_volume_claim.is_some())
+}
+
+/// Stops the running singletons whose UIDs are chosen, all at once, so that none waits for another.
 async fn stop_sandboxes(
     runtime: &Runtime,
     is_chosen: impl Fn(&str) -> bool,
 ) -> Result<(), CallError> {
-    for sandbox in runtime.sandboxes(None).await? {
+    let sandboxes = runtime.sandboxes(None).await?;
+    let mut stops = Vec::new();
+    for sandbox in &sandboxes {
         let Some(pod) = &sandbox.metadata else { continue };
         let is_singleton = sandbox.annotations.get(SINGLETON).is_some_and(|it| it == "true");
         if is_singleton
@@ -104,8 +118,15 @@ async fn stop_sandboxes(
                 pod = pod.name,
                 "stopping a singleton, which the cluster may start elsewhere"
             );
-            runtime.stop_sandbox(&sandbox.id).await?;
+            stops.push(stop_sandbox(runtime, &sandbox.id, &pod.uid));
         }
     }
-    Ok(())
+    join_all(stops).await.into_iter().collect()
+}
+
+async fn stop_sandbox(runtime: &Runtime, id: &str, uid: &str) -> Result<(), CallError> {
+    let containers = runtime.containers(Some(uid)).await?;
+    // The sandbox's stop kills whichever of them fails to stop.
+    join_all(containers.iter().map(|it| runtime.stop_container(&it.id, GRACE_MAX_S))).await;
+    runtime.stop_sandbox(id).await
 }

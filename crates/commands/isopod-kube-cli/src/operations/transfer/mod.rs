@@ -77,7 +77,7 @@ pub(crate) static REPLACE: Action = Action {
             boolean(
                 "force",
                 'f',
-                "Go on although a pod lacks room or its image on the other nodes",
+                "Go on although a pod lacks room or its image, or a singleton may still run",
             ),
             text(
                 "backup",

@@ -26,6 +26,9 @@ impl Planner<'_> {
             let engine = &self.source.engine.client;
             let checked = releases::check_files(engine, &self.project.name, &model).await;
             let mut obstacle = checked.err().map(|error| error.to_string());
+            if model.services.values().all(|it| it.image_id.is_empty()) {
+                obstacle = Some("it has no image".into());
+            }
             for service in model.services.values().filter(|it| !it.image_id.is_empty()) {
                 let image = engine.images().inspect(&service.image_id).await;
                 if optional(image)?.is_none() {

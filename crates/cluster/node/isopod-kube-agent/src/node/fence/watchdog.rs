@@ -6,19 +6,19 @@
 use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::{GRACE_MAX_S, PATIENCE, PATIENCE_AT_START, POLL_INTERVAL, stop_sandboxes};
+use super::{PATIENCE, PATIENCE_AT_START, POLL_INTERVAL, stop_sandboxes};
 use crate::Options;
 use crate::runtime::Runtime;
 
 const VERSION: u32 = 1;
-/// An agent that runs has stopped them gracefully by then.
-const KILL_AFTER_S: u64 = PATIENCE.as_secs() + POLL_INTERVAL.as_secs() + GRACE_MAX_S.unsigned_abs();
+/// An agent that runs has begun by then. With the poll and the grace period, 5 s are spare.
+const STOP_AFTER_S: u64 = PATIENCE.as_secs() + 3;
 
 /// The file's content.
 #[derive(Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub(super) struct Handover<'a> {
     published: Option<Instant>,
 }
 
-/// Kills the node's singletons whenever the file shows that its Lease is long overdue.
+/// Stops the node's singletons whenever the file shows that its Lease is long overdue.
 pub async fn watch_singletons(file: PathBuf) -> Infallible {
     // The file may be from before a downgrade, and the new agent starts beside this process.
     sleep(PATIENCE_AT_START).await;
@@ -67,7 +67,7 @@ impl Record {
     }
 
     fn is_overdue(&self) -> bool {
-        self.renewed_s.is_some_and(|renewed_s| uptime_s().saturating_sub(renewed_s) > KILL_AFTER_S)
+        self.renewed_s.is_some_and(|renewed_s| uptime_s().saturating_sub(renewed_s) > STOP_AFTER_S)
     }
 }
 
@@ -81,6 +81,13 @@ impl<'a> Handover<'a> {
     pub(super) fn was_alone(&self) -> bool {
         let record = self.options.renewal_file.as_deref().and_then(Record::read);
         record.is_some_and(|it| it.renewed_s.is_none())
+    }
+
+    /// Returns the patience that the agent before this one has not used up.
+    pub(super) fn patience_left(&self) -> Duration {
+        let record = self.options.renewal_file.as_deref().and_then(Record::read);
+        let Some(renewed_s) = record.and_then(|it| it.renewed_s) else { return Duration::ZERO };
+        PATIENCE.saturating_sub(Duration::from_secs(uptime_s().saturating_sub(renewed_s)))
     }
 
     /// Notes the last renewal, or with `None` that the node is alone.
