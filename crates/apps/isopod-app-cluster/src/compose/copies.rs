@@ -48,15 +48,17 @@ pub(super) async fn check(client: &Client, application: &Application) -> Result<
 
 /// Fails while the servers migrate a project's data.
 pub(super) async fn ensure_no_migration(client: &Client, project: &str) -> Result<()> {
-    let is_forbidden = |error: &isopod_kube_client::Error| error.code() == 403;
-    let migration = match Migration::under_way(client).await {
-        // The server that drives it has the project's lock.
-        Err(error) if error.downcast_ref().is_some_and(is_forbidden) => None,
-        read => read?.filter(|it| it.project == project),
+    let Some(Migration { node, progress, .. }) = Migration::of_project(client, project).await?
+    else {
+        return Ok(());
     };
-    let Some(Migration { node, progress, .. }) = migration else { return Ok(()) };
-    let advice = progress.obstacle.unwrap_or_else(|| "try again when that has ended".into());
-    bail!("{node} is changing the number of copies of {project}; {advice}")
+    let state = progress.obstacle.unwrap_or_else(|| "try again when that has ended".into());
+    let Key { namespace, name } = Migration::key();
+    bail!(
+        "{node} is changing the number of copies of {project}; {state}\n\
+         If it cannot end, `isopod kubectl delete secret -n {namespace} {name}` gives it up, and \
+         keeps the old and the new volumes."
+    )
 }
 
 /// Fails unless the cluster can keep two copies of a new volume.

@@ -138,7 +138,7 @@ impl Findings {
             let (first, last, to) = (PORTS.start(), PORTS.end(), &path.node);
             self.problems.insert(Problem {
                 message: format!("TCP ports {first} to {last} (replicated volumes) are blocked from {from} to {to}"),
-                advice: format!("allow them on {to}: ufw allow {first}:{last}/tcp"),
+                advice: format!("allow TCP {first}:{last} in the firewall of {to}"),
             });
         }
     }
@@ -147,10 +147,16 @@ impl Findings {
         self.problems.iter().filter(|_| self.is_in_use)
     }
 
-    /// Prints those that are no errors.
+    /// Prints one line with the remedies, unless they are errors.
     pub(crate) fn print_notes(&self) -> Result<()> {
-        for Problem { message, .. } in self.problems.iter().filter(|_| !self.is_in_use) {
-            writeln!(stderr(), "note   {}", sanitize(message))?;
+        let remedies = BTreeSet::from_iter(self.problems.iter().map(|it| it.advice.as_str()));
+        if !self.is_in_use && !remedies.is_empty() {
+            let remedies = Vec::from_iter(remedies).join("; ");
+            writeln!(
+                stderr(),
+                "note   before you use replicated volumes, {}",
+                sanitize(&remedies)
+            )?;
         }
         Ok(())
     }

@@ -1,16 +1,18 @@
 //! Gives a claim another volume. Its class cannot change, so a staging claim asks for the volume,
 //! and a new claim of the old name takes that over. Each step can be repeated.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use isopod_app_move::mirror;
 use isopod_app_move::transfer::plan::VOLUME_NODE;
 use isopod_kube_client::{Client, Key, Patch, Query, Resource};
 use isopod_kube_operations::objects;
 use isopod_kube_operations::relocation::only;
 use isopod_kube_replicas::{GROUP_LABEL, Group};
-use isopod_kube_types::core::{ClaimPhase, PersistentVolume, PersistentVolumeClaim};
+use isopod_kube_types::core::{ClaimPhase, PersistentVolume, PersistentVolumeClaim, ReclaimPolicy};
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Json, Meta, Quantity};
 use isopod_kube_workload::label_value;
@@ -23,6 +25,8 @@ use crate::compose::{removal, rollout};
 /// The name of the size among resources.
 pub(super) const STORAGE: &str = "storage";
 const CLAIMS: Resource = Resource::PERSISTENT_VOLUME_CLAIMS;
+/// The space for which ext4 has one inode.
+const INODE_RATIO_BYTES: u64 = 16 << 10;
 const BINDING_TIMEOUT: Duration = Duration::from_secs(180);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -55,6 +59,20 @@ pub(super) async fn locate(
             volume.spec.storage_class_name
         ),
     }
+}
+
+/// Estimates the size of a file system that has the blocks and the inodes for a directory.
+pub(super) fn needed_bytes(directory: &Path) -> Result<u64> {
+    let mut inodes = 0;
+    let mut pending = vec![directory.to_owned()];
+    while let Some(path) = pending.pop() {
+        // The application runs, so entries come and go. The copy reports real errors.
+        for entry in path.read_dir().into_iter().flatten().map_while(Result::ok) {
+            inodes += 1;
+            pending.extend(entry.file_type().is_ok_and(|it| it.is_dir()).then(|| entry.path()));
+        }
+    }
+    Ok(mirror::used_bytes(directory)?.max(inodes * INODE_RATIO_BYTES))
 }
 
 /// Asks for the new volume, with room for half as much again as the data has.
@@ -110,7 +128,34 @@ pub(super) fn adopt(claim: &mut PersistentVolumeClaim, staging: &PersistentVolum
     claim.metadata.annotations.extend(annotations.filter(|(key, _)| key.starts_with("volume.")));
 }
 
-/// Replaces the old claim. Its volume then goes as its reclaim policy says.
+/// Returns the old claim's PersistentVolume, if that would be deleted with it.
+pub(super) async fn deletable_volume(client: &Client, volume: &Volume) -> Result<Option<String>> {
+    let old = objects::find::<PersistentVolumeClaim>(client, &volume.claim.key()).await?;
+    let Some(name) = old.map(|it| it.spec.volume_name).filter(|name| !name.is_empty()) else {
+        return Ok(None);
+    };
+    let object: PersistentVolume = objects::get(client, &Key::new("", &name)).await?;
+    Ok((object.spec.persistent_volume_reclaim_policy == Some(ReclaimPolicy::Delete))
+        .then_some(name))
+}
+
+/// Sets the reclaim policy of those PersistentVolumes that exist.
+pub(super) async fn set_policy(
+    client: &Client,
+    names: &BTreeSet<String>,
+    policy: ReclaimPolicy,
+) -> Result<()> {
+    let set =
+        |it: &mut PersistentVolume| it.spec.persistent_volume_reclaim_policy = Some(policy.clone());
+    for name in names {
+        if let Some(volume) = objects::find(client, &Key::new("", name)).await? {
+            objects::patch(client, &volume, set).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the old claim.
 pub(super) async fn switch(client: &Client, migration: &Migration, volume: &Volume) -> Result<()> {
     let claim = &volume.claim;
     let staging = migration.staging_key(volume);

@@ -1,7 +1,7 @@
 //! The servers' part of a migration: the phases of a move, between two directories of one node.
 //!
 //! The server with the data drives it under the project's lock. If that one stays away, another
-//! undoes the migration, or completes it if the last copy was made.
+//! undoes the migration, or completes it if the new volumes have their second copy.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,8 +16,9 @@ use isopod_app_move::transfer::Transfer;
 use isopod_app_move::{Kind, Phase};
 use isopod_kube_client::{Client, Informer, Query, Resource};
 use isopod_kube_operations::objects;
+use isopod_kube_replicas::Group;
 use isopod_kube_types::Meta;
-use isopod_kube_types::core::{PersistentVolumeClaim, Pod, PodPhase};
+use isopod_kube_types::core::{PersistentVolumeClaim, Pod, PodPhase, ReclaimPolicy};
 use isopod_kube_workload::WORKLOAD_LABEL;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
@@ -76,13 +77,17 @@ impl Server<'_> {
                 lock::await_free(client, &seen.project, &seen.namespace).await?;
             } else {
                 lock::await_abandoned(client, &seen.project, &seen.namespace).await?;
-                if !self.stays_unchanged(&seen).await? {
+                // Volumes with one copy may be lost with their node, so the old ones must stay.
+                let is_switching =
+                    matches!(seen.progress.phase, Phase::Starting | Phase::Committing);
+                if !self.stays_unchanged(&seen).await? || is_switching && !seen.adds_copy() {
                     continue;
                 }
             }
 
             let work = async {
-                let migration = Migration::read(client).await?.filter(|it| it.id == seen.id);
+                let migration =
+                    Migration::read(client).await?.filter(|it| it.revision == seen.revision);
                 let Some(migration) = migration else { return Ok(()) };
                 mover::run(&mut Driver { server: self, migration, failing_since: None }).await
             };
@@ -120,7 +125,8 @@ impl Sides for Driver<'_> {
         let node = &self.migration.node;
         match phase {
             Phase::Starting => Box::pin(self.switch()).await?,
-            Phase::Committing | Phase::Restarting => Box::pin(self.start()).await?,
+            Phase::Committing => Box::pin(self.commit()).await?,
+            Phase::Restarting => Box::pin(self.start()).await?,
             Phase::Discarding => Box::pin(self.discard()).await?,
             _ if node != self.server.name => bail!("{node} is down, or has an older isopod"),
             Phase::Checking => Box::pin(self.check()).await?,
@@ -157,7 +163,15 @@ impl Driver<'_> {
         .await?;
 
         let query = self.migration.query();
-        let services = History::read(client, &query).await?.present();
+        let history = History::read(client, &query).await?;
+        let is_at_rest = history.application.transaction.is_none();
+        ensure!(
+            is_at_rest,
+            "a release has not ended; try again when `isopod releases` shows its outcome"
+        );
+        let services = history.present();
+        services.values().try_for_each(|service| service.check_confined_to(&query.namespace))?;
+
         for controller in Deployed::read(client, &query).await?.typed_controllers() {
             let name = controller.workload();
             let service = services.get(name);
@@ -181,12 +195,13 @@ impl Driver<'_> {
     async fn prepare(&self) -> Result<()> {
         for volume in &self.migration.volumes {
             let used_bytes = match self.source(volume).await? {
-                Some(path) => spawn_blocking(move || mirror::used_bytes(&path)).await??,
+                Some(path) => spawn_blocking(move || claims::needed_bytes(&path)).await??,
                 None => 0,
             };
             claims::stage(self.server.client, &self.migration, volume, used_bytes).await?;
         }
-        self.copy(Pass::Live).await
+        self.copy(Pass::Live).await?;
+        self.ensure_two_copies().await
     }
 
     async fn stop(&self) -> Result<()> {
@@ -209,7 +224,9 @@ impl Driver<'_> {
             let staging = objects::get(client, &self.migration.staging_key(volume)).await?;
             self.directory(&staging).await?;
             claims::adopt(&mut volume.claim, &staging);
+            self.migration.obsolete.extend(claims::deletable_volume(client, volume).await?);
         }
+        self.ensure_two_copies().await?;
         self.migration.volumes = volumes;
         Ok(())
     }
@@ -217,6 +234,7 @@ impl Driver<'_> {
     async fn switch(&mut self) -> Result<()> {
         let client = self.server.client;
         isopod_base::files::replace(&self.switch_mark(), b"", 0o600)?;
+        claims::set_policy(client, &self.migration.obsolete, ReclaimPolicy::Retain).await?;
         for volume in &self.migration.volumes {
             claims::switch(client, &self.migration, volume).await?;
         }
@@ -231,6 +249,12 @@ impl Driver<'_> {
         }));
         self.migration.progress.notes.extend(notes);
         Ok(())
+    }
+
+    async fn commit(&mut self) -> Result<()> {
+        self.start().await?;
+        claims::set_policy(self.server.client, &self.migration.obsolete, ReclaimPolicy::Delete)
+            .await
     }
 
     /// Starts the services that ran. They may have been broken before, so none has to become ready.
@@ -257,12 +281,32 @@ impl Driver<'_> {
         Ok(())
     }
 
-    async fn discard(&self) -> Result<()> {
-        if self.switch_mark().try_exists()? {
-            return Ok(());
-        }
+    async fn discard(&mut self) -> Result<()> {
+        // Only the server with the data knows whether pods have used the new volumes.
+        let is_unused =
+            self.migration.node == self.server.name && !self.switch_mark().try_exists()?;
+        let client = self.server.client;
         for volume in &self.migration.volumes {
-            claims::delete_staging(self.server.client, &self.migration.staging_key(volume)).await?;
+            let key = self.migration.staging_key(volume);
+            if is_unused {
+                claims::delete_staging(client, &key).await?;
+            } else if objects::find::<PersistentVolumeClaim>(client, &key).await?.is_some() {
+                self.migration.progress.notes.insert(format!("The claim {key} is left over."));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if new volumes have lost their standby.
+    async fn ensure_two_copies(&self) -> Result<()> {
+        let client = self.server.client;
+        let groups = Group::list(client).await?;
+        for volume in &self.migration.volumes {
+            let staging: PersistentVolumeClaim =
+                objects::get(client, &self.migration.staging_key(volume)).await?;
+            if let Some(group) = groups.iter().find(|it| it.has_volume(&staging.spec.volume_name)) {
+                ensure!(group.copies() == 2, "{}", group.problems().join("; "));
+            }
         }
         Ok(())
     }

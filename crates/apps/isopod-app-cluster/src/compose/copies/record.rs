@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::compose::document::{self, Slot};
 use crate::lifecycle::view;
 
+/// The type of the Secret, and its label that names the project until the migration has ended.
 const KIND: &str = "isopod.io/volume-migration";
 
 /// The move of a project's data into new volumes on the same node.
@@ -33,6 +34,8 @@ pub(crate) struct Migration {
     pub(super) volumes: Vec<Volume>,
     /// The services to start again, by the names of their objects.
     pub(super) running: BTreeSet<String>,
+    /// The old PersistentVolumes that are deleted once the services run on the new ones.
+    pub(super) obsolete: BTreeSet<String>,
     pub(super) progress: Progress,
     /// The Secret's `resourceVersion`.
     #[serde(skip)]
@@ -76,9 +79,26 @@ impl Migration {
         Ok(Self::read(client).await?.filter(|it| !it.progress.phase.is_final()))
     }
 
+    /// Returns the one that has a project. The record of another is not decoded, so it blocks nobody.
+    pub(super) async fn of_project(client: &Client, project: &str) -> Result<Option<Self>> {
+        let secret = match objects::find::<Secret>(client, &Self::key()).await {
+            // The server that drives it has the project's lock.
+            Err(error) if error.code() == 403 => None,
+            found => found?,
+        };
+        let own = secret.filter(|it| it.label(KIND) == Some(&label_value(project)));
+        own.as_ref().map(document::decode).transpose()
+    }
+
+    /// Reports whether the new volumes have two copies.
+    pub(super) fn adds_copy(&self) -> bool {
+        self.volumes.iter().all(|volume| super::is_replicated(&volume.claim))
+    }
+
     /// Writes it, unless somebody else has done so since it was read.
     pub(super) async fn save(&mut self, client: &Client) -> Result<()> {
-        let label = (KIND, self.id.as_str());
+        let project = label_value(&self.project);
+        let label = (KIND, if self.progress.phase.is_final() { "" } else { project.as_str() });
         let slot = Slot { key: Self::key(), kind: KIND, label, revision: &self.revision };
         let secret = document::encode(&slot, &self)?;
         let saved = match self.revision.is_empty() {

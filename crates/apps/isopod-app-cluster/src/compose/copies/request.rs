@@ -28,7 +28,7 @@ use super::record::{Migration, Source, Volume};
 use super::{check_cluster, claims, is_replicated};
 use crate::compose::volumes::Deployed;
 use crate::compose::{namespace_object, rollout, warn};
-use crate::lifecycle::view;
+use crate::lifecycle::{host_path, view};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The time for which the client goes on asking servers that do not answer, or do not begin.
@@ -103,6 +103,13 @@ impl Migration {
         }
         for (path, hostname) in directories {
             let Some(claim) = application.claims.get(&target.replaced_paths[path]) else {
+                let mut mounted =
+                    controllers.iter().flat_map(|it| &it.pod().volumes).filter_map(host_path);
+                ensure!(
+                    !mounted.any(|it| Path::new(it).starts_with(path)),
+                    "{} would keep one copy: deploy the service that mounts it too, or remove that first",
+                    path.display()
+                );
                 continue;
             };
             volumes.push(Volume { claim: view(claim), source: Source::Directory(path.clone()) });
@@ -132,6 +139,7 @@ impl Migration {
             hostname: node.label(HOSTNAME_LABEL).unwrap_or(node.name()).to_owned(),
             volumes,
             running: BTreeSet::new(),
+            obsolete: BTreeSet::new(),
             progress: Progress::new(Kind::Move),
             revision: String::new(),
         }))
@@ -235,9 +243,13 @@ fn successor(
     metadata.annotations.extend(kept);
 
     let mut claim = PersistentVolumeClaim { metadata, ..PersistentVolumeClaim::default() };
-    let size: Quantity =
-        target.volume_size.trim().parse().ok().context("--volume-size is invalid")?;
-    claim.spec.resources.requests.insert(claims::STORAGE, size);
+    claim.spec.resources.requests = old.spec.resources.requests.clone();
+    // Only a size that the user has chosen replaces the old one.
+    if target.volume_size != Target::new("").volume_size {
+        let size: Quantity =
+            target.volume_size.trim().parse().ok().context("--volume-size is invalid")?;
+        claim.spec.resources.requests.insert(claims::STORAGE, size);
+    }
     claim.spec.access_modes.clone_from(&old.spec.access_modes);
     claim.spec.storage_class_name.clone_from(&target.storage_class);
     if wants_two {

@@ -18,6 +18,8 @@ const STATUS: &str = "/proc/drbd";
 const HELPER_PARAMETER: &str = "/sys/module/drbd/parameters/usermode_helper";
 /// Its status lets a resync begin, and leaves IO frozen after `fence-peer`.
 const HELPER: &str = "/bin/true";
+/// drbd-utils needs them, and the host OS lacks them. `/var/lock` may be a link to the first.
+const UTILS_DIRECTORIES: [&str; 3] = ["/run/lock", "/var/lock", "/var/lib/drbd"];
 const DRBD_MAJOR: u32 = 147;
 const SECTOR_BYTES: u64 = 512;
 
@@ -62,6 +64,10 @@ pub(super) fn prepare_kernel() -> Result<()> {
     }
     if !Path::new("/dev/loop-control").exists() {
         run("modprobe", &["loop"])?;
+    }
+
+    for directory in UTILS_DIRECTORIES.map(Path::new) {
+        fs::create_dir_all(directory).map_err(at("create", directory))?;
     }
 
     check_module()?;
