@@ -14,6 +14,7 @@ mod compose;
 mod deployed;
 mod engine;
 mod exec;
+mod firewall;
 mod images;
 mod jobs;
 mod lifecycle;
@@ -59,6 +60,8 @@ pub use compose::{UpRequest, deploy};
 pub use deployed::{Deployed, Reach, Survey};
 #[doc(hidden)]
 pub use exec::Exec;
+#[doc(hidden)]
+pub use firewall::BlockedIngress;
 #[doc(hidden)]
 pub use lifecycle::Selection;
 #[doc(hidden)]

@@ -41,6 +41,7 @@ struct Request {
 enum Purpose {
     Describe(Policy),
     Relay,
+    Warn,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -49,6 +50,7 @@ enum Reply {
     /// The machine is no node, which [`Policy::OwnOnly`] requires.
     Absent,
     Relaying,
+    Warnings(Vec<String>),
     Failed(String),
 }
 
@@ -63,15 +65,20 @@ struct Access {
     node: Option<String>,
 }
 
+impl Request {
+    fn new(address: &Address, purpose: Purpose) -> Self {
+        let flags = address.kubeconfig_flags().map(|(name, value)| format!("--{name}={value}"));
+        Self { version: VERSION, flags: flags.collect(), purpose }
+    }
+}
+
 /// Connects to a server's cluster. The tunnel lasts as long as the runtime.
 pub(super) async fn open(
     host: &Endpoint,
     address: &Address,
     policy: Policy,
 ) -> Result<Option<Connection>> {
-    let words =
-        address.kubeconfig_flags().map(|(name, value)| format!("--{name}={value}")).collect();
-    let request = Request { version: VERSION, flags: words, purpose: Purpose::Describe(policy) };
+    let request = Request::new(address, Purpose::Describe(policy));
 
     let access = match dial(host, &request).await?.0 {
         Some(Reply::Described(access)) => access,
@@ -99,6 +106,16 @@ pub(super) async fn open(
 
     let client = Client::new(&config, super::MANAGER)?;
     Ok(Some(Connection { client, config, node, host: Some(host.clone()) }))
+}
+
+/// Returns a server's warnings about its firewall and its backups.
+pub(super) async fn warnings(host: &Endpoint, address: &Address) -> Vec<String> {
+    match dial(host, &Request::new(address, Purpose::Warn)).await {
+        Ok((Some(Reply::Warnings(lines)), _)) => lines,
+        // An older isopod refuses the request, and ssh reports a failed login itself.
+        Ok(_) => Vec::new(),
+        Err(error) => vec![format!("{error:#}")],
+    }
 }
 
 async fn dial(host: &Endpoint, request: &Request) -> Result<(Option<Reply>, Stream)> {
@@ -174,6 +191,12 @@ async fn answer(input: &mut (impl AsyncBufRead + Unpin)) -> Result<(Reply, Optio
             Some(connection) => Ok((Reply::Described(describe(connection)?.into()), None)),
             None => Ok((Reply::Absent, None)),
         },
+        Purpose::Warn => {
+            let mut lines = Vec::from_iter(crate::firewall::warning(&address).await);
+            let cluster = isopod_kube_client::default_data_directory();
+            lines.extend(cluster.parent().and_then(isopod_release::backup_warning));
+            Ok((Reply::Warnings(lines), None))
+        }
         Purpose::Relay => {
             let url = Url::parse(&address.load_config()?.server)?;
             let stream = TcpStream::connect((bare_host(&url), url.port())).await?;

@@ -10,6 +10,7 @@
 //! ```
 
 mod archive;
+mod backup_age;
 mod client;
 mod engine;
 mod error;
@@ -21,5 +22,7 @@ mod worker;
 
 #[doc(hidden)]
 pub use archive::{Archive, ArchiveError};
+#[doc(hidden)]
+pub use backup_age::backup_warning;
 #[doc(hidden)]
 pub use worker::main as worker_main;

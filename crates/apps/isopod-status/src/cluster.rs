@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use isopod_app_cluster::{Address, Overview, WorkloadVerdict};
+use isopod_app_cluster::{Address, BlockedIngress, Overview, WorkloadVerdict};
 use isopod_client::api::apps::Application;
 use isopod_command::Parsed;
 use isopod_diagnosis::{Cause, Problem};
@@ -89,12 +89,39 @@ pub(crate) fn connection_words(flags: &Parsed) -> Option<Vec<String>> {
     Some(words)
 }
 
-/// Reports only this machine's share of the cluster: its process and its directory.
+/// Reports only this machine's share of the cluster: its process, its directory and its firewall.
 pub(crate) fn member_report(all: &[Process]) -> Report {
     let Some(server) = all.iter().find(|it| it.runs("server")) else { return report(all) };
-    Report { directories: vec![data_directory(server)], ..daemon("cluster", &["server"], all) }
+    let process = daemon("cluster", &["server"], all);
+    with_firewall(Report { directories: vec![data_directory(server)], ..process }, all)
 }
 
+/// Reports the cluster, and this machine's share of it.
+pub(crate) fn full_report(all: &[Process]) -> Report {
+    with_firewall(report(all), all)
+}
+
+/// Adds the fault that this server's ufw closes the ports of its Ingress.
+fn with_firewall(mut report: Report, all: &[Process]) -> Report {
+    let server = all.iter().find(|it| it.runs("server"));
+    let Some(server) = server.filter(|_| report.state != State::Unknown) else { return report };
+
+    match in_time(BlockedIngress::find_at(&address(server))) {
+        Ok(None) => {}
+        Ok(Some(blocked)) => {
+            report.state = State::Degraded;
+            report.notes.insert(0, blocked.to_string());
+            report.faults.push(Fault::new("firewall", blocked.to_string()));
+        }
+        Err(error) => {
+            report.notes.push(format!("its firewall cannot be examined: {error}"));
+            report.is_partial = true;
+        }
+    }
+    report
+}
+
+/// Reports what every server sees alike.
 pub(crate) fn report(all: &[Process]) -> Report {
     let Some(server) = all.iter().find(|it| it.runs("server")) else {
         let agent = daemon("cluster", &["agent"], all);
@@ -125,7 +152,7 @@ pub(crate) fn report(all: &[Process]) -> Report {
     let survey = ask(&["kube-report", "--brief", &flag])
         .and_then(|json| Ok(serde_json::from_str::<isopod_diagnosis::Report>(&json)?));
     let survey = survey.and_then(|mut survey| {
-        let overview = overview(server);
+        let overview = in_time(Overview::read(&address(server)));
         // The diagnosis is worth reporting even without the verdicts.
         for verdict in overview.iter().flat_map(|it| &it.verdicts) {
             apply_verdict(&mut survey.problems, verdict);
@@ -171,11 +198,14 @@ pub(crate) fn report(all: &[Process]) -> Report {
     report
 }
 
-fn overview(server: &Process) -> Result<Overview> {
+fn address(server: &Process) -> Address {
     let kubeconfig = Some(kubeconfig(server).display().to_string());
-    let address = Address { kubeconfig, ..Address::default() };
+    Address { kubeconfig, ..Address::default() }
+}
+
+fn in_time<T>(request: impl Future<Output = Result<T>>) -> Result<T> {
     crate::block_on(async {
-        let read = tokio::time::timeout(OVERVIEW_TIMEOUT, Overview::read(&address)).await;
+        let read = tokio::time::timeout(OVERVIEW_TIMEOUT, request).await;
         read.ok().with_context(|| format!("no answer within {} s", OVERVIEW_TIMEOUT.as_secs()))?
     })
 }

@@ -217,10 +217,10 @@ fn run(flags: &Parsed, site: SiteProbe) -> Result<i32> {
             !is_json && !is_check,
             "a webhook cannot be combined with -o, --check or --require"
         );
-        return alerter.run(|| collect(flags, &machine, cluster::report)).map(|()| 0);
+        return alerter.run(|| collect(flags, &machine, cluster::full_report)).map(|()| 0);
     }
 
-    let mut reports = collect(flags, &machine, cluster::report)?;
+    let mut reports = collect(flags, &machine, cluster::full_report)?;
     if matches!(machine, Machine::Local) {
         reports.extend(site().map(Report::from));
     }

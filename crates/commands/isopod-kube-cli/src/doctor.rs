@@ -2,26 +2,22 @@
 
 use std::collections::BTreeSet;
 use std::io::Write;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use futures_util::{StreamExt, stream};
 use http::Method;
+use isopod_app_cluster::BlockedIngress;
 use isopod_command::{Operands, Parsed, text};
-use isopod_kube_addons::orders::automatic_hosts;
 use isopod_kube_client::{Client, Config, Error, Key, Object, Query, Resource};
 use isopod_kube_network::NodeView;
 use isopod_kube_network::overlay::Member;
 use isopod_kube_network::wireguard::public_key;
-use isopod_kube_operations::objects;
 use isopod_kube_overlay::diagnosis::{Problem, diagnose, diagnose_wireguard};
 use isopod_kube_overlay::probe::Path;
 use isopod_kube_types::Meta;
-use isopod_kube_types::core::NodeAddressType;
-use isopod_kube_types::networking::Ingress;
-use isopod_proxy::parent::firewall;
 use serde_json::{Value, json};
 
 use crate::Action;
@@ -57,8 +53,8 @@ fn run(flags: &Parsed) -> Result<()> {
     let config = Config::load(flags.get("kubeconfig").map(AsRef::as_ref), flags.get("context"))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (nodes, paths, mut problems) = runtime.block_on(examine(&config))?;
-    let ingress = async { examine_ingress(&Client::new(&config, "isopod-doctor")?).await };
-    problems.extend(runtime.block_on(ingress)?);
+    let blocked = runtime.block_on(BlockedIngress::find(&config))?;
+    problems.extend(blocked.map(|BlockedIngress { message, advice }| Problem { message, advice }));
     let summary = match nodes {
         0 | 1 => "there is no second node, so no path to test".to_owned(),
         _ => format!("{paths} paths between {nodes} nodes work"),
@@ -136,39 +132,6 @@ async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
     problems.extend(replication.errors().cloned());
     replication.print_notes()?;
     Ok((nodes.len(), count, problems))
-}
-
-/// Reports that this machine's ufw keeps clients from the Ingresses that are served on it.
-pub(crate) async fn examine_ingress(client: &Client) -> Result<Option<Problem>> {
-    let closed = firewall::closed_ports(&[80, 443]);
-    if closed.is_empty() {
-        return Ok(None);
-    }
-
-    let nodes = nodes(client).await?;
-    let is_local = |address: &IpAddr| UdpSocket::bind((*address, 0)).is_ok();
-    let Some(node) =
-        nodes.iter().find(|it| it.addresses(NodeAddressType::InternalIp).iter().any(is_local))
-    else {
-        return Ok(None);
-    };
-    // Another controller is reached through a Service, which ufw's input rules do not see.
-    let classes = client.list(&Resource::INGRESS_CLASSES, &Query::default()).await?;
-    let is_built_in =
-        |class: &Value| class.label("app.kubernetes.io/managed-by") == Some("isopod-addons");
-    let ingresses: Vec<Ingress> = objects::list(client, &Query::default()).await?;
-    if ingresses.is_empty() || !classes.iter().any(is_built_in) {
-        return Ok(None);
-    }
-
-    // A site with certificates may close HTTP on purpose, and one without them HTTPS.
-    let has_tls = |it: &Ingress| !it.spec.tls.is_empty() || !automatic_hosts(it).is_empty();
-    let needed = if ingresses.iter().any(has_tls) { 443 } else { 80 };
-    let ports = Vec::from_iter(closed.iter().map(ToString::to_string)).join(",");
-    Ok(closed.contains(&needed).then(|| Problem {
-        message: format!("ufw on {} blocks the Ingress on TCP {ports}", node.name()),
-        advice: format!("on that machine, run: ufw allow {ports}/tcp"),
-    }))
 }
 
 async fn nodes(client: &Client) -> Result<Vec<Arc<NodeView>>> {

@@ -113,7 +113,18 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     let addresses = rollout::addresses(client, &change.application, &query).await?;
     let place = format!("in the namespace {} of {}", query.namespace, connection.address());
     write!(stdout(), "\nRunning {place}\n{addresses}")?;
+    warn_about_machine(request, &connection).await;
     placement::report(client, &query).await
+}
+
+/// Warns of closed ports, and on a server behind SSH of missing backups too.
+async fn warn_about_machine(request: &UpRequest, connection: &Connection) {
+    let lines = match (&connection.node, &connection.host) {
+        (None, _) => return,
+        (_, Some(host)) => crate::tunnel::warnings(host, &request.address).await,
+        (_, None) => Vec::from_iter(crate::firewall::warning(&request.address).await),
+    };
+    lines.iter().for_each(warn);
 }
 
 /// Connects to the cluster for `up`, and loads the project with the variables that it stores.

@@ -42,7 +42,9 @@ impl Worker<'_> {
             Operation::Check(submission) => self.check(&submission).await.map(drop),
             Operation::Release(submission) => {
                 let _lock = self.lock_in_place(&author).await?;
-                self.release(requester, *submission).await
+                self.release(requester, *submission).await?;
+                self.remind_of_backups(&author);
+                Ok(())
             }
             Operation::Rollback { to, options, variables, is_dry_run } => {
                 let _lock = self.lock_in_place(&author).await?;
@@ -89,6 +91,15 @@ impl Worker<'_> {
                 let _lock = self.locks.acquire(&author, self.peer, || true).await?;
                 self.recover().await
             }
+        }
+    }
+
+    /// Warns only a user on another machine, since a developer's own engine needs no backups.
+    fn remind_of_backups(&self, author: &Author) {
+        let here = format!("@{}", rustix::system::uname().nodename().to_string_lossy());
+        let is_remote = author.name.contains('@') && !author.name.ends_with(&here);
+        if is_remote && let Some(text) = crate::backup_warning(self.engine.data_root) {
+            self.peer.warn(text);
         }
     }
 

@@ -1,0 +1,79 @@
+//! Finds out whether this machine's ufw keeps visitors from the cluster's sites.
+
+use std::net::{IpAddr, UdpSocket};
+
+use anyhow::Result;
+use isopod_kube_addons::orders::automatic_hosts;
+use isopod_kube_client::{Client, Config, Object, Query, Resource};
+use isopod_kube_operations::objects;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::Node;
+use isopod_kube_types::networking::Ingress;
+use isopod_proxy::parent::firewall::closed_ports;
+use serde_json::Value;
+
+use crate::{Address, MANAGER};
+
+/// An Ingress controller whose ports are closed.
+pub struct BlockedIngress {
+    /// The fault, as a sentence.
+    pub message: String,
+    /// The remedy.
+    pub advice: String,
+}
+
+impl BlockedIngress {
+    /// Like [`Self::find`], for a cluster as the user names it.
+    pub async fn find_at(address: &Address) -> Result<Option<Self>> {
+        Self::find(&address.load_config()?).await
+    }
+
+    /// Examines this machine. It asks the cluster only if a port is closed.
+    pub async fn find(config: &Config) -> Result<Option<Self>> {
+        let closed = closed_ports(&[80, 443]);
+        if closed.is_empty() {
+            return Ok(None);
+        }
+
+        let client = &Client::new(config, MANAGER)?;
+        let nodes: Vec<Node> = objects::list(client, &Query::default()).await?;
+        let Some(node) = nodes.iter().find(|node| is_this_machine(node)) else { return Ok(None) };
+
+        // Another controller is reached through a Service, which ufw's input rules do not see.
+        let classes = client.list(&Resource::INGRESS_CLASSES, &Query::default()).await?;
+        let is_built_in =
+            |class: &Value| class.label("app.kubernetes.io/managed-by") == Some("isopod-addons");
+        let ingresses: Vec<Ingress> = objects::list(client, &Query::default()).await?;
+        if ingresses.is_empty() || !classes.iter().any(is_built_in) {
+            return Ok(None);
+        }
+
+        // A site with certificates may close HTTP on purpose, and one without them HTTPS.
+        let has_tls = |it: &Ingress| !it.spec.tls.is_empty() || !automatic_hosts(it).is_empty();
+        let needed = if ingresses.iter().any(has_tls) { 443 } else { 80 };
+        let ports = Vec::from_iter(closed.iter().map(ToString::to_string)).join(",");
+        Ok(closed.contains(&needed).then(|| Self {
+            message: format!("ufw on {} blocks the Ingress on TCP {ports}", node.name()),
+            advice: format!("on that machine, run: ufw allow {ports}/tcp"),
+        }))
+    }
+}
+
+impl std::fmt::Display for BlockedIngress {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}; {}", self.message, self.advice)
+    }
+}
+
+/// Returns the warning for `up`, whose release has succeeded whatever this finds.
+pub(crate) async fn warning(address: &Address) -> Option<String> {
+    match BlockedIngress::find_at(address).await {
+        Ok(blocked) => blocked.map(|it| it.to_string()),
+        Err(error) => Some(format!("cannot tell whether ufw blocks the Ingress: {error:#}")),
+    }
+}
+
+fn is_this_machine(node: &Node) -> bool {
+    let mut addresses = node.status.addresses.iter().filter_map(|it| it.address.parse().ok());
+    addresses.any(|address: IpAddr| UdpSocket::bind((address, 0)).is_ok())
+}
