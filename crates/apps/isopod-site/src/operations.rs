@@ -51,6 +51,11 @@ pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<
             backups.options.insert(key.to_owned(), format!("{hours}h").into());
         }
     }
+    if backups.verifies && Cluster::of_this_machine()?.is_some() {
+        note(
+            "warning: a cluster's trial has production's secrets, and reaches programs that listen on its node itself",
+        );
+    }
 
     // A repository that was there before must not be replaced by an empty one on the wrong disk.
     let Survey { record, manual_backups, .. } = survey()?;
@@ -77,10 +82,11 @@ pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<
 /// Waits for the other servers' tests of a revision, and returns their failures.
 fn await_servers(revision: &str) -> Result<Vec<String>> {
     let Some(cluster) = Cluster::of_this_machine()? else { return Ok(Vec::new()) };
-    for agent in cluster.agents()? {
-        note(format!(
-            "The agent {agent} stores no password: its data is saved if one server has `--remote root@{agent}`"
-        ));
+    let flags =
+        Vec::from_iter(cluster.agents()?.iter().map(|name| format!("--remote root@{name}")));
+    if !flags.is_empty() {
+        note(format!("Agents are saved only through one server, with: {}", flags.join(" ")));
+        note("That lends them the repository's key during each backup.");
     }
 
     let deadline = Instant::now() + SERVERS_TIMEOUT;

@@ -51,7 +51,7 @@ static CREATE: Action = Action {
             boolean(
                 "verify-own",
                 ' ',
-                "Afterwards verify the running projects, if any, except those whose data only other nodes save",
+                "Afterwards verify the running projects, if any, except those whose data only other servers save",
             ),
         ],
     ],

@@ -34,6 +34,7 @@ pub(crate) struct Starter {
     pub(crate) joint: Option<JointBackup>,
     pub(crate) order: Option<Order>,
     pub(crate) binds: Vec<DeclaredBind>,
+    pub(crate) verifies_own: bool,
 }
 
 /// The first line on the connection.
@@ -47,6 +48,9 @@ pub(crate) struct Invocation {
     pub(crate) order: Option<Order>,
     #[serde(default)]
     pub(crate) binds: Vec<DeclaredBind>,
+    /// It is no flag, which an earlier isopod would refuse.
+    #[serde(default)]
+    pub(crate) verifies_own: bool,
 }
 
 /// The end of a command on another machine.
@@ -137,7 +141,18 @@ pub(crate) fn accept() -> Result<(Vec<String>, Starter)> {
 
     let mut line = String::new();
     (&mut input).take(MAX_COMMAND_BYTES).read_line(&mut line)?;
-    let Invocation { words, cluster_id, joint, order, binds } = serde_json::from_str(&line)
-        .with_context(|| format!("{RELAY_COMMAND} is internal to --remote"))?;
-    Ok((words, Starter { relay: Relay::connect(input, output)?, cluster_id, joint, order, binds }))
+    let Invocation { words, cluster_id, joint, order, binds, verifies_own } =
+        serde_json::from_str(&line)
+            .with_context(|| format!("{RELAY_COMMAND} is internal to --remote"))?;
+    Ok((
+        words,
+        Starter {
+            relay: Relay::connect(input, output)?,
+            cluster_id,
+            joint,
+            order,
+            binds,
+            verifies_own,
+        },
+    ))
 }

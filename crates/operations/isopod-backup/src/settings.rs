@@ -134,6 +134,8 @@ pub(crate) struct Settings {
     pub(crate) retention: Retention,
     /// The projects to verify after a backup.
     pub(crate) verify: Vec<String>,
+    /// Whether this machine's share of the site's projects is verified in their place.
+    pub(crate) verifies_own: bool,
     pub(crate) verify_timeout: Duration,
 }
 
@@ -218,16 +220,15 @@ impl Settings {
             remotes: list("remote", file.remote),
             retention,
             verify: list("verify", file.verify),
+            verifies_own: flags.on("verify-own"),
             verify_timeout: duration("verify-timeout", file.verify_timeout, "5m")?,
         })
     }
 
     /// A starter chooses the machines and applies retention.
     pub(crate) fn with_starter(self, starter: Option<Starter>) -> Self {
-        if starter.is_none() {
-            return self;
-        }
-        Self { starter, remotes: Vec::new(), retention: Retention::default(), ..self }
+        let Some(Starter { verifies_own, .. }) = starter else { return self };
+        Self { starter, verifies_own, remotes: Vec::new(), retention: Retention::default(), ..self }
     }
 
     pub(crate) fn has_repository(&self) -> bool {

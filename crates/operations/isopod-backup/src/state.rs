@@ -252,9 +252,11 @@ impl State {
     pub(crate) fn record_verification(&self, result: &Result<Vec<String>>) {
         let message = result.as_ref().map_or_else(one_line, |projects| projects.join(", "));
         let verification = Verification { time: Timestamp::now(), passed: result.is_ok(), message };
-        // With nothing to try, an earlier failure is that of a project which has left.
-        let has_tried = !result.as_ref().is_ok_and(Vec::is_empty);
-        self.update(|status| status.last_verification = has_tried.then_some(verification));
+        self.update(|status| status.last_verification = Some(verification));
+    }
+
+    pub(crate) fn forget_verification(&self) {
+        self.update(|status| status.last_verification = None);
     }
 
     pub(crate) fn record_failure(&self, error: &anyhow::Error) {

@@ -28,16 +28,15 @@ pub(crate) struct Request<'a> {
     pub(crate) backup: Option<&'a str>,
     pub(crate) from_host: Option<&'a str>,
     pub(crate) projects: &'a [String],
-    pub(crate) breadth: Breadth,
 }
 
-/// The meaning of "all projects".
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Breadth {
-    /// The whole site's, of which there must be one.
-    Site,
-    /// This server's share, where every server verifies. It may be empty.
-    Own,
+/// The end of a verification that has not failed. Only `--verify-own` may try nothing.
+enum Tried {
+    Projects(Vec<String>),
+    /// The projects were stopped, or cannot be tried here. An earlier failure still stands.
+    NoneOfThem,
+    /// This machine has no project, so an earlier failure is that of one that has left.
+    NoProject,
 }
 
 pub(crate) fn command(flags: &Parsed) -> Result<()> {
@@ -47,20 +46,26 @@ pub(crate) fn command(flags: &Parsed) -> Result<()> {
         backup: catalog::named_id(flags.get("backup")),
         from_host: flags.get("from-host"),
         projects: &flags.operands,
-        breadth: Breadth::Site,
     };
     run(&settings, &State::lock()?, &request)
 }
 
 /// Tries a backup, and records the result for `isopod status`.
 pub(crate) fn run(settings: &Settings, state: &State, request: &Request<'_>) -> Result<()> {
-    let result = try_backup(settings, request);
+    let result = match try_backup(settings, request) {
+        Ok(Tried::Projects(names)) => Ok(names),
+        Ok(Tried::NoneOfThem) => return Ok(()),
+        Ok(Tried::NoProject) => {
+            state.forget_verification();
+            return Ok(());
+        }
+        Err(error) => Err(error),
+    };
     state.record_verification(&result);
     result.map(drop)
 }
 
-/// Returns the names of the projects that have passed.
-fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>> {
+fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Tried> {
     let repository = settings.open()?;
     let _lock = settings.lock_to_read(&repository)?;
     let backups = catalog::list(&repository)?;
@@ -82,15 +87,17 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>>
     let mut projects = request.projects.to_vec();
     let wants_all = projects.is_empty() || projects == ["*"];
     let mut on_cluster = Vec::new();
+    let mut has_project = manifest.containers.iter().any(|it| project_of(it).is_some());
     // The server that has started this backup tries the cluster's projects, since it has all their data.
     let is_led = settings.is_relayed();
     for (name, namespaces) in application::cluster_projects(&whole) {
         if wants_all && !is_led || projects.iter().any(|project| label_value(project) == name) {
             for namespace in &namespaces {
                 let saved = SavedApplication::read(&whole, backup, &backups, &name, namespace)?;
-                if request.breadth == Breadth::Own && saved.is_saved_by_others(&manifest)? {
+                if settings.verifies_own && saved.is_saved_by_others(&manifest)? {
                     continue;
                 }
+                has_project = true;
                 if !wants_all || !saved.running_services()?.is_empty() {
                     on_cluster.push((name.clone(), saved));
                 }
@@ -102,8 +109,8 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>>
         let names = running.filter_map(project_of).chain(on_cluster.iter().map(|(name, _)| name));
         projects = Vec::from_iter(BTreeSet::from_iter(names.cloned()));
     }
-    if projects.is_empty() && request.breadth == Breadth::Own {
-        return Ok(projects);
+    if projects.is_empty() && settings.verifies_own {
+        return Ok(if has_project { Tried::NoneOfThem } else { Tried::NoProject });
     }
     ensure!(
         !projects.is_empty(),
@@ -140,8 +147,11 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Vec<String>>
         backup.short_id(),
         failures.join("\n  ")
     );
+    if passed.is_empty() && settings.verifies_own {
+        return Ok(Tried::NoneOfThem);
+    }
     ensure!(!passed.is_empty(), "no project of backup {} can be tried here", backup.short_id());
-    Ok(passed)
+    Ok(Tried::Projects(passed))
 }
 
 fn try_on_cluster(

@@ -456,6 +456,8 @@ fn namespaces(
     let all = Query::in_namespace(only.unwrap_or_default());
     let mut namespaces: Vec<Value> = cluster.list(&Resource::NAMESPACES, &Query::default())?;
     namespaces.retain(|it| only.is_none_or(|name| it.name() == name));
+    // Another server may be verifying its backup just now.
+    namespaces.retain(|it| it.label(crate::engine::TRIAL_LABEL).is_none());
     let mut objects: BTreeMap<_, _> =
         namespaces.into_iter().map(|object| (object.name().to_owned(), vec![object])).collect();
 

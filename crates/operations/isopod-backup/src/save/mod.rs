@@ -39,8 +39,7 @@ use crate::engine::Engine;
 use crate::manifest::Manifest;
 use crate::output::{note, say, warn};
 use crate::remote::Starter;
-use crate::restore::trials;
-use crate::restore::verify::{self, Breadth};
+use crate::restore::{trials, verify};
 use crate::settings::{RETENTION_FLAGS, Settings};
 use crate::state::State;
 use crate::{maintain, pause, rootless};
@@ -56,9 +55,8 @@ pub(crate) fn command(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     if flags.on("dry-run") {
         return dry_run(&settings()?);
     }
-    let breadth = if flags.on("verify-own") { Breadth::Own } else { Breadth::Site };
     if !flags.given("every") {
-        return run_and_record(settings, breadth);
+        return run_and_record(settings);
     }
 
     let interval = Duration::from_nanos(flags.duration_ns("every").try_into().unwrap_or(0));
@@ -66,7 +64,7 @@ pub(crate) fn command(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     Settings::load(flags)?.location()?;
     loop {
         let began = Instant::now();
-        if let Err(error) = run_and_record(settings, breadth) {
+        if let Err(error) = run_and_record(settings) {
             crate::report(&error, 1);
         }
         std::thread::sleep(interval.saturating_sub(began.elapsed()));
@@ -113,18 +111,17 @@ fn dry_run(settings: &Settings) -> Result<()> {
 }
 
 /// Loads the settings only now, so that a mistake in them is recorded as a failure too.
-fn run_and_record(settings: impl Fn() -> Result<Settings>, breadth: Breadth) -> Result<()> {
+fn run_and_record(settings: impl Fn() -> Result<Settings>) -> Result<()> {
     let state = State::lock()?;
     state.record_start();
     let saved = settings().and_then(|settings| Ok((run(&settings, &state)?, settings)));
     let (id, settings) = saved.inspect_err(|error| state.record_failure(error))?;
-    let projects = match breadth {
-        Breadth::Own => &[][..],
-        Breadth::Site if settings.verify.is_empty() => return Ok(()),
-        Breadth::Site => &settings.verify,
-    };
+    if settings.verify.is_empty() && !settings.verifies_own {
+        return Ok(());
+    }
 
-    let request = verify::Request { backup: Some(&id), from_host: None, projects, breadth };
+    let projects = if settings.verifies_own { &[][..] } else { &settings.verify };
+    let request = verify::Request { backup: Some(&id), from_host: None, projects };
     verify::run(&settings, &state, &request)
 }
 

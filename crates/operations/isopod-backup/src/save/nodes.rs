@@ -122,7 +122,7 @@ pub(super) fn account_for(
         Some(node) if is_for_release => format!("{name}: it is on node {node}, which this server must reach by SSH; list that under `remote`"),
         Some(node) => format!(
             "{name}: it is on node {node}, which has not saved it in the last {age}; pass --remote \
-             root@{node}, or run `isopod backup` there, to this repository"
+             root@{node} to `backup` or `site backups set`, or run `isopod backup` there, to this repository"
         ),
         None => {
             format!("{name}: its node is not in the cluster, and has no backup of the last {age}")

@@ -146,7 +146,8 @@ pub(super) fn invocation(
     // A server that does not answer is a gap of this machine's own backup.
     let server = Cluster::of_server(settings, engine).ok().flatten();
     let binds = server.and_then(|it| pod_binds::declared(&it).ok()).unwrap_or_default();
-    Ok(Invocation { words, cluster_id, binds, ..Invocation::default() })
+    let verifies_own = settings.verifies_own;
+    Ok(Invocation { words, cluster_id, binds, verifies_own, ..Invocation::default() })
 }
 
 /// Returns the namespaces with data on other nodes, if this is a server that backs those up. Even

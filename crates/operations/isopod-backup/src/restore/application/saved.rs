@@ -289,15 +289,18 @@ impl SavedApplication {
         Ok((found, gaps))
     }
 
-    /// Returns whether it has data, and all of that is in backups that other nodes made by themselves.
+    /// Returns whether it has data, and all of that is in backups that other servers made by themselves.
     pub(in crate::restore) fn is_saved_by_others(&self, server: &Manifest) -> Result<bool> {
         let led = server.companions.iter().filter(|it| it.destination.is_some());
         let own = server.cluster.iter().flat_map(|cluster| &cluster.node);
         let nodes = BTreeSet::from_iter(led.map(|it| &it.node).chain(own));
+        let servers =
+            self.manifests.iter().flat_map(|it| &it.item.cluster).filter(|it| it.has_snapshot);
+        let others = &BTreeSet::from_iter(servers.flat_map(|it| &it.node)) - &nodes;
 
         let (data, gaps) = self.data()?;
         let is_foreign =
-            |it: &InBackup<Data>| it.node.as_ref().is_some_and(|node| !nodes.contains(node));
+            |it: &InBackup<Data>| it.node.as_ref().is_some_and(|node| others.contains(node));
         Ok(gaps.is_empty() && !data.is_empty() && data.values().all(is_foreign))
     }
 

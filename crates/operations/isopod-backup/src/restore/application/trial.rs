@@ -224,6 +224,10 @@ fn await_enforcement() -> Result<()> {
         );
         std::thread::sleep(Duration::from_millis(200));
     }
+    ensure!(
+        Path::new("/proc/sys/net/bridge").exists(),
+        Impossible("a trial would reach this node's other pods; run `modprobe br_netfilter`")
+    );
     Ok(())
 }
 
