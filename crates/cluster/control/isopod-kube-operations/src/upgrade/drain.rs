@@ -1,8 +1,8 @@
 //! Takes the pods off a node that is about to reboot.
 
-use isopod_kube_client::{Client, Error, Query};
+use isopod_kube_client::{Client, Error, Key, Query};
 use isopod_kube_types::Meta;
-use isopod_kube_types::core::{Node, PodPhase};
+use isopod_kube_types::core::{Node, PersistentVolume, PersistentVolumeClaim, PodPhase};
 use isopod_kube_types::lean::Pod;
 
 use crate::objects;
@@ -10,7 +10,7 @@ use crate::relocation::room::Room;
 use crate::relocation::{ImageCheck, ScheduledRuns, StopOrder, evict};
 
 /// Returns a pod whose successor could get a node on which it cannot start. One that has no other
-/// place waits for this node, and so may one with a claim.
+/// place waits for this node.
 pub(super) async fn obstacle(
     client: &Client,
     name: &str,
@@ -21,12 +21,33 @@ pub(super) async fn obstacle(
     let room = Room::new(&nodes, &all);
 
     let leaving = leaving(client, name).await?;
-    for pod in leaving.iter().filter(|pod| pod.is_ready() && pod.claims().next().is_none()) {
-        if let Some(obstacle) = images.obstacle(pod, &room.candidates(pod)).await? {
+    for pod in leaving.iter().filter(|pod| pod.is_ready()) {
+        let volumes = volumes(client, pod).await?;
+        let mut candidates = room.candidates(pod);
+        candidates.retain(|node| volumes.iter().all(|volume| is_reachable(volume, node)));
+        if let Some(obstacle) = images.obstacle(pod, &candidates).await? {
             return Ok(Some(format!("pod {} cannot move: {obstacle}", pod.key())));
         }
     }
     Ok(None)
+}
+
+/// Returns the volumes of a pod's claims.
+async fn volumes(client: &Client, pod: &Pod) -> Result<Vec<PersistentVolume>, Error> {
+    let mut volumes = Vec::new();
+    for used in pod.claims() {
+        let key = Key::new(pod.namespace(), &used.name);
+        let claim: Option<PersistentVolumeClaim> = objects::find(client, &key).await?;
+        if let Some(name) = claim.map(|it| it.spec.volume_name).filter(|name| !name.is_empty()) {
+            volumes.extend(objects::find(client, &Key::new("", &name)).await?);
+        }
+    }
+    Ok(volumes)
+}
+
+fn is_reachable(volume: &PersistentVolume, node: &Node) -> bool {
+    let required = volume.spec.node_affinity.as_ref().and_then(|it| it.required.as_ref());
+    required.is_none_or(|selector| selector.matches(&node.metadata))
 }
 
 /// Returns a scheduled run that is under way on the node.
@@ -75,4 +96,26 @@ async fn leaving(client: &Client, name: &str) -> Result<Vec<Pod>, Error> {
         !pod.is_terminal() && !matches!(owner, None | Some("DaemonSet" | "Node"))
     });
     Ok(pods)
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_kube_types::Json;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_volume_without_a_tie_to_its_node_reaches_another() {
+        let rule = json!({"key": "host", "operator": "In", "values": ["a"]});
+        let only_a = json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [rule]}]}});
+        let local = json!({"nodeAffinity": only_a});
+        for (spec, host, expected) in
+            [(&json!({}), "b", true), (&local, "a", true), (&local, "b", false)]
+        {
+            let volume = PersistentVolume::from_json(&json!({"spec": spec})).unwrap();
+            let node = Node::from_json(&json!({"metadata": {"labels": {"host": host}}})).unwrap();
+            assert_eq!(is_reachable(&volume, &node), expected, "{spec} on {host}");
+        }
+    }
 }
