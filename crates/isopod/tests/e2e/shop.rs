@@ -4,6 +4,7 @@ pub(super) mod long {
     use std::path::{Path, PathBuf};
     use std::process::Command;
 
+    use isopod_testkit::vm::Debian;
     use isopod_testkit::{Limited, is_root, peer, skip};
 
     use super::super::users::text;
@@ -40,14 +41,18 @@ pub(super) mod long {
 
     #[test]
     fn the_task_guides_lose_no_order() {
-        let programs = ["git", "mmdebstrap", "nft", "openssl", "pebble", "python3", "ssh", "sudo"];
-        if !is_root() || programs.into_iter().any(|program| peer(program).is_none()) {
-            return skip("shop", &format!("needs root, {}", programs.join(", ")));
-        }
-        let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let base = base_image(&root.join("../../examples/shop"));
+        let Some(mut script) = guides("guides.sh") else { return };
+        let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/shop");
+        finish(script.arg(base_image(&example)));
+    }
 
-        finish(isolated("guides.sh").arg(base));
+    #[test]
+    fn the_task_guides_work_on_debian_13_with_ufw() {
+        if let Some(reason) = Debian::missing_prerequisite() {
+            return skip("shop", &reason);
+        }
+        let Some(mut script) = guides("guides-on-debian.sh") else { return };
+        finish(script.arg(Debian::image("trixie", &["sudo", "ufw"]).expect("a disk image")));
     }
 
     #[test]
@@ -60,6 +65,26 @@ pub(super) mod long {
         for seed in (first_seed()..).take(30) {
             finish(isolated("machines.py").args(["--steps=1", &format!("--seed={seed}")]));
         }
+    }
+
+    /// Returns a script that follows the guides, unless the test is skipped.
+    fn guides(script: &str) -> Option<Command> {
+        let programs = [
+            "docker-registry",
+            "git",
+            "mmdebstrap",
+            "nft",
+            "openssl",
+            "pebble",
+            "python3",
+            "ssh",
+            "sudo",
+        ];
+        if !is_root() || programs.into_iter().any(|program| peer(program).is_none()) {
+            skip("shop", &format!("needs root, {}", programs.join(", ")));
+            return None;
+        }
+        Some(isolated(script))
     }
 
     /// `SHOP_SEED` repeats a run.

@@ -8,6 +8,10 @@ checkout=$(realpath "$here/../../../../..")
 base=$1
 work=$HOSTS_DIR/work
 domain=shop.example.com
+orders_per_second=${SHOP_RATE:-5}
+health_pace='interval: 20s, start_interval: 2s, start_period: 5m'
+patience_s=600
+laptop_variables=(ISOPOD_REMOTE_BUILD=1)
 export FOLLOWED=$work/followed
 unset KUBECONFIG
 
@@ -15,7 +19,8 @@ unset KUBECONFIG
 . "$checkout/crates/testkit/isopod-cluster-suite/hosts/backup.sh"
 
 patiently() {
-    for _ in $(seq 600); do
+    local deadline=$((SECONDS + patience_s))
+    while [ $SECONDS -lt $deadline ]; do
         ! "$@" >/dev/null 2>&1 || return 0
         sleep 0.5
     done
@@ -23,7 +28,7 @@ patiently() {
 }
 
 # laptop COMMAND...: runs in the project's directory, which no server sees.
-laptop() { on laptop env -C /var/lib/shop PATH="$work/next:$PATH" CURL_CA_BUNDLE="$work/root.crt" ISOPOD_REMOTE_BUILD=1 "$@"; }
+laptop() { on laptop env -C /var/lib/shop PATH="$work/next:$PATH" CURL_CA_BUNDLE="$work/root.crt" "${laptop_variables[@]}" "$@"; }
 
 follow() {
     # A reader answers these commands' questions.
@@ -44,7 +49,7 @@ point() {
 }
 
 # client write|check: replaces the shell by the shop's client.
-client() { exec "$checkout/examples/shop/load.py" "$1" "https://$domain" orders --address "$site" --ca root.crt; }
+client() { exec "$checkout/examples/shop/load.py" "$1" "https://$domain" orders --address "$site" --ca root.crt --rate "$orders_per_second"; }
 has_more_orders() { [ "$(wc -l <orders)" -gt "$1" ]; }
 read_note() { curl -fsS --cacert root.crt --connect-to "::$site:" "https://$domain/notes/first"; }
 nothing_is_lost() {
@@ -99,11 +104,16 @@ make_hosts() {
             echo "me ALL=(ALL) NOPASSWD:ALL" >/etc/sudoers.d/me
             echo "127.0.1.1 $(uname -n)" >>/etc/hosts; install -d -o 1000 -g 1000 /var/lib/me'
     done
+}
+
+prepare_nas_and_laptop() {
     on nas sh -ec 'echo "backup:*:34:34::/srv:/bin/sh" >>/etc/passwd; echo "backup:*:::::::" >>/etc/shadow
         install -d -o 34 /srv/isopod'
 
     on laptop cp -r "$checkout/examples/shop" /var/lib/shop
     laptop git init -q
+    # At their usual pace, the health checks would take most of the test's processor time.
+    laptop sed -i "s/interval: 2s, start_period: .m/$health_pace/" compose.yaml
 }
 
 # The CA resolves every name to `a`. The webhook's receiver prints what it gets.
@@ -141,7 +151,7 @@ auth: {htpasswd: {realm: team, path: users}}
 http: {addr: "$registry", tls: {certificate: pebble.crt, key: pebble.key}}
 END
     hosts service internet docker-registry serve registry.yaml
-    for host in "${servers[@]}" laptop; do on "$host" install -D pebble.crt "/etc/docker/certs.d/$registry/ca.crt"; done
+    for host in "${servers[@]}" laptop; do on "$host" install -D /dev/stdin "/etc/docker/certs.d/$registry/ca.crt" <pebble.crt; done
     patiently laptop isopod login -u me -p hush "$registry"
     tar -C /bin -c busybox | laptop isopod import - "$registry/notes:1"
     laptop isopod push "$registry/notes:1"
@@ -174,11 +184,15 @@ set_up() {
     cd "$work"
     touch orders
     make_hosts
+    prepare_nas_and_laptop
     start_internet
     add_notes
     point a
+}
+
+# In place of a pull. The server builds, since only it has this image.
+import_base() {
     laptop isopod status --host ssh://me@a --install
-    # In place of a pull. The server builds, since only it has this image.
     on a isopod import "$base" debian:12-slim
     on a isopod save debian:12-slim >base.tar
 }
@@ -249,8 +263,10 @@ restore() {
     laptop isopod backup dump --host ssh://me@a shop-db-1 "$backup" | grep 'dump complete'
     laptop curl -fsS "https://$domain/uploads/1.txt" | grep -x first
     nothing_is_lost
+}
 
-    # The story goes on with `a`, so that is not turned off.
+# The story goes on with `a`, so that is not turned off.
+recover() {
     on a isopod backup
     follow 'restore/A lost server'
     site=$(hosts address new) nothing_is_lost
@@ -318,13 +334,17 @@ replace_lost_machine() {
     nothing_is_lost
 }
 
-main() {
+play() {
     trap 'echo "line $LINENO has failed: $BASH_COMMAND" >&2' ERR
-    for step in set_up tutorial deploy back_up restore move_single_server monitor cdn ci upgrade add_machines \
-        restore_on_cluster upgrade_cluster replace_running_machine replace_lost_machine; do
+    for step; do
         echo "=== $step, after $SECONDS s"
         $step
     done
+}
+
+main() {
+    play set_up import_base tutorial deploy back_up restore recover move_single_server monitor cdn ci upgrade \
+        add_machines restore_on_cluster upgrade_cluster replace_running_machine replace_lost_machine
     follow --check
 }
 

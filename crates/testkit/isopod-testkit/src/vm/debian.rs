@@ -90,6 +90,11 @@ impl Debian {
         Self::boot_sized(suite, packages, ports, files, ARM64)
     }
 
+    /// Returns the directory that `debian.sh` has filled, for a test that starts its own machines.
+    pub fn image(suite: &str, packages: &[&str]) -> Result<PathBuf> {
+        cached_image(Architecture::X86_64, suite, packages)
+    }
+
     fn boot_sized(
         suite: &str,
         packages: &[&str],
