@@ -37,4 +37,9 @@ mod long {
     fn a_cluster_shares_its_settings_and_alerts_once() {
         super::run("cluster");
     }
+
+    #[test]
+    fn the_schedule_saves_and_verifies_the_data_of_an_agent() {
+        super::run("agent");
+    }
 }

@@ -1,5 +1,5 @@
 #!/bin/bash
-# site.sh server|upgrade|cluster: runs a site from a laptop, as an account with sudo. It runs inside
+# site.sh server|upgrade|cluster|agent: runs a site from a laptop, as an account with sudo. It runs inside
 # `scripts/hosts.sh isolate`, in a directory with rootfs.tar.
 # shellcheck disable=SC1091,SC2016 # Other shells expand these.
 set -eE
@@ -42,7 +42,7 @@ make_hosts() {
 
 trust_mail() { on "$1" tee -a /etc/ssl/certs/ca-certificates.crt <mail.crt >/dev/null; }
 
-deploy() {
+describe_shop() {
     on a isopod import - demo <rootfs.tar
     mkdir shop
     cat >shop/compose.yaml <<'END'
@@ -56,13 +56,18 @@ services:
     healthcheck: {test: "test ! -e /tmp/ill", interval: 1s, retries: 1}
 volumes: {data: {}}
 END
-    at a up shop
+}
+
+deploy() {
+    describe_shop
+    at a up "$@" shop 2>deployment || { cat deployment && false; }
 }
 
 server() {
     make_hosts a new
     deploy
     on a isopod exec shop-web-1 sh -c 'echo order >"/data/a \$b"'
+    grep 'nothing is backed up' deployment
     says 'Nothing is backed up' at a status
 
     fails 'not added' at a site alerts add mail "smtp://me:secret@$laptop" --to me@shop.test
@@ -157,9 +162,51 @@ cluster() {
     await received 'Problem on the cluster.*empty'
     announcer=$(on a isopod kubectl get secret -n kube-system isopod-site-alerts -o 'jsonpath={.data.document}' |
         base64 -d | sed -n 's/.*"announcer": "\(.\)".*/\1/p')
+    deploy --cluster
     hosts power-off "$announcer"
     await received "Problem on the cluster: cluster: [a-z]* $announcer "
     [ "$(received 'Problem on the cluster.*empty')" = 1 ]
+
+    printf 'ssh://me@%s\n' "$announcer" a b c | awk '!seen[$0]++' >shop/.isopod-servers
+    says "Using ssh://me@[^$announcer]" on laptop env -C shop isopod site show
+    grep hook output
+    on laptop env -C shop isopod env set --no-release COLOUR <<<red
+    says COLOUR on laptop env -C shop isopod env ls
+}
+
+# The server's schedule saves and verifies a project whose data is on an agent.
+agent() {
+    make_hosts a b
+    hosts service a isopod server --token secret
+    hosts service b isopod agent --token secret --server "https://$(hosts address a):6443"
+    on b isopod import - demo <rootfs.tar
+    await on a isopod kubectl wait node/a node/b --for condition=Ready
+
+    fails 'remote is not changed' at a site backups set "$PWD/repository" --recovery-file recovery --remote me@127.0.0.1
+    on laptop cat /etc/ssh/ssh_config | on a tee /etc/ssh/ssh_config >/dev/null
+    fails 'is this server' at a site backups set --remote root@a
+    at a site backups set --remote root@b --verify
+    says root@b at a site show
+    # Having nothing to try is no failure.
+    at a backup --verify-own --max-age 1s
+
+    describe_shop
+    # A trial is healthy only with its data, and if production's domain is out of its reach.
+    check="! grep verify- /etc/resolv.conf || { test -e /data/order && ! nc -w 2 $(hosts address a) 80 -e true; }"
+    sed -i "s#healthcheck: .*#healthcheck: {test: '${check//&/\\&}', interval: 3s}\\
+    x-isopod: {domain: shop.test, port: 80}\\
+    deploy: {placement: {constraints: [node.hostname == b]}}#" shop/compose.yaml
+    # ufw's files count while it has loaded no rules.
+    on a sh -c 'mkdir -p /etc/ufw; cd /etc/ufw; echo ENABLED=yes >ufw.conf; : >user.rules'
+    says 'ufw on a blocks' at a up --cluster shop
+    grep 'no recent backup' output
+    says 'ufw on a blocks' at a status
+    on a isopod kubectl exec -n shop deploy/web -- sh -c "nc -w 60 $(hosts address a) 80 -e true && echo order >/data/order"
+
+    at a site backups set --schedule '@every 10s'
+    await says '; verified' at a status
+    [ "$(at a backup extract --from-host b claim/shop/data/order -)" = order ]
+    on b sh -c '! ls /etc/isopod | grep -e backup -e site'
 }
 
 "$1"
