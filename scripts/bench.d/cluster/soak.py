@@ -196,6 +196,8 @@ def main():
         roll_out(api, ROUNDS, {"isopod.io/project": "shop"})
         time.sleep(15)
         report_writes("with a compose project", servers, 60, target_gb)
+        # The second compaction after the burst frees its events, and may come only now.
+        report_memory("at the end", servers)
 
 
 main()

@@ -59,7 +59,7 @@ pub(crate) static COMMAND: Action = Action {
     flags: &[component::FLAGS, FLAGS, CLUSTER_CIDR, OWN_FLAGS],
     operands: Operands::None,
     run: |(), flags| {
-        isopod_sys::mimalloc::enable();
+        crate::allocator::enable()?;
         component::run(&flags, "kube-controller-manager", |client, config| {
             start(client, config, &flags)
         })

@@ -10,6 +10,7 @@
 mod access_flags;
 mod admission_config;
 mod agent;
+mod allocator;
 mod audit_log;
 mod ca_rotation;
 mod children;

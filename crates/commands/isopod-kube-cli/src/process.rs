@@ -25,7 +25,7 @@ pub(crate) fn run_api_server(
     is_verbose: bool,
     server: impl Future<Output = Result<()>>,
 ) -> Result<()> {
-    isopod_sys::mimalloc::enable();
+    crate::allocator::enable()?;
     run(is_verbose, server)
 }
 
