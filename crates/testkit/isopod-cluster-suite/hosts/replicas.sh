@@ -1,56 +1,132 @@
 # shellcheck shell=sh disable=SC2016
-# A replicated application on emulated nodes. The server is the simulated host a, without a node.
+# A replicated application on emulated nodes. An unoptimised server is too slow under emulation,
+# so most cases run theirs on simulated hosts, without a node.
 # shellcheck source=/dev/null
 . "$HOSTS/replicas-vm.sh"
 
 # eventually COMMAND: repeats a command, which may call these functions, until it succeeds.
 eventually() {
-    deadline=$(($(date +%s) + 240))
+    deadline=$(($(date +%s) + 600))
     until output=$(eval "$*" 2>&1); do
         if [ "$(date +%s)" -ge "$deadline" ]; then
-            echo "not within 240 s: $*: $output" >&2
+            echo "not within 600 s: $*: $output" >&2
             describe_nodes >&2
             return 1
         fi
-        sleep 1
+        sleep 2
     done
 }
 
 describe_nodes() {
+    tail -n 5 v?.log v?.console
     isopod cluster volumes list
-    kubectl get pods,events -n shop -o wide | tail -n 20
-    for each in 1 2 3; do vm $each 'hostname; tail -n 20 /var/log/service; cat /proc/drbd' || :; done
+    isopod kubectl get pods,events -A -o wide | tail -n 20
+    for each in 1 2 3; do vm $each 'hostname; journalctl -n 20 -u isopod-agent -u isopod-server; cat /proc/drbd' || :; done
 }
 
-# start_cluster 'N...' [FLAG...]: starts the server with these flags, and the machines as its agents.
+# Gives the machines that are created from now on the BusyBox image, as bb.
+add_busybox() {
+    mkdir -p bb/bin && cp /bin/busybox bb/bin && chroot bb /bin/busybox --install -s /bin &&
+        vm_images 'tar -C bb -c . | isopod import --change "ENV PATH=/bin" - bb >/dev/null'
+}
+
+await_nodes() {
+    for each; do
+        eventually "isopod kubectl get node v$each -o yaml | grep 'replication: ready' &&
+            isopod kubectl wait node/v$each --for condition=Ready" || return
+    done
+}
+
+# start_agents SYSTEM...: starts v1, v2 and so on as agents of the host a.
+start_agents() {
+    count=0
+    for system; do
+        count=$((count + 1))
+        vm_create $count "$system" agent 'server: https://192.0.2.1:6443' || return
+        vm_on $count
+    done
+    # shellcheck disable=SC2046
+    await_nodes $(seq $count)
+}
+
+# start_cluster 'SYSTEM...' [FLAG...]: starts one server with these flags, and its agents.
 start_cluster() {
-    machines=$1
+    systems=$1
     shift
-    hosts create a && hosts service a isopod server --disable-agent --token secret "$@" && vm_image || return
-    for each in $machines; do vm_on "$each"; done
-    hosts kubeconfig a
-    for each in $machines; do
-        eventually vm "$each" true && vm "$each" '
-            tar -C / -c bin | isopod import --change "ENV PATH=/bin" - bb
-            echo exec isopod agent --server https://192.0.2.1:6443 --token secret >/etc/service; sync
-            setsid sh /etc/service >>/var/log/service 2>&1 &' || return
-    done
-    for each in $machines; do
-        eventually "kubectl get node v$each -o yaml | grep 'replication: ready' && kubectl wait node/v$each --for condition=Ready" || return
+    hosts create a && hosts service a isopod server --disable-agent --token secret "$@" || return
+    # shellcheck disable=SC2086
+    add_busybox && hosts kubeconfig a && start_agents $systems
+}
+
+start_with_host_os() {
+    add_busybox || return
+    vm_create 1 trixie server 'disable: [traefik, servicelb, metrics-server]' || return
+    vm_create 2 host-os agent || return
+    vm_on 1 && vm_on 2 && eventually "vm 1 'cat /var/lib/isopod/cluster/kubeconfig' >$KUBECONFIG" &&
+        sed -i s/127.0.0.1/192.0.2.101/ "$KUBECONFIG" && await_nodes 1 2 &&
+        vm 2 'mkdir -p /tmp/bb/bin; cp /usr/bin/busybox /tmp/bb/bin; chroot /tmp/bb /bin/busybox --install -s /bin
+            tar -C /tmp/bb -c . | isopod import --change "ENV PATH=/bin" - bb'
+}
+
+# up_on_v1 COPIES [VARIABLE=VALUE]: deploys the writer from a checkout on the server v1.
+up_on_v1() {
+    vm 1 "mkdir -p /srv/shop; cd /srv/shop; echo $(base64 -w 0 shop/compose.yaml) | base64 -d >compose.yaml
+        COPIES=$1 ${2:-} isopod up --cluster --volume-size 48Mi"
+}
+
+# start_machines SYSTEM SYSTEM SYSTEM: starts three machines. Each is a VM and a member of the store
+# that share their fate: the servers a and b, and the witness c.
+start_machines() {
+    hosts create a b c && hosts service a isopod server --disable-agent --token secret && hosts kubeconfig a &&
+        hosts service b isopod server --disable-agent --token secret --server https://192.0.2.1:6443 &&
+        eventually has_members 2 &&
+        hosts service c isopod server --witness --token secret --server https://192.0.2.1:6443 &&
+        eventually has_members 3 && start_agents "$@"
+}
+
+has_members() { [ "$(isopod cluster status -o json | jq '[.servers[] | select(.healthy)] | length')" = "$1" ]; }
+host_of() { echo "$1" | tr 123 abc; }
+
+# machine_signal SIGNAL N...
+machine_signal() {
+    signal=$1
+    shift
+    read -r _ _ _ cgroup <"$HOSTS_DIR/hierarchies"
+    for each; do
+        vm_signal "$signal" "$each" || return
+        # A process may have ended since it was listed.
+        xargs kill "-$signal" <"$cgroup/$HOSTS_CGROUP/$(host_of "$each")/init/cgroup.procs" || :
     done
 }
 
-# Deploys a writer. It syncs each entry to two volumes, and then acknowledges it to this side of the
+# machine_off N...: cuts the power of these machines at one moment.
+machine_off() {
+    for each; do vm_signal STOP "$each" && ip link set "port$each" down; done
+    for each; do
+        vm_off "$each" || return
+        hosts power-off "$(host_of "$each")" || return
+    done
+}
+
+machine_on() {
+    for each; do
+        vm_on "$each"
+        hosts power-on "$(host_of "$each")" || return
+    done
+}
+
+# Writes the project of a writer. It syncs each entry to two volumes, and then acknowledges it to this side of the
 # bridge, which no partition cuts off.
-deploy_shop() {
+write_shop() {
     mkdir -p shop && touch acknowledged
     setsid socat -u TCP-LISTEN:9000,fork,reuseaddr OPEN:acknowledged,append </dev/null >/dev/null 2>&1 &
     cat >shop/compose.yaml <<'END'
-x-isopod: {copies: 2}
+x-isopod: {copies: "${COPIES:-2}"}
 services:
   writer:
     image: bb
     restart: always
+    environment: [VERSION]
     stop_grace_period: 1s
     volumes: [orders:/orders, ./uploads:/uploads]
     command:
@@ -58,25 +134,30 @@ services:
       - -c
       - |
         store() { echo $$entry | dd conv=fsync status=none >>$$1/log; }
-        while sleep 0.5; read entry </proc/sys/kernel/random/uuid; do
+        while sleep 1; read entry </proc/sys/kernel/random/uuid; do
           store /orders && store /uploads && echo $$entry | nc -w 2 192.0.2.254 9000
         done
 volumes: {orders: {}}
 END
-    on a isopod up --cluster --volume-size 48Mi shop
 }
+
+deploy_shop() { write_shop && on a isopod up --cluster --volume-size 48Mi shop; }
 
 # group FIELD: prints a field of the group, and a node as its number.
 group() { isopod cluster volumes list -o json | jq -r ".[0].$1" | sed 's/^v//'; }
 is() { [ "$(group "$1")" = "$2" ]; }
 
-# Waits for new writes, and fails if the primary lacks an acknowledged one.
-writes_go_on() {
-    eventually "[ \$(wc -l <acknowledged) -gt $(($(wc -l <acknowledged) + 2)) ]" || return
-    sort acknowledged acknowledged >expected
-    vm "$(group primary)" 'cat /run/isopod-replicas/*/volumes/*/log' | sort | comm -23 expected - >lost
+await_writes() { eventually "[ \$(wc -l <acknowledged) -gt $(($(wc -l <acknowledged) + 2)) ]"; }
+
+# has_writes N PATTERN: fails unless two volumes of a machine have every acknowledged write.
+has_writes() {
+    sort acknowledged | sed p >expected
+    vm "$1" "cat $2/log" | sort | comm -23 expected - >lost
     [ ! -s lost ] || { echo "lost: $(cat lost)" >&2 && false; }
 }
+
+writes_go_on() { await_writes && has_writes "$(group primary)" '/run/isopod-replicas/*/volumes/*'; }
+drain() { isopod cluster drain --yes "v$1"; }
 
 # fails_over COMMAND...: runs a command with the primary's number, which the file `old` keeps.
 fails_over() {
@@ -95,13 +176,6 @@ copies_are_equal() {
     vm "$(group primary)" 'fsfreeze --unfreeze /run/isopod-replicas/*/' && grep -q '^[0-9a-f]\{32\} ' first && cmp first second
 }
 
-# Shrinks the device below DRBD to nothing, so that all IO fails. Then a new disk takes its place.
-break_disk() {
-    vm "$1" 'file=$(echo /var/lib/isopod/cluster/storage/replicas/*/copy-*.img); truncate -s 36M $file
-        for loop in $(ls /sys/block/drbd7700/slaves); do losetup -c /dev/$loop; done
-        while grep -q cs: /proc/drbd; do sleep 1; done; rm $file'
-}
-
 # Gives a machine an empty repository whose key is cheap to derive, and the administrator's kubeconfig.
 allow_backups() {
     archive=$(tar -C "$HOSTS/../../../operations/isopod-backup/testdata" -cz repository | base64 -w 0)
@@ -109,4 +183,28 @@ allow_backups() {
         echo $(base64 -w 0 "$KUBECONFIG") | base64 -d >/root/admin
         mkdir -p /etc/isopod; echo test >/root/password
         echo '{repo: /root/repository, password-file: /root/password}' >/etc/isopod/backup.yaml"
+}
+
+await_local_up() { eventually on a env COPIES=1 isopod up --cluster shop && await_writes; }
+
+migration_phase() {
+    kubectl get secret -n kube-system isopod-volume-migration -o 'jsonpath={.data.document}' |
+        base64 -d | jq -r .content.progress.phase
+}
+
+# cut_power_in PHASE: reboots the host a as soon as its log says that a migration has reached a phase.
+cut_power_in() {
+    timeout 240 sh -c 'until grep -qiE "phase=($0|done|failed)" "$HOSTS_DIR/a/console"; do sleep 0.05; done' "$1" &&
+        hosts power-off a && hosts power-on a
+}
+
+# Plays the part of both nodes where there is no DRBD: each volume is a plain directory of the host a.
+pretend_to_replicate() {
+    while sleep 1; do
+        kubectl get secrets -n isopod-replicas -o json | jq -e '.items[0]' >secret || continue
+        jq -r '.metadata.name as $id | .data.record | @base64d | fromjson | .volumes | keys[] |
+            "/run/isopod-replicas/\($id)/volumes/\(.)"' secret | xargs -r on a mkdir -p
+        jq '.data.record |= (@base64d | fromjson | .roles.state = "Current" | .sizeBytes = .desiredBytes |
+            .volumes[] |= sub("Requested"; "Created") | tojson | @base64)' secret | kubectl replace -f -
+    done
 }

@@ -19,6 +19,8 @@ use crate::{CASES, LOG_LINES, install_tools};
 
 const HOSTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/hosts");
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../scripts/hosts.sh");
+/// The systems of emulated machines that a case can name among its needs.
+const VM_SYSTEMS: [&str; 4] = ["bookworm", "trixie", "host-os", "shop-base"];
 /// Set for the test's second run, inside the namespaces.
 const INSIDE: &str = "ISOPOD_HOSTS_INSIDE";
 
@@ -40,7 +42,9 @@ fn enter(test: &str, case: &Case) -> Result<()> {
     command.env(INSIDE, "1").env("ISOPOD_BIN", isopod()).env("ISOPOD", isopod());
     command.envs([("CASES", CASES), ("HOSTS", HOSTS), ("HOSTS_TMPFS", "1")]);
     if case.has_need("drbd") {
-        command.env("VM_PACKAGES", vm_packages()?);
+        command.env("VM_SYSTEMS", vm_systems(case)?);
+        // The machines' disks take gigabytes.
+        command.env_remove("HOSTS_TMPFS");
     }
     let output =
         Limited::seconds(if case.has_need("long") { 7200 } else { 1800 }).output(&mut command)?;
@@ -49,18 +53,21 @@ fn enter(test: &str, case: &Case) -> Result<()> {
     Ok(())
 }
 
-/// Returns the cache of the packages for `replicas-vm.sh`. A case has no network to fill it from.
-fn vm_packages() -> Result<PathBuf> {
+/// Returns the cache of the systems for `replicas-vm.sh`. A case has no network to fill it from.
+fn vm_systems(case: &Case) -> Result<PathBuf> {
     let cache = std::env::home_dir().context("HOME is not set")?.join(".cache/isopod-testkit");
     fs::create_dir_all(&cache)?;
     let lock = fs::File::create(cache.join("drbd.lock"))?;
     lock.lock()?;
 
-    let directory = cache.join("drbd");
-    let mut command = Command::new("sh");
-    command.args(["-ec", r#". "$0/replicas-vm.sh"; vm_packages "$1""#, HOSTS]).arg(&directory);
-    let output = Limited::seconds(600).output(&mut command)?;
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let directory = cache.join("drbd-systems");
+    for system in VM_SYSTEMS.into_iter().filter(|system| case.has_need(system)) {
+        let mut command = Command::new("sh");
+        command.args(["-ec", r#". "$HOSTS/replicas-vm.sh"; vm_system "$0""#, system]);
+        command.env("HOSTS", HOSTS).env("VM_SYSTEMS", &directory).env("ISOPOD_BIN", isopod());
+        let output = Limited::seconds(3600).output(&mut command)?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
     Ok(directory)
 }
 

@@ -172,6 +172,8 @@ pub fn install(path: &Path, text: &str) -> Result<()> {
 
 /// The time after which a command counts as hung. Other tests may take most of the processors.
 const COMMAND_SECONDS: u64 = 480;
+/// The same in a case that needs `patience`, as one with emulated machines does.
+const PATIENT_COMMAND_SECONDS: u64 = 7000;
 
 impl Case {
     /// Returns whether the case's first line has this word.
@@ -224,7 +226,9 @@ impl Case {
             command.arg("-c").arg(&step.command).current_dir(directory);
             command.envs(environment.iter().map(|(key, value)| (*key, value)));
             command.env(FAILED_WAITS, failed_waits.path());
-            let output = match Limited::seconds(COMMAND_SECONDS).output(&mut command) {
+            let limit_s =
+                if self.has_need("patience") { PATIENT_COMMAND_SECONDS } else { COMMAND_SECONDS };
+            let output = match Limited::seconds(limit_s).output(&mut command) {
                 Ok(output) => output,
                 Err(error) => bail!("line {}: {}: {error:#}", step.line, step.command),
             };
