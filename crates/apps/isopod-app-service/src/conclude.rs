@@ -334,7 +334,11 @@ fn guidance<R: Runtime>(release: &Release, open: &Transaction, baseline: &Baseli
         is_undone_on_failure: has_fallback,
         outlasts_failures: false,
         timeout: patience.values().map(|it| it.starting).max(),
-        kinds: release.services.iter().map(|(name, it)| (name.clone(), it.policy.kind)).collect(),
+        policies: release
+            .services
+            .iter()
+            .map(|(name, it)| (name.clone(), it.policy.clone()))
+            .collect(),
         patience,
         finished: BTreeSet::new(),
         broken: with_scrutiny(baseline, &[Scrutiny::Attempted, Scrutiny::Excused]),

@@ -17,7 +17,8 @@ pub async fn finish<R: Runtime>(
     application: &mut Application,
 ) -> Result<StepResult, R::Error> {
     if application.transaction.is_none() {
-        return Ok(Ok(()));
+        // Its driver may have died between the end of the release and storing its variables.
+        return settle_variables(site, application).await.map(Ok);
     }
     let span = tracing::info_span!("release", release = last_number(application));
     Box::pin(run(site, application)).instrument(span).await
@@ -31,14 +32,11 @@ pub async fn recover<R: Runtime>(
     site: &mut R,
     application: &mut Application,
 ) -> Result<(), R::Error> {
-    if application.transaction.is_none() {
-        // It may have died between the end of its release and storing its variables.
-        return settle_variables(site, application).await;
+    if application.transaction.is_some() {
+        let number = last_number(application);
+        tracing::info!(release = number, "continuing an interrupted release");
+        site.report(Event::Note(&format!("Release {number}  Continuing after an interruption")));
     }
-
-    let number = last_number(application);
-    tracing::info!(release = number, "continuing an interrupted release");
-    site.report(Event::Note(&format!("Release {number}  Continuing after an interruption")));
     if let Err(cause) = finish(site, application).await? {
         site.report(Event::Warning(&cause));
     }

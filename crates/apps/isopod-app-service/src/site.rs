@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use isopod_app::{
-    Application, Patience, PendingVariables, Plan, ServiceKind, Source, StoredVariables,
+    Application, Patience, PendingVariables, Plan, Policy, Source, StoredVariables,
     VariableChanges, Variables,
 };
 use isopod_transaction::baseline::RuntimeLimits;
@@ -171,8 +171,8 @@ pub struct Guidance {
     pub timeout: Option<Duration>,
     /// The time that each service gets while another waits for it.
     pub patience: BTreeMap<String, Patience>,
-    /// The kind of each service, for judging it meanwhile.
-    pub kinds: BTreeMap<String, ServiceKind>,
+    /// The terms on which each service is judged meanwhile.
+    pub policies: BTreeMap<String, Policy>,
     /// The services to leave as they are, such as the jobs that an earlier attempt has finished.
     pub finished: BTreeSet<String>,
     /// The services that were broken before. Nothing waits for them, unless a dependent needs that.

@@ -47,7 +47,12 @@ pub async fn plan_variables<R: Runtime>(
     let requested = with_stored(update, stored);
     // A release that was left running has values that are not stored, and those must go too.
     let changes = match site.pending().await? {
-        Some(_) => requested,
+        Some(pending) => {
+            let mut others = requested.clone();
+            others.values.retain(|name, _| !pending.changes.values.contains_key(name));
+            real_changes(&application.name, &others, stored)?;
+            requested
+        }
         None => real_changes(&application.name, &requested, stored)?,
     };
     if changes.values.is_empty() {
@@ -106,7 +111,9 @@ async fn check_unused<S: Store>(
     let mentions = |text: &String| {
         text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|word| word == name)
     };
-    let services = application.current_release().into_iter().flat_map(|it| it.services.values());
+    // After `down` no release runs, and the data still has the password of the last one.
+    let latest = application.current_release().or(application.releases.last());
+    let services = latest.into_iter().flat_map(|it| it.services.values());
 
     for id in BTreeSet::from_iter(services.map(|service| &service.source_id)) {
         if find_source(store, id).await?.is_none_or(|source| source.texts.values().any(mentions)) {

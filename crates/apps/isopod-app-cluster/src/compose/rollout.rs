@@ -233,9 +233,11 @@ pub(super) async fn deploy(
                     true => format!("{name} is not ready after {} s{cause}", timeout.as_secs()),
                     false => format!("{name} failed{cause}"),
                 };
-                let is_optional =
+                let is_optional = guidance.policies.get(name).is_some_and(|it| it.is_optional);
+                // Its dependents may start without it, and the verification then judges it.
+                let blocks_nobody =
                     Dependency::are_optional(dependents(application, component).cloned());
-                ensure!(is_outlasted || is_optional, "{message}");
+                ensure!(is_outlasted || is_optional || blocks_nobody, "{message}");
                 warn(message);
             } else if stage.meets(goal) && is_settled {
                 let state = match stage {
@@ -280,7 +282,7 @@ fn dependents<'a>(
     all.filter(|dependency| dependency.service == component.name)
 }
 
-/// Returns the condition at which the wait for a service ends.
+/// Returns the `depends_on` condition at which the wait for a service ends.
 fn goal(application: &Application, component: &Component) -> Condition {
     let is_awaited =
         dependents(application, component).any(|it| it.condition == Condition::Completed);

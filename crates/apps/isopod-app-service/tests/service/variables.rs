@@ -96,8 +96,11 @@ fn generating_a_password_that_exists_only_marks_it() {
 
 #[test]
 fn no_password_is_generated_for_a_variable_that_the_files_may_define() {
-    for (name, is_refused) in [("PASSWORD", true), ("WORD", false)] {
+    for (name, current, is_refused) in
+        [("PASSWORD", Some(1), true), ("PASSWORD", None, true), ("WORD", Some(1), false)]
+    {
         let mut fake = deployed();
+        fake.record.current = current;
         let generated = VariableUpdate { keeps_values: true, ..update(name, "random", true) };
         let record = fake.record.clone();
         let plan = now(plan_variables(&mut fake, &record, &Default::default(), &generated, None));
@@ -119,4 +122,16 @@ fn a_rollback_takes_no_privilege_from_a_password_and_deletes_none() {
         assert!(proposal.deployments.is_empty());
         assert!(proposal.variables.unwrap_or_default().values.is_empty());
     }
+}
+
+#[test]
+fn the_next_driver_stores_the_value_of_a_release_that_has_just_ended() {
+    let mut fake = deployed();
+    let request_id = fake.record.releases[0].request_id.clone();
+    let changes = update("GREETING", "hello", false).changes;
+    fake.pending = Some(isopod_app::PendingVariables { request_id, changes });
+
+    let mut record = fake.record.clone();
+    now(isopod_app_service::finish(&mut fake, &mut record)).unwrap().unwrap();
+    assert_eq!(fake.stored("GREETING"), Some("hello"));
 }

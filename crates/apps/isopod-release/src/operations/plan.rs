@@ -9,7 +9,7 @@ use isopod_app::{
 use isopod_app_service::{Deployment, Proposal, Revision, RollbackPlan, logins};
 use isopod_client::api::optional;
 use isopod_compose::ordered;
-use isopod_compose_executor::{Model, ServiceModel, data};
+use isopod_compose_executor::{Model, ServiceModel, data, routes};
 use isopod_transaction::history;
 
 use super::{Worker, add_missing_variables};
@@ -125,6 +125,7 @@ impl Worker<'_> {
         let mut inventory: Inventory = application.inventory.clone();
         inventory.volumes.extend(data::volumes(&project));
         inventory.binds.extend(data::binds(&project));
+        inventory.domains = routes::domains(&project)?;
         proposal.work.inventory = Some(inventory);
         Ok(proposal)
     }

@@ -102,8 +102,8 @@ impl<'a> Watch<'a> {
             .pointer("/spec/template/spec/containers/0/readinessProbe")
             .is_some();
         let misses_check = has_check && instance.state == State::Restarting(0);
-        let kind = match self.guidance.kinds.get(&component.name) {
-            Some(kind) if condition != Condition::Completed && !misses_check => *kind,
+        let kind = match self.guidance.policies.get(&component.name) {
+            Some(policy) if condition != Condition::Completed && !misses_check => policy.kind,
             _ => awaited_kind(condition),
         };
         instance.judge(kind, &self.patience(component), waited)
