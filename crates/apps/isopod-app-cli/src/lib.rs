@@ -23,6 +23,7 @@ mod foreground;
 mod git;
 mod https;
 mod images;
+mod init;
 mod install;
 mod jobs;
 mod lifecycle;
@@ -36,6 +37,7 @@ mod release;
 mod releases;
 mod rollback;
 mod ship;
+mod shorthand;
 mod up;
 mod variables;
 mod watch;
@@ -46,10 +48,13 @@ use isopod_docker_cli::commands::Command;
 pub use cluster::PART as CLUSTER_PART;
 #[doc(hidden)]
 pub use project::rewrite;
+#[doc(hidden)]
+pub use shorthand::run_or_find_service;
 
 /// All of them.
 #[doc(hidden)]
 pub const COMMANDS: &[&Command] = &[
+    &init::INIT,
     &up::UP,
     &up::COMPOSE_UP,
     &up::CREATE,

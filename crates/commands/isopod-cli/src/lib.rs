@@ -10,6 +10,7 @@
 //! it prints.
 
 mod overview;
+mod short_help;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -119,6 +120,14 @@ fn dispatch(
     words: &[String],
 ) -> Result<i32> {
     let program = overview::program(name, parts, extension);
+    let words = match short_help::Request::of(name, words) {
+        Some(short_help::Request::Short) => {
+            write!(stdout(), "{}", short_help::text(&program))?;
+            return Ok(0);
+        }
+        Some(short_help::Request::Full) => &[],
+        None => words,
+    };
     let global = match program.parse_global(words) {
         Ok(global) => global,
         Err(reply) => return Ok(reply.print()),
@@ -138,7 +147,9 @@ fn dispatch(
 
             let session = session(name, &global, parts)?;
             if let Some(command) = command {
-                return run(|| (command.run)(session, flags));
+                return run(|| {
+                    Box::pin(isopod_app_cli::run_or_find_service(command, session, flags))
+                });
             }
             let added = extension.all().nth(index - overview::all().count());
             run(|| (added.expect("the program lists these commands").run)(session, flags))

@@ -24,6 +24,7 @@ const GROUPS: &[Group] = &[
 
 /// Titles of the overview, and the commands under them; the rest is found in the groups.
 const OVERVIEW: &[(&str, &[&str])] = &[
+    ("Prepare a project", &["init"]),
     ("Run projects", &["up", "down", "apps", "releases", "rollback", "watch"]),
     ("Run containers", &["run", "exec", "ps", "logs", "stop", "rm"]),
     (
@@ -59,7 +60,8 @@ pub(crate) fn program(name: &str, parts: &'static [Part], extension: Extension) 
         global: crate::GLOBAL,
         commands: all().map(Command::spec).chain(extension.all().map(|it| it.spec())).collect(),
         groups: groups.leak(),
-        sections: OVERVIEW,
+        // Docker's `init` is another command.
+        sections: if name == "docker" { &OVERVIEW[1..] } else { OVERVIEW },
         parts,
         examples: EXAMPLES,
         usage_code: crate::WRONG_FLAGS,

@@ -32,6 +32,14 @@ fn everything_else_is_for_people() {
     }
 }
 
+#[test]
+fn the_help_fits_a_terminal_except_under_the_name_docker() {
+    let short = help("isopod", &[]);
+    assert!(short.lines().count() <= 24 && short.lines().all(|line| line.len() <= 80), "{short}");
+    assert!(short.contains("site, backup, restore"), "{short}");
+    assert!(help("docker", &[]).contains("\n  unpause "));
+}
+
 const PARTS: [&str; 7] = ["engine", "registry", "runtime", "store", "kv", "kv-admin", "box"];
 
 fn run(arguments: &[&str]) -> (Option<i32>, String) {
@@ -44,7 +52,7 @@ fn help_and_man_pages_cover_every_part() {
     let pages = tempfile::tempdir().expect("a directory");
     assert_eq!(run(&["man", pages.path().to_str().expect("text")]), (Some(0), String::new()));
     let page = |name: &str| std::fs::read_to_string(pages.path().join(name)).expect(name);
-    let overview = help("isopod", &[]);
+    let (_, overview) = run(&["--help", "--all"]);
     for part in PARTS {
         assert!(overview.contains(&format!("\n  {part} ")), "{part}: {overview}");
         assert_eq!(run(&["help", part]), run(&[part, "--help"]), "{part}");

@@ -6,6 +6,7 @@ mod dispatch;
 mod documentation;
 mod histories;
 mod host;
+mod init;
 mod kills;
 mod kubernetes;
 mod machine;

@@ -62,6 +62,7 @@ fn help(words: &str) -> String {
 
     let mut command = Command::new(super::isopod());
     command.arg0("isopod").args(words.split_whitespace()).arg("--help").env_clear();
+    command.args(words.is_empty().then_some("--all"));
     let output = command.output().expect("isopod runs");
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("help is text");
 

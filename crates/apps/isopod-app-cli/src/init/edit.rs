@@ -1,0 +1,135 @@
+//! Changes one field of a service in a compose file's text, and keeps all other lines as they are.
+//!
+//! The place is found by indentation. The result is then parsed, and counts only if it differs by
+//! exactly that field. So anchors and unusual layouts are refused, and never damaged.
+
+use std::ops::Range;
+
+use serde_json::Value;
+
+/// A change to one field of a service.
+pub(super) struct Edit {
+    pub(super) service: String,
+    pub(super) field: &'static str,
+    /// The new field's value, as YAML of one line. Without one, the field is removed.
+    pub(super) value: Option<String>,
+    pub(super) reason: &'static str,
+}
+
+/// A text after an edit.
+pub(super) struct Edited {
+    pub(super) text: String,
+    /// The lines that have changed, each after `+` or `-`.
+    pub(super) difference: Vec<String>,
+}
+
+impl Edit {
+    /// Returns `None` if the layout of `text`, which is valid YAML, does not allow the edit.
+    pub(super) fn apply(&self, text: &str) -> Option<Edited> {
+        let ending = if text.contains("\r\n") { "\r\n" } else { "\n" };
+        let mut lines = Vec::from_iter(text.split_inclusive('\n').map(str::to_owned));
+        let services = find_entry(&lines, 0..lines.len(), "services")?;
+        let service = find_entry(&lines, services.start + 1..services.end, &self.service)?;
+        let body = service.start + 1..service.end;
+
+        let difference = match &self.value {
+            Some(value) => {
+                let depth = lines[body].iter().find_map(|line| indentation(line))?;
+                let line = format!("{:depth$}{}: {value}", "", self.field);
+                if !lines[service.end - 1].ends_with('\n') {
+                    lines[service.end - 1] += ending;
+                }
+                lines.insert(service.end, format!("{line}{ending}"));
+                vec![format!("+{line}")]
+            }
+            None => {
+                let field = find_entry(&lines, body, self.field)?;
+                lines.drain(field).map(|line| format!("-{}", line.trim_end())).collect()
+            }
+        };
+
+        let edited = lines.concat();
+        self.is_only_change(text, &edited)
+            .is_ok_and(|it| it)
+            .then_some(Edited { text: edited, difference })
+    }
+
+    fn is_only_change(&self, before: &str, after: &str) -> Result<bool, isopod_yaml::Error> {
+        let mut expected: Value = isopod_yaml::from_str(before)?;
+        let service = expected.get_mut("services").and_then(|all| all.get_mut(&self.service));
+        let Some(Value::Object(fields)) = service else { return Ok(false) };
+        match &self.value {
+            Some(value) => fields.insert(self.field.to_owned(), isopod_yaml::from_str(value)?),
+            None => fields.remove(self.field),
+        };
+        Ok(isopod_yaml::from_str::<Value>(after)? == expected)
+    }
+}
+
+/// Returns the lines of one entry of the block mapping that fills `within`.
+fn find_entry(lines: &[String], within: Range<usize>, key: &str) -> Option<Range<usize>> {
+    let mut content =
+        within.filter_map(|index| Some((index, indentation(&lines[index])?))).peekable();
+    let (_, depth) = *content.peek()?;
+    let has_key = |line: &str| {
+        line.split_once(':')
+            .is_some_and(|(name, _)| name.trim_matches([' ', '"', '\'', '\u{feff}']) == key)
+    };
+    let (start, _) = content.find(|(index, own)| *own == depth && has_key(&lines[*index]))?;
+
+    // The items of a list may stand as far left as its key.
+    let is_item = |index: usize| lines[index].trim_start().starts_with("- ");
+    let inner = content.take_while(|(index, own)| *own > depth || *own == depth && is_item(*index));
+    Some(start..inner.last().map_or(start, |(index, _)| index) + 1)
+}
+
+/// Returns `None` for a blank line or a comment.
+fn indentation(line: &str) -> Option<usize> {
+    let content = line.trim_start();
+    (!content.is_empty() && !content.starts_with('#')).then(|| line.len() - content.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn edit(text: &str, field: &'static str, value: Option<&str>) -> Option<String> {
+        let edit =
+            Edit { service: "web".to_owned(), field, value: value.map(str::to_owned), reason: "" };
+        edit.apply(text).map(|edited| edited.text)
+    }
+
+    #[test]
+    fn a_new_field_follows_the_last_in_the_files_own_style() {
+        for expected in [
+            "services:\n  web: # front\n    image: a\n    init: true\n\n  # Data\n  db:\n    image: b\n",
+            "\u{feff}services:\r\n  \"web\":\r\n    image: a\r\n    init: true\r\n",
+            "x-a: &a {image: a}\nservices:\n  web:\n    <<: *a\n    init: true\nvolumes:\n  web:\n",
+            "services:\n  db:\n    depends_on:\n      web:\n  web:\n    command: |\n      a\n    init: true\n",
+        ] {
+            let before =
+                String::from_iter(expected.split_inclusive('\n').filter(|it| !it.contains("init")));
+            assert_eq!(edit(&before, "init", Some("true")).as_deref(), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_removed_field_takes_only_its_own_lines() {
+        let before = "services:\n  web:\n    ports:\n    - 80:80\n    # Ours\n    image: a";
+        assert_eq!(
+            edit(before, "ports", None).unwrap(),
+            "services:\n  web:\n    # Ours\n    image: a"
+        );
+    }
+
+    #[test]
+    fn an_edit_that_would_change_more_is_refused() {
+        for text in [
+            "services:\n  web: &web\n    image: a\n  worker:\n    <<: *web\n",
+            "services:\n  web: {image: a}\n",
+            "services:\n  web:\n    command: |\n      a\n      # part of the script\n",
+        ] {
+            assert_eq!(edit(text, "init", Some("true")), None, "{text}");
+        }
+    }
+}

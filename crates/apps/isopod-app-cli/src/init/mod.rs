@@ -1,0 +1,289 @@
+//! `isopod init`: shows the changes that make a project ready for a server, and writes them when told.
+
+mod edit;
+mod rules;
+
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_client::Endpoint;
+use isopod_command::output::sanitize;
+use isopod_compose::FILE_NAMES;
+use isopod_docker_cli::args::{Flag, Parsed, boolean, text};
+use isopod_docker_cli::commands::{Command, Operands};
+use isopod_docker_cli::output::{stderr, stdout};
+use isopod_docker_cli::terminal::stdin_is_terminal;
+
+use self::edit::Edit;
+use self::rules::{Advice, File, Front, only};
+
+pub(crate) const SERVERS_FILE: &str = ".isopod-servers";
+/// The compose file of a directory that has only a Dockerfile.
+const NEW_FILE: &str = "services:\n  web:\n    build: .\n";
+
+static FLAGS: &[Flag] = &[
+    text("domain", ' ', "Domain at which visitors reach the application"),
+    text("port", ' ', "Port on which that service's container speaks HTTP"),
+    text("server", ' ', "Server to deploy to, as ssh://USER@HOST"),
+    text("service", ' ', "Service that gets the domain"),
+    boolean("write", ' ', "Write the changes without asking"),
+];
+
+pub(super) static INIT: Command = Command {
+    names: &["init"],
+    usage: "[OPTIONS] [DIR]",
+    summary: "Prepare a compose file or a Dockerfile for a server",
+    details: "Shows the changes that the guides ask for: restart policies, the domain in place of \
+              published ports, and a database's settings. On a terminal it asks for what the flags \
+              leave open, and whether to write. Comments and layout stay as they are.",
+    examples: &[
+        ("init", "Answer a few questions, and see the changes"),
+        (
+            "init --domain shop.example.com --server ssh://me@a --write",
+            "Make them without a question",
+        ),
+    ],
+    flags: &[FLAGS],
+    operands: Operands::AtMost(1),
+    run: |_, flags| Box::pin(async move { run(&flags) }),
+    ..Command::DEFAULT
+};
+
+fn run(flags: &Parsed) -> Result<i32> {
+    let directory = Path::new(flags.operands.first().map_or("", String::as_str));
+    let mut paths = FILE_NAMES.iter().map(|name| directory.join(name));
+    let path = paths.find(|path| path.exists()).unwrap_or_else(|| directory.join("compose.yaml"));
+    let before = read(&path)?;
+    ensure!(
+        std::env::var_os("COMPOSE_FILE").is_none(),
+        "$COMPOSE_FILE is set, and this command reads only {}",
+        path.display()
+    );
+    if before.is_none() {
+        check_no_outer_project(&path)?;
+    }
+    let dockerfile = match before {
+        Some(_) => String::new(),
+        None => read(&directory.join("Dockerfile"))?.context(
+            "found no compose file and no Dockerfile: run this in the project's directory",
+        )?,
+    };
+
+    let text = before.as_deref().unwrap_or(NEW_FILE);
+    let file: File = isopod_yaml::from_str(text).with_context(|| path.display().to_string())?;
+    let front = choose_front(flags, &file, &dockerfile)?;
+    let servers_path = directory.join(SERVERS_FILE);
+    let server = choose_server(flags, &servers_path)?;
+
+    if before.is_none() {
+        show(&format!("{}: build the Dockerfile", path.display()), &added(NEW_FILE))?;
+    }
+    let Advice { edits, mut notes } = file.advise(front.as_ref());
+    let (after, refused) = apply(&path, text, edits)?;
+    let mut files = Vec::from_iter((before.as_ref() != Some(&after)).then_some((path, after)));
+    if let Some(server) = server {
+        show(
+            &format!(
+                "{}: `up`, `down` and other commands go to this server",
+                servers_path.display()
+            ),
+            &added(&server),
+        )?;
+        files.push((servers_path, format!("{server}\n")));
+    }
+
+    notes.extend(refused.iter().map(describe));
+    let overrides = FILE_NAMES
+        .iter()
+        .map(|name| name.replace(".y", ".override.y"))
+        .filter(|name| directory.join(name).exists());
+    notes.extend(overrides.map(|name| format!("{name} is deployed too, and was not examined")));
+    if !notes.is_empty() {
+        show("Left to you", &notes)?;
+    }
+    conclude(flags, &files)?;
+    Ok(i32::from(!refused.is_empty()))
+}
+
+/// Fails if a new compose file would hide the one that `up` finds in a parent directory.
+fn check_no_outer_project(new: &Path) -> Result<()> {
+    for parent in std::path::absolute(new)?.ancestors().skip(2) {
+        let has_project = FILE_NAMES.iter().any(|name| parent.join(name).is_file());
+        ensure!(
+            !has_project,
+            "this is part of the project in {}: run the command there",
+            parent.display()
+        );
+    }
+    Ok(())
+}
+
+/// Prints each edit, and returns the new text with the edits that its layout does not allow.
+fn apply(path: &Path, text: &str, edits: Vec<Edit>) -> Result<(String, Vec<Edit>)> {
+    let mut text = text.to_owned();
+    let mut refused = Vec::<Edit>::new();
+    for edit in edits {
+        // A service's later edits may need its earlier ones: its ports go only if it has its domain.
+        let follows_refusal = refused.iter().any(|it| it.service == edit.service);
+        match edit.apply(&text).filter(|_| !follows_refusal) {
+            Some(edited) => {
+                show(
+                    &format!("{}, {}: {}", path.display(), edit.service, edit.reason),
+                    &edited.difference,
+                )?;
+                text = edited.text;
+            }
+            None => refused.push(edit),
+        }
+    }
+    Ok((text, refused))
+}
+
+fn describe(Edit { service, field, value, reason }: &Edit) -> String {
+    match value {
+        Some(value) => format!("{service}: give it `{field}: {value}` by hand: {reason}"),
+        None => format!("{service}: remove `{field}` by hand: {reason}"),
+    }
+}
+
+fn conclude(flags: &Parsed, files: &[(PathBuf, String)]) -> Result<()> {
+    if files.is_empty() {
+        return Ok(writeln!(stderr(), "There is nothing to write.")?);
+    }
+    let is_yes = |answer: String| ["y", "yes"].contains(&answer.to_lowercase().as_str());
+    if !flags.on("write") && !ask("Write these changes? [y/N]")?.is_some_and(is_yes) {
+        return Ok(writeln!(stderr(), "Nothing was written. --write makes these changes.")?);
+    }
+
+    for (path, text) in files {
+        write(path, text).with_context(|| format!("cannot write {}", path.display()))?;
+        writeln!(stderr(), "Wrote {}.", path.display())?;
+    }
+    Ok(writeln!(
+        stderr(),
+        "Store passwords with `isopod env set`, and deploy with `isopod up --acme-server letsencrypt`."
+    )?)
+}
+
+fn choose_front(flags: &Parsed, file: &File, dockerfile: &str) -> Result<Option<Front>> {
+    let domain = match flags.get("domain") {
+        Some(_) if file.has_domain() => {
+            bail!("the compose file has a domain already: change its x-isopod")
+        }
+        Some(domain) => Some(domain.to_owned()),
+        None if file.has_domain() => None,
+        None => ask("Domain, or nothing for none:")?,
+    };
+    let Some(domain) = domain else {
+        ensure!(
+            !flags.given("service") && !flags.given("port"),
+            "--service and --port need --domain"
+        );
+        return Ok(None);
+    };
+    let is_label = |label: &str| {
+        !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+    };
+    ensure!(
+        domain.split('.').all(is_label),
+        "invalid domain {domain:?}: expected a name such as shop.example.com"
+    );
+
+    let service = required(
+        flags,
+        "service",
+        file.guess_front().cloned(),
+        "Which service do visitors reach?",
+    )?;
+    let known =
+        file.services.get(&service).with_context(|| format!("there is no service {service:?}"))?;
+    let guess =
+        known.guess_port().or_else(|| exposed_port(dockerfile)).map(|port| port.to_string());
+    let port = required(flags, "port", guess, "On which port does its container speak HTTP?")?;
+    let number = port.parse().ok().filter(|port| *port != 0);
+    let port = number.with_context(|| format!("invalid port {port:?}: expected 1 to 65535"))?;
+    Ok(Some(Front { service, domain: domain.to_lowercase(), port }))
+}
+
+fn choose_server(flags: &Parsed, path: &Path) -> Result<Option<String>> {
+    let server = match flags.get("server") {
+        Some(_) if path.exists() => bail!("{} exists already: edit that", path.display()),
+        Some(server) => Some(server.to_owned()),
+        None if path.exists() => None,
+        None => ask("Server as USER@HOST, or nothing for this machine:")?,
+    };
+    let Some(server) = server else { return Ok(None) };
+
+    let address = if server.contains("://") { server } else { format!("ssh://{server}") };
+    let is_one_word = !address.contains(|c: char| c.is_whitespace() || "#,".contains(c));
+    ensure!(
+        is_one_word && Endpoint::parse(&address, 22)?.is_ssh(),
+        "invalid server {address:?}: expected ssh://USER@HOST[:PORT]"
+    );
+    Ok(Some(address))
+}
+
+/// Returns a flag's value, or else the guess, or else the user's answer.
+fn required(flags: &Parsed, flag: &str, guess: Option<String>, question: &str) -> Result<String> {
+    match flags.get(flag).map(str::to_owned).or(guess) {
+        Some(value) => Ok(value),
+        None => ask(question)?.with_context(|| format!("{question} Name it with --{flag}.")),
+    }
+}
+
+/// Returns `None` for an empty answer, and without a terminal.
+fn ask(question: &str) -> Result<Option<String>> {
+    if !stdin_is_terminal() {
+        return Ok(None);
+    }
+    write!(stderr(), "{question} ")?;
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer).context("cannot read the answer")?;
+    Ok(Some(answer.trim().to_owned()).filter(|answer| !answer.is_empty()))
+}
+
+/// Returns the port of a Dockerfile that exposes exactly one.
+fn exposed_port(dockerfile: &str) -> Option<u16> {
+    let instructions = dockerfile.lines().filter_map(|line| line.trim().split_once(' '));
+    let exposing = instructions.filter(|(name, _)| name.eq_ignore_ascii_case("EXPOSE"));
+    only(exposing.flat_map(|(_, ports)| ports.split_whitespace()))?
+        .trim_end_matches("/tcp")
+        .parse()
+        .ok()
+}
+
+fn added(text: &str) -> Vec<String> {
+    text.lines().map(|line| format!("+{line}")).collect()
+}
+
+fn show(heading: &str, lines: &[String]) -> std::io::Result<()> {
+    writeln!(stdout(), "# {}", sanitize(heading))?;
+    lines.iter().try_for_each(|line| writeln!(stdout(), "{}", sanitize(line)))?;
+    writeln!(stdout())
+}
+
+fn read(path: &Path) -> Result<Option<String>> {
+    match std::fs::read_to_string(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).with_context(|| format!("cannot read {}", path.display())),
+    }
+}
+
+/// Replaces a file in one step, so that a full disk leaves the old one. A link to it stays a link.
+fn write(path: &Path, text: &str) -> std::io::Result<()> {
+    use std::os::unix::fs::{MetadataExt, fchown};
+
+    if !path.exists() {
+        return std::fs::File::create_new(path)?.write_all(text.as_bytes());
+    }
+    let path = path.canonicalize()?;
+    let old = path.metadata()?;
+    let mut new = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(&path))?;
+    new.write_all(text.as_bytes())?;
+    fchown(new.as_file(), Some(old.uid()), Some(old.gid()))?;
+    new.as_file().set_permissions(old.permissions())?;
+    new.as_file().sync_all()?;
+    new.persist(path)?;
+    Ok(())
+}

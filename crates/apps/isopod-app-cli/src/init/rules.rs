@@ -1,0 +1,258 @@
+//! The changes that the guides ask of a compose file. It does no IO.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use super::edit::Edit;
+
+/// The last part of the names of images that keep data.
+const DATABASES: [&str; 6] = ["mariadb", "mongo", "mysql", "postgres", "redis", "valkey"];
+/// The official image's temporary first server has no TCP port, and it trusts its local socket.
+const POSTGRES_CHECK: &str = r#"{test: "pg_isready -h localhost", interval: 5s, start_period: 2m}"#;
+const POSTGRES_DUMP: &str =
+    r#"{isopod.io/backup-command: 'pg_dumpall -U "$${POSTGRES_USER:-postgres}"'}"#;
+
+/// A compose file as it is written, before interpolation.
+#[derive(Deserialize)]
+pub(super) struct File {
+    pub(super) services: BTreeMap<String, Service>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Service {
+    image: String,
+    ports: Option<Vec<Value>>,
+    expose: Option<Vec<Value>>,
+    depends_on: Value,
+    #[serde(rename = "x-isopod")]
+    extension: BTreeMap<String, IgnoredAny>,
+    #[serde(flatten)]
+    others: BTreeMap<String, Value>,
+}
+
+/// The service that visitors reach.
+pub(super) struct Front {
+    pub(super) service: String,
+    pub(super) domain: String,
+    pub(super) port: u16,
+}
+
+#[derive(Default)]
+pub(super) struct Advice {
+    pub(super) edits: Vec<Edit>,
+    /// The things that only a person can decide.
+    pub(super) notes: Vec<String>,
+}
+
+impl File {
+    pub(super) fn has_domain(&self) -> bool {
+        self.services
+            .values()
+            .flat_map(|it| it.extension.keys())
+            .any(|key| key == "domain" || key == "routes")
+    }
+
+    /// Returns the service that visitors reach, if only one can be meant.
+    pub(super) fn guess_front(&self) -> Option<&String> {
+        let programs = || self.services.iter().filter(|(_, it)| it.database().is_none());
+        let published = programs().filter(|(_, it)| it.ports.is_some());
+        only(published).or_else(|| only(programs())).map(|(name, _)| name)
+    }
+
+    pub(super) fn advise(&self, front: Option<&Front>) -> Advice {
+        let mut advice = Advice::default();
+        for (name, service) in &self.services {
+            let mut own = ServiceAdvice { name, service, advice: &mut advice };
+            if !self.is_awaited_job(name) {
+                own.keep_running(front.is_some_and(|it| it.service == *name));
+            }
+            if let Some(database) = service.database() {
+                own.protect_data(database);
+            }
+            if let Some(front) = front.filter(|it| it.service == *name) {
+                own.route(front);
+            }
+        }
+        advice
+    }
+
+    fn is_awaited_job(&self, name: &str) -> bool {
+        self.services
+            .values()
+            .any(|it| it.depends_on[name]["condition"] == "service_completed_successfully")
+    }
+}
+
+impl Service {
+    /// Returns its port for plain HTTP, if only one can be meant.
+    pub(super) fn guess_port(&self) -> Option<u16> {
+        let all = self.ports.as_ref().or(self.expose.as_ref())?;
+        // One with port 443 ends TLS itself, and its port 80 only redirects.
+        only(all.iter().map(target))?.filter(|port| *port != 443)
+    }
+
+    fn has(&self, field: &str) -> bool {
+        self.others.contains_key(field)
+    }
+
+    /// Returns its image's name without the registry and the namespace.
+    fn short_image(&self) -> &str {
+        self.image.rsplit('/').next().unwrap_or_default()
+    }
+
+    fn database(&self) -> Option<&str> {
+        // With its own entrypoint it is a client, such as a job that makes a dump.
+        let name = self.short_image().split([':', '@']).next().filter(|_| !self.has("entrypoint"));
+        name.filter(|name| DATABASES.contains(name))
+    }
+}
+
+struct ServiceAdvice<'a> {
+    name: &'a str,
+    service: &'a Service,
+    advice: &'a mut Advice,
+}
+
+impl ServiceAdvice<'_> {
+    fn keep_running(&mut self, is_front: bool) {
+        let service = self.service;
+        let has_policy = service.has("restart")
+            || service.others.get("deploy").is_some_and(|it| it.get("restart_policy").is_some());
+        if has_policy || service.extension.contains_key("schedule") {
+            return;
+        }
+
+        // A restart policy would repeat a task for ever.
+        let listens = is_front
+            || service.ports.is_some()
+            || service.expose.is_some()
+            || service.has("healthcheck");
+        let keeps_data = service.database().is_some() && !service.has("command");
+        if !(listens || keeps_data) || service.has("extends") {
+            self.note("if it should keep running, give it `restart: unless-stopped`");
+        } else {
+            self.add("restart", "unless-stopped", "return after a crash or a reboot");
+        }
+    }
+
+    fn protect_data(&mut self, database: &str) {
+        let service = self.service;
+        let ports = service.ports.as_deref().unwrap_or_default();
+        if !ports.is_empty() && ports.iter().all(is_on_every_address) {
+            self.remove("ports", "a published port is open to the internet, past ufw");
+        } else if ports.iter().any(|port| !port.to_string().contains("127.0.0.1")) {
+            self.note("check that its `ports` are on private addresses, since they pass ufw");
+        }
+        if !service.has("volumes") {
+            self.note("give it a volume, unless it is only a cache");
+        }
+        if service.short_image().trim_end_matches(":latest") == database {
+            self.note(
+                "put its major version into the tag, since another may refuse or convert the data",
+            );
+        }
+
+        // Other vendors' images, and servers with their own command, may have other accounts and ports.
+        let is_stock_postgres = database == "postgres"
+            && service.image == service.short_image()
+            && !service.has("command")
+            && !service.has("extends");
+        if is_stock_postgres {
+            self.add("init", "true", "PostgreSQL takes a killed health check for a crash");
+            self.add("healthcheck", POSTGRES_CHECK, "let releases wait for the database");
+            self.add("labels", POSTGRES_DUMP, "put a dump into each backup");
+            self.note_if_lacking("labels", "isopod.io/backup-command");
+        } else if !service.has("healthcheck") {
+            self.note("give it a health check over TCP");
+        }
+    }
+
+    fn route(&mut self, Front { domain, port, .. }: &Front) {
+        let service = self.service;
+        self.add(
+            "x-isopod",
+            &format!("{{domain: {domain:?}, port: {port}}}"),
+            "serve the domain with HTTPS",
+        );
+
+        let has_other_ports = service
+            .ports
+            .iter()
+            .flatten()
+            .any(|it| ![Some(*port), Some(443)].contains(&target(it)));
+        if has_other_ports {
+            self.note(&format!("take port {port} out of `ports`, so that visitors pass the proxy"));
+        } else if service.ports.is_some() {
+            self.remove("ports", "visitors come through the proxy");
+        }
+
+        // Two of its containers run at once, so it must have nothing that only one can use.
+        let is_exclusive = has_other_ports
+            || ["container_name", "extends", "network_mode", "volumes", "volumes_from"]
+                .iter()
+                .any(|it| service.has(it));
+        if service.has("healthcheck") && !is_exclusive {
+            self.add(
+                "deploy",
+                "{update_config: {order: start-first}}",
+                "release without a failed request",
+            );
+            self.note_if_lacking("deploy", "start-first");
+        } else {
+            self.note("releases interrupt it, unless it has a health check and `start-first`");
+        }
+    }
+
+    /// Adds a field, unless the user has written one.
+    fn add(&mut self, field: &'static str, value: &str, reason: &'static str) {
+        if !self.service.has(field) {
+            self.advice.edits.push(Edit {
+                service: self.name.to_owned(),
+                field,
+                value: Some(value.to_owned()),
+                reason,
+            });
+        }
+    }
+
+    /// Names a setting that belongs into a field which the user has written.
+    fn note_if_lacking(&mut self, field: &str, setting: &str) {
+        if self.service.others.get(field).is_some_and(|value| !value.to_string().contains(setting))
+        {
+            self.note(&format!("add `{setting}` to its `{field}`, as the guides show"));
+        }
+    }
+
+    fn remove(&mut self, field: &'static str, reason: &'static str) {
+        self.advice.edits.push(Edit { service: self.name.to_owned(), field, value: None, reason });
+    }
+
+    fn note(&mut self, text: &str) {
+        self.advice.notes.push(format!("{}: {text}", self.name));
+    }
+}
+
+/// Returns the container's port of an entry of `ports`. A range, a variable and UDP have none.
+fn target(entry: &Value) -> Option<u16> {
+    match entry {
+        Value::String(text) => text.rsplit(':').next()?.trim_end_matches("/tcp").parse().ok(),
+        Value::Object(fields) if entry["protocol"] != "udp" => target(fields.get("target")?),
+        other => other.as_u64()?.try_into().ok(),
+    }
+}
+
+/// Reports whether an entry of `ports` certainly names no address of the host.
+fn is_on_every_address(entry: &Value) -> bool {
+    match entry {
+        Value::String(text) => text.split(':').count() <= 2 && !text.contains('$'),
+        other => other.get("host_ip").is_none(),
+    }
+}
+
+pub(super) fn only<T>(mut all: impl Iterator<Item = T>) -> Option<T> {
+    all.next().filter(|_| all.next().is_none())
+}

@@ -1,0 +1,76 @@
+//! `isopod init`, on files.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+/// A project before and after, as a diff.
+const SHOP: &str = r#"# The shop
+services:
+  web:
+    build: .   # Django
+-    ports:
+-      - "${PORT:-80}:8000"
+    healthcheck: {test: "true"}
+    depends_on:
+      schema: {condition: service_completed_successfully}
++    restart: unless-stopped
++    x-isopod: {domain: "shop.test", port: 8000}
++    deploy: {update_config: {order: start-first}}
+
+  # It runs once.
+  schema:
+    build: .
+  cache:
+    image: redis:7
+    restart: always
+-    ports: ["6379:6379"]
+"#;
+
+fn side(own: char, other: char) -> String {
+    let lines = SHOP.split_inclusive('\n').filter(|line| !line.starts_with(other));
+    lines.map(|line| line.trim_start_matches(own)).collect()
+}
+
+fn run(directory: &Path, line: &str) -> (bool, String) {
+    let output = Command::new(super::isopod())
+        .args(line.split(' '))
+        .current_dir(directory)
+        .output()
+        .expect("isopod runs");
+    (output.status.success(), super::users::text(&output))
+}
+
+#[test]
+fn it_writes_only_when_told_and_keeps_the_layout() {
+    let directory = tempfile::tempdir().unwrap();
+    let here = directory.path();
+    let read = |name| fs::read_to_string(here.join(name)).ok();
+    fs::write(here.join("compose.yaml"), side('-', '+')).unwrap();
+
+    let (passes, shown) = run(here, "init --domain shop.test --server me@a");
+    assert!(passes && shown.contains("cache: give it a volume"), "{shown}");
+    for line in SHOP.lines().filter(|line| line.starts_with(['+', '-'])) {
+        assert!(shown.contains(line), "{shown}");
+    }
+    for bad in ["--domain a\"}", "--domain a.test --port 0", "--port 80", "--server unix:///a"] {
+        assert!(!run(here, &format!("init --write {bad}")).0, "{bad}");
+    }
+    assert_eq!((read("compose.yaml"), read(".isopod-servers")), (Some(side('-', '+')), None));
+
+    assert!(run(here, "init --domain shop.test --server me@a --write").0);
+    assert_eq!(read("compose.yaml").unwrap(), side('+', '-'));
+    assert_eq!(read(".isopod-servers").unwrap(), "ssh://me@a\n");
+    assert!(run(here, "init --write").1.contains("nothing to write"));
+}
+
+#[test]
+fn a_dockerfile_gets_a_compose_file() {
+    let directory = tempfile::tempdir().unwrap();
+    assert!(!run(directory.path(), "init --write").0);
+
+    fs::write(directory.path().join("Dockerfile"), "FROM node\nEXPOSE 3000/tcp\n").unwrap();
+    assert!(run(directory.path(), "init --domain shop.test --write").0);
+    let written = fs::read_to_string(directory.path().join("compose.yaml")).unwrap();
+    assert!(written.contains("build: .") && written.contains("port: 3000"), "{written}");
+}
