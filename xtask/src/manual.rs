@@ -7,8 +7,6 @@ use anyhow::{Context, Result};
 
 /// A guide has fewer words than this, with its code and tables.
 const GUIDE_WORDS: usize = 800;
-/// The start of a page that only keeps an earlier release's path alive.
-const MOVED: &str = "Moved to ";
 
 /// The text of each Markdown file, by its path from the root.
 type Pages = BTreeMap<PathBuf, String>;
@@ -33,12 +31,10 @@ fn findings(pages: &Pages, exists: impl Fn(&Path) -> bool) -> Vec<String> {
 
             if page.is_none() && !exists(&target) {
                 findings.push(format!("{name}: the link {link} leads to no file"));
-            } else if page.is_some_and(|page| page.starts_with(MOVED)) {
-                findings.push(format!("{name}: the link {link} leads to a page that has moved"));
             } else if page.is_some_and(|page| !anchor.is_empty() && !has_anchor(page, anchor)) {
                 findings.push(format!("{name}: the link {link} leads to no heading"));
             }
-            if target != *path && !text.starts_with(MOVED) {
+            if target != *path {
                 linked.insert(target);
             }
         }
@@ -49,8 +45,8 @@ fn findings(pages: &Pages, exists: impl Fn(&Path) -> bool) -> Vec<String> {
         }
     }
 
-    for (path, text) in pages {
-        if path.starts_with("docs") && !text.starts_with(MOVED) && !linked.contains(path) {
+    for path in pages.keys() {
+        if path.starts_with("docs") && !linked.contains(path) {
             findings.push(format!("{}: no page links to it", path.display()));
         }
     }
@@ -121,7 +117,6 @@ mod tests {
         let pages = [
             ("README.md", "[a](docs/guides/a.md) [b](docs/b.md)"),
             ("docs/b.md", "## The `x-y` key\n```\n# Comment\n```\n"),
-            ("docs/old.md", "Moved to [b](b.md)."),
             ("docs/guides/a.md", guide),
         ];
         let pages = pages.into_iter().map(|(path, text)| (path.into(), text.into())).collect();
@@ -137,7 +132,6 @@ mod tests {
             ("[x](../../../examples)", Some("no file")),
             ("[x](../b.md#comment)", Some("no heading")),
             ("[x](#own)", Some("no heading")),
-            ("[x](../old.md)", Some("has moved")),
         ] {
             let found = check(guide);
             assert_eq!(found.len(), finding.iter().len(), "{guide}: {found:?}");

@@ -35,7 +35,7 @@ const PROFILING: Rule = Rule::new("profiling", Any, "there is no Go profiler");
 const FEATURE_GATES: Rule = Rule::new(
     "feature-gates",
     When(agrees_with_features),
-    "features cannot be switched; docs/from-k3s.md lists the gates that are always on or off",
+    "features cannot be switched; docs/reference/differences/k3s.md lists the gates that are always on or off",
 );
 /// Gates of Kubernetes, past and present, whose features isopod always has.
 const FEATURES_ON: &str = "CSIStorageCapacity EphemeralContainers InPlacePodVerticalScaling \
