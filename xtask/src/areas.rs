@@ -41,6 +41,7 @@ const SERVICES: &[(&str, &[&str])] = &[
         &[
             "isopod-app-cluster",
             "isopod-app-service",
+            "isopod-app-source",
             "isopod-cgroups",
             "isopod-client",
             "isopod-docker-types",
