@@ -1,4 +1,4 @@
-# Sourced by the demo and the benchmark of replicated volumes, which use the cluster suite's machines.
+# Sourced by the demo of replicated volumes, which uses the cluster suite's machines.
 # shellcheck shell=sh disable=SC2016,SC2154 # scripts/setup.sh sets $target and $isopod.
 
 # with_machines 'SYSTEM...' COMMAND...: builds these systems once, and runs a command in private namespaces.
