@@ -13,6 +13,7 @@ released=c87baaba
 list_steps() {
     cat <<END
 tests 20 build/de186f59
+tests 20 build/c87baaba
 tests 30 build/1b831ed8
 tests 30 build/arm64
 api 30 api/semver
@@ -40,7 +41,8 @@ run_step() {
     case $1 in release/* | demo/* | soak/*) use_release_build ;; esac
 
     case $1 in
-    build/de186f59) build_released ;;
+    build/de186f59) build_released de186f59 "${ISOPOD_RELEASED:?scripts/test --long sets it}" ;;
+    build/c87baaba) build_released c87baaba "${ISOPOD_RELEASED_APPS:?scripts/test --long sets it}" ;;
     build/1b831ed8) build_last_release ;;
     # Built here, where no test's time limit applies. With a test's variables, cargo would start over.
     build/arm64) scripts/package --arch arm64 --fast "$target/arm64" ;;
@@ -66,18 +68,18 @@ use_release_build() {
     export ISOPOD_BIN="$isopod" ISOBOX_BIN="${isopod%/*}/isobox" ISOPOD_INIT_BIN="${isopod%/*}/isopod-init"
 }
 
-# build_released: makes the programs and the package of de186f59, unoptimised, in $ISOPOD_RELEASED.
+# build_released COMMIT DIRECTORY: makes the programs and the package of a release, unoptimised.
 build_released() (
-    [ ! -d "${ISOPOD_RELEASED:?scripts/test --long sets it}" ] || exit 0
-    tree=$ISOPOD_RELEASED-sources
+    [ ! -d "$2" ] || exit 0
+    tree=$2-sources
     mkdir -p "$tree/out"
-    git archive de186f59 | tar -C "$tree" -x || exit
+    git archive "$1" | tar -C "$tree" -x || exit
     cd "$tree" || exit
     export CARGO_TARGET_DIR="$tree/target" CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_STRIP=true CARGO_INCREMENTAL=0
     cargo build --locked --package isopod --package isobox || exit
     cp target/*/debug/isopod target/*/debug/isobox out/ || exit
     scripts/package --fast --format deb --binaries out out || exit
-    mv out "$ISOPOD_RELEASED"
+    mv out "$2"
     rm -rf "$tree"
 )
 
