@@ -19,7 +19,9 @@ fn help(program: &str, words: &str) -> String {
     use std::os::unix::process::CommandExt;
 
     let mut command = Command::new(super::isopod());
-    let output = command.arg0(program).args(words.split_whitespace()).arg("--help").output();
+    command.arg0(program).args(words.split_whitespace()).arg("--help");
+    let is_overview = program == "isopod" && words.is_empty();
+    let output = command.args(is_overview.then_some("--all")).output();
     let output = output.expect("isopod runs");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
