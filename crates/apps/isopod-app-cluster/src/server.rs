@@ -118,7 +118,7 @@ pub(super) async fn connect_here(address: &Address, policy: Policy) -> Result<Op
     bail!("the local cluster {problem}; see {}", log.display())
 }
 
-/// Connects if this machine is a node. No other machine is contacted, and no foreign kubeconfig is
+/// Connects if this machine is a node. Only a server contacts another machine, and no foreign kubeconfig is
 /// loaded, since its credential plugin may ask the user to log in.
 async fn probe(address: &Address) -> Result<Option<Connection>> {
     let path = address.kubeconfig_path();
@@ -139,7 +139,10 @@ async fn probe(address: &Address) -> Result<Option<Connection>> {
 
     let url = isopod_http::Url::parse(&config.server)?;
     let ip = url.host().trim_matches(['[', ']']).parse::<std::net::IpAddr>();
-    if !ip.is_ok_and(|ip| UdpSocket::bind((ip, 0)).is_ok()) {
+    let is_own_address = ip.is_ok_and(|ip| UdpSocket::bind((ip, 0)).is_ok());
+    // On a server, $KUBECONFIG may name the same cluster by another server's address.
+    let is_server = default_data_directory().join(state::KUBECONFIG_FILE).exists();
+    if !is_own_address && !is_server {
         return Ok(None);
     }
 
