@@ -16,7 +16,7 @@ use crate::installation::{ENGINE_LOCK, EXEC_ROOT_OWNER, Installation};
 use crate::phase::Step;
 use crate::{mounts, say};
 
-const EXEC_ROOT: [&str; 16] = [
+const EXEC_ROOT: [&str; 17] = [
     "apps",
     "containers",
     "cri.sock",
@@ -24,6 +24,7 @@ const EXEC_ROOT: [&str; 16] = [
     "ingress-v1.sock",
     "ingress-v1.sock.new",
     "network",
+    "node-lease.json",
     "pod-network",
     "pods",
     "proxy",
