@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use http::{HeaderMap, Method};
 use isopod_http::encode;
+use isopod_sys::rooted::openat2;
 use rustix::fs::{Mode, OFlags, ResolveFlags};
 use serde::{Deserialize, Serialize};
 
@@ -160,7 +161,7 @@ fn locate(root: &Path, path: &str) -> io::Result<(OwnedFd, PathBuf)> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let root = rustix::fs::open(root, flags, Mode::empty())?;
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
-    let handle = rustix::fs::openat2(root, format!("/{path}"), flags, Mode::empty(), resolve)?;
+    let handle = openat2(root, format!("/{path}"), flags, Mode::empty(), resolve)?;
     let pinned = PathBuf::from(format!("/proc/self/fd/{}", handle.as_raw_fd()));
     Ok((handle, pinned))
 }

@@ -10,7 +10,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use isopod_archive::{Packer, tar_visitor};
-use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+use isopod_sys::rooted::openat2;
+use rustix::fs::{Mode, OFlags, ResolveFlags};
 
 use crate::error::LayerError;
 use crate::layer::{Flat, decompress, unpack_flat};

@@ -9,6 +9,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use isopod_base::id::FULL_LENGTH;
+use isopod_sys::rooted::openat2;
 use rustix::fs::{Mode, OFlags, ResolveFlags};
 
 use crate::{Listeners, Usage};
@@ -166,7 +167,7 @@ fn shares_our_mounts(process: &Path) -> bool {
 fn usage_in(root: &Path, path: &str) -> Option<Usage> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let root = rustix::fs::open(root, flags, Mode::empty()).ok()?;
-    let file = rustix::fs::openat2(root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT).ok()?;
+    let file = openat2(root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT).ok()?;
     Usage::from_statvfs(&rustix::fs::fstatvfs(file).ok()?)
 }
 

@@ -11,7 +11,8 @@ use isobox_applet::time::Civil;
 use isobox_applet::{
     Applet, Context, Error, Place, Reason, Result, Spec, Status, copy, inner, number, write_all,
 };
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, SeekFrom, openat2};
+use isopod_sys::rooted::openat2;
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, SeekFrom};
 use rustix::io::Errno;
 
 use crate::background::{become_user, plain};

@@ -7,6 +7,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
 use isobox_applet::{Applet, Context, Error, Input, Place, Result, Spec, Status, number};
+use isopod_sys::rooted::openat2;
 use rustix::fs::{Mode, OFlags};
 
 use crate::background;
@@ -349,7 +350,7 @@ fn answer(
     // Nothing leads out of the directory.
     let resolve = rustix::fs::ResolveFlags::IN_ROOT | rustix::fs::ResolveFlags::NO_MAGICLINKS;
     let mode = if creates { Mode::from_raw_mode(0o666) } else { Mode::empty() };
-    let file = rustix::fs::openat2(root, &*name, flags | OFlags::CLOEXEC, mode, resolve)
+    let file = openat2(root, &*name, flags | OFlags::CLOEXEC, mode, resolve)
         .map_err(|errno| Error::path(&name, errno))?;
     let options: Vec<u8> = words.collect::<Vec<_>>().join(&0);
     let mut agreed = OPTIONS.to_be_bytes().to_vec();

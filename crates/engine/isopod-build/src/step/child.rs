@@ -1,20 +1,23 @@
 //! The helper's side: makes the container, waits for it, removes it.
 
-use super::message::{Answer, MESSAGE_BYTES, MOUNTS, Order, place};
-use isopod_oci::runtime::Spec;
-use isopod_runtime::{CreateOptions, Runtime, Stdio};
-use rustix::event::{PollFd, PollFlags, poll};
-use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
-use rustix::mount::{
-    MountPropagationFlags, MoveMountFlags, OpenTreeFlags, mount_change, move_mount, open_tree,
-};
-use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendFlags, recvmsg, send};
-use rustix::process::{WaitIdOptions, waitid};
 use std::ffi::OsString;
 use std::io::{self, IoSliceMut, Write};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
+
+use isopod_oci::runtime::Spec;
+use isopod_runtime::{CreateOptions, Runtime, Stdio};
+use isopod_sys::rooted::openat2;
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
+use rustix::mount::{
+    MountPropagationFlags, MoveMountFlags, OpenTreeFlags, mount_change, move_mount, open_tree,
+};
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendFlags, recvmsg, send};
+use rustix::process::{WaitIdOptions, waitid};
+
+use super::message::{Answer, MESSAGE_BYTES, MOUNTS, Order, place};
 
 /// `isopod build-step`: standard input is the socket to the engine. Returns the exit code.
 #[must_use]

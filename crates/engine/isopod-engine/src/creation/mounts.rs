@@ -1,5 +1,12 @@
 //! Where the files of a container come from: binds, volumes, tmpfs, and volumes of others.
 
+use std::collections::BTreeMap;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+
+use isopod_sys::rooted::openat2;
+use rustix::fs::{Mode, OFlags, ResolveFlags};
+
 use super::ContainerCreator;
 use crate::background::blocking;
 use crate::container_store::{Record, VolumeClaims};
@@ -8,10 +15,6 @@ use crate::mount_request::{
     MountRequest, clean_target, follows_host_by_default, from_mount, make_source, parse_bind,
 };
 use crate::{CreateVolume, MountKind, MountPoint};
-use rustix::fs::{Mode, OFlags, ResolveFlags};
-use std::collections::BTreeMap;
-use std::os::fd::OwnedFd;
-use std::path::Path;
 
 impl ContainerCreator {
     /// Resolves all that a container mounts, and makes the volumes that are missing. After a
@@ -279,7 +282,7 @@ fn within_volume(point: &MountPoint) -> Option<OwnedFd> {
         return Some(volume);
     }
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-    rustix::fs::openat2(&volume, point.subpath.as_str(), flags, Mode::empty(), resolve).ok()
+    openat2(&volume, point.subpath.as_str(), flags, Mode::empty(), resolve).ok()
 }
 
 fn is_empty(directory: &OwnedFd) -> bool {

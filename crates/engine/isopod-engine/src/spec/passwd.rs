@@ -1,10 +1,13 @@
 //! Users and groups of a container, by the files in its root file system.
 
-use crate::error::{Error, Result};
-use isopod_oci::runtime::User;
-use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use std::io::Read;
 use std::os::fd::BorrowedFd;
+
+use isopod_oci::runtime::User;
+use isopod_sys::rooted::openat2;
+use rustix::fs::{Mode, OFlags, ResolveFlags};
+
+use crate::error::{Error, Result};
 
 /// Most bytes read of a file of the container.
 const LIMIT_BYTES: u64 = 4 << 20;

@@ -1,17 +1,20 @@
 //! Mounts that are made before the container is: of places that its own process could not reach,
 //! or should not look for by a path that somebody may change meanwhile.
 
-use crate::error::{Error, Result};
-use isopod_oci::runtime::Mount;
-use isopod_runtime::mounts::{attach_below, open_bind};
-use isopod_sys::mount_attr::{MountAttr, RDONLY, mount_setattr};
-use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
-use rustix::io::Errno;
-use rustix::mount::{MountPropagationFlags, MoveMountFlags, OpenTreeFlags, UnmountFlags};
-use rustix::thread::{LinkNameSpaceType, UnshareFlags};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
+
+use isopod_oci::runtime::Mount;
+use isopod_runtime::mounts::{attach_below, open_bind};
+use isopod_sys::mount_attr::{MountAttr, RDONLY, mount_setattr};
+use isopod_sys::rooted::openat2;
+use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
+use rustix::io::Errno;
+use rustix::mount::{MountPropagationFlags, MoveMountFlags, OpenTreeFlags, UnmountFlags};
+use rustix::thread::{LinkNameSpaceType, UnshareFlags};
+
+use crate::error::{Error, Result};
 
 const CLONE: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE.union(OpenTreeFlags::OPEN_TREE_CLOEXEC);
 

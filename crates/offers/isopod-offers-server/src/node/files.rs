@@ -10,6 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
 use isopod_offers_master::Sandbox;
+use isopod_sys::rooted::openat2;
 use rustix::fs::{Mode, OFlags, ResolveFlags};
 
 /// The files that Mesos redirects a task's output to. Here they are views of the container's log.
@@ -146,7 +147,7 @@ impl Location {
         let sandbox = rustix::fs::open(&self.sandbox, flags, Mode::empty())?;
         let path = if self.relative.is_empty() { "." } else { &self.relative };
         let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS | ResolveFlags::NO_XDEV;
-        match rustix::fs::openat2(sandbox, path, flags, Mode::empty(), resolve) {
+        match openat2(sandbox, path, flags, Mode::empty(), resolve) {
             Err(rustix::io::Errno::XDEV) => {
                 Err(io::Error::new(io::ErrorKind::InvalidInput, "it leads out of the sandbox"))
             }

@@ -7,6 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::replace::Replacement;
 use isobox_applet::{Context, Error, Input, Result, write_all};
+use isopod_sys::rooted::openat2;
 use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 
@@ -84,7 +85,7 @@ impl<'d> Target<'d> {
             return rustix::fs::openat(self.root, name, flags, Mode::empty());
         }
         let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-        rustix::fs::openat2(self.root, name, flags, Mode::empty(), resolve)
+        openat2(self.root, name, flags, Mode::empty(), resolve)
     }
 
     fn opened(mut self, patch: &FilePatch) -> Result<Self> {
