@@ -34,8 +34,6 @@ vm_system() (
 # Its root cannot be changed afterwards, so it is always v2, an agent of v1.
 build_host_os() {
     vm_settings tree 2 agent 'server: https://192.0.2.101:6443'
-    # nc ignores SIGCHLD, and the toolbox's shell then gets no exit statuses.
-    sed -i 's|/bin/sh|/usr/bin/busybox sh|' tree/etc/systemd/system/shell.service
     install -D /bin/busybox tree/usr/bin/busybox
     sed 's/no_timer_check/& isopod.dhcp=off mitigations=off norandmaps/' "$repository/examples/os/host.yml" >host.yml
     find tree -type f -printf '  - {path: %P, source: %p, mode: "0%m"}\n' \

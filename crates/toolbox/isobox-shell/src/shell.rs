@@ -130,7 +130,7 @@ impl Shell {
             last_background: None,
             pid: std::process::id().cast_signed(),
             jobs: Jobs::default(),
-            traps: Traps::default(),
+            traps: Traps::new(),
             files: Files::new(),
             registry,
             hash: Hash::default(),

@@ -30,6 +30,15 @@ fn bit(signal: i32) -> u64 {
 }
 
 impl Traps {
+    /// Returns the traps of a shell that starts.
+    pub(crate) fn new() -> Self {
+        // While SIGCHLD is ignored, the kernel discards the children's exit statuses.
+        if caught::is_ignored(signal::CHLD) {
+            isopod_sys::signals::default_action(signal::CHLD);
+        }
+        Self::default()
+    }
+
     /// Whether a signal has commands to run.
     pub(crate) fn has_commands(&self) -> bool {
         self.actions.iter().flatten().any(|text| !text.is_empty())
@@ -78,7 +87,7 @@ impl Traps {
         let own = interactive && which == signal::INT;
         let shields = interactive && matches!(which, signal::TERM | signal::QUIT);
         let action = match text {
-            Some(text) if text.is_empty() => Action::Ignore,
+            Some(text) if text.is_empty() && which != signal::CHLD => Action::Ignore,
             Some(_) => Action::Catch,
             None if own || (which == signal::CHLD && self.caught & bit(which) != 0) => {
                 Action::Catch

@@ -1831,3 +1831,8 @@ x
 $ big=$(printf '%070000d' 0); alias big=$big; alias big >/dev/full 2>&-; echo $?; :; echo $?
 1
 0
+
+# exit statuses arrive although the caller or the script ignores SIGCHLD
+$ /usr/bin/env --ignore-signal=CHLD sh -c '(exit 3); echo $?; trap "" CHLD; (exit 4); echo $?'
+3
+4
