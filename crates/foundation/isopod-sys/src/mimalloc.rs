@@ -23,6 +23,14 @@ pub fn enable() {
     IS_ENABLED.store(true, Ordering::Release);
 }
 
+/// Returns the whole process's free pages to the kernel, if their purge delay has passed.
+pub fn purge() {
+    if is_enabled() {
+        // SAFETY: mimalloc has started, and the function touches only memory that is free.
+        unsafe { mi::mi_collect(false) };
+    }
+}
+
 /// A global allocator that is the C library's until [`enable`] is called.
 #[derive(Debug)]
 pub struct Selectable;
