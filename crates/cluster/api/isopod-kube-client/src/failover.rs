@@ -21,12 +21,24 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// The head start of each server over the next, as in Happy Eyeballs.
 const STAGGER: Duration = Duration::from_millis(200);
 
-/// Returns the first server that is ready, with a head start for the preferred ones.
-pub(crate) async fn find_ready(dialer: &Arc<Dialer>) -> Option<Arc<Endpoint>> {
+/// The test that a server must pass.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// `/readyz` succeeds.
+    Ready,
+    /// It completes a TLS handshake.
+    Reachable,
+}
+
+/// Returns the first server that passes, with a head start for the preferred ones.
+pub(crate) async fn find(dialer: &Arc<Dialer>, need: Need) -> Option<Arc<Endpoint>> {
     let (mut waiting, mut checks) = (dialer.endpoints.iter(), JoinSet::new());
     loop {
         if let Some(endpoint) = waiting.next() {
-            checks.spawn(timeout(CHECK_TIMEOUT, check(Arc::clone(dialer), Arc::clone(endpoint))));
+            checks.spawn(timeout(
+                CHECK_TIMEOUT,
+                check(Arc::clone(dialer), Arc::clone(endpoint), need),
+            ));
         }
         tokio::select! {
             ended = checks.join_next() => if let Ok(Ok(Some(ready))) = ended? {
@@ -37,9 +49,12 @@ pub(crate) async fn find_ready(dialer: &Arc<Dialer>) -> Option<Arc<Endpoint>> {
     }
 }
 
-async fn check(dialer: Arc<Dialer>, endpoint: Arc<Endpoint>) -> Option<Arc<Endpoint>> {
+async fn check(dialer: Arc<Dialer>, endpoint: Arc<Endpoint>, need: Need) -> Option<Arc<Endpoint>> {
     let request = readiness_request(&dialer)?;
     let stream = dialer.connect(&endpoint, Protocols::Http1).await.ok()?;
+    if need == Need::Reachable {
+        return Some(endpoint);
+    }
     let response = send_alone(stream, &endpoint, request).await.ok()?;
     response.status().is_success().then_some(endpoint)
 }
@@ -67,7 +82,7 @@ pub(crate) async fn monitor(transport: Weak<Transport>) {
         if matches!(&answer, Ok(Ok(response)) if response.status().is_success()) {
             continue;
         }
-        if let Some(ready) = find_ready(&dialer).await {
+        if let Some(ready) = find(&dialer, Need::Ready).await {
             transport.switch_to(ready, answer.is_err()).await;
         }
     }

@@ -18,6 +18,7 @@ use tokio_rustls::client::TlsStream;
 
 use crate::dialer::{Dialer, Endpoint, Protocols};
 use crate::error::TransportError;
+use crate::failover::Need;
 use crate::{Config, Error, failover};
 
 /// Servers allow at least 100 streams, and watches hold theirs.
@@ -157,13 +158,17 @@ impl Transport {
     }
 }
 
-/// Returns a server that is ready, or else the preferred one, whose answer then tells why not.
+/// Returns a server that is ready, or else one whose answer tells why not. During an election none is
+/// ready, and dialling the lost leader would hold up all requests until long after its end.
 async fn choose(dialer: &Arc<Dialer>) -> Arc<Endpoint> {
-    let ready = match dialer.endpoints.len() {
-        1 => None,
-        _ => failover::find_ready(dialer).await,
-    };
-    ready.unwrap_or_else(|| Arc::clone(&dialer.endpoints[0]))
+    if dialer.endpoints.len() > 1 {
+        for need in [Need::Ready, Need::Reachable] {
+            if let Some(found) = failover::find(dialer, need).await {
+                return found;
+            }
+        }
+    }
+    Arc::clone(&dialer.endpoints[0])
 }
 
 fn close(all: &mut Vec<Shared>, is_unwanted: impl Fn(&Shared) -> bool) {

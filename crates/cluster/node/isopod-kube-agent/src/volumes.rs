@@ -37,6 +37,9 @@ use crate::{blocking, describe};
 
 const RETRY_FIRST: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(16);
+/// A replicated volume appears some seconds after a failover, while its application is down.
+const QUICK_RETRY_MAX: Duration = Duration::from_secs(2);
+const QUICK_RETRIES: u32 = 20;
 /// The interval of the kubelet's sync of a pod, at which a CSI volume is published again.
 const REPUBLISH_INTERVAL: Duration = Duration::from_secs(60);
 /// Pods of one namespace with the same value here share their `emptyDir` named [`GROUP_VOLUME`].
@@ -113,8 +116,10 @@ impl Volumes {
             has_failed = true;
             worker.warning("", "FailedMount", &describe(&error));
         }
+        let mut awaits_path = false;
         for volume in &used {
             if let Err(error) = self.set_up_one(&consumer, volume).await {
+                awaits_path |= matches!(error, Error::NoPath(_) | Error::OnAnotherNode(_));
                 has_failed = true;
                 let message = format!(
                     "MountVolume.SetUp failed for volume {:?} : {}",
@@ -127,7 +132,9 @@ impl Volumes {
 
         self.are_ready = used.iter().all(|volume| self.ready.contains_key(&volume.name));
         if has_failed {
-            let pause = Backoff::doubled(RETRY_FIRST, RETRY_MAX, self.failures);
+            let is_patient = !awaits_path || self.failures >= QUICK_RETRIES;
+            let longest = if is_patient { RETRY_MAX } else { QUICK_RETRY_MAX };
+            let pause = Backoff::doubled(RETRY_FIRST, longest, self.failures);
             self.refresh_at = Some(Instant::now() + pause);
             self.failures += 1;
         } else {

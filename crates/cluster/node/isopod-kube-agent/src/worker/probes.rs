@@ -18,6 +18,9 @@ use crate::handlers::{self, Outcome};
 
 /// The first pause between early tries, which then doubles.
 const EARLY_PAUSE: Duration = Duration::from_millis(25);
+/// The pause after an early try is at least this multiple of its duration, up to a limit.
+const REST_FACTOR: u32 = 3;
+const REST_MAX: Duration = Duration::from_secs(5);
 /// The label of a compose project's pods, for which a release and its visitors wait.
 const PROJECT_LABEL: &str = "isopod.io/project";
 /// The longest pause between the early tries of such a pod, and the age up to which it gets them.
@@ -129,6 +132,7 @@ impl Probes {
                 return is_passing;
             }
 
+            let began = Instant::now();
             let mut outcome =
                 Box::pin(handlers::run_probe(&self.worker, &self.id, &self.spec, probe)).await;
             if awaits_first_pass
@@ -139,7 +143,9 @@ impl Probes {
             }
             let passed = matches!(outcome, Outcome::Success | Outcome::Warning(_));
             if !counts && (!passed || is_awaited && self.may_initialize_data().await) {
-                early = Instant::now() + early_pause;
+                // A costly probe on a busy machine must leave the starting program most of the time.
+                let rest = (began.elapsed() * REST_FACTOR).min(REST_MAX);
+                early = Instant::now() + early_pause.max(rest);
                 early_pause *= 2;
                 if is_awaited {
                     early_pause = early_pause.min(PROJECT_PAUSE_MAX);
