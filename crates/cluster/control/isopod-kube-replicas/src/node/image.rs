@@ -24,6 +24,12 @@ pub(super) struct Image {
     pub(super) directory: PathBuf,
 }
 
+/// A copy's loop devices. They go once this is dropped, and DRBD has let go of them.
+pub(super) struct Backing {
+    pub(super) metadata: LoopDevice,
+    pub(super) data: LoopDevice,
+}
+
 impl Image {
     /// Returns the seat of the newest copy.
     pub(super) fn seat(&self) -> Result<Option<u64>> {
@@ -75,11 +81,11 @@ impl Image {
         Ok(self.directory.ancestors().take(3).try_for_each(files::sync_directory)?)
     }
 
-    /// Configures DRBD on the copy. The loop devices go when DRBD lets go of them.
-    pub(super) fn start(&self, drbd: &Drbd, seat: u64) -> Result<()> {
+    /// Makes block devices of the copy.
+    pub(super) fn attach(&self, seat: u64) -> Result<Backing> {
         let metadata = attach(&self.file(seat), 0, METADATA_BYTES)?;
         let data = attach(&self.file(seat), METADATA_BYTES, 0)?;
-        drbd.up(data.path(), metadata.path())
+        Ok(Backing { metadata, data })
     }
 
     /// Reserves room for this much data, and again for the holes that `fstrim` has made.

@@ -227,11 +227,13 @@ impl Worker {
         let seat = roles.member(self.name()).expect("only members start").seat;
         drbd::prepare_kernel()?;
         self.image.create(&self.drbd, seat, group.record.size_bytes)?;
+        // Each swap makes the peer reconnect, so a broken disk must fail before it.
+        let backing = self.image.attach(seat)?;
 
         let mut record = Record { roles: roles.clone(), ..group.record.clone() };
         record.reports.entry(self.name().to_owned()).or_default();
         self.swap(group, record)?;
-        self.image.start(&self.drbd, seat)
+        self.drbd.up(backing.data.path(), backing.metadata.path())
     }
 
     fn claim(&mut self, group: &Group, roles: &Roles, seen: &Observation) -> Result<()> {
@@ -286,8 +288,10 @@ impl Worker {
         self.drbd.disconnect()?;
         self.join_job();
         self.outcome = Outcome::default();
-        self.filesystem.unmount()?;
-        self.drbd.down()
+        let unmounted = self.filesystem.unmount();
+        // A failed disk keeps the mount point, and can be replaced only once the device has gone.
+        // DRBD refuses to go while it is mounted.
+        self.drbd.down().or_else(|error| unmounted.and(Err(error)))
     }
 
     /// Starts the periodic job: each member keeps its space reserved, and the primary serves.
