@@ -408,11 +408,21 @@ impl Objects {
             None => Binding::Absent,
         };
 
+        let has_data = !transfer.volumes.is_empty() || transfer.directories().next().is_some();
+        let is_target_healthy =
+            self.members.servers.iter().any(|it| it.name == transfer.target && it.healthy);
+        let target = match self.target {
+            _ if self.is_target_lost => NodeState::Down,
+            // A server without a node can drive a transfer that has no data.
+            None if is_target_healthy && !has_data => NodeState::Ready,
+            _ => state(&self.target),
+        };
+
         Observation {
             kind: transfer.kind,
             phase: transfer.progress.phase,
             is_target: transfer.target == own_name,
-            target: if self.is_target_lost { NodeState::Down } else { state(&self.target) },
+            target,
             source: state(&self.source),
             source_is_member: self.members.servers.iter().any(|it| it.name == transfer.source),
             bindings: self.volumes.iter().map(binding).collect(),

@@ -206,6 +206,14 @@ impl Survey {
         };
         let mut candidates = Vec::from_iter(self.nodes.iter().filter(is_candidate));
         if candidates.is_empty() {
+            // Without data the target only drives the transfer, for which it needs no node.
+            let mut servers = self.members.servers.iter().map(|server| server.name.as_str());
+            let driver = servers.find(|name| {
+                *name != source && self.is_running_server(name) && self.node(name).is_none()
+            });
+            if let Some(driver) = driver.filter(|_| wanted.is_none() && !inventory.has_data()) {
+                return Ok(driver.to_owned());
+            }
             return Err(Error::Refused(match wanted {
                 Some(name) => format!("{name} is not another server that is ready for pods"),
                 None => "no other server is ready for pods".into(),
