@@ -26,6 +26,8 @@ pub(crate) const PROJECT_LABEL: &str = "isopod.io/project";
 pub(crate) const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// The path of a provisioned volume's data, below the volume's directory.
 pub(crate) const VOLUME_DATA: &str = "mount/data";
+/// The links to replicated volumes, which lead to their data only on the primary.
+pub(crate) const REPLICAS_DIRECTORY: &str = "/run/isopod-replicas/";
 
 #[derive(Clone)]
 pub(crate) struct Cluster {

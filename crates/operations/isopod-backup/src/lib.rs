@@ -9,6 +9,7 @@ mod cluster;
 mod commands;
 mod copied;
 mod deploy_keys;
+mod directories;
 mod engine;
 mod hooks;
 mod host_image;

@@ -15,6 +15,7 @@ use super::namespaces::NamespacePlan;
 use super::selection::{Selection, ServerMode};
 use super::transfer::Transfer;
 use super::{Outline, Session};
+use crate::cluster::REPLICAS_DIRECTORY;
 use crate::cluster::volume_directory;
 use crate::engine::{is_mounted, resolved};
 use crate::manifest::{self, CLUSTER_SNAPSHOT, CLUSTER_TOKEN, Claim, Data, Outcome, Owner};
@@ -180,13 +181,12 @@ fn next_steps(cluster: &manifest::Cluster, rejoins: bool) -> Vec<String> {
     steps
 }
 
-/// The directory in which a node has the replicated volumes of which it is the primary.
-const REPLICAS: &str = "/run/isopod-replicas";
 const REPLICATED_ADVICE: &str = "a replicated volume must be mounted first; deploy the \
     application, stop it, and restore the claim on the primary that `isopod cluster volumes list` names";
 
 fn was_replicated(claim: &Claim) -> bool {
-    Path::new(super::objects::text(&claim.volume, "/spec/local/path")).starts_with(REPLICAS)
+    Path::new(super::objects::text(&claim.volume, "/spec/local/path"))
+        .starts_with(REPLICAS_DIRECTORY)
 }
 
 pub(super) fn saved_claims<'a>(
@@ -236,7 +236,7 @@ impl<'a> ClaimStep<'a> {
     /// A directory that a restore made there would be on the node's own disk, or in its memory.
     fn is_unmounted_replica(&self) -> bool {
         let is_old_place = was_replicated(self.claim) && self.target == self.data.path;
-        (is_old_place || self.target.starts_with(REPLICAS)) && !self.target.is_dir()
+        (is_old_place || self.target.starts_with(REPLICAS_DIRECTORY)) && !self.target.is_dir()
     }
 
     /// Returns the mount point of the volume's own file system, if one exists.

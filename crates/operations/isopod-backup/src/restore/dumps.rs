@@ -87,7 +87,7 @@ impl Load<'_> {
                 let volume = engine.run(engine.client.volumes().inspect(&mount.name));
                 isopod_client::api::optional(volume)?.is_some()
             } else {
-                std::fs::read_dir(&mount.source).is_ok_and(|mut entries| entries.next().is_some())
+                crate::directories::may_have_entries(mount.source.as_ref())
             };
         }
 

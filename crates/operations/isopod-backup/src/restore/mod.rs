@@ -252,7 +252,7 @@ fn is_unused(settings: &Settings, engine: &Engine) -> Result<bool> {
     let volumes = engine.run(engine.client.volumes().list(&all))?;
 
     let storage = places::cluster_directory(settings, engine)?.join("storage");
-    let has_claims = storage.read_dir().is_ok_and(|mut entries| entries.next().is_some());
+    let has_claims = crate::directories::may_have_entries(&storage);
     Ok(containers.is_empty() && volumes.is_empty() && !has_claims)
 }
 

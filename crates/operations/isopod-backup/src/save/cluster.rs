@@ -55,10 +55,14 @@ impl Inventory {
         if self.is_excluded("cluster") {
             return;
         }
+        let storage = data_dir.join("storage");
+        let has_claims = crate::directories::has_entries(&storage).unwrap_or_else(|error| {
+            self.add_unreadable(&storage, &error);
+            true
+        });
         if !cluster::is_member(data_dir) {
             // A restored node has claims before it has joined again.
-            let storage = data_dir.join("storage").read_dir();
-            if is_expected || storage.is_ok_and(|mut volumes| volumes.next().is_some()) {
+            if is_expected || has_claims {
                 let reason = "holds no server or agent, which would name its claims; start one";
                 self.add_gap("cluster", format!("{} {reason}", data_dir.display()));
                 self.add_claims_offline(data_dir, previous);
@@ -245,7 +249,10 @@ impl Inventory {
         let disk_bytes = disk.and_then(|disk| Some(disk.metadata().ok()?.len()));
         let claim = Claim { namespace, name, volume_name, volume: object, disk_bytes };
         let outcome = if is_left_out { Outcome::Excluded } else { Outcome::Saved };
-        self.add_links(path);
+        // Only the node may set that link, which keeps pods off a copy that must not be written.
+        if !path.starts_with(cluster::REPLICAS_DIRECTORY) {
+            self.add_links(path);
+        }
         self.add_data(Data::new(Owner::Claim(claim), resolved(path), outcome));
         Ok(())
     }

@@ -100,15 +100,13 @@ impl Inventory {
         let Some(server) = self.server() else { return Ok(()) };
         let mut names = BTreeSet::from_iter(server.applications("")?.into_iter().map(|it| it.name));
         // `down` deletes the record, and the keys may still push.
-        let sources = std::env::home_dir()
-            .and_then(|home| home.join(DATA_HOME).join(SOURCES).read_dir().ok());
-        names.extend(
-            sources
-                .into_iter()
-                .flatten()
-                .flatten()
-                .filter_map(|it| it.file_name().into_string().ok()),
-        );
+        if let Some(sources) = std::env::home_dir().map(|home| home.join(DATA_HOME).join(SOURCES))
+            && crate::directories::has_entries(&sources)?
+        {
+            for entry in sources.read_dir()? {
+                names.extend(entry?.file_name().into_string());
+            }
+        }
 
         for name in names {
             let is_known = self.manifest.projects.get(&name).is_some_and(|it| it.tree.is_some());

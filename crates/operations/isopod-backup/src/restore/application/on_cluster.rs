@@ -14,13 +14,11 @@ use super::saved::{InBackup, SavedApplication};
 use super::stopped::Stopped;
 use super::transfers::{self, Nodes, Transfers};
 use super::workloads::{self, Deployed, Storage, is_same_object};
+use crate::cluster::REPLICAS_DIRECTORY;
 use crate::manifest::{Data, Dump, Owner};
 use crate::output::{note, warn};
 use crate::restore::namespaces::{NamespacePlan, label};
 use crate::restore::{Outline, Session, objects, passwords};
-
-/// The start of the path of a volume with `x-isopod.copies`.
-const REPLICAS_DIRECTORY: &str = "/run/isopod-replicas/";
 
 /// The differences between the present release and the saved one, apart from the controllers.
 #[derive(Default)]

@@ -1,0 +1,35 @@
+//! Questions about directories, to which an error is not "no".
+
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+/// Reports whether a path is a directory with something in it.
+pub(crate) fn has_entries(path: &Path) -> io::Result<bool> {
+    match path.read_dir() {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Ok(false)
+        }
+        listed => Ok(listed?.next().is_some()),
+    }
+}
+
+/// The same for a guard, which takes what it cannot read for data.
+pub(crate) fn may_have_entries(path: &Path) -> bool {
+    has_entries(path).unwrap_or(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_directory_is_not_empty() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("loop");
+        assert!(!may_have_entries(directory.path()));
+        assert!(!may_have_entries(&path));
+
+        std::os::unix::fs::symlink("loop", &path).unwrap();
+        assert!(may_have_entries(&path));
+    }
+}
