@@ -138,7 +138,7 @@ fn dispatch(
     }
     match program.select(&isopod_app_cli::rewrite(&global.operands)) {
         Ok(Request::Command { index, flags }) => {
-            let command = overview::all().nth(index);
+            let command = overview::of(name).nth(index);
             let is_compose = command.is_some_and(isopod_app_cli::is_own);
             let global = match flags.get("host").filter(|_| is_compose) {
                 Some(host) => with_host(&global, host)?,
@@ -151,7 +151,7 @@ fn dispatch(
                     Box::pin(isopod_app_cli::run_or_find_service(command, session, flags))
                 });
             }
-            let added = extension.all().nth(index - overview::all().count());
+            let added = extension.all().nth(index - overview::of(name).count());
             run(|| (added.expect("the program lists these commands").run)(session, flags))
         }
         Ok(Request::Part { part, arguments }) => {

@@ -58,9 +58,9 @@ pub(crate) fn program(name: &str, parts: &'static [Part], extension: Extension) 
     let program = Program {
         syntax: args::SYNTAX,
         global: crate::GLOBAL,
-        commands: all().map(Command::spec).chain(extension.all().map(|it| it.spec())).collect(),
+        commands: of(name).map(Command::spec).chain(extension.all().map(|it| it.spec())).collect(),
         groups: groups.leak(),
-        // Docker's `init` is another command.
+
         sections: if name == "docker" { &OVERVIEW[1..] } else { OVERVIEW },
         parts,
         examples: EXAMPLES,
@@ -68,6 +68,11 @@ pub(crate) fn program(name: &str, parts: &'static [Part], extension: Extension) 
         ..Program::new(name, "From ISO to pod in one binary")
     };
     program.with_builtins()
+}
+
+/// Returns the commands that the program has under a name. Docker's `init` is another command.
+pub(crate) fn of(program: &str) -> impl Iterator<Item = &'static Command> {
+    all().filter(move |command| program != "docker" || command.names != ["init"])
 }
 
 /// Returns docker's commands, and then those of applications.
@@ -80,6 +85,13 @@ mod tests {
     use super::*;
     use isopod_command::Request;
     use std::collections::HashSet;
+
+    #[test]
+    fn only_isopod_has_init() {
+        let has_init = |program| of(program).any(|command| command.names.contains(&"init"));
+        assert!(has_init("isopod"));
+        assert!(!has_init("docker"));
+    }
 
     #[test]
     fn names_and_flags_are_unique_and_described() {
