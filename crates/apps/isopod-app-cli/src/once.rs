@@ -97,7 +97,7 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let mut executor = console.executor(&session, &project, &flags)?;
     // Here `--volumes` mounts them, and is not the switch of `down`.
     executor.remove_volumes = false;
-    let released_image = image_after_return(&session, &flags, &project.name, name).await;
+    let released_image = image_after_return(&session, &flags, &project.name, name).await?;
     let options = UpOptions {
         services,
         no_deps: flags.on("no-deps") || released_image.is_some(),
@@ -157,21 +157,22 @@ async fn image_after_return(
     flags: &Parsed,
     project: &str,
     service: &str,
-) -> Option<String> {
-    let Ok(Lookup::Known(application)) = session.client.apps().find(project).await else {
-        return None;
+) -> Result<Option<String>> {
+    let Lookup::Known(application) = session.client.apps().find(project).await? else {
+        return Ok(None);
     };
-    let current = application.current_release().filter(|_| !flags.on("build"))?;
-    if !application::has_returned(&application) {
-        return None;
+    let Some(current) = application.current_release() else { return Ok(None) };
+    if flags.on("build") || !application::has_returned(&application) {
+        return Ok(None);
     }
 
-    let image = current.services.get(service).map(|it| &it.image_id).filter(|id| !id.is_empty())?;
+    let image = current.services.get(service).map(|it| &it.image_id);
+    let Some(image) = image.filter(|id| !id.is_empty()) else { return Ok(None) };
     warn(format!(
         "using the image of release {}, which runs, and starting no dependency; --build uses the files",
         current.number
     ));
-    Some(image.clone())
+    Ok(Some(image.clone()))
 }
 
 /// Runs the command in a new pod of the service's deployed release.

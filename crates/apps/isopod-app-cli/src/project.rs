@@ -277,7 +277,10 @@ impl Existing {
             !found.warnings.iter().any(|warning| warning.message.contains("variable is not set"))
         });
 
-        let stored = match files.name().filter(|_| !is_complete) {
+        // A stored variable may replace a default in a volume's name, and the default be another's volume.
+        let deletes_volumes = flags.on("volumes") && !flags.on("cluster");
+        let stored = match files.name().filter(|_| deletes_volumes || !is_complete) {
+            Some(name) if deletes_volumes => stored_variables(&session.client, name).await?,
             // `ps` and `down` must work with damaged variables, and report a lost engine themselves.
             Some(name) => stored_variables(&session.client, name).await.unwrap_or_default(),
             None => StoredVariables::new(),

@@ -66,6 +66,12 @@ impl Address {
         self.kubeconfig_path() == own_kubeconfig()
     }
 
+    /// Returns the address with the kubeconfig of this machine's own server.
+    pub(crate) fn of_own_server(&self) -> Self {
+        let kubeconfig = Some(own_kubeconfig().to_string_lossy().into_owned());
+        Self { kubeconfig, context: None, ..self.clone() }
+    }
+
     /// Reads the kubeconfig.
     pub(crate) fn load_config(&self) -> Result<Config> {
         // `$KUBECONFIG` may list several files, which the loader merges.

@@ -81,7 +81,10 @@ impl Deployed {
         name: &str,
         services: &[String],
     ) -> Result<Option<Self>> {
-        let Some(connection) = reach.connect(&address).await? else { return Ok(None) };
+        let Some(connection) = reach.connect(&address).await? else {
+            ensure_not_hidden(&address, name).await?;
+            return Ok(None);
+        };
         let query = address.query(name);
 
         // Without the record, a service is shown by the name of its objects.
@@ -240,4 +243,29 @@ impl Deployed {
     fn variable_store(&self) -> variables::Store<'_> {
         variables::Store::new(&self.connection.client, &self.name, &self.query.namespace)
     }
+}
+
+/// Fails if a project is on this server's own cluster, while the kubeconfig leads elsewhere. The
+/// caller would take it for a new project, and start a second, empty copy on the engine.
+async fn ensure_not_hidden(address: &Address, name: &str) -> Result<()> {
+    if address.ssh_host()?.is_some() || address.is_local() {
+        return Ok(());
+    }
+
+    let own = address.of_own_server();
+    let Some(connection) = Reach::OwnOnly.connect(&own).await? else { return Ok(()) };
+    let query = own.query(name);
+    for resource in [
+        Resource::DEPLOYMENTS,
+        Resource::PODS,
+        Resource::CRON_JOBS,
+        Resource::PERSISTENT_VOLUME_CLAIMS,
+    ] {
+        anyhow::ensure!(
+            connection.client.list(&resource, &query).await?.is_empty(),
+            "{name} is on this machine's cluster, but the kubeconfig {} names another (unset KUBECONFIG)",
+            address.kubeconfig_path().display()
+        );
+    }
+    Ok(())
 }

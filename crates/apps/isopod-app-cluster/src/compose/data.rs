@@ -40,7 +40,7 @@ pub(crate) async fn place(
     project: &mut Project,
     target: &mut Target,
 ) -> Result<DataPaths> {
-    let nodes = placement::nodes(client).await;
+    let nodes = placement::list_if_allowed(client, &Query::default()).await?;
     let controllers = deployed.typed_controllers();
     let is_local = target.local_node.is_some();
     let mut mounts = project.services.values().flat_map(|service| service.items("volumes"));

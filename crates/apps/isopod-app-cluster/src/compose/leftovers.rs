@@ -55,8 +55,13 @@ pub(super) async fn check(
         return Ok(false);
     }
     let engine = Engine::of(&request.address)?;
-    // A node may run its pods on containerd, and have no engine.
-    let Ok(on_engine) = containers(&engine.client, name).await else { return Ok(false) };
+    let on_engine = match containers(&engine.client, name).await {
+        Ok(found) => found,
+        // An engine that answers may have the project, and its data must not be left behind unasked.
+        Err(error) if engine.client.version().await.is_ok() => return Err(error.into()),
+        // A node may run its pods on containerd, and have no engine.
+        Err(_) => return Ok(false),
+    };
     let is_running = on_engine.iter().any(|container| container.state == "running");
 
     let is_new = |claim: &str| deployed.claims.iter().all(|old| old.name() != claim);

@@ -15,7 +15,7 @@ use isopod_kube_operations::objects;
 use isopod_kube_operations::relocation::probe::{Outcome, Probe};
 use isopod_kube_types::core::{Node, PersistentVolumeClaim, Pod, PodPhase, PodSpec, TaintEffect};
 use isopod_kube_types::storage::StorageClass;
-use isopod_kube_types::{ConditionType, Json, Meta};
+use isopod_kube_types::{ConditionType, Json, Kind, Meta};
 use isopod_kube_workload::WORKLOAD_LABEL;
 use isopod_kube_workload::extension::SINGLETON;
 
@@ -48,16 +48,14 @@ pub(super) async fn keep_together(
     application: &mut Application,
     query: &Query,
     own_node: Option<&str>,
-) {
+) -> Result<()> {
     if application.claims.is_empty() {
-        return;
+        return Ok(());
     }
-    let classes: Vec<StorageClass> =
-        objects::list(client, &Query::default()).await.unwrap_or_default();
+    let classes: Vec<StorageClass> = list_if_allowed(client, &Query::default()).await?;
     let in_namespace = Query::in_namespace(&query.namespace);
-    let existing: Vec<PersistentVolumeClaim> =
-        objects::list(client, &in_namespace).await.unwrap_or_default();
-    let nodes = nodes(client).await;
+    let existing: Vec<PersistentVolumeClaim> = list_if_allowed(client, &in_namespace).await?;
+    let nodes: Vec<Node> = list_if_allowed(client, &Query::default()).await?;
 
     let placed = existing.iter().filter_map(|it| Some((it.name(), it.annotation(SELECTED_NODE)?)));
     let chosen = choose(application, &placed.collect(), &nodes, own_node);
@@ -74,9 +72,18 @@ pub(super) async fn keep_together(
             *object = claim.to_json();
         }
     }
+    Ok(())
 }
 
-/// Lists the nodes, unless the user may not.
+/// Lists objects, and none if the user may not.
+pub(super) async fn list_if_allowed<K: Kind>(client: &Client, query: &Query) -> Result<Vec<K>> {
+    match objects::list(client, query).await {
+        Err(error) if error.code() == 403 => Ok(Vec::new()),
+        listed => Ok(listed?),
+    }
+}
+
+/// Lists the nodes, and none if that fails. No data may be placed by this answer.
 pub(crate) async fn nodes(client: &Client) -> Vec<Node> {
     objects::list(client, &Query::default()).await.unwrap_or_default()
 }

@@ -75,7 +75,7 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
         Box::pin(migration.submit(client)).await?;
     }
 
-    placement::keep_together(client, &mut application, &query, connection.node.as_deref()).await;
+    placement::keep_together(client, &mut application, &query, connection.node.as_deref()).await?;
     let namespace = namespace_object(&query.namespace, &project.name);
     rollout::prepare(client, &namespace, &application, &query).await?;
     let logins = Logins::needed(&engine, &connection, &project.name, &application).await;

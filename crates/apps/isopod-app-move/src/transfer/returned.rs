@@ -25,8 +25,18 @@ pub async fn stop_pods_if_replaced(client: &Client, node: &str, endpoint: &Path)
     let runtime = isopod_cri::Client::new(endpoint);
     let mut service = runtime.runtime();
     let listed = timeout(PATIENCE, service.list_containers(v1::ListContainersRequest::default()));
-    // A runtime that does not answer, as after a reboot, has no pods.
-    let Ok(Ok(listed)) = listed.await else { return Ok(()) };
+    let listed = match listed.await {
+        Ok(Ok(listed)) => listed,
+        // A runtime that has not started since the boot has no pods.
+        _ if matches!(endpoint.try_exists(), Ok(false)) => return Ok(()),
+        Ok(Err(status)) => {
+            return Err(Error::Refused(format!(
+                "cannot list the containers: {}",
+                status.message()
+            )));
+        }
+        Err(_) => return Err(Error::Refused("the runtime does not answer".into())),
+    };
 
     let mut containers = listed.into_inner().containers;
     containers.retain(|container| container.state() == v1::ContainerState::ContainerRunning);

@@ -6,6 +6,7 @@ use std::os::fd::BorrowedFd;
 use isopod_oci::runtime::User;
 use isopod_sys::rooted::openat2;
 use rustix::fs::{Mode, OFlags, ResolveFlags};
+use rustix::io::Errno;
 
 use crate::error::{Error, Result};
 
@@ -14,7 +15,7 @@ const LIMIT_BYTES: u64 = 4 << 20;
 
 /// The user that `user[:group]` names, with its groups and those that `extra` names.
 pub(crate) fn resolve(root: BorrowedFd<'_>, user: &str, extra: &[String]) -> Result<User> {
-    look_up(&read(root, "etc/passwd"), &read(root, "etc/group"), user, extra)
+    look_up(&read(root, "etc/passwd")?, &read(root, "etc/group")?, user, extra)
 }
 
 /// User and group id that files of `user[:group]` get; a number without a group is both.
@@ -104,18 +105,24 @@ fn fields(line: &str) -> [&str; 4] {
 }
 
 /// A file of the container; one that is not there, or is something else, has no lines.
-fn read(root: BorrowedFd<'_>, path: &str) -> String {
+/// Any other failure counts, since a numeric user without a line gets the group root.
+fn read(root: BorrowedFd<'_>, path: &str) -> Result<String> {
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
+    let failed = || Error::io(format!("cannot read the container's /{path}"));
+    let file = match openat2(root, path, flags, Mode::empty(), resolve) {
+        Ok(fd) => std::fs::File::from(fd),
+        Err(
+            Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NXIO | Errno::NODEV | Errno::ACCESS,
+        ) => return Ok(String::new()),
+        Err(error) => return Err(failed()(error.into())),
+    };
+
     let mut text = Vec::new();
-    if let Ok(fd) = openat2(root, path, flags, Mode::empty(), resolve) {
-        let file = std::fs::File::from(fd);
-        if file.metadata().is_ok_and(|metadata| metadata.is_file()) {
-            // What cannot be read is as if it were not there.
-            let _ = file.take(LIMIT_BYTES).read_to_end(&mut text);
-        }
+    if file.metadata().map_err(failed())?.is_file() {
+        file.take(LIMIT_BYTES).read_to_end(&mut text).map_err(failed())?;
     }
-    String::from_utf8_lossy(&text).into_owned()
+    Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
 #[cfg(test)]

@@ -56,6 +56,18 @@ up 4 2
 is '4 2' versions
 isopod down --volumes
 
+# A stored variable chooses the volume that is deleted, also over a default.
+mkdir ../stages && cd ../stages || exit
+cat >compose.yaml <<'YAML'
+services: {db: {image: demo, init: true, command: sleep 9999, volumes: ["db:/db"]}}
+volumes: {db: {name: "db-${STAGE:-production}"}}
+YAML
+isopod volume create db-production
+isopod env set STAGE=test
+isopod up --wait
+isopod down --volumes
+is db-production isopod volume ls --quiet
+
 # A release and `status` agree on a health path, on redirects, and on restarts that are no loop.
 mkdir -p ../site/www/cgi-bin && cd ../site || exit
 cat >www/cgi-bin/index.cgi <<'SCRIPT'

@@ -66,7 +66,7 @@ impl<'a> ClusterDraft<'a> {
 
         // No pod will ask for a new claim's volume before its data is there.
         placement::keep_together(client, &mut application, &query, target.local_node.as_deref())
-            .await;
+            .await?;
         for claim in application.claims.values_mut() {
             let selected = &mut claim["metadata"]["annotations"][SELECTED_NODE];
             if selected.is_null() {

@@ -44,7 +44,7 @@ pub(super) async fn convert_revisions(
         application.services.retain(|component| revision.changed.contains(&component.name));
         data::check(&project, &deployed, &application)?;
         super::check_domains(client, &project.name, &application).await?;
-        placement::keep_together(client, &mut application, query, None).await;
+        placement::keep_together(client, &mut application, query, None).await?;
         let namespace = super::super::namespace_object(&query.namespace, &project.name);
         rollout::prepare(client, &namespace, &application, query).await?;
 
