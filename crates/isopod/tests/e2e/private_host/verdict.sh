@@ -63,7 +63,7 @@ services: {db: {image: demo, init: true, command: sleep 9999, volumes: ["db:/db"
 volumes: {db: {name: "db-${STAGE:-production}"}}
 YAML
 isopod volume create db-production
-isopod env set STAGE=test
+echo test | isopod env set STAGE
 isopod up --wait
 isopod down --volumes
 is db-production isopod volume ls --quiet
