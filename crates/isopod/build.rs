@@ -1,9 +1,11 @@
-//! Gives the binary its version, and in a release its linker script.
+//! Gives the binary its version and its linkage, and in a release its linker script.
 
 #[path = "../../xtask/src/link_script.rs"]
 mod link_script;
 #[path = "../../xtask/src/stamp.rs"]
 mod stamp;
+#[path = "../../xtask/src/static_link.rs"]
+mod static_link;
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -11,6 +13,7 @@ use std::path::{Path, PathBuf};
 fn main() -> std::io::Result<()> {
     println!("cargo::rerun-if-changed=build.rs");
     stamp::emit(Path::new("../.."));
+    static_link::emit()?;
 
     let variable = |name: &str| env::var(name).unwrap_or_default();
     // The default linkers, LLD and GNU ld, understand INSERT. Others, such as mold, may not.

@@ -53,12 +53,12 @@ pub(crate) fn blobs(image: &Image, platform: &Platform) -> Result<(Vec<u8>, Vec<
 }
 
 /// Fails if the program at `path` could not start in `root`, because its dynamic loader is missing.
-/// A plain `cargo install` builds such programs.
+/// A machine without `libc.a` builds such programs.
 pub fn require_loader(root: &Tree, path: &str) -> Result<(), Error> {
     match root.read(path).and_then(isopod_kmod::interpreter) {
         Some(loader) if root.follow(loader).is_none() => Err(Error::Input(format!(
             "/{path} is linked dynamically, and the image lacks {}. Use static programs: those of \
-             the package, or of `cargo install --path` in a clone",
+             the package, or of a build on a machine with libc.a",
             String::from_utf8_lossy(loader)
         ))),
         _ => Ok(()),

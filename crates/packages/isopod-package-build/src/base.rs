@@ -79,12 +79,12 @@ pub(crate) fn write_repository(
     repository::write_index(&directory, keys).map(drop)
 }
 
-/// Describes what a dynamically linked toolbox, as from a plain `cargo install`, lacks in the image.
+/// Describes what a dynamically linked toolbox lacks in the image.
 fn missing_library(path: &Path, binary: &[u8]) -> Option<String> {
     let library = elf::linkage(binary)?.needed.into_iter().next()?;
     Some(format!(
         "{} needs {library}, which the image lacks, so no command will start in it. \
-         Use a static isobox: that of the package, or of `cargo install --path` in a clone",
+         Use a static isobox: that of the package, or of a build on a machine with libc.a",
         path.display()
     ))
 }

@@ -1,6 +1,6 @@
 //! The init of `--init`: a copy of isopod's own program, mounted into the container.
 //!
-//! A dynamically linked isopod, as `cargo install` builds it, cannot count on the image's C
+//! A dynamically linked isopod, as from a machine without `libc.a`, cannot count on the image's C
 //! library. The host's loader and libraries are then mounted beside it, and the loader runs it.
 
 use std::fs::{self, File};

@@ -1,6 +1,8 @@
 //! Init as process 1 of a pid and mount namespace, as the `network` unit, and as `sudo`.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod linkage;
+
 use std::fs;
 use std::process::Command;
 

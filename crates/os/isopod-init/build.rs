@@ -1,0 +1,9 @@
+//! Gives the binary its linkage.
+
+#[path = "../../../xtask/src/static_link.rs"]
+mod static_link;
+
+fn main() -> std::io::Result<()> {
+    println!("cargo::rerun-if-changed=build.rs");
+    static_link::emit()
+}
