@@ -69,27 +69,43 @@ impl BiosFormat {
         path: &Path,
         outputs: &mut Outputs,
     ) -> Result<(), Error> {
+        let alignment = match self {
+            Self::Iso => {
+                return outputs.create(path, &|mut file| Ok(file.write_all(&iso(system)?)?));
+            }
+            Self::Aws | Self::Gcp => GIB,
+            Self::Raw | Self::Qcow2 | Self::Vhd | Self::Vmdk => MIB,
+        };
+        self.write_disk(&disk(system, options, alignment)?, path, outputs)
+    }
+
+    /// Adds any disk in this format. Its size must suit the format.
+    #[doc(hidden)]
+    pub fn write_disk(
+        self,
+        disk: &SparseImage,
+        path: &Path,
+        outputs: &mut Outputs,
+    ) -> Result<(), Error> {
         outputs.create(path, &|file| {
             let mut output = BufWriter::new(file);
             match self {
-                Self::Iso => output.write_all(&iso(system)?)?,
-                Self::Raw => disk(system, options, MIB)?.write_raw(file)?,
-                Self::Aws => disk(system, options, GIB)?.write_raw(file)?,
-                Self::Qcow2 => image::write_qcow2(&disk(system, options, MIB)?, &mut output)?,
+                Self::Iso => return Err(Error::Input("an ISO cannot hold a disk".into())),
+                Self::Raw | Self::Aws => disk.write_raw(file)?,
+                Self::Qcow2 => image::write_qcow2(disk, &mut output)?,
                 Self::Gcp => {
                     let level = flate2::Compression::default();
                     let mut encoder = flate2::write::GzEncoder::new(&mut output, level);
-                    image::write_gce_tar(&disk(system, options, GIB)?, &mut encoder)?;
+                    image::write_gce_tar(disk, &mut encoder)?;
                     encoder.finish()?;
                 }
                 Self::Vhd => {
-                    let disk = disk(system, options, MIB)?;
                     disk.write_raw(file)?;
-                    file.write_all_at(&image::vhd_footer(&disk)?, disk.size())?;
+                    file.write_all_at(&image::vhd_footer(disk)?, disk.size())?;
                 }
                 Self::Vmdk => {
                     let name = path.file_name().unwrap_or_default().to_string_lossy();
-                    image::write_vmdk(&disk(system, options, MIB)?, &name, &mut output)?;
+                    image::write_vmdk(disk, &name, &mut output)?;
                 }
             }
             Ok(output.flush()?)

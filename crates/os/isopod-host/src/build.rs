@@ -15,7 +15,7 @@ use isopod_update::{Directory, Source};
 use crate::apt::{self, Apt, Deb};
 use crate::packages::{self, DEFAULT_PACKAGES, NEEDLESS, Role};
 use crate::recipe::Recipe;
-use crate::{Action, bios, image, preload, say, vagrant_box, warn};
+use crate::{Action, bios, disk_image, image, preload, say, vagrant_box, warn};
 
 /// The component whose version is the kernel's release, as `uname -r` prints it.
 pub(crate) const KERNEL_COMPONENT: &str = "kernel";
@@ -36,7 +36,7 @@ pub(crate) static BUILD: Action = Action {
     names: &["build"],
     usage: "[OPTIONS] --version VERSION FILE DIRECTORY",
     summary: "Build a release of the host OS from a LinuxKit file",
-    details: "A PACKAGE is a .deb file, or a name that this machine's apt downloads. The default packages are\napparmor, bash, cryptsetup-bin, curl, dosfstools, drbd-utils, mdadm, tzdata and xfsprogs.\n\n--image takes an image's name, an archive from isopod save, or a directory with a compose\nfile or a Dockerfile. Only a directory needs the engine.",
+    details: "A PACKAGE is a .deb file, or a name that this machine's apt downloads. The default packages are\napparmor, bash, cryptsetup-bin, curl, dosfstools, drbd-utils, git, mdadm, openssh-client,\ntzdata and xfsprogs.\n\n--image takes an image's name, an archive from isopod save, or a directory with a compose\nfile or a Dockerfile. Only a directory needs the engine.",
     examples: &[
         (
             "build --version 1.0 --kernel linux-image-cloud-amd64 --iso host.iso host.yml release",
@@ -62,6 +62,8 @@ pub(crate) static BUILD: Action = Action {
         list("image", ' ', "Container image that hosts load at boot").named("SOURCE"),
         text("iso", ' ', "Also write an installer").named("FILE"),
         text("box", ' ', "Also write a box for isopod devbox").named("FILE"),
+        list("disk", ' ', "Also write a disk: .raw, .qcow2, .vhd, .vmdk, or .tar.gz for GCP")
+            .named("FILE"),
         text("program", ' ', "isopod binary to include (default: this one)").named("FILE"),
         text("cache", ' ', "Image cache (default: that of isopod assemble)").named("DIR"),
     ]],
@@ -162,7 +164,9 @@ impl Prepared {
 
     fn add_default_packages(&mut self, apt: &mut Apt, without_apt: WithoutApt) -> Result<()> {
         // Only xfs_scrub needs Python and ICU, which are larger than all the rest.
-        let needless = [&NEEDLESS[..], &["python3"]].concat();
+        // A push needs none of Git's Perl scripts, and only a maintainer script of SSH needs passwd.
+        let needless =
+            [&NEEDLESS[..], &["python3", "perl", "liberror-perl", "git-man", "passwd"]].concat();
         let debs = match apt.get_with_dependencies(&DEFAULT_PACKAGES, &needless) {
             Err(error) if without_apt == WithoutApt::Warn => {
                 let names = DEFAULT_PACKAGES.join(", ");
@@ -188,7 +192,7 @@ impl Prepared {
         Ok(())
     }
 
-    /// Writes the release, its installer and its box. Returns the recipe as it is recorded.
+    /// Writes the release, its installer, its box and its disks. Returns the recipe as it is recorded.
     pub(crate) fn write(self, mut recipe: Recipe, directory: &Path) -> Result<Recipe> {
         let Self { mut system, cache, components } = self;
         let version = &recipe.version;
@@ -210,8 +214,14 @@ impl Prepared {
 
         let mut outputs = Outputs::default();
         outputs.add(&directory.join(SBOM), system.sbom.as_bytes())?;
-        if let Some(path) = &recipe.vagrant_box {
-            vagrant_box::write(&release, Path::new(path), &mut outputs)?;
+        if recipe.vagrant_box.is_some() || !recipe.disks.is_empty() {
+            let disk = disk_image::install(&release)?;
+            if let Some(path) = &recipe.vagrant_box {
+                vagrant_box::write(&release, &disk, Path::new(path), &mut outputs)?;
+            }
+            for path in &recipe.disks {
+                disk_image::format_of(path)?.write_disk(&disk, Path::new(path), &mut outputs)?;
+            }
         }
         if let Some(path) = &recipe.iso {
             image::add_installer(&mut system.root, directory)?;

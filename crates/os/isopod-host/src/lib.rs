@@ -19,6 +19,7 @@ mod cluster_step;
 mod core_account;
 mod data;
 mod diff;
+mod disk_image;
 mod disk_links;
 mod engine_storage;
 mod esp;

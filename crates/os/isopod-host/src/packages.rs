@@ -8,14 +8,16 @@ use crate::apt::Deb;
 use crate::image::WRITABLE;
 
 /// The packages of every release that is not built with `--minimal`.
-pub(crate) const DEFAULT_PACKAGES: [&str; 9] = [
+pub(crate) const DEFAULT_PACKAGES: [&str; 11] = [
     "apparmor",
     "bash",
     "cryptsetup-bin",
     "curl",
     "dosfstools",
     "drbd-utils",
+    "git",
     "mdadm",
+    "openssh-client",
     "tzdata",
     "xfsprogs",
 ];

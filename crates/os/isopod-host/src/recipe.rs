@@ -29,6 +29,7 @@ pub(crate) struct Recipe {
     pub(crate) bios: bool,
     pub(crate) iso: Option<String>,
     pub(crate) vagrant_box: Option<String>,
+    pub(crate) disks: Vec<String>,
     pub(crate) program: Option<String>,
     pub(crate) cache: Option<String>,
     /// The result: the version of the kernel, of isopod, and of each Debian package.
@@ -43,6 +44,11 @@ impl Recipe {
         let words = |name| {
             flags.list(name).iter().flat_map(|value| value.split(',')).map(String::from).collect()
         };
+        // A typo must not cost a whole build.
+        for path in flags.list("disk") {
+            crate::disk_image::format_of(path)?;
+        }
+
         Ok(Self {
             format: FORMAT,
             directory: std::env::current_dir()?,
@@ -58,6 +64,7 @@ impl Recipe {
             bios: flags.on("bios"),
             iso: text("iso"),
             vagrant_box: text("box"),
+            disks: flags.list("disk").to_vec(),
             program: text("program"),
             cache: text("cache"),
             components: BTreeMap::new(),

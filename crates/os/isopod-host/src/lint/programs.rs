@@ -13,16 +13,21 @@ use super::{Texts, real_path};
 /// The toolbox's links. The image has each in `/usr` too.
 const APPLETS: &str = include_str!("applets.txt");
 /// The host's own programs, and those of the default packages.
-const OWN_PROGRAMS: [&str; 24] = [
+const OWN_PROGRAMS: [&str; 29] = [
     "bin/bash",
     "bin/curl",
     "bin/docker",
+    "bin/git",
     "bin/hostnamectl",
     "bin/isobox",
     "bin/isopod",
     "bin/journalctl",
     "bin/nmcli",
     "bin/podman",
+    "bin/scp",
+    "bin/sftp",
+    "bin/ssh",
+    "bin/ssh-keygen",
     "bin/sudo",
     "bin/systemctl",
     "bin/toolbox",

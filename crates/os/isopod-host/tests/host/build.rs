@@ -36,7 +36,7 @@ fn shell(scratch: &Scratch, script: &str) -> Result<String> {
     Ok(text)
 }
 
-/// The host's `true` stands in for the programs of a plain `cargo install`.
+/// The host's `true` stands in for dynamically linked programs.
 #[test]
 fn a_program_whose_loader_the_image_lacks_is_refused() -> Result<()> {
     let scratch = Scratch::new()?;
@@ -80,7 +80,11 @@ fn a_release_holds_its_images_and_becomes_a_box() -> Result<()> {
         assert!(message.contains(expected) && !scratch.path("release").exists(), "{message}");
     }
 
-    shell(&scratch, &format!("isopod {BUILD} --image isopod/web:1 --box host.box"))?;
+    let message = shell(&scratch, &format!("! isopod {BUILD} --disk a.vdi"))?;
+    assert!(message.contains("must end in") && !scratch.path("release").exists(), "{message}");
+
+    let disks = "--disk a.raw --disk a.vmdk --disk a.qcow2";
+    shell(&scratch, &format!("isopod {BUILD} --image isopod/web:1 --box host.box {disks}"))?;
     shell(&scratch, "unsquashfs -q -d files release/root.img usr")?;
     let unit = scratch.read("files/usr/lib/systemd/system/isopod-images.service")?;
     let archive =
@@ -97,6 +101,7 @@ fn a_release_holds_its_images_and_becomes_a_box() -> Result<()> {
         "tar xf host.box; qemu-img check -q box.img; qemu-img convert box.img disk; sgdisk -v -p disk",
     )?;
     assert!(table.contains("No problems found") && table.contains("isopod-data"), "{table}");
+    shell(&scratch, "for each in a.raw a.vmdk a.qcow2; do qemu-img compare box.img $each; done")?;
 
     // Only an init that knows the mode is installed as a set-user-ID program.
     let list_setuid = "unsquashfs -ll release/root.img | awk '/^-..s/ {print $1, $NF}'";
