@@ -94,8 +94,12 @@ machine_signal() {
     read -r _ _ _ cgroup <"$HOSTS_DIR/hierarchies"
     for each; do
         vm_signal "$signal" "$each" || return
-        # A process may have ended since it was listed.
-        xargs kill "-$signal" <"$cgroup/$HOSTS_CGROUP/$(host_of "$each")/init/cgroup.procs" || :
+        # nsenter stops itself when it sees that its child has stopped, so it may need a second CONT.
+        for _ in 1 2; do
+            # A process may have ended since it was listed.
+            xargs kill "-$signal" <"$cgroup/$HOSTS_CGROUP/$(host_of "$each")/init/cgroup.procs" || :
+            sleep 0.5
+        done
     done
 }
 
