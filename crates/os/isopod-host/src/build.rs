@@ -165,8 +165,7 @@ impl Prepared {
     fn add_default_packages(&mut self, apt: &mut Apt, without_apt: WithoutApt) -> Result<()> {
         // Only xfs_scrub needs Python and ICU, which are larger than all the rest.
         // A push needs none of Git's Perl scripts, and only a maintainer script of SSH needs passwd.
-        let needless =
-            [&NEEDLESS[..], &["python3", "perl", "liberror-perl", "git-man", "passwd"]].concat();
+        let needless = [&NEEDLESS[..], &["python3", "perl", "liberror-perl", "passwd"]].concat();
         let debs = match apt.get_with_dependencies(&DEFAULT_PACKAGES, &needless) {
             Err(error) if without_apt == WithoutApt::Warn => {
                 let names = DEFAULT_PACKAGES.join(", ");
