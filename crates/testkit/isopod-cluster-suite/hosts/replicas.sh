@@ -180,6 +180,15 @@ copies_are_equal() {
     vm "$(group primary)" 'fsfreeze --unfreeze /run/isopod-replicas/*/' && grep -q '^[0-9a-f]\{32\} ' first && cmp first second
 }
 
+# Fails unless a synced write reaches the disk, whose flushes the 16th field of `stat` counts.
+# DRBD itself must get no flush, since a freeze can hang one.
+writes_are_flushed() {
+    vm "$(group primary)" 'cd /run/isopod-replicas/*/; flushes() { awk "{ print \$16 }" /sys/block/vda/stat; }
+        dd if=/dev/zero of=blocks bs=4k count=100 conv=fsync status=none; before=$(flushes)
+        dd if=/dev/zero of=blocks bs=4k count=100 conv=notrunc oflag=dsync status=none
+        [ $(($(flushes) - before)) -ge 100 ]; grep through /sys/block/drbd*/queue/write_cache'
+}
+
 # Gives a machine an empty repository whose key is cheap to derive, and the administrator's kubeconfig.
 allow_backups() {
     archive=$(tar -C "$HOSTS/../../../operations/isopod-backup/testdata" -cz repository | base64 -w 0)

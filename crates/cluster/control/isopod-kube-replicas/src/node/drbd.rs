@@ -20,6 +20,7 @@ const HELPER_PARAMETER: &str = "/sys/module/drbd/parameters/usermode_helper";
 const HELPER: &str = "/bin/true";
 /// drbd-utils needs them, and the host OS lacks them. `/var/lock` may be a link to the first.
 const UTILS_DIRECTORIES: [&str; 3] = ["/run/lock", "/var/lock", "/var/lib/drbd"];
+const WRITE_THROUGH: &str = "write through";
 const DRBD_MAJOR: u32 = 147;
 const SECTOR_BYTES: u64 = 512;
 
@@ -156,6 +157,18 @@ impl Drbd {
             self.setup("invalidate", &[])?;
         }
         Ok(())
+    }
+
+    /// Keeps flushes from the device, whose disk must then make every write durable by itself.
+    ///
+    /// DRBD 8.4 never completes an empty flush that is on the local disk when IO freezes: `mod_rq_state`
+    /// holds it back, and the thaw looks only at the transfer log, which has no empty requests.
+    pub(super) fn declare_write_through(&self) -> Result<()> {
+        let path = self.sysfs().join("queue/write_cache");
+        if fs::read_to_string(&path).map_err(at("read", &path))?.trim() == WRITE_THROUGH {
+            return Ok(());
+        }
+        fs::write(&path, WRITE_THROUGH).map_err(at("write", &path))
     }
 
     pub(super) fn down(&self) -> Result<()> {

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use isopod_base::files;
 use isopod_base::units::human_size;
 use isopod_sys::loop_device::{AUTOCLEAR, DIRECT_IO, LoopDevice, Setup};
-use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
+use rustix::fs::{FallocateFlags, IFlags, fallocate, fstatvfs, ioctl_getflags, ioctl_setflags};
+use rustix::io::Errno;
 
 use super::drbd::{Drbd, read_optional};
 use crate::{Error, Result, at};
@@ -88,6 +89,23 @@ impl Image {
         Ok(Backing { metadata, data })
     }
 
+    /// Gives the copy the attribute `S`, if its file system has attributes. It must not be in use,
+    /// since the writes that are under way would still need a flush.
+    pub(super) fn make_synchronous(&self, seat: u64) -> Result<()> {
+        let path = self.file(seat);
+        let file = open(&path)?;
+        match ioctl_getflags(&file).and_then(|flags| ioctl_setflags(&file, flags | IFlags::SYNC)) {
+            Err(Errno::NOTTY | Errno::OPNOTSUPP) => Ok(()),
+            set => set.map_err(at("set the attributes of", &path)),
+        }
+    }
+
+    /// Reports whether each write to the copy is known to be durable when it completes.
+    pub(super) fn is_synchronous(&self, seat: u64) -> Result<bool> {
+        let flags = ioctl_getflags(open(&self.file(seat))?);
+        Ok(loop_devices_honour_sync() && flags.is_ok_and(|flags| flags.contains(IFlags::SYNC)))
+    }
+
     /// Reserves room for this much data, and again for the holes that `fstrim` has made.
     pub(super) fn reserve(&self, seat: u64, bytes: u64) -> Result<()> {
         reserve(&self.file(seat), bytes)
@@ -103,6 +121,14 @@ impl Image {
     fn file(&self, seat: u64) -> PathBuf {
         self.directory.join(format!("copy-{seat}.img"))
     }
+}
+
+/// Before Linux 6.0 (`iocb_is_dsync`), their direct writes ignored a file's attribute `S`.
+fn loop_devices_honour_sync() -> bool {
+    let system = rustix::system::uname();
+    let release = system.release().to_string_lossy();
+    let major = release.split('.').next().and_then(|number| number.parse::<u32>().ok());
+    major.is_some_and(|major| major >= 6)
 }
 
 fn open(path: &Path) -> Result<File> {

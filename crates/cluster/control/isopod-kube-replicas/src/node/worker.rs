@@ -228,12 +228,20 @@ impl Worker {
         drbd::prepare_kernel()?;
         self.image.create(&self.drbd, seat, group.record.size_bytes)?;
         // Each swap makes the peer reconnect, so a broken disk must fail before it.
+        self.image.make_synchronous(seat)?;
         let backing = self.image.attach(seat)?;
 
         let mut record = Record { roles: roles.clone(), ..group.record.clone() };
         record.reports.entry(self.name().to_owned()).or_default();
         self.swap(group, record)?;
-        self.drbd.up(backing.data.path(), backing.metadata.path())
+        self.drbd.up(backing.data.path(), backing.metadata.path())?;
+
+        if !self.image.is_synchronous(seat)? {
+            tracing::warn!(
+                "a broken link can hang these volumes until a reboot; use Linux 6 with ext4, XFS or Btrfs"
+            );
+        }
+        Ok(())
     }
 
     fn claim(&mut self, group: &Group, roles: &Roles, seen: &Observation) -> Result<()> {
@@ -282,7 +290,10 @@ impl Worker {
             }
             // New writes now fail. The frozen ones will succeed, so nobody may be left to hear it.
             users::kill_pods(&self.drbd.number())?;
-            self.drbd.setup("resume-io", &[])?;
+            // On a device that is not frozen, this waits for all IO, and blocks every other drbdsetup.
+            if self.drbd.observe()?.is_some_and(|device| device.is_frozen) {
+                self.drbd.setup("resume-io", &[])?;
+            }
         }
 
         self.drbd.disconnect()?;
@@ -306,6 +317,10 @@ impl Worker {
         let filesystem = self.filesystem.clone();
         let mut reserved_bytes = self.outcome.report.reserved_bytes;
         self.start_job(move || {
+            // Linux 6.12 forgets this whenever the peers connect, and setting it waits for IO.
+            let declared = image.is_synchronous(seat).and_then(|is_synchronous| {
+                if is_synchronous { filesystem.drbd.declare_write_through() } else { Ok(()) }
+            });
             let served = (device.role == Role::Primary).then(|| filesystem.serve(&record));
             let reserved = image.reserve(seat, record.desired_bytes).and_then(|()| {
                 if reserved_bytes < record.desired_bytes {
@@ -316,7 +331,7 @@ impl Worker {
             });
 
             let (served, error) = match served.transpose() {
-                Ok(served) => (served, reserved.err()),
+                Ok(served) => (served, reserved.and(declared).err()),
                 Err(error) => (None, Some(error)),
             };
             let problem = error.map(|error| chain(&error).to_string());
