@@ -87,7 +87,7 @@ fn network_unit(machine: &Machine<'_>) -> Result<Value> {
     Ok(json!({ "name": "devbox-network.service", "enabled": true, "contents": contents }))
 }
 
-fn file(path: &str, contents: &str, mode: u32) -> Value {
+pub(crate) fn file(path: &str, contents: &str, mode: u32) -> Value {
     let source = data_url(&format!("{contents}\n"));
     json!({ "path": path, "mode": mode, "overwrite": true, "contents": { "source": source } })
 }

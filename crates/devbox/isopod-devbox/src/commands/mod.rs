@@ -4,6 +4,7 @@ mod boxes;
 mod containers;
 mod inspect;
 mod machines;
+mod rehearse;
 mod snapshots;
 mod up;
 mod versions;
@@ -18,6 +19,7 @@ pub(crate) fn all() -> Vec<&'static Action> {
         machines::COMMANDS,
         containers::COMMANDS,
         inspect::COMMANDS,
+        rehearse::COMMANDS,
         snapshots::COMMANDS,
         boxes::COMMANDS,
         versions::COMMANDS,

@@ -50,7 +50,7 @@ fn selection(flags: &Parsed) -> Selection {
 }
 
 /// Brings machines up in the order of their definition, so that each sees what earlier ones wrote.
-fn up(flags: &Parsed) -> Result<()> {
+pub(super) fn up(flags: &Parsed) -> Result<()> {
     let project = Project::load(flags.get("provider"), false)?;
     let mut machines = project.select(&flags.operands)?;
     machines.retain(|machine| machine.config.autostart || !flags.operands.is_empty());

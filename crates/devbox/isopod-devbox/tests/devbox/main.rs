@@ -7,6 +7,7 @@ mod fixture;
 mod guests;
 mod machines;
 mod provisioners;
+mod rehearsal;
 mod stock_box;
 mod storage;
 mod vagrantfiles;
