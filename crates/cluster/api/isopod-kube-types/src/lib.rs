@@ -40,6 +40,7 @@ mod patch;
 mod pod;
 mod scalars;
 mod selectors;
+mod silence;
 
 pub use conditions::{Condition, ConditionStatus, ConditionType, Conditions};
 pub use generated::{

@@ -10,9 +10,6 @@ use isopod_replication::{Health, State};
 use crate::group::COUNTER_BITS;
 use crate::{Error, Group, Result, SUPPORT_ANNOTATION};
 
-/// The taint of a node whose Lease has expired, before it counts as not ready.
-const SILENT: &str = "isopod.io/silent";
-
 /// Returns what a node lacks to hold a copy.
 pub fn lack(node: &Node) -> Option<&str> {
     match node.annotation(SUPPORT_ANNOTATION) {
@@ -24,7 +21,7 @@ pub fn lack(node: &Node) -> Option<&str> {
 
 pub(crate) fn health(node: Option<&Node>) -> Health {
     let Some(node) = node else { return Health::Removed };
-    let is_silent = node.spec.taints.iter().any(|taint| taint.key == SILENT);
+    let is_silent = node.is_silent();
     if is_silent || !node.status.conditions.is_true(ConditionType::Ready) {
         Health::Down
     } else if node.spec.unschedulable {

@@ -5,13 +5,9 @@ use isopod_kube_types::ConditionType;
 use isopod_kube_types::core::{Node, TaintEffect};
 use isopod_kube_types::lean::Pod;
 
-/// The taint of a node whose Lease has expired, before it counts as not ready.
-const SILENT: &str = "isopod.io/silent";
-
 /// Reports whether a node is ready and has not fallen silent.
 pub fn is_up(node: &Node) -> bool {
-    node.status.conditions.is_true(ConditionType::Ready)
-        && node.spec.taints.iter().all(|taint| taint.key != SILENT)
+    node.status.conditions.is_true(ConditionType::Ready) && !node.is_silent()
 }
 
 /// Reports whether a node is up and not cordoned.

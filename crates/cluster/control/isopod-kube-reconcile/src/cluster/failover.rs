@@ -20,8 +20,6 @@ use crate::plan::{Live, Plan};
 use crate::pods::is_singleton;
 use crate::{Cache, Millis, SECOND};
 
-/// Keeps the replacements off the node, which still counts as ready.
-const SILENT: &str = "isopod.io/silent";
 const PROJECT_LABEL: &str = "isopod.io/project";
 /// The label of a Job that is one run of a scheduled service.
 const RUN_LABEL: &str = "isopod.io/run-of";
@@ -69,7 +67,7 @@ pub(super) fn is_silent(
     if !plan.has_passed(expiry - WATCH_LEAD) {
         return false;
     }
-    if is_tainted(node) {
+    if node.is_silent() {
         return plan.has_passed(expiry);
     }
     if cache.pods_on(node.name()).iter().all(|pod| pod.label(PROJECT_LABEL).is_none()) {
@@ -126,17 +124,13 @@ fn other_open_nodes<'a>(cache: &'a Cache, silent: &'a Node) -> impl Iterator<Ite
     })
 }
 
-pub(super) fn is_tainted(node: &Node) -> bool {
-    node.spec.taints.iter().any(|taint| taint.key == SILENT)
-}
-
 /// Adds the taint of a silent node, or removes it.
 pub(super) fn set_taint(taints: &mut Vec<Taint>, is_silent: bool) {
     if !is_silent {
-        taints.retain(|taint| taint.key != SILENT);
-    } else if taints.iter().all(|taint| taint.key != SILENT) {
+        taints.retain(|taint| taint.key != Node::SILENT_TAINT);
+    } else if taints.iter().all(|taint| taint.key != Node::SILENT_TAINT) {
         let effect = Some(TaintEffect::NoSchedule);
-        taints.push(Taint { key: SILENT.to_owned(), effect, ..Taint::default() });
+        taints.push(Taint { key: Node::SILENT_TAINT.to_owned(), effect, ..Taint::default() });
     }
 }
 

@@ -100,7 +100,7 @@ fn reconcile<'a>(plan: &mut Plan<'a>, node: &'a Node, heartbeat: &mut Option<Hea
     let is_silent = !is_spared && failover::is_silent(plan, node, *lease_renewed, *seen, suspicion);
     let mut taints = taints(node, readiness, may_evict, plan.time());
     // A restart of the controllers is no sign of life.
-    let was_silent = *is_inherited && failover::is_tainted(node);
+    let was_silent = *is_inherited && node.is_silent();
     failover::set_taint(&mut taints, is_silent || was_silent);
     if taints != node.spec.taints {
         plan.update(node, |new| new.spec.taints = taints);

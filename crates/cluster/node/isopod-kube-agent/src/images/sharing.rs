@@ -175,7 +175,7 @@ fn candidates(
         let is_other = node.name() != agent.options.node_name;
         let ready = node.status.conditions.get(ConditionType::Ready);
         let is_lost = ready.is_none_or(|ready| ready.status == ConditionStatus::Unknown);
-        is_other && !is_lost && runtime.starts_with("isopod://")
+        is_other && !is_lost && !node.is_silent() && runtime.starts_with("isopod://")
     };
     if !agent.runtime.version.runtime_name.starts_with("isopod") {
         return Vec::new();
