@@ -198,6 +198,13 @@ allow_backups() {
         echo '{repo: /root/repository, password-file: /root/password}' >/etc/isopod/backup.yaml"
 }
 
+# Makes the site send its alerts to the file `alerts`.
+add_webhook() {
+    printf 'HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n' >no-content
+    setsid socat TCP-LISTEN:9001,fork,reuseaddr SYSTEM:'timeout 1 cat >>alerts; cat no-content' </dev/null >/dev/null 2>&1 &
+    eventually on a isopod site alerts add chat http://192.0.2.254:9001/
+}
+
 await_local_up() { eventually on a env COPIES=1 isopod up --cluster shop && await_writes; }
 
 migration_phase() {

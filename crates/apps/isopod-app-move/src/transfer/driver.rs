@@ -239,7 +239,8 @@ impl<P: Projects> Driver<P> {
                     Phase::Preparing | Phase::Copying | Phase::Finishing
                 )
             }
-            Kind::Replace => transfer.progress.phase == Phase::Stopping,
+            // Only the members tell whether a server without a node is up.
+            Kind::Replace => transfer.progress.phase == Phase::Stopping || target.is_none(),
         };
         let members =
             if needs_members { Members::fetch(client).await? } else { Members::default() };

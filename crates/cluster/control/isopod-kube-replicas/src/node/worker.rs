@@ -173,7 +173,11 @@ impl Worker {
         let step = match (record.is_deleted, device) {
             (true, Some(_)) => Step::Stop,
             (true, None) => Step::Delete,
-            (false, _) => decide(self.name(), roles, &seen),
+            (false, _) => match decide(self.name(), roles, &seen) {
+                // The attempt would fail, and a primary that reports a failure gets no new standby.
+                Step::Connect { .. } if self.is_removed(&roles.standby.node) => Step::Wait,
+                step => step,
+            },
         };
         Ok((seen, step))
     }
@@ -386,6 +390,10 @@ impl Worker {
             Some(device) => device.disk > Disk::Inconsistent,
             None => record.reports.get(self.name()).is_some_and(|report| report.is_complete),
         }
+    }
+
+    fn is_removed(&self, node: &str) -> bool {
+        self.host.nodes.get(&Key::new("", node)).is_none()
     }
 
     fn link(&self, roles: &Roles) -> Result<Link> {
