@@ -147,7 +147,12 @@ pub(crate) fn report(all: &[Process]) -> Report {
         }
     };
 
-    let own = items(&status["problems"]).iter().map(|it| Fault::plain(text(it).to_owned()));
+    let own = items(&status["problems"]).iter().map(|problem| {
+        let line = text(problem);
+        // The fault of replicated volumes stays the same one while their standby catches up.
+        let key = line.split_once(" have one copy").map_or(line, |(volumes, _)| volumes);
+        Fault::new(key, line.to_owned())
+    });
     let mut faults = Vec::from_iter(own);
     let survey = ask(&["kube-report", "--brief", &flag])
         .and_then(|json| Ok(serde_json::from_str::<isopod_diagnosis::Report>(&json)?));
