@@ -193,6 +193,20 @@ pub(crate) fn run_time_files(installation: &Installation) -> Result<Vec<Step>> {
     Ok(steps)
 }
 
+/// Fails if the node serves replicated volumes. Without its agent they would freeze for good as
+/// soon as the standby takes over, and `sync` and the shutdown would hang.
+fn refuse_primary(cluster: &Cluster) -> Result<()> {
+    let replicas = cluster.storage.join("replicas");
+    let is_group = |point: &PathBuf| point.starts_with(&replicas) && point.ends_with("mount");
+    if let Some(point) = mount_points()?.into_iter().find(is_group) {
+        bail!(
+            "{} holds replicated volumes: drain this node, or stop isopod and unmount it",
+            point.display()
+        );
+    }
+    Ok(())
+}
+
 /// Lists the data in the order of its deletion: a folder goes before the one that leads to it.
 pub(crate) fn survey(installation: &Installation, to_delete: bool) -> Result<Vec<Folder>> {
     let root = &installation.data_root;
@@ -205,6 +219,7 @@ pub(crate) fn survey(installation: &Installation, to_delete: bool) -> Result<Vec
 
     let mut folders = Vec::new();
     for cluster in &installation.clusters {
+        refuse_primary(cluster)?;
         folders.extend(node_folders(installation, cluster));
 
         let claims = entries(&cluster.directory.join("storage")).len();

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use isopod_client::ServiceManager;
 
 use crate::installation::Installation;
 use crate::phase::Step;
@@ -24,7 +25,8 @@ const TIMER_STAMP: &str = "/var/lib/systemd/timers/stamp-isopod-backup.timer";
 /// Disables and stops the units. Containers outlive them.
 pub(crate) fn survey(installation: &Installation) -> Result<Vec<Step>> {
     let user = installation.is_rootless;
-    let has_systemd = Path::new("/run/systemd/system").is_dir();
+    let manager = ServiceManager::detect();
+    let has_systemd = matches!(manager, Some(ServiceManager::Systemd));
     if !installation.is_default || (user && !has_systemd) {
         return Ok(Vec::new());
     }
@@ -37,7 +39,7 @@ pub(crate) fn survey(installation: &Installation) -> Result<Vec<Step>> {
         Vec::from_iter(UNITS.into_iter().filter(is_enabled).map(|it| step("disable", it)));
 
     let is_running = |unit: &&str| {
-        has_systemd
+        manager.is_some()
             && !matches!(query(user, "is-active", unit).as_str(), "" | "inactive" | "failed")
     };
     steps.extend(UNITS.into_iter().filter(is_running).map(|unit| step("stop", unit)));
