@@ -33,6 +33,9 @@ pub(super) struct Admission {
     pub(super) login: Login,
     /// Lines of `TYPE KEY`.
     pub(super) host_keys: Vec<String>,
+    /// The addresses of its network cards. Behind NAT, the source cannot reach that of `login`.
+    #[serde(default)]
+    pub(super) addresses: Vec<IpAddr>,
 }
 
 impl Login {
@@ -117,7 +120,7 @@ impl Account {
 
         let line = format!("restrict,command=\"{command}\" {public_key} {}\n", comment(project));
         replace_line(&self.authorized_keys(), project, &line)?;
-        Ok(Admission { login, host_keys })
+        Ok(Admission { login, host_keys, addresses: card_addresses() })
     }
 }
 
@@ -128,6 +131,23 @@ pub(super) fn revoke(path: &Path, project: &str) -> Result<()> {
 
 pub(super) fn comment(project: &str) -> String {
     format!("isopod-move-{project}")
+}
+
+/// Returns the IPv4 addresses of this machine's network cards. They are only further ways to try,
+/// so a machine without the program `ip` has none.
+fn card_addresses() -> Vec<IpAddr> {
+    let mut command = Command::new("ip");
+    command.args(["-o", "address", "show"]);
+    let listing = output_of(command).unwrap_or_default();
+
+    let parse = |line: &str| -> Option<IpAddr> {
+        let words = Vec::from_iter(line.split_whitespace());
+        let [_, interface, "inet", network, ..] = words[..] else { return None };
+        let is_card = Path::new("/sys/class/net").join(interface).join("device").exists();
+        let address = network.split('/').next()?.parse().ok()?;
+        is_card.then_some(address)
+    };
+    listing.lines().filter_map(parse).collect()
 }
 
 /// Asks this machine's sshd for its keys, which may be in any file.

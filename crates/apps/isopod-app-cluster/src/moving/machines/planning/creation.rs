@@ -71,8 +71,10 @@ impl Planner<'_> {
         proposal: Proposal,
     ) -> Result<Move> {
         let name = &self.project.name;
-        let Admission { login, host_keys } = admission;
-        let logins = logins(login, &self.target_endpoint);
+        let Admission { login, host_keys, addresses } = admission;
+        let mut logins = logins(login.clone(), &self.target_endpoint);
+        let others = addresses.into_iter().filter(|address| *address != login.address);
+        logins.extend(others.map(|address| Login { address, ..login.clone() }));
         let login = self.source.agent.call(&Request::Connect { logins, host_keys }).await?;
 
         let place = Place::Elsewhere { host: self.source_url() };
