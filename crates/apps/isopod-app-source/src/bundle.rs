@@ -75,10 +75,15 @@ impl Bundle {
         // The keys of an earlier stay may have been revoked since, so those go.
         for account in &accounts {
             let access = wanted.accounts.remove(&account.name);
-            let has_any =
-                || Access::applications(account).is_ok_and(|all| all.contains(application));
-            if access.is_none() && !(has_any() && account.is_administrator()) {
-                continue;
+            if access.is_none() {
+                match has_earlier_access(account, application) {
+                    Ok(true) => {}
+                    Ok(false) => continue,
+                    Err(error) => {
+                        notes.push(format!("{} may still have old keys: {error:#}", account.name));
+                        continue;
+                    }
+                }
             }
 
             let mut present = Access::read(account, application)?;
@@ -95,5 +100,15 @@ impl Bundle {
                 .adopt(snapshot.pushes, archive.as_deref())?;
         }
         Ok(notes)
+    }
+}
+
+/// Reports whether an administrator has keys or a repository for the application.
+fn has_earlier_access(account: &Account, application: &str) -> Result<bool> {
+    // `is_administrator` runs sudo, so it comes last.
+    match Access::applications(account) {
+        Ok(all) => Ok(all.contains(application) && account.is_administrator()),
+        Err(error) if account.home.is_dir() && account.is_administrator() => Err(error),
+        Err(_) => Ok(false),
     }
 }
