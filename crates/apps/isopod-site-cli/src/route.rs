@@ -56,6 +56,8 @@ pub(crate) fn route(
     let installs = words.extract_if(flags, |word| word == "--install").count() > 0;
 
     let is_local = has_flag(&words, &LOCAL_FLAGS);
+    // An upgrade that ran on the server would end with that server's reboot.
+    let may_reboot = has_flag(&words, &["--os-image", "--rollback"]);
     let (way, follows_engine) = match Vec::from_iter(words.iter().map(String::as_str))[..] {
         ["status" | "explain", ..] if !is_local => (Way::Report, true),
         ["dashboard", ..] if !is_local => (Way::Dashboard, true),
@@ -66,6 +68,7 @@ pub(crate) fn route(
         // A variable that was set for docker must not send a restore to another machine.
         ["backup" | "deploy" | "restore", ..] => (Way::Account, false),
         ["cluster", "add" | "drain" | "replace" | "proxy", ..] => (Way::OwnFlag, false),
+        ["cluster", "upgrade", ..] if may_reboot && !installs => (Way::OwnFlag, false),
         ["cluster" | "uninstall", ..] => (Way::Root, false),
         _ => return Ok(None),
     };
@@ -145,6 +148,11 @@ mod tests {
             ("backup list --host=ssh://a --install", "Account ssh://a backup list"),
             ("cluster -Hssh://a status", "Root ssh://a cluster status"),
             ("--host ssh://a cluster add ssh://b", "OwnFlag ssh://a cluster add ssh://b"),
+            ("cluster upgrade -Hssh://a --binary=b", "Root ssh://a cluster upgrade --binary=b"),
+            (
+                "cluster upgrade -Hssh://a --os-image=b",
+                "OwnFlag ssh://a cluster upgrade --os-image=b",
+            ),
             ("proxy ls --host tcp://a", "Proxy tcp://a proxy ls"),
             ("-H tcp://a site show", "OwnFlag tcp://a site show"),
             ("restore -H ssh://a --help", "Help ssh://a restore --help"),

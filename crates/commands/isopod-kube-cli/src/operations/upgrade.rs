@@ -36,6 +36,7 @@ pub(super) static COMMAND: Action = Action {
             boolean("allow-downgrade", ' ', "Install the binary also where a newer one runs"),
             text("binary", ' ', "The new isopod binary (default: this one)").named("file"),
             boolean("dry-run", ' ', "Show the plan, and change nothing"),
+            text("host", 'H', "Use the cluster of ssh://USER@HOST; paths are then that server's"),
             boolean("no-snapshot", ' ', "Do not save a snapshot first"),
             text(
                 "os-image",
@@ -77,7 +78,10 @@ async fn run(flags: &Parsed) -> Result<()> {
         skip: crate::process::split(flags, "skip"),
         allows_downgrade: flags.on("allow-downgrade"),
     };
-    let client = connect(flags)?;
+    let client = match flags.given("host") {
+        true => isopod_app_cluster::connect_by_host(flags).await?,
+        false => connect(flags)?,
+    };
     ensure!(super::members(&client).await?.has_quorum, "the store has no quorum");
     let progress = |line: &str| drop(say(line));
     let mut driver = Driver::new(&client, &options, &progress);
@@ -94,6 +98,9 @@ async fn run(flags: &Parsed) -> Result<()> {
         print_plan(&plan)?
     }
     ensure!(plan.blockers.is_empty(), "{}", plan.blockers.join("\nisopod: "));
+    if matches!(target, Some(Target::OsImage(_))) && !flags.given("host") {
+        warn_of_own_reboot(&plan)?;
+    }
     let is_resumed = latest.is_some_and(|upgrade| upgrade.phase.is_active());
     if flags.on("dry-run") {
         return Ok(());
@@ -124,6 +131,16 @@ async fn run(flags: &Parsed) -> Result<()> {
         }
         result => result.map_err(Into::into).and_then(|()| say(&summary)),
     }
+}
+
+fn warn_of_own_reboot(plan: &Plan) -> Result<()> {
+    let own = crate::host::hostname();
+    if plan.steps.iter().any(|step| step.machine == own) {
+        say(&format!(
+            "Warning: this command ends when {own} reboots, and {own} takes no pods until you repeat it. Run it on another machine, with --host."
+        ))?;
+    }
+    Ok(())
 }
 
 fn timing(flags: &Parsed, target: Option<&Target>) -> Result<Timing> {

@@ -21,6 +21,8 @@ use crate::relocation::{ImageCheck, StopOrder};
 use crate::status::{Members, Node};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The pause while the server that the command talks to reboots. Each attempt may be an SSH login.
+const REBOOT_PAUSE: Duration = Duration::from_secs(10);
 /// The time that a step may take besides its trial: the download, and stopping a binary that hangs.
 const STEP_MARGIN: Duration = Duration::from_secs(60);
 
@@ -334,7 +336,11 @@ impl<'a> Driver<'a> {
     async fn await_outcome(&self, name: &str, step: &Step, timeout: Duration) -> Result<(), Stop> {
         let mut error = None;
         until(timeout + STEP_MARGIN, Duration::ZERO, async || {
-            let report = self.api().machine(name).await?.report;
+            let machine = self.api().machine(name).await;
+            if machine.is_err() && !matches!(step.action, Action::Install(_)) {
+                sleep(REBOOT_PAUSE).await;
+            }
+            let report = machine?.report;
             let outcome = report.outcome.filter(|it| it.step == step.id);
             let waiting =
                 outcome.is_none().then(|| "it did not report the end of its step".to_owned());

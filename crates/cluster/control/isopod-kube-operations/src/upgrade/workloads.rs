@@ -25,7 +25,7 @@ pub(super) struct Workloads {
     upgrade: String,
     /// For the UID of each controller with a ready pod on the node, its ready pods on all nodes.
     ready_pods: BTreeMap<String, usize>,
-    /// Whether a ready pod on the node had a network of its own.
+    /// Whether a ready pod on any node had a network of its own.
     has_pod_network: bool,
     /// Whether the probe's sandbox has come up.
     #[serde(skip)]
@@ -92,11 +92,13 @@ impl Workloads {
 
     fn of_node(name: &str, pods: &[Value]) -> Self {
         let own = pods.iter().filter(|pod| pod["spec"]["nodeName"] == name && is_serving(pod));
-        let owners = own.clone().filter_map(controller_uid);
+        let owners = own.filter_map(controller_uid);
+        // An empty node is probed too, since it gets the pods of the next one.
+        let has_network = |pod: &Value| is_serving(pod) && pod["spec"]["hostNetwork"] != true;
         Self {
             version: RECORD_VERSION,
             ready_pods: owners.map(|uid| (uid.to_owned(), count_ready(pods, uid))).collect(),
-            has_pod_network: own.clone().any(|pod| pod["spec"]["hostNetwork"] != true),
+            has_pod_network: pods.iter().any(has_network),
             ..Self::default()
         }
     }
@@ -214,8 +216,10 @@ mod tests {
     }
 
     #[test]
-    fn only_a_node_that_had_a_pod_network_is_probed() {
-        for (before, expected) in [("web-1@a", true), ("host-1@a web-1@b web-2@a?", false)] {
+    fn a_node_is_probed_if_the_cluster_had_a_pod_network() {
+        for (before, expected) in
+            [("web-1@a", true), ("web-1@b", true), ("host-1@a web-2@a?", false)]
+        {
             assert_eq!(
                 Workloads::of_node("a", &pods(before)).has_pod_network,
                 expected,
