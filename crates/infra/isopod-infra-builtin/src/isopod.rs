@@ -147,7 +147,7 @@ impl Provider for IsopodProvider {
         }
         let mut requires_replace = Vec::new();
         let mut reply = self.with_engine(kind, |_, schema| {
-            Ok(next.map_children(&mut |step, value| {
+            let object = next.map_children(&mut |step, value| {
                 let name = step.name().cloned().unwrap_or_default();
                 let planned = match &*name {
                     "running" if config.get("running").is_null() => true.into(),
@@ -163,7 +163,8 @@ impl Provider for IsopodProvider {
                     requires_replace.push(vec![Step::Attribute(name)]);
                 }
                 planned
-            }))
+            });
+            Ok(if kind == machines::KIND { machines::plan_address(prior, &object) } else { object })
         });
         reply.requires_replace = requires_replace;
         reply
@@ -184,22 +185,25 @@ impl Provider for IsopodProvider {
         }
         let created = self.with_engine(kind, |engine, _| match kind {
             cluster_objects::KIND => engine.runtime.block_on(cluster_objects::apply(prior, next)),
+            machines::KIND if prior.is_null() => machines::create(&machines::without_address(next)),
+            machines::KIND => Ok(machines::without_address(next)),
             _ if !prior.is_null() => Ok(next.clone()),
-            machines::KIND => machines::create(next),
             _ => engine.create(kind, next),
         });
         if !matches!(kind, "isopod_container" | machines::KIND) || !created.problems.is_empty() {
             return created;
         }
         // An object that fails to start exists all the same, so it is returned with the error.
-        let started = self.with_engine(kind, |engine, _| {
-            match kind {
-                machines::KIND => machines::set_running(&created.object.value, prior.is_null()),
-                _ => engine.set_running(&created.object.value),
-            }
-            .map(|()| Value::NULL)
+        let object = &created.object.value;
+        let started = self.with_engine(kind, |engine, _| match kind {
+            machines::KIND => machines::set_running(object, prior.is_null()),
+            _ => engine.set_running(object).map(|()| object.clone()),
         });
-        Reply { problems: started.problems, ..created }
+        if started.problems.is_empty() {
+            started
+        } else {
+            Reply { problems: started.problems, ..created }
+        }
     }
 
     fn import(&self, kind: &str, id: &str) -> Reply {

@@ -15,6 +15,8 @@ use serde_json::{Value as Json, json};
 use crate::{BuiltinError, text, with};
 
 pub(crate) const KIND: &str = "isopod_machine";
+/// The attribute with the value for `--host`. Each boot may get another port.
+const SSH_ADDRESS: &str = "ssh_address";
 /// The project. It is not in `.terraform`, which users delete without a second thought.
 const PROJECT: &str = ".isopod-machines";
 /// The version of a machine's description, which `machines.rb` checks.
@@ -34,6 +36,7 @@ pub(crate) fn schema() -> Schema {
         ("cluster_server", Attribute::optional(Type::String)),
         ("cluster_role", Attribute::optional(Type::String)),
         ("kubeconfig", Attribute::computed(Type::String)),
+        (SSH_ADDRESS, Attribute::computed(Type::String)),
         ("running", Attribute { computed: true, ..Attribute::optional(Type::Bool) }),
     ];
     Schema::new(attributes, [])
@@ -49,7 +52,33 @@ pub(crate) fn read(machine: &Value) -> Result<Value, BuiltinError> {
     if status.contains(",state,not_created") {
         return Ok(Value::Null(machine.ty()));
     }
-    Ok(with(machine, [("running", status.contains(",state,running").into())]))
+    let runs = status.contains(",state,running");
+    let address = if runs { ssh_address(name)? } else { String::new() };
+    Ok(with(machine, [("running", runs.into()), (SSH_ADDRESS, address.as_str().into())]))
+}
+
+/// Plans the address as unknown if the machine boots or halts.
+pub(crate) fn plan_address(prior: &Value, planned: &Value) -> Value {
+    let keeps_power = planned.get("running").equals(prior.get("running")) == Some(true);
+    if keeps_power {
+        return planned.clone();
+    }
+    with(planned, [(SSH_ADDRESS, Value::unknown_not_null(Type::String))])
+}
+
+/// Returns the machine as it is recorded if it fails to boot.
+pub(crate) fn without_address(machine: &Value) -> Value {
+    with(machine, [(SSH_ADDRESS, "".into())])
+}
+
+fn ssh_address(name: &str) -> Result<String, BuiltinError> {
+    let config = devbox(&["ssh-config", name])?;
+    let setting = |key: &str| {
+        let value =
+            config.lines().find_map(|line| line.trim().strip_prefix(key)?.strip_prefix(' '));
+        value.ok_or_else(|| BuiltinError::Devbox(format!("ssh-config has no {key} for {name}")))
+    };
+    Ok(format!("ssh://{}@{}:{}", setting("User")?, setting("HostName")?, setting("Port")?))
 }
 
 /// Adds the machine to the project. [`set_running`] creates and boots it.
@@ -66,14 +95,19 @@ pub(crate) fn create(planned: &Value) -> Result<Value, BuiltinError> {
     Ok(with(planned, [("id", name.into()), ("kubeconfig", kubeconfig.as_str().into())]))
 }
 
-/// Boots or halts a machine. A new one is booted in any case, because that creates its disk.
-pub(crate) fn set_running(machine: &Value, is_new: bool) -> Result<(), BuiltinError> {
+/// Boots or halts a machine, and returns it with its address. A new one is booted in any case,
+/// because that creates its disk.
+pub(crate) fn set_running(machine: &Value, is_new: bool) -> Result<Value, BuiltinError> {
     let name = text(machine, "name");
     let runs = machine.get("running").as_bool() == Some(true);
     if runs || is_new {
         devbox(&["up", name])?;
     }
-    if runs { Ok(()) } else { devbox(&["halt", name]).map(drop) }
+    if !runs {
+        devbox(&["halt", name])?;
+        return Ok(without_address(machine));
+    }
+    Ok(with(machine, [(SSH_ADDRESS, ssh_address(name)?.as_str().into())]))
 }
 
 pub(crate) fn delete(machine: &Value) -> Result<(), BuiltinError> {
