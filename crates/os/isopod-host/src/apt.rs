@@ -51,6 +51,27 @@ impl Apt {
         debs.pop().with_context(|| format!("apt has downloaded nothing for {source}"))
     }
 
+    /// Returns the file of a package that is at one of these paths. It takes this machine's own, and
+    /// downloads the package only if there is none.
+    pub(crate) fn get_file(
+        &mut self,
+        package: &str,
+        paths: &[impl AsRef<Path>],
+    ) -> Result<Vec<u8>> {
+        let mut paths = paths.iter().map(AsRef::<Path>::as_ref);
+        if let Some(path) = paths.clone().find(|path| path.exists()) {
+            return fs::read(path).with_context(|| format!("cannot read {}", path.display()));
+        }
+
+        let deb = self
+            .get(package)
+            .with_context(|| format!("install {package}, since apt cannot download it"))?;
+        let files = DebianPackage::files(&deb.bytes)?;
+        let file = paths.find_map(|path| files.read(path.as_os_str().as_encoded_bytes()));
+        file.map(<[u8]>::to_vec)
+            .with_context(|| format!("{package} has no file for this processor"))
+    }
+
     /// Like [`Self::get`], and follows a metapackage such as `linux-image-cloud-amd64`.
     pub(crate) fn get_kernel(&mut self, source: &str) -> Result<Deb> {
         if is_file(source) {

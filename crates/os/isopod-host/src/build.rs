@@ -15,10 +15,12 @@ use isopod_update::{Directory, Source};
 use crate::apt::{self, Apt, Deb};
 use crate::packages::{self, DEFAULT_PACKAGES, NEEDLESS, Role};
 use crate::recipe::Recipe;
-use crate::{Action, bios, disk_image, image, preload, say, vagrant_box, warn};
+use crate::{Action, bios, disk_image, fsck, image, preload, say, vagrant_box, warn};
 
 /// The component whose version is the kernel's release, as `uname -r` prints it.
 pub(crate) const KERNEL_COMPONENT: &str = "kernel";
+/// The directory of apt's lists, in the cache.
+const APT_LISTS: &str = "apt-lists";
 const SBOM: &str = "sbom.spdx.json";
 
 /// All modules, except the drivers that a server has no use for. They are most of a generic kernel.
@@ -102,7 +104,7 @@ impl Prepared {
         config.append(file, &text)?;
 
         let cache_directory = cache_directory(recipe)?;
-        let mut apt = Apt::new(cache_directory.join("apt-lists"));
+        let mut apt = Apt::new(cache_directory.join(APT_LISTS));
         let cache = Cache::new(cache_directory);
         let kernel = prepare_kernel(recipe, config.kernel.image(), &cache, &mut apt)?;
         let system = System::assemble(&config, &cache)?;
@@ -195,12 +197,14 @@ impl Prepared {
     pub(crate) fn write(self, mut recipe: Recipe, directory: &Path) -> Result<Recipe> {
         let Self { mut system, cache, components } = self;
         let version = &recipe.version;
+        let mut apt = Apt::new(cache_directory(&recipe)?.join(APT_LISTS));
         for (name, version) in &components {
             system.add_to_sbom(name, version)?;
         }
         let bios_loader = recipe.bios.then(|| bios::disk_loader(&system)).transpose()?;
         let program =
             recipe.program.as_ref().map_or_else(std::env::current_exe, |path| Ok(path.into()))?;
+        fsck::install(&mut system.root, &mut apt)?;
         image::add_programs(&mut system, &program, version)?;
 
         let mut root = system.root.clone();
@@ -208,7 +212,7 @@ impl Prepared {
         preload::add_images(&mut root, &recipe.images, &cache)?;
         // In the root, the release's signature covers it.
         root.insert(format!("usr/share/isopod/{SBOM}"), Node::file(system.sbom.as_str(), 0o644))?;
-        let release = write_release(&system, &squashfs(&root)?, version, directory)?;
+        let release = write_release(&system, &squashfs(&root)?, version, directory, &mut apt)?;
         release.set_bios_loader(bios_loader.as_deref())?;
 
         let mut outputs = Outputs::default();
@@ -271,12 +275,15 @@ fn prepare_kernel(
     Ok(Some(deb))
 }
 
-fn write_release(system: &System, root: &[u8], version: &str, path: &Path) -> Result<Directory> {
+fn write_release(
+    system: &System,
+    root: &[u8],
+    version: &str,
+    path: &Path,
+    apt: &mut Apt,
+) -> Result<Directory> {
     let architecture = system.architecture.context("a host needs amd64 or arm64")?;
-    let installed = |path: PathBuf| {
-        fs::read(&path)
-            .with_context(|| format!("cannot read {}: install systemd-boot-efi", path.display()))
-    };
+    let mut installed = |path: PathBuf| apt.get_file("systemd-boot-efi", &[path]);
     // A kernel that panics must reboot, or the loader could never fall back.
     let cmdline = format!("panic=5 {}", system.cmdline);
     let kernel = Uki {

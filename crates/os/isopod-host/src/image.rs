@@ -130,7 +130,6 @@ pub(crate) fn add_programs(system: &mut System, program: &Path, version: &str) -
     }
     require_loader(root, "usr/bin/isopod")?;
     add(root, "usr/bin/docker", Node::symlink("isopod"))?;
-    crate::fsck::install(root)?;
     // Units are written for systems on which /bin and /usr/bin are one directory.
     for (from, to) in
         [("bin", "usr/bin"), ("usr/bin", "bin"), ("sbin", "usr/sbin"), ("usr/sbin", "sbin")]
