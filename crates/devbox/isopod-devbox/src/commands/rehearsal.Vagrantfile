@@ -1,6 +1,7 @@
 Vagrant.configure("2") do |config|
   config.vm.box = "rehearsal-HASH"
   config.vm.box_url = "host.box"
+  config.vm.boot_timeout = 1800
   config.vm.provision "ignition", path: "machines.ign"
 
   %w[NAMES].each_with_index do |name, index|

@@ -8,6 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use isopod_command::{Command, Flag, Parsed, list, text, typed};
 use isopod_ssh::KeyPair;
+use isopod_vm::{Accelerator, Architecture};
 use serde_json::json;
 
 use super::{Action, DEFAULT, up};
@@ -19,6 +20,11 @@ const CONFIGURATION: &str = "machines.ign";
 const SYSTEM: &str = "host.yml";
 const BOX: &str = "host.box";
 const HEADER: &str = "# The machines of `isopod devbox rehearse`.\n";
+/// An emulated machine stalls for seconds, which Raft's default timers take for a failure.
+const PATIENT_SERVER: &str = "[Service]
+ExecStart=
+ExecStart=/usr/bin/isopod server --etcd-arg election-timeout=5000 --etcd-arg heartbeat-interval=500
+";
 /// The guides' names for servers.
 const NAMES: [&str; 10] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
 
@@ -129,6 +135,8 @@ fn configuration(mut authorized: Vec<String>) -> Result<String> {
     authorized.push(root_key.public);
 
     let files = [
+        // A registry on the laptop has no certificate. Releases must still be signed.
+        ignition::file("/etc/isopod/host.yaml", "insecure_registry: true", 0o644),
         ignition::file("/etc/ssh/ssh_host_ed25519_key", host_key.private.trim_end(), 0o600),
         ignition::file("/root/.ssh/id_ed25519", root_key.private.trim_end(), 0o600),
         ignition::file(
@@ -137,11 +145,16 @@ fn configuration(mut authorized: Vec<String>) -> Result<String> {
             0o600,
         ),
     ];
-    let document = json!({
-            "ignition": { "version": "3.3.0" },
-            "passwd": { "users": [{ "name": "root", "sshAuthorizedKeys": authorized }] },
-            "storage": { "files": files },
+    let mut document = json!({
+        "ignition": { "version": "3.3.0" },
+        "passwd": { "users": [{ "name": "root", "sshAuthorizedKeys": authorized }] },
+        "storage": { "files": files },
     });
+    if Accelerator::detect(Architecture::HOST) == Accelerator::Tcg {
+        let drop_in = json!({ "name": "emulated.conf", "contents": PATIENT_SERVER });
+        document["systemd"] =
+            json!({ "units": [{ "name": "isopod-server.service", "dropins": [drop_in] }] });
+    }
     Ok(format!("{document:#}\n"))
 }
 
@@ -161,6 +174,14 @@ fn build_box() -> Result<()> {
     } else {
         "linux-image-cloud-amd64"
     };
+
+    // The machines accept the later releases that this key signs.
+    if !Path::new("signing.pub").try_exists()? {
+        let mut keygen = host::isopod()?;
+        keygen.args(["host", "keygen", "signing"]);
+        ensure!(host::status(&mut keygen)? == 0, "cannot make a key for releases");
+    }
+
     let mut build = host::isopod()?;
     build.args([
         "host",
