@@ -23,6 +23,8 @@ use crate::status::{Members, Node};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause while the server that the command talks to reboots. Each attempt may be an SSH login.
 const REBOOT_PAUSE: Duration = Duration::from_secs(10);
+/// The wait for replicated volumes to leave a drained node. A cordoned standby never takes them.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time that a step may take besides its trial: the download, and stopping a binary that hangs.
 const STEP_MARGIN: Duration = Duration::from_secs(60);
 
@@ -218,7 +220,15 @@ impl<'a> Driver<'a> {
         until(timeout, Duration::ZERO, async || {
             drain::evict_next(client, name, &self.stop_order).await
         })
-        .await
+        .await?;
+
+        // A reboot before the switch loses nothing, but the standby must then wait to notice it.
+        let pending = async || replicas::pending_handover(client, name).await;
+        match until(timeout.min(HANDOVER_TIMEOUT), Duration::ZERO, pending).await {
+            Err(Stop::Failed(volumes)) => (self.say)(&format!("{name}: {volumes}; going on")),
+            waited => waited?,
+        }
+        Ok(())
     }
 
     /// Sets the order in which a node's pods stop before its reboot.

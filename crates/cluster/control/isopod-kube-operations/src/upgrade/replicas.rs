@@ -6,11 +6,28 @@ use isopod_kube_replicas::Group;
 /// Returns why replicated volumes of the node cannot switch to their standby yet. That one may have
 /// had its own reboot just before.
 pub(super) async fn missing_standby(client: &Client, name: &str) -> Result<Option<String>, Error> {
+    find_problem(client, name, |group| (group.copies() == 1).then(|| group.problems().join("; ")))
+        .await
+}
+
+/// Returns replicated volumes that the drained node has yet to hand over to their standby.
+pub(super) async fn pending_handover(client: &Client, name: &str) -> Result<Option<String>, Error> {
+    let describe = |group: &Group| {
+        format!("the volumes of {} have not switched to {}", group.title(), group.standby())
+    };
+    find_problem(client, name, |group| (group.copies() == 2).then(|| describe(group))).await
+}
+
+/// Returns the first problem of a group whose primary is the node.
+async fn find_problem(
+    client: &Client,
+    name: &str,
+    problem: impl Fn(&Group) -> Option<String>,
+) -> Result<Option<String>, Error> {
     let groups = match Group::list(client).await {
         Ok(groups) => groups,
         Err(isopod_kube_replicas::Error::Api(error)) => return Err(error),
         Err(error) => return Ok(Some(error.to_string())),
     };
-    let lone = groups.iter().find(|group| group.primary() == name && group.copies() == 1);
-    Ok(lone.map(|group| group.problems().join("; ")))
+    Ok(groups.iter().filter(|group| group.primary() == name).find_map(problem))
 }
