@@ -76,15 +76,19 @@ def write(shop: Shop, journal: Path, rate: float, duration_s: float) -> int:
     return int(failed > 0)
 
 
-def check(shop: Shop, journal: Path) -> int:
-    """Fails unless the journal has orders, and each of them has its row and its file."""
+def check(shop: Shop, journal: Path, files_max: int | None) -> int:
+    """Fails unless the journal has orders, and each of them has its row and its file.
+
+    With `files_max`, only the files of that many of the newest orders are fetched.
+    """
     numbers = [int(line) for line in journal.read_text().split()]
     rows = set(json.loads(shop.request("GET", "/orders")))
+    fetched = set(numbers[::-1][:files_max])
 
     lost = 0
     for number in numbers:
         try:
-            is_whole = shop.request("GET", f"/uploads/{number}.txt") == content_of(number)
+            is_whole = number not in fetched or shop.request("GET", f"/uploads/{number}.txt") == content_of(number)
         except OSError:
             is_whole = False
         if not is_whole or number not in rows:
@@ -105,12 +109,13 @@ def main() -> int:
     parser.add_argument("--ca", help="trust the certificates in this file")
     parser.add_argument("--rate", type=float, default=5, help="orders a second, at most")
     parser.add_argument("--seconds", type=float, default=3600, help="stop writing after this time")
+    parser.add_argument("--files", type=int, help="check every row, but only this many of the newest files")
     arguments = parser.parse_args()
 
     shop = Shop(arguments.url, arguments.address, arguments.ca)
     if arguments.command == "write":
         return write(shop, arguments.journal, arguments.rate, arguments.seconds)
-    return check(shop, arguments.journal)
+    return check(shop, arguments.journal, arguments.files)
 
 
 if __name__ == "__main__":

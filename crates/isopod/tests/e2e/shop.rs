@@ -56,6 +56,25 @@ pub(super) mod long {
     }
 
     #[test]
+    fn the_task_guides_work_on_three_machines_of_the_host_os() {
+        if let Some(reason) = Debian::missing_prerequisite() {
+            return skip("shop", &reason);
+        }
+        let Some(mut script) = guides("guides-on-host-os.sh") else { return };
+        let releases = tempfile::tempdir().expect("a directory");
+
+        let mut build = Command::new(concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/tests/e2e/shop/host-os-releases.sh"
+        ));
+        build.env("ISOPOD_BIN", super::super::isopod());
+        build.env("ISOBOX_BIN", isopod_testkit::isobox());
+        build.env("ISOPOD_INIT_BIN", isopod_testkit::init());
+        finish(build.arg(releases.path()));
+        finish(script.arg(releases.path()));
+    }
+
+    #[test]
     fn histories_of_machines_have_one_writer_and_lose_no_row() {
         let programs = ["nft", "python3", "redis-check-rdb", "ssh"];
         if !is_root() || programs.into_iter().any(|program| peer(program).is_none()) {

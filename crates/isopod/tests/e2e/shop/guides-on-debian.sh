@@ -3,13 +3,8 @@
 # servers are virtual machines with systemd and ufw. IMAGE is a directory of the test kit's debian.sh.
 # shellcheck disable=SC1091,SC2016,SC2034,SC2154 # It shares its variables with guides.sh.
 . "${0%/*}/guides.sh"
+. "$here/emulated.sh"
 image=$1
-# The servers' processors are emulated, so the laptop builds, orders are few, and BusyBox stands in
-# for Django and the databases.
-laptop_variables=()
-orders_per_second=0.2
-patience_s=1800
-health_pace='interval: 2m, start_interval: 15s, start_period: 20m, timeout: 2m'
 
 # on HOST COMMAND...: a server's simulated host only holds its virtual machine.
 on() {
@@ -66,25 +61,18 @@ make_hosts() {
     provide a
 }
 
-use_stand_ins() {
-    laptop cp "$here"/stand-in/* /bin/busybox .
-    laptop rm .dockerignore
-}
-
 # received PATTERN: waits for a request to the webhook.
 received() { patiently sh -c 'hosts log internet | grep -e "$0"' "$1"; }
 has_pings() { [ "$(hosts log internet | grep -c 'GET /saved')" -ge "$1" ]; }
-boot_id() { on a cat /proc/sys/kernel/random/boot_id; }
-has_rebooted() { now=$(boot_id) && [ "$now" != "$1" ]; }
 
 # Nothing starts isopod after the reboot but its units.
 alert_after_reboot() {
     follow monitor/{Look,'Get alerts'}
     received 'Test from a'
 
-    before=$(boot_id)
+    before=$(boot_id a)
     on a systemd-run --on-active=2 --timer-property=AccuracySec=1 systemctl reboot
-    patiently has_rebooted "$before"
+    patiently has_rebooted a "$before"
     patiently serves
     nothing_is_lost
 

@@ -11,12 +11,20 @@ domain=shop.example.com
 orders_per_second=${SHOP_RATE:-5}
 health_pace='interval: 20s, start_interval: 2s, start_period: 5m'
 patience_s=600
+check_flags=()
 laptop_variables=(ISOPOD_REMOTE_BUILD=1)
 export FOLLOWED=$work/followed
 unset KUBECONFIG
 
 # For allow_ssh.
 . "$checkout/crates/testkit/isopod-cluster-suite/hosts/backup.sh"
+
+# A story on other machines replaces these.
+address() { hosts address "$1"; }
+login() { echo "ssh://me@$1"; }
+cut_power() { hosts power-off "$1"; }
+retire_copies() { hosts power-off new other; }
+placeholders() { :; }
 
 patiently() {
     local deadline=$((SECONDS + patience_s))
@@ -32,28 +40,29 @@ laptop() { on laptop env -C /var/lib/shop PATH="$work/next:$PATH" CURL_CA_BUNDLE
 
 follow() {
     # A reader answers these commands' questions.
-    local command agreed=()
+    local command agreed=() others
     for command in move restore uninstall 'cluster drain' 'cluster replace'; do
         agreed+=(--replace "isopod $command " "isopod $command --yes ")
     done
+    mapfile -t others < <(placeholders)
     laptop "$here/follow.py" --replace letsencrypt "https://$internet:14000/dir --acme-ca-file $work/pebble.crt" \
-        --replace https://alerts.example.com "http://$internet:8000" --replace 1a2b3c4d "${backup:-}" "${agreed[@]}" "$@"
+        --replace https://alerts.example.com "http://$internet:8000" --replace 1a2b3c4d "${backup:-}" "${agreed[@]}" "$@" "${others[@]}"
 }
 
 # point HOST: changes the domain's DNS record.
 point() {
-    site=$(hosts address "$1")
+    site=$(address "$1")
     for host in laptop a; do
         on $host sh -c 'others=$(grep -v "$1" /etc/hosts); printf "%s\n%s %s\n" "$others" "$0" "$1" >/etc/hosts' "$site" $domain
     done
 }
 
-# client write|check: replaces the shell by the shop's client.
-client() { exec "$checkout/examples/shop/load.py" "$1" "https://$domain" orders --address "$site" --ca root.crt --rate "$orders_per_second"; }
+# client write|check [FLAG...]: replaces the shell by the shop's client.
+client() { exec "$checkout/examples/shop/load.py" "$1" "https://$domain" orders --address "$site" --ca root.crt --rate "$orders_per_second" "${@:2}"; }
 has_more_orders() { [ "$(wc -l <orders)" -gt "$1" ]; }
 read_note() { curl -fsS --cacert root.crt --connect-to "::$site:" "https://$domain/notes/first"; }
 nothing_is_lost() {
-    (client check)
+    (client check "${check_flags[@]}")
     patiently read_note
     [ "$(read_note)" = "$note" ]
 }
@@ -91,13 +100,13 @@ make_server() {
 make_hosts() {
     servers=(a b c d new other)
     hosts create "${servers[@]}" nas laptop internet
-    internet=$(hosts address internet)
+    internet=$(address internet)
     for host in "${servers[@]}" nas; do make_server "$host"; done
     ISOPOD_SSHD_ROOT='' allow_ssh laptop "${servers[@]}" nas
     for host in "${servers[@]}" laptop; do
         on laptop cat /etc/ssh/ssh_config >ssh_config
         on "$host" cp ssh_config /etc/ssh/ssh_config
-        for name in a new; do echo "$(hosts address $name) $name"; done | on "$host" tee -a /etc/hosts >/dev/null
+        for name in a new; do echo "$(address $name) $name"; done | on "$host" tee -a /etc/hosts >/dev/null
     done
     for host in "${servers[@]}"; do
         on "$host" sh -ec 'echo "me:*:1000:1000::/var/lib/me:/bin/sh" >>/etc/passwd; echo "me:*:::::::" >>/etc/shadow
@@ -125,7 +134,7 @@ start_internet() {
     "certificate": "$work/pebble.crt", "privateKey": "$work/pebble.key", "httpPort": 80, "tlsPort": 443}}
 END
     hosts service internet pebble-challtestsrv -http01= -https01= -tlsalpn01= -dns01=127.0.0.1:8053 \
-        -defaultIPv4="$(hosts address a)" -defaultIPv6=
+        -defaultIPv4="$(address a)" -defaultIPv6=
     hosts service internet env PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 pebble -config pebble.json -dnsserver 127.0.0.1:8053
     hosts service internet python3 -uc 'import http.server as server
 class Hook(server.BaseHTTPRequestHandler):
@@ -137,6 +146,8 @@ class Hook(server.BaseHTTPRequestHandler):
 server.HTTPServer(("", 8000), Hook).serve_forever()'
     patiently on internet curl -fs --cacert pebble.crt -o root.crt "https://$internet:15000/roots/0"
 }
+
+trust_registry() { on "$1" install -D /dev/stdin "/etc/docker/certs.d/$internet:5000/ca.crt" <pebble.crt; }
 
 # add_notes: gives the shop a service with `./data` and a private image. Only the laptop has its login.
 add_notes() {
@@ -151,7 +162,7 @@ auth: {htpasswd: {realm: team, path: users}}
 http: {addr: "$registry", tls: {certificate: pebble.crt, key: pebble.key}}
 END
     hosts service internet docker-registry serve registry.yaml
-    for host in "${servers[@]}" laptop; do on "$host" install -D /dev/stdin "/etc/docker/certs.d/$registry/ca.crt" <pebble.crt; done
+    for host in "${servers[@]}" laptop; do trust_registry "$host"; done
     patiently laptop isopod login -u me -p hush "$registry"
     tar -C /bin -c busybox | laptop isopod import - "$registry/notes:1"
     laptop isopod push "$registry/notes:1"
@@ -170,7 +181,7 @@ END
 # colleague_deploys HOST: runs `up` in a second checkout, which has no registry's login.
 colleague_deploys() {
     laptop cp -rT . /var/lib/colleague
-    laptop env -C /var/lib/colleague DOCKER_CONFIG=/run/colleague isopod up --host "ssh://me@$1"
+    laptop env -C /var/lib/colleague DOCKER_CONFIG=/run/colleague isopod up --host "$(login "$1")"
 }
 
 # next_release: gives the laptop a program with another checksum.
@@ -192,7 +203,7 @@ set_up() {
 
 # In place of a pull. The server builds, since only it has this image.
 import_base() {
-    laptop isopod status --host ssh://me@a --install
+    laptop isopod status --host "$(login a)" --install
     on a isopod import "$base" debian:12-slim
     on a isopod save debian:12-slim >base.tar
 }
@@ -231,7 +242,7 @@ cdn() {
 # run_job: commits the project, and deploys it as the CI would.
 run_job() {
     laptop sh -c 'git add -A && git -c user.name=test -c user.email=test@shop.test commit -qm release'
-    DEPLOY_KEY=$(laptop cat /run/shop-ci) KNOWN_HOSTS=$(laptop ssh-keyscan a) follow 'ci/Write the job'
+    DEPLOY_KEY=$(laptop cat /run/shop-ci) KNOWN_HOSTS=$(laptop ssh-keyscan -T 60 -t ed25519 a) follow 'ci/Write the job'
 }
 
 ci() {
@@ -260,7 +271,7 @@ restore() {
     patiently on a sh -c '! isopod ps | grep -E "starting|unhealthy"'
     follow 'restore/The whole project/2'
     laptop grep -x first /run/1.txt
-    laptop isopod backup dump --host ssh://me@a shop-db-1 "$backup" | grep 'dump complete'
+    laptop isopod backup dump --host "$(login a)" shop-db-1 "$backup" | grep 'dump complete'
     laptop curl -fsS "https://$domain/uploads/1.txt" | grep -x first
     nothing_is_lost
 }
@@ -269,14 +280,14 @@ restore() {
 recover() {
     on a isopod backup
     follow 'restore/A lost server'
-    site=$(hosts address new) nothing_is_lost
+    site=$(address new) nothing_is_lost
 }
 
 # The copy on `new` stands in for a single server.
 move_single_server() {
     follow --replace me@new me@other --replace me@a me@new 'replace-a-machine/A single server'
-    site=$(hosts address other) nothing_is_lost
-    hosts power-off new other
+    site=$(address other) nothing_is_lost
+    retire_copies
 }
 
 monitor() {
@@ -292,10 +303,12 @@ upgrade() {
 
 add_machines() {
     without_downtime follow 'add-a-machine/Join the machines'
-    without_downtime laptop isopod up --host ssh://me@a
+    without_downtime laptop isopod up --host "$(login a)"
     with_downtime follow 'add-a-machine/Move the project'
-    for host in a b c; do without_downtime laptop isopod backup --host ssh://me@$host; done
+    for host in a b c; do without_downtime laptop isopod backup --host "$(login $host)"; done
+}
 
+ci_on_cluster() {
     laptop sed -i 's/^RELEASE = .*/RELEASE = "4"/' app/shop/settings.py
     without_downtime run_job
     serves | grep '"release": "4"'
@@ -327,7 +340,7 @@ replace_running_machine() {
 
 replace_lost_machine() {
     on b isopod backup
-    hosts power-off b
+    cut_power b
     patiently on c sh -c 'isopod kubectl get node b | grep NotReady'
     follow 'replace-a-machine/A lost machine'
     patiently serves
@@ -344,7 +357,7 @@ play() {
 
 main() {
     play set_up import_base tutorial deploy back_up restore recover move_single_server monitor cdn ci upgrade \
-        add_machines restore_on_cluster upgrade_cluster replace_running_machine replace_lost_machine
+        add_machines ci_on_cluster restore_on_cluster upgrade_cluster replace_running_machine replace_lost_machine
     follow --check
 }
 

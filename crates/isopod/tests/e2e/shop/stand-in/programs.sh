@@ -42,7 +42,7 @@ programs.sh)
     chown shop /srv/uploads
     ;;
 answer) answer ;;
-curl) exec wget -qO- http://127.0.0.1:8000/ ;;
+curl) exec wget -qO- "http://127.0.0.1:${2##*:}" ;;
 gunicorn) serve nc -ll -p 8000 -e answer ;;
 nginx) serve nc -ll -p 8080 -e nc web 8000 ;;
 pg_dumpall) echo 'dump complete' ;;
