@@ -76,7 +76,7 @@ def write(shop: Shop, journal: Path, rate: float, duration_s: float) -> int:
     return int(failed > 0)
 
 
-def check(shop: Shop, journal: Path, files_max: int | None) -> int:
+def check(shop: Shop, journal: Path, files_max: int | None = None) -> int:
     """Fails unless the journal has orders, and each of them has its row and its file.
 
     With `files_max`, only the files of that many of the newest orders are fetched.
