@@ -1,8 +1,8 @@
-# Sourced by scripts/demo: runs the demo iso-to-pod, then updates the OS of its three machines, one
+# Sourced by scripts/demo: runs the demo os-cluster, then updates the OS of its three machines, one
 # at a time, while a client fetches the application.
 
 need docker-registry
-. scripts/demo.d/iso-to-pod.sh
+. scripts/demo.d/os-cluster.sh
 
 say "6. Power the first machine on again"
 show isopod devbox up node1 --provision
