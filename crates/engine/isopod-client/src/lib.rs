@@ -36,7 +36,7 @@ mod watchdog;
 
 use std::io;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{Method, Request, Response, header};
@@ -76,6 +76,10 @@ const RESEND_MAX: Duration = Duration::from_millis(500);
 /// The connections over SSH that stay open for later requests.
 const IDLE_OVER_SSH_MAX: usize = 16;
 
+/// The engine closes a connection that has been idle for 60 s. Over SSH, a client that was busy with
+/// a build may learn that only when its next request fails.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(50);
+
 /// A connection that became a two-way stream.
 pub type Hijacked = TokioIo<hyper::upgrade::Upgraded>;
 
@@ -95,7 +99,7 @@ pub struct Client {
     pub start: bool,
     prefix: String,
     tls: Option<Arc<ClientConfig>>,
-    idle: Mutex<Vec<SendRequest<Payload>>>,
+    idle: Mutex<Vec<(SendRequest<Payload>, Instant)>>,
     ssh: ssh::Logins,
 }
 
@@ -280,14 +284,14 @@ impl Client {
         let limit = if self.endpoint.is_ssh() { IDLE_OVER_SSH_MAX } else { 1 };
         let mut idle = lock(&self.idle);
         idle.truncate(limit - 1);
-        idle.push(connection);
+        idle.push((connection, Instant::now()));
     }
 
     /// The connection of an earlier request, if one still stands.
     async fn reusable(&self) -> Option<SendRequest<Payload>> {
         loop {
-            let mut idle = lock(&self.idle).pop()?;
-            if idle.ready().await.is_ok() {
+            let (mut idle, since) = lock(&self.idle).pop()?;
+            if since.elapsed() < IDLE_TIME_MAX && idle.ready().await.is_ok() {
                 return Some(idle);
             }
         }
