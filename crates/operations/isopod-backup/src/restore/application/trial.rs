@@ -348,6 +348,9 @@ impl Isolation<'_> {
 }
 
 fn confine(container: &mut Value) {
+    // The API refuses a pause that is longer than the trial's grace period, and `up` adds such pauses.
+    remove_keys(container, "/lifecycle", &["preStop"]);
+
     remove_keys(container, "/securityContext", &["privileged"]);
     entries(container, "/ports").for_each(|port| remove_keys(port, "", &["hostIP", "hostPort"]));
     entries(container, "/volumeMounts")
