@@ -50,11 +50,16 @@ pub fn dns_1035_label(text: &str) -> Vec<String> {
 
 /// Checks an RFC 1123 subdomain, the form of most object names.
 pub fn dns_subdomain(text: &str) -> Vec<String> {
+    subdomain(text, "characters")
+}
+
+/// Checks a subdomain. Kubernetes words the limit in characters for names, in bytes for label keys.
+fn subdomain(text: &str, unit: &str) -> Vec<String> {
     let rule = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, \
                 '-' or '.', and must start and end with an alphanumeric character";
     let form = (!text.split('.').all(is_label))
         .then(|| explain(rule, &format!("{DNS_LABEL}(\\.{DNS_LABEL})*"), &["example.com"]));
-    too_long(text, 253, "characters").into_iter().chain(form).collect()
+    too_long(text, 253, unit).into_iter().chain(form).collect()
 }
 
 /// Checks a name that only has to fit into a URL's path, such as a role's.
@@ -74,15 +79,15 @@ pub fn qualified_name(text: &str) -> Vec<String> {
     let (prefix, name) = text.split_once('/').map_or((None, text), |(p, name)| (Some(p), name));
     if name.contains('/') {
         let suffix = "with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')";
-        return vec![format!("a qualified name {} {suffix}", form())];
+        return vec![format!("a valid label key {} {suffix}", form())];
     }
     let prefix = match prefix {
         Some("") => vec!["must be non-empty".to_owned()],
-        prefix => prefix.map(dns_subdomain).unwrap_or_default(),
+        prefix => prefix.map(|prefix| subdomain(prefix, "bytes")).unwrap_or_default(),
     };
     let name = [
         name.is_empty().then(|| "must be non-empty".to_owned()),
-        too_long(name, 63, "characters"),
+        too_long(name, 63, "bytes"),
         (!is_name_part(name)).then(form),
     ];
     let prefix = prefix.into_iter().map(|message| format!("prefix part {message}"));
@@ -95,7 +100,7 @@ pub fn label_value(text: &str) -> Vec<String> {
                 '_' or '.', and must start and end with an alphanumeric character";
     let form = (!text.is_empty() && !is_name_part(text))
         .then(|| explain(rule, &format!("({NAME_PART})?"), &["MyValue", "my_value", "12345"]));
-    too_long(text, 63, "characters").into_iter().chain(form).collect()
+    too_long(text, 63, "bytes").into_iter().chain(form).collect()
 }
 
 /// Checks a key of a ConfigMap or Secret, which becomes a file name.
