@@ -41,6 +41,7 @@ const PACKAGES: &[(&str, &str)] = &[
     ("api/resource/v1", "resource.k8s.io/v1"),
     ("api/scheduling/v1", "scheduling.k8s.io/v1"),
     ("api/storage/v1", "storage.k8s.io/v1"),
+    ("api/storagemigration/v1", "storagemigration.k8s.io/v1"),
     ("apiextensions-apiserver/pkg/apis/apiextensions/v1", "apiextensions.k8s.io/v1"),
     ("kube-aggregator/pkg/apis/apiregistration/v1", "apiregistration.k8s.io/v1"),
 ];

@@ -2,8 +2,9 @@
 //!
 //! Fields that a type does not know stay in its `other`, and an unknown value in an enum's `Other`.
 //! To save memory, all types drop `managedFields`, and the views in [`lean`] drop more. Quantities
-//! are written in their canonical form. The structs are exhaustive on purpose: a translation that
-//! names every field stops compiling when Kubernetes adds one.
+//! are written in their canonical form. The structs are exhaustive, so that programs can build them
+//! and name every field. A released struct therefore gains no field: what Kubernetes adds later
+//! stays in `other`, behind accessors such as [`core::NodeStatus::declared_features`].
 //!
 //! | in Go | here |
 //! | --- | --- |
@@ -46,6 +47,7 @@ pub use conditions::{Condition, ConditionStatus, ConditionType, Conditions};
 pub use generated::{
     admissionregistration, apiextensions, apps, authentication, authorization, autoscaling, batch,
     certificates, coordination, core, discovery, lean, meta, networking, node, policy, storage,
+    storagemigration,
 };
 pub use isopod_kube_schema::{IndexSet, Key, Quantity, Schedule};
 pub use json::{DecodeError, Json, OtherFields};

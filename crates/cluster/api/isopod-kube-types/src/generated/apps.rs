@@ -16,7 +16,7 @@ message! {
     /// The message `apps.v1.ControllerRevision`.
     pub struct ControllerRevision is "apps/v1" "ControllerRevision" {
         metadata: meta::ObjectMeta = omit_empty("metadata"),
-        data: serde_json::Value = omit_empty("data"),
+        data: serde_json::Value = always("data"),
         revision: i64 = always("revision"),
         ..other
     }

@@ -982,6 +982,10 @@ message! {
     }
 }
 
+crate::macros::added_field! {
+    NodeStatus::declared_features, set_declared_features: Vec<String> = "declaredFeatures"
+}
+
 message! {
     /// The message `core.v1.NodeSwapStatus`.
     pub struct NodeSwapStatus {
@@ -1006,6 +1010,10 @@ message! {
         swap: Option<Box<NodeSwapStatus>> = omit_empty("swap"),
         ..other
     }
+}
+
+crate::macros::added_field! {
+    NodeSystemInfo::running_in_user_namespace, set_running_in_user_namespace: Option<bool> = "runningInUserNamespace"
 }
 
 message! {
@@ -1186,6 +1194,10 @@ message! {
         certificate_chain_path: String = omit_empty("certificateChainPath"),
         ..other
     }
+}
+
+crate::macros::added_field! {
+    PodCertificateProjection::user_annotations, set_user_annotations: Map<String> = "userAnnotations"
 }
 
 message! {
@@ -1369,6 +1381,14 @@ message! {
         extended_resource_claim_status: Option<Box<PodExtendedResourceClaimStatus>> = omit_empty("extendedResourceClaimStatus"),
         ..other
     }
+}
+
+crate::macros::added_field! {
+    PodStatus::allocated_resources, set_allocated_resources: Map<Quantity> = "allocatedResources"
+}
+
+crate::macros::added_field! {
+    PodStatus::resources, set_resources: Option<Box<ResourceRequirements>> = "resources"
 }
 
 message! {
@@ -1560,6 +1580,10 @@ message! {
         health: String = omit_empty("health"),
         ..other
     }
+}
+
+crate::macros::added_field! {
+    ResourceHealth::message, set_message: Option<String> = "message"
 }
 
 message! {

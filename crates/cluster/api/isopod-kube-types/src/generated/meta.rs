@@ -37,6 +37,15 @@ message! {
 }
 
 message! {
+    /// The message `meta.v1.GroupResource`.
+    pub struct GroupResource {
+        group: String = always("group"),
+        resource: String = always("resource"),
+        ..other
+    }
+}
+
+message! {
     /// The message `meta.v1.LabelSelector`.
     pub struct LabelSelector {
         match_labels: Map<String> = omit_empty("matchLabels"),

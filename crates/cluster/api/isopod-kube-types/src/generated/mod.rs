@@ -17,3 +17,4 @@ pub mod networking;
 pub mod node;
 pub mod policy;
 pub mod storage;
+pub mod storagemigration;

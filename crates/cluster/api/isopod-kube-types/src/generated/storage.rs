@@ -29,6 +29,14 @@ message! {
     }
 }
 
+crate::macros::added_field! {
+    CSIDriverSpec::service_account_token_in_secrets, set_service_account_token_in_secrets: Option<bool> = "serviceAccountTokenInSecrets"
+}
+
+crate::macros::added_field! {
+    CSIDriverSpec::prevent_pod_scheduling_if_missing, set_prevent_pod_scheduling_if_missing: Option<bool> = "preventPodSchedulingIfMissing"
+}
+
 message! {
     /// The message `storage.v1.CSINode`.
     pub struct CSINode is "storage.k8s.io/v1" "CSINode" {

@@ -39,6 +39,7 @@ struct Generator {
     messages: BTreeMap<String, Message>,
     roots: Vec<&'static str>,
     untyped: BTreeMap<&'static str, Vec<&'static str>>,
+    added: BTreeMap<&'static str, Vec<&'static str>>,
     parsed: BTreeMap<&'static str, &'static str>,
     enums: Vec<Enum>,
     lean: BTreeMap<&'static str, Vec<&'static str>>,
@@ -101,6 +102,9 @@ impl Generator {
                 ["type", ref names @ ..] => self.roots.extend(names),
                 ["untyped", name, ref fields @ ..] => {
                     self.untyped.entry(name).or_default().extend(fields);
+                }
+                ["added", name, ref fields @ ..] => {
+                    self.added.entry(name).or_default().extend(fields);
                 }
                 ["lean", name, ref fields @ ..] => {
                     self.lean.entry(name).or_default().extend(fields)
@@ -196,6 +200,9 @@ impl Generator {
             assert!(fields.iter().any(|line| line[0] == *field), "{full_name} has no {field}");
         }
         fields.retain(|line| listed.contains(&line[0]) == is_lean);
+        let added = self.added.get(full_name).cloned().unwrap_or_default();
+        let (added, fields): (Vec<_>, Vec<_>) =
+            fields.into_iter().partition(|line| added.contains(&line[0]));
 
         let article = if is_lean { "A part of" } else { "The message" };
         let mut text = format!("message! {{\n    /// {article} `{full_name}`.\n");
@@ -225,9 +232,19 @@ impl Generator {
             text += &format!("    status: {status}\n");
         }
         text += "}\n";
+        for line in &added {
+            text += &self.accessors(module, name, line);
+        }
 
         self.import(module, "message");
         self.modules.entry(module.to_owned()).or_default().items.insert(name.to_owned(), text);
+    }
+
+    fn accessors(&mut self, module: &str, owner: &str, line: &FieldLine) -> String {
+        let rust_type = self.field_type(module, owner, line);
+        let field = field_name(line[0]);
+        let definition = format!("{owner}::{field}, set_{field}: {rust_type} = {:?}", line[0]);
+        format!("\ncrate::macros::added_field! {{\n    {definition}\n}}\n")
     }
 
     fn field_type(&mut self, module: &str, owner: &str, line: &FieldLine) -> String {
