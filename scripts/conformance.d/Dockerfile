@@ -34,11 +34,6 @@ ADD debian.tar /
 RUN for name in $(busybox --list); do which $name >/dev/null || ln -s /bin/busybox /bin/$name; done
 CMD ["bash"]
 
-FROM debian AS httpd
-WORKDIR /usr/local/apache2
-RUN ln -sf /bin/busybox /bin/sh && mkdir htdocs && echo '<html><body><h1>It works!</h1></body></html>' >htdocs/index.html
-CMD ["sh", "-c", "trap 'exit 0' TERM; httpd -f -h htdocs & wait"]
-
 FROM debian AS nonroot
 USER 1234
 
@@ -67,3 +62,5 @@ CMD ["test-webserver"]
 
 FROM nautilus AS kitten
 RUN echo '{"image": "kitten.jpg"}' >/data.json
+# The test of image volumes recognises this image by the original's distribution.
+RUN rm /etc/os-release && echo 'NAME="Stand-in for Alpine Linux"' >/etc/os-release

@@ -10,7 +10,7 @@ timeout 60 sh -c 'until isopod info >/dev/null 2>&1; do sleep 0.2; done'
 
 for image in $("$work/bin/e2e.test" --list-images | sed -n "s|^$registry/||p" | sort -u); do
     case ${image%:*} in
-    ipc-utils | jessie-dnsutils | perl) stage=debian ;;
+    glibc-dns-testing | ipc-utils | perl) stage=debian ;;
     *) stage=${image%:*} ;;
     esac
     # The rest serve only tests that are left out.

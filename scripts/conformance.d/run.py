@@ -16,12 +16,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-# The most tests in one run of Ginkgo, which writes its report only at the end.
-BATCH = 400
-# Tests that need a cloud, SSH, a restart of a node, an optional feature, or a driver's image. Those
-# with `[Feature:…]` are not listed in the first place.
+# The most tests in one run of Ginkgo, which writes its report only at the end. All parallel
+# conformance tests fit into one, in which Ginkgo starts the `[Slow]` ones first.
+BATCH = 500
+# Tests that need a cloud, SSH, a restart of a node, an optional feature, or a driver's image.
 EXCLUDED = re.compile(
-    r"\[(Disruptive|Alpha|Driver:|DRA|sig-(windows|cloud-provider|autoscaling))"
+    r"\[(Disruptive|Alpha|Driver:|DRA|Feature:|Flaky|Provider:)"
+    r"|\[sig-(windows|cloud-provider|autoscaling)"
     r"|CSI Mock|NFS|Flexvolumes|SSH|AppArmor"
 )
 
@@ -45,15 +46,18 @@ def read_report(path: Path) -> Iterator[Result]:
             message = spec.get("Failure", {}).get("Message", "")
             if spec["LeafNodeType"] != "It" or (spec["State"] == "skipped" and not message):
                 continue
-            name = " ".join([*(spec["ContainerHierarchyTexts"] or []), spec["LeafNodeText"]])
-            yield Result(name, spec["State"], message)
+            # The name must equal the one that `--focus` sees, which has no empty parts.
+            texts = [*(spec["ContainerHierarchyTexts"] or []), spec["LeafNodeText"]]
+            yield Result(" ".join(filter(None, texts)), spec["State"], message)
 
 
 def select(work: Path, selection: str, pattern: str) -> list[str]:
     listing = work / "tests.json"
-    if not listing.exists():
-        flags = ["--ginkgo.dry-run", f"--ginkgo.json-report={listing}"]
-        subprocess.run([work / "bin/e2e.test", *flags], stdout=subprocess.DEVNULL, check=True)
+    program = work / "bin/e2e.test"
+    if not listing.exists() or listing.stat().st_mtime < program.stat().st_mtime:
+        # Without any filter, the suite applies one of its own.
+        flags = ["--ginkgo.dry-run", "--ginkgo.focus=.", f"--ginkgo.json-report={listing}"]
+        subprocess.run([program, *flags], stdout=subprocess.DEVNULL, check=True)
 
     def is_selected(name: str) -> bool:
         if "[Conformance]" in name:
