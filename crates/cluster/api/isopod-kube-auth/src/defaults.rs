@@ -177,11 +177,11 @@ mod tests {
         let count = |kind: &str| policy.iter().filter(|object| object["kind"] == kind).count();
         assert_eq!(
             ["ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"].map(count),
-            [68, 49, 7, 7]
+            [73, 54, 7, 7]
         );
         assert_eq!(
             policy.iter().map(|object| Role(object).rules().json().len()).sum::<usize>(),
-            316
+            337
         );
     }
 

@@ -86,6 +86,7 @@ impl<'a> NodeAuthorizer<'a> {
                 self.own_object(action, "node lease")
             }
             ("storage.k8s.io", "csinodes") => self.own_object(action, "CSINode"),
+            ("certificates.k8s.io", "podcertificaterequests") => self.certificate_request(action),
             ("resource.k8s.io", "resourceslices") => self.resource_slice(action),
             ("", "nodes") => self.node_object(action),
             ("", "pods") => self.pod(action),
@@ -116,6 +117,23 @@ impl<'a> NodeAuthorizer<'a> {
                     && action.selected_node == self.node,
                 "can only list/watch/deletecollection resourceslices with nodeName field selector",
             ),
+        }
+    }
+
+    /// NodeRestriction confines a new request to the node's own pods.
+    fn certificate_request(&self, action: &Attributes<'_>) -> Verdict {
+        require(
+            action.subresource.is_empty(),
+            "nodes may not access the status subresource of PodCertificateRequests",
+        )?;
+        match action.verb {
+            "create" => Ok(()),
+            "get" => self.related(action),
+            "list" | "watch" => require(
+                action.selected_node == self.node,
+                "can only list/watch podcertificaterequests with nodeName field selector",
+            ),
+            verb => refuse(&format!("nodes may not {verb} podcertificaterequests")),
         }
     }
 
@@ -162,6 +180,7 @@ impl<'a> NodeAuthorizer<'a> {
 
         let is_related = match resource {
             "pods" => is_on_node("Pod"),
+            "podcertificaterequests" => is_on_node("PodCertificateRequest"),
             "resourceslices" => is_on_node("ResourceSlice"),
             "volumeattachments" => is_on_node("VolumeAttachment"),
             "persistentvolumes" => self
@@ -262,6 +281,7 @@ pub fn pod_references(pod: &Value) -> Vec<(&'static str, String)> {
     for claim in spec.resource_claims().iter().chain(pod.status().resource_claims().iter()) {
         references.add("resourceclaims", claim.claim_name());
     }
+    references.add("resourceclaims", pod.status().extended_claim().claim_name());
     references.0
 }
 

@@ -218,6 +218,10 @@ views! {
     }
     PodStatus of "core.v1.PodStatus" {
         resource_claims: List<'a, PodClaim<'a>> = "resourceClaimStatuses",
+        extended_claim: ExtendedClaim<'a> = "extendedResourceClaimStatus",
+    }
+    ExtendedClaim of "core.v1.PodExtendedResourceClaimStatus" {
+        claim_name: Option<&'a str> = "resourceClaimName",
     }
     PodClaim of "core.v1.PodResourceClaim" {
         claim_name: Option<&'a str> = "resourceClaimName",
