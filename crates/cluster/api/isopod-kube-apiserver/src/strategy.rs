@@ -144,7 +144,11 @@ impl Strategy for Builtin {
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
         if self.0.kind == DEFINITION {
-            return definition_warnings(new);
+            // Controllers update their definitions often, so only what is new gets a warning.
+            let known = old.map(definition_warnings).unwrap_or_default();
+            let mut warnings = definition_warnings(new);
+            warnings.retain(|warning| !known.contains(warning));
+            return warnings;
         }
         [self.0.warnings(new, old), self.0.conversion_warnings(new)].concat()
     }

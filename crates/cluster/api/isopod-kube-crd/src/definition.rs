@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::pattern::Patterns;
 use crate::status::{APPROVAL_ANNOTATION, has_condition, is_protected};
 use crate::structural::{any_node, validate_schema};
-use crate::{formats, items, member_schema, text};
+use crate::{LIST_TYPE, formats, items, member_schema, text};
 
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
 const COLUMN_FORMATS: [&str; 8] =
@@ -336,12 +336,21 @@ pub fn definition_warnings(definition: &Value) -> Vec<String> {
     let unknown = std::cell::RefCell::new(std::collections::BTreeSet::new());
     has(&|schema| {
         let format = text(&schema["format"]);
-        if schema["type"] == "string" && !formats::is_recognized(format) {
+        if !formats::is_recognized(text(&schema["type"]), format) {
             unknown.borrow_mut().insert(format.to_owned());
         }
         false
     });
     warnings.extend(unknown.take().iter().map(|format| format!("unrecognized format {format:?}")));
+
+    for element in ["array", "object"] {
+        if has(&|schema| schema[LIST_TYPE] == "set" && schema["items"]["type"] == element) {
+            warnings.push(format!(
+                "{LIST_TYPE}: set for items of type {element:?} is not supported by server-side \
+                 apply or CEL validation rules"
+            ));
+        }
+    }
 
     for format in
         formats::UNCHECKED.iter().filter(|format| has(&|schema| schema["format"] == **format))

@@ -1,4 +1,4 @@
-//! The `format` keyword of strings.
+//! The `format` keyword of strings and numbers.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -18,11 +18,25 @@ const CHECKED: &str = "bsonobjectid byte cidr date datetime duration hexcolor ho
 const UNITS: &str = "ns us µs μs ms s m h hr d w wk";
 const UNIT_WORDS: &str = "nano micro milli sec min hour day week";
 
-/// Returns whether Kubernetes gives a string's format a meaning. An empty one needs none.
-pub(crate) fn is_recognized(format: &str) -> bool {
-    let format = format.replace('-', "");
-    format.is_empty()
-        || CHECKED.split(' ').chain(UNCHECKED.iter().copied()).any(|own| own == format)
+/// Returns whether Kubernetes gives a format a meaning for a type. An empty one needs none.
+pub(crate) fn is_recognized(type_name: &str, format: &str) -> bool {
+    match (type_name, format) {
+        (_, "") | ("integer", "int32" | "int64") | ("number", "float" | "double") => true,
+        ("" | "string", _) => {
+            let format = format.replace('-', "");
+            CHECKED.split(' ').chain(UNCHECKED.iter().copied()).any(|own| own == format)
+        }
+        _ => false,
+    }
+}
+
+/// Returns whether a number is within the range of its type's format.
+pub(crate) fn is_in_range(type_name: &str, format: &str, number: f64) -> bool {
+    match (type_name, format) {
+        ("integer", "int32") => (f64::from(i32::MIN)..=f64::from(i32::MAX)).contains(&number),
+        ("number", "float") => (number as f32).is_finite(),
+        _ => true,
+    }
 }
 
 /// Returns whether the text has the format. Unknown formats accept everything.

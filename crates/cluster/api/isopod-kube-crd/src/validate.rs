@@ -106,6 +106,14 @@ impl Validator<'_> {
 
     fn number(&mut self, schema: &Value, value: &Value, path: &FieldPath) {
         let number = value.as_f64().unwrap_or_default();
+        let type_name = text(&schema["type"]);
+        let format = text(&schema["format"]);
+        if !formats::is_in_range(type_name, format, number) {
+            let detail =
+                format!("Checked value must be of type {type_name} with format {format} in {path}");
+            self.errors.push(FieldPath::default().invalid("", detail));
+        }
+
         if let Some(factor) = schema["multipleOf"].as_f64() {
             let quotient = number / factor;
             if factor <= 0.0
