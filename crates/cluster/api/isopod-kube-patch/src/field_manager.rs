@@ -110,9 +110,10 @@ impl FieldManager<'_> {
             let others = self.changes_elsewhere(versions, &entries, live, new).await;
             let write = Write { own: self.changes(live, new), others: others.unwrap_or_default() };
             write.release(&mut entries);
-            if write.own.written.list_without_key().is_some() {
-                // No path names such an element. Kubernetes then stops tracking the object.
-                entries.clear();
+            let was_keyless = Node::from(self.schema).list_without_key(live).is_some();
+            if was_keyless || write.own.written.has_keyless_element() {
+                // No path names such an element. Kubernetes then leaves the managers as they were.
+                entries = managers::read(live).unwrap_or_default();
             } else if !write.own.written.is_empty() {
                 let mut own = self.take_own(&mut entries, Operation::Update);
                 own.fields.extend(&write.own.written);
@@ -190,6 +191,13 @@ impl FieldManager<'_> {
 
     /// Returns an object's managers. If it was not tracked so far, one stands for all earlier writes.
     fn owners_of(&self, live: &Value) -> Result<Vec<Entry>, PatchError> {
+        if let Some(list) = Node::from(self.schema).list_without_key(live) {
+            return Err(PatchError::Failed(format!(
+                "failed to create typed live object: {list}: an element omits all key fields; \
+                 repair it with an update or another kind of patch"
+            )));
+        }
+
         let mut entries = managers::read(live).unwrap_or_default();
         if entries.is_empty() && !live["metadata"]["uid"].is_null() {
             let mut empty = json!({"metadata": {}});
@@ -201,12 +209,6 @@ impl FieldManager<'_> {
             let first = Self { name: "before-first-apply", ..*self };
             let mut entry = first.take_own(&mut entries, Operation::Update);
             entry.fields = first.changes(&empty, live).written;
-            if let Some(list) = entry.fields.list_without_key() {
-                return Err(PatchError::Failed(format!(
-                    "failed to create manager for existing fields: {list}: an element omits all \
-                     key fields; repair it with an update or another kind of patch"
-                )));
-            }
             entry.time = Some(self.now.to_owned());
             entries.push(entry);
         }

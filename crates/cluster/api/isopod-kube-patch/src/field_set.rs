@@ -154,14 +154,9 @@ impl FieldSet {
         }
     }
 
-    /// Returns the path of a list with an element that has none of its key fields.
-    pub(crate) fn list_without_key(&self) -> Option<String> {
-        if self.children.contains_key("k:{}") {
-            return Some(String::new());
-        }
-        let mut children = self.children.iter();
-        children
-            .find_map(|(step, child)| child.list_without_key().map(|rest| describe(step) + &rest))
+    /// Returns whether some list has an element with none of its key fields.
+    pub(crate) fn has_keyless_element(&self) -> bool {
+        self.children.contains_key("k:{}") || self.children.values().any(Self::has_keyless_element)
     }
 
     /// Returns the members as conflict messages spell them: `.spec.containers[name="web"].image`.

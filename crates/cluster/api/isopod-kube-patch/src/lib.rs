@@ -18,6 +18,7 @@ mod field_set;
 mod json;
 mod managers;
 mod merge;
+mod mutation;
 mod prune;
 mod scale;
 mod schema;
@@ -27,6 +28,8 @@ mod versions;
 pub use field_manager::FieldManager;
 pub use json::{json_patch, merge_patch};
 #[doc(hidden)]
+#[doc(hidden)]
+pub use mutation::{MergeError, merge_configuration};
 pub use scale::ScaleOwnership;
 pub use schema::Schema;
 pub use strategic::strategic_patch;

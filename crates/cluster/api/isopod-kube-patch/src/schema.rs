@@ -162,6 +162,32 @@ impl<'a> Node<'a> {
         }
     }
 
+    /// Returns the path of a list within `value` that has an element without any of its key fields.
+    /// No path names such an element, so it can have no owner.
+    pub(crate) fn list_without_key(self, value: &Value) -> Option<String> {
+        match value {
+            Value::Object(members) if self.merges_keys() => {
+                let mut nested = members.iter().filter(|(_, it)| it.is_object() || it.is_array());
+                nested.find_map(|(name, member)| {
+                    let (node, _) = self.member(name)?;
+                    Some(format!(".{name}{}", node.list_without_key(member)?))
+                })
+            }
+            Value::Array(elements) => {
+                let (node, keys) = self.list().filter(|(_, keys)| !keys.is_empty())?;
+                elements.iter().enumerate().find_map(|(index, element)| {
+                    let has =
+                        |key: &&str| element.get(key).is_some() || node.default_of(key).is_some();
+                    if !keys.iter().any(has) {
+                        return Some(String::new());
+                    }
+                    Some(format!("[{index}]{}", node.list_without_key(element)?))
+                })
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the path element of a list's element, whose schema is `self`.
     pub(crate) fn step_of(self, keys: &[&str], item: &Value) -> String {
         if keys.is_empty() {

@@ -1,4 +1,4 @@
-//! Details of server-side apply, each as kube-apiserver 1.34 has it.
+//! Details of server-side apply, each as kube-apiserver has it.
 
 use isopod_kube_patch::{FieldManager, ScaleOwnership, Schema};
 use serde_json::{Value, json};

@@ -37,8 +37,8 @@ pub(super) fn explain(
             |outcome| disown(outcome, "f:rules"),
             "a sequence ended at an update that owns an empty list",
         ),
-        () if loses_managers(step, stored, &ours, &theirs) => {
-            (forget_managers, "a sequence ended at a repeated key that cost an object its managers")
+        () if keeps_stale_managers(step, stored, &ours, &theirs) => {
+            (forget_managers, "a sequence ended at a repeated key that left the managers stale")
         }
         () => return None,
     };
@@ -64,13 +64,13 @@ fn is_same_but_for_times(ours: &Value, theirs: &Value) -> bool {
     ours == theirs
 }
 
-/// Returns whether only kube-apiserver dropped all managers, because a list has a key twice. It
+/// Returns whether kube-apiserver left the managers as they were, because a list has a key twice. It
 /// cannot convert such an object for the managers of another version.
-fn loses_managers(step: &Step, stored: &Value, ours: &Value, theirs: &Value) -> bool {
-    let is_tracked = |outcome: &Value| {
+fn keeps_stale_managers(step: &Step, stored: &Value, ours: &Value, theirs: &Value) -> bool {
+    let managers = |outcome: &Value| {
         let reviewed = &outcome["reviews"][0]["review"]["request"]["object"];
         let written = if outcome["code"] == 200 { &outcome["answer"] } else { reviewed };
-        !written["metadata"]["managedFields"].is_null()
+        written["metadata"]["managedFields"].clone()
     };
     let has_other_version = items(&stored["metadata"]["managedFields"])
         .iter()
@@ -82,7 +82,8 @@ fn loses_managers(step: &Step, stored: &Value, ours: &Value, theirs: &Value) -> 
         || repeats_key(ours)
         || ours["warnings"].to_string().contains("ownerReferences contains duplicate entries")
         || request.contains(r#""path":"/status/conditions/"#);
-    is_repeated && has_other_version && is_tracked(ours) && !is_tracked(theirs)
+    let is_stale = managers(theirs) == stored["metadata"]["managedFields"];
+    is_repeated && has_other_version && is_stale && !managers(ours).is_null()
 }
 
 /// Returns whether some metadata within a value has a finalizer or an owner's UID twice.

@@ -122,15 +122,18 @@ fn a_dry_run_that_would_remove_the_last_finalizer_answers_with_an_empty_object()
 }
 
 #[test]
-fn an_element_without_its_key_ends_the_tracking_of_owners() -> Result<()> {
+fn an_element_without_its_key_leaves_the_owners_as_they_were() -> Result<()> {
     let cluster = Cluster::start(&[])?;
     let api = cluster.admin()?;
     let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "a"}, "secrets": [{"name": "s"}]});
     let patch = format!("PATCH {NAMESPACE}/serviceaccounts/a?fieldManager=m");
-    assert_eq!(api.send(&patch, APPLY, &account)?.0, 201);
+    let (code, created) = api.send(&patch, APPLY, &account)?;
+    assert_eq!(code, 201);
 
-    let untracked = api.ok(&patch, json!({"secrets": [{}]}))?;
-    assert_eq!(untracked["metadata"].get("managedFields"), None);
+    for change in [json!({"secrets": [{}]}), json!({"metadata": {"labels": {"a": "b"}}})] {
+        let changed = api.ok(&patch, change)?;
+        assert_eq!(changed["metadata"]["managedFields"], created["metadata"]["managedFields"]);
+    }
     assert_eq!(api.send(&patch, APPLY, &account)?.0, 500);
 
     api.ok(&patch, json!({"secrets": null}))?;
