@@ -11,6 +11,7 @@ use isopod_base::uuid;
 use isopod_kube_auth::{AuditDecision, AuditLevel, AuditPolicy, AuditStage, User};
 use serde_json::{Value, json};
 
+use crate::access::Impersonation;
 use crate::call::Warnings;
 use crate::decode::{Input, set_metadata};
 use crate::encode::{Response, complete_body, header};
@@ -69,8 +70,11 @@ impl Audit {
 }
 
 impl Trail {
-    pub(crate) fn set_impersonated(&mut self, user: &User) {
-        self.event["impersonatedUser"] = without_empty(user.info());
+    pub(crate) fn set_impersonated(&mut self, impersonation: &Impersonation) {
+        self.event["impersonatedUser"] = without_empty(impersonation.user.info());
+        if let Some(verb) = &impersonation.constraint {
+            self.event["authenticationMetadata"] = json!({"impersonationConstraint": verb});
+        }
     }
 
     pub(crate) fn set_request(&mut self, input: &Input) {

@@ -65,6 +65,8 @@ impl Warnings {
 #[derive(Clone)]
 pub(crate) struct Call {
     pub(crate) user: User,
+    /// The verb as authorization names it.
+    pub(crate) verb: &'static str,
     pub(crate) served: Arc<Served>,
     /// Empty for a cluster-scoped resource, and for all namespaces.
     pub(crate) namespace: String,
@@ -90,6 +92,7 @@ impl Call {
         let now_s = Timestamp::now().seconds();
         Self {
             user: User::apiserver(),
+            verb: "update",
             namespace: if served.namespaced { namespace.into() } else { String::new() },
             served,
             name: name.into(),
@@ -150,6 +153,7 @@ impl Call {
             .map(|name| (name.to_owned(), Value::from(info.query.get(name))));
         Ok(Self {
             user,
+            verb: info.verb,
             options: sent.into_iter().collect(),
             subresource: info.subresource.clone(),
             dry_run: !dry_run.is_empty(),

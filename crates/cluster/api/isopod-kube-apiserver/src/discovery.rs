@@ -104,12 +104,14 @@ impl Discovery {
             "/openid/v1/jwks",
             "/api",
             "/apis",
+            "/flagz",
             "/healthz",
             "/livez",
             "/metrics",
             "/openapi/v2",
             "/openapi/v3",
             "/readyz",
+            "/statusz",
             "/version",
         ];
         let mut paths: std::collections::BTreeSet<String> = fixed.map(String::from).into();

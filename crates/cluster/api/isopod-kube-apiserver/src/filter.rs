@@ -24,6 +24,13 @@ pub(crate) struct Filter {
 
 impl Filter {
     pub(crate) fn new(call: &Call, query: &Query) -> Result<Self> {
+        // Each replica of a sharded controller would otherwise act on every object.
+        if !query.get("shardSelector").is_empty() {
+            let message =
+                "shardSelector is not supported (feature gate ShardedListAndWatch is disabled)";
+            return Err(ApiError::bad_request(message));
+        }
+
         let labels = query.get("labelSelector").parse().map_err(ApiError::bad_request)?;
         let FieldSelector(terms) =
             query.get("fieldSelector").parse().map_err(ApiError::bad_request)?;

@@ -55,6 +55,7 @@ mod routes;
 mod server;
 mod services;
 mod shutdown;
+mod skew;
 mod status;
 mod store;
 mod strategy;
@@ -64,6 +65,7 @@ mod versions;
 mod webhooks;
 mod websocket;
 mod wiring;
+mod zpages;
 
 #[doc(hidden)]
 pub use access::{NODE_EPOCHS, NODE_PASSWORDS, SERVER_NODE_MARK};

@@ -112,7 +112,7 @@ pub(crate) struct Pipeline {
 }
 
 impl Pipeline {
-    /// Answers a request. `server` is only handed on to the added routes.
+    /// Answers a request. `server` is needed only for the added routes and for its own pages.
     pub(crate) async fn handle(
         &self,
         server: &Server,
@@ -230,10 +230,15 @@ impl Pipeline {
                 .await);
         }
 
-        match exchange.info.is_resource() {
-            true => self.route_resource(user, exchange).await,
-            false => self.paths.respond(&user, &exchange.info, &exchange.parts).await,
+        if exchange.info.is_resource() {
+            return self.route_resource(user, exchange).await;
         }
+        if let Some(page) =
+            server.zpages.respond(&exchange.info, header(&exchange.parts.headers, "accept"))
+        {
+            return page;
+        }
+        self.paths.respond(&user, &exchange.info, &exchange.parts).await
     }
 
     /// Returns the user that a request acts as, and starts its audit trail.
@@ -263,11 +268,12 @@ impl Pipeline {
             return caller;
         }
 
-        let user = self.authorizer.impersonate(&caller?, &parts.headers)?;
+        let impersonation =
+            self.authorizer.impersonate(&caller?, &parts.headers, &info.attributes())?;
         if let Some(trail) = trail {
-            trail.set_impersonated(&user);
+            trail.set_impersonated(&impersonation);
         }
-        Ok(user)
+        Ok(impersonation.user)
     }
 
     async fn route_resource(&self, user: User, exchange: &mut Exchange) -> Result<Response> {

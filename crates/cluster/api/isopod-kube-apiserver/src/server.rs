@@ -13,6 +13,7 @@ use crate::controllers::{ServerList, SystemObjects};
 use crate::pipeline::Pipeline;
 use crate::shutdown::Shutdown;
 use crate::wiring::Wiring;
+use crate::zpages::ZPages;
 use crate::{Config, FrontProxy, Hardening, Result, Routes, Tls, User, connection};
 
 /// The time that running requests get after a shutdown begins. Watches end at once.
@@ -21,6 +22,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// An API server.
 pub struct Server {
     pipeline: Pipeline,
+    pub(crate) zpages: ZPages,
     servers: Arc<ServerList>,
     system_objects: Arc<SystemObjects>,
     epochs: NodeEpochs,
@@ -42,6 +44,7 @@ impl Server {
         storage: Storage,
     ) -> Result<Arc<Self>> {
         let front_proxy = config.front_proxy.clone();
+        let zpages = ZPages::new(&config, &hardening);
         let wiring = Wiring::new(config, hardening, storage)?;
         let writer = wiring.writer()?;
         let pipeline = wiring.pipeline(&writer)?;
@@ -55,6 +58,7 @@ impl Server {
         let storage = objects.storage;
         Ok(Arc::new(Self {
             pipeline,
+            zpages,
             servers,
             system_objects,
             epochs,

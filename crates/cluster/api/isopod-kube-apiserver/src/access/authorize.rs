@@ -41,7 +41,17 @@ impl Authorizer {
 
     /// Decides whether a user may make a request. Returns the reason for allowing it.
     pub(crate) fn authorize(&self, user: &User, info: &RequestInfo) -> Result<String> {
-        if is_public(info) { Ok(String::new()) } else { self.require(user, &info.attributes()) }
+        if is_public(info) {
+            return Ok(String::new());
+        }
+
+        let action = info.attributes();
+        let reason = self.require(user, &action)?;
+        // A WebSocket begins with a GET, but a role that only reads must not run commands.
+        if info.verb == "get" && enters_pod(info) {
+            self.require(user, &Attributes { verb: "create", ..action })?;
+        }
+        Ok(reason)
     }
 
     /// Asks the authorizers.
@@ -115,28 +125,33 @@ impl Authorizer {
     }
 
     /// Like [`Self::decide`], with the refusal as an error.
-    pub(super) fn require(&self, user: &User, action: &Attributes<'_>) -> Result<String> {
+    pub(crate) fn require(&self, user: &User, action: &Attributes<'_>) -> Result<String> {
         let Decision { allowed, reason } = self.decide(user, action);
-        if allowed {
-            return Ok(reason);
-        }
-        let resource = [action.resource, action.subresource].join("/");
-        let resource = format!(
-            "resource {:?} in API group {:?}",
-            resource.trim_end_matches('/'),
-            action.group
-        );
-        let target = match (action.path, action.namespace) {
-            (Some(path), _) => format!("path {path:?}"),
-            (None, "") => format!("{resource} at the cluster scope"),
-            (None, namespace) => format!("{resource} in the namespace {namespace:?}"),
-        };
-
-        let separator = if reason.is_empty() { "" } else { ": " };
-        let cause =
-            format!("User {:?} cannot {} {target}{separator}{reason}", user.name, action.verb);
-        Err(ApiError::forbidden(action.group, action.resource, action.name, &cause))
+        if allowed { Ok(reason) } else { Err(refusal(user, action, &reason)) }
     }
+}
+
+/// Returns the 403 for an action. `reason` may be empty.
+pub(super) fn refusal(user: &User, action: &Attributes<'_>, reason: &str) -> ApiError {
+    let resource = [action.resource, action.subresource].join("/");
+    let resource =
+        format!("resource {:?} in API group {:?}", resource.trim_end_matches('/'), action.group);
+    let target = match (action.path, action.namespace) {
+        (Some(path), _) => format!("path {path:?}"),
+        (None, "") => format!("{resource} at the cluster scope"),
+        (None, namespace) => format!("{resource} in the namespace {namespace:?}"),
+    };
+
+    let separator = if reason.is_empty() { "" } else { ": " };
+    let cause = format!("User {:?} cannot {} {target}{separator}{reason}", user.name, action.verb);
+    ApiError::forbidden(action.group, action.resource, action.name, &cause)
+}
+
+/// Whether a request opens a stream into a pod.
+fn enters_pod(info: &RequestInfo) -> bool {
+    info.group.is_empty()
+        && info.resource == "pods"
+        && matches!(info.subresource.as_str(), "attach" | "exec" | "portforward")
 }
 
 /// Whether a request needs no credentials: health, version and the CA certificate.

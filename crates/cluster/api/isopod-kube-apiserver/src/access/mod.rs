@@ -15,6 +15,7 @@ use serde_json::Value;
 
 pub(crate) use self::authenticate::Authenticator;
 pub(crate) use self::authorize::Authorizer;
+pub(crate) use self::impersonation::Impersonation;
 pub(crate) use self::reviews::Reviewer;
 pub(crate) use self::revocation::NodeEpochs;
 pub use self::revocation::{NODE_EPOCHS, NODE_PASSWORDS, SERVER_NODE_MARK};

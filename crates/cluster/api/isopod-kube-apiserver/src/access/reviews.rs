@@ -92,35 +92,32 @@ fn access_errors(call: &Call, spec: &Value) -> Vec<FieldError> {
     let namespace = Value::from(text(&resource["namespace"]));
     let checks = [
         (
-            !resource.is_null() && !url.is_null(),
-            "nonResourceAttributes",
+            resource.is_null() == url.is_null(),
+            "spec",
             url,
-            "cannot be specified in combination with resourceAttributes",
-        ),
-        (
-            resource.is_null() && url.is_null(),
-            "resourceAttributes",
-            resource,
             "exactly one of nonResourceAttributes or resourceAttributes must be specified",
         ),
-        (!has_subject, "user", &Value::from(""), "at least one of user or group must be specified"),
+        (
+            !has_subject,
+            "spec.user",
+            &Value::from(""),
+            "at least one of user or group must be specified",
+        ),
         (
             is_local && !resource.is_null() && namespace != call.namespace,
-            "resourceAttributes.namespace",
+            "spec.resourceAttributes.namespace",
             &namespace,
             "must match metadata.namespace",
         ),
         (
             is_local && !url.is_null(),
-            "nonResourceAttributes",
+            "spec.nonResourceAttributes",
             url,
             "disallowed on this kind of request",
         ),
     ];
     let failed = checks.into_iter().filter(|(fails, ..)| *fails);
     failed
-        .map(|(_, field, value, detail)| {
-            FieldPath::new("spec").child(field).invalid(value.clone(), detail)
-        })
+        .map(|(_, field, value, detail)| FieldPath::new(field).invalid(value.clone(), detail))
         .collect()
 }

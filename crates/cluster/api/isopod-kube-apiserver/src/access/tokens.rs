@@ -86,6 +86,7 @@ impl TokenIssuer {
         let account =
             self.objects.storage.get(&call.key()).ok_or_else(|| call.not_found())?.parse();
         self.admission.mutate(call, Operation::Create, request, None).await?;
+        refuse_attestations(call, &request["spec"])?;
         let asked_s = lifetime_s(call, &request["spec"])?;
 
         let lifetime_s = asked_s.min(self.longest_lifetime_s);
@@ -175,6 +176,25 @@ impl TokenIssuer {
         });
         Ok([object].into_iter().chain(node).collect())
     }
+}
+
+/// Refuses a token for an admission webhook, the only kind with attestations. It is an alpha feature.
+fn refuse_attestations(call: &Call, spec: &Value) -> Result<()> {
+    let version = text(&spec["boundObjectRef"]["apiVersion"]);
+    let kind = text(&spec["boundObjectRef"]["kind"]);
+    let is_for_webhook = version == "admissionregistration.k8s.io/v1"
+        && matches!(kind, "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration");
+    if is_for_webhook {
+        return Err(ApiError::bad_request(format!(
+            "cannot bind token to object of type {version}, Kind={kind} \
+             (feature gate APIServerWebhookAuthenticationToken is disabled)"
+        )));
+    }
+
+    let Some(attestations) = spec.get("attestations") else { return Ok(()) };
+    let detail = "attestations may only be specified with a webhook bound object reference";
+    let error = FieldPath::new("spec.attestations").invalid(attestations.clone(), detail);
+    Err(ApiError::invalid("authentication.k8s.io", "TokenRequest", &call.name, &[error]))
 }
 
 fn lifetime_s(call: &Call, spec: &Value) -> Result<i64> {

@@ -19,7 +19,7 @@ const COMPACTION_STEP: Revision = 4096;
 /// The time that other servers' caches get to pass a revision before it is compacted for its size.
 const COMPACTION_DELAY: Duration = Duration::from_secs(1);
 
-/// Restores deleted system objects, and deletes old Events.
+/// Restores deleted system objects, deletes old Events, and reports servers that bypass a policy.
 pub(crate) struct Maintenance {
     pub(crate) objects: Objects,
     pub(crate) system_objects: Arc<SystemObjects>,
@@ -35,7 +35,14 @@ pub(crate) struct Compactor {
 
 impl Maintenance {
     pub(crate) async fn run(self, shutdown: Shutdown) {
+        let mut reported = Vec::new();
         while shutdown.pause(MAINTENANCE_INTERVAL).await {
+            let bypasses = crate::skew::bypasses(&self.objects);
+            for bypass in bypasses.iter().filter(|bypass| !reported.contains(*bypass)) {
+                tracing::warn!("{bypass}");
+            }
+            reported = bypasses;
+
             if let Err(error) = self.system_objects.restore().await.and(self.expire_events().await)
             {
                 tracing::warn!(%error, "periodic maintenance failed");

@@ -18,7 +18,7 @@ pub(crate) use self::definitions::DefinitionController;
 pub(crate) use self::ip_addresses::IpAddressController;
 pub(crate) use self::maintenance::{Compactor, Maintenance};
 pub(crate) use self::roles::RoleController;
-pub(crate) use self::servers::ServerList;
+pub(crate) use self::servers::{OlderServer, ServerList, servers_before};
 use crate::Result;
 use crate::shutdown::Shutdown;
 

@@ -24,6 +24,8 @@ use crate::{ApiError, Config, Result};
 const NAMESPACE: &str = "kube-system";
 const NAME_LABEL: &str = "isopod.io/server";
 const URL_ANNOTATION: &str = "isopod.io/url";
+/// The minor release of Kubernetes that a server implements. isopod 0.2 does not write it.
+const MINOR_ANNOTATION: &str = "isopod.io/kubernetes-minor";
 /// Each renewal is a synced write on every server. With the margin, this is kube-apiserver's timing.
 const LEASE_DURATION: Duration = Duration::from_secs(15);
 const RENEW_MARGIN: Duration = Duration::from_secs(5);
@@ -137,6 +139,7 @@ impl ServerList {
                 // A label's value is shorter than a host name may be.
                 "labels": {NAME_LABEL: format!("{name:.63}").trim_end_matches(['.', '-'])},
                 "annotations": {URL_ANNOTATION: format!("https://{address}"),
+                    MINOR_ANNOTATION: isopod_kube_kinds::release::minor().to_string(),
                     "isopod.io/version": isopod_base::version::current()}},
             "spec": {"holderIdentity": name, "leaseDurationSeconds": LEASE_DURATION.as_secs(),
                 "renewTime": now}});
@@ -208,6 +211,23 @@ impl ServerList {
             }
         }
     }
+}
+
+/// A server that implements an earlier release of Kubernetes.
+pub(crate) struct OlderServer {
+    pub(crate) name: String,
+    pub(crate) is_up: bool,
+}
+
+/// Returns the servers that last ran a release before a minor one.
+pub(crate) fn servers_before(objects: &Objects, minor: u32) -> Vec<OlderServer> {
+    let older = |lease: &Arc<Object>| {
+        let name = lease.label(NAME_LABEL)?.to_owned();
+        let stated = text(&lease.value()["metadata"]["annotations"][MINOR_ANNOTATION]);
+        let is_recent = stated.parse::<u32>().is_ok_and(|own| own >= minor);
+        (!is_recent).then(|| OlderServer { name, is_up: !holder(lease).is_empty() })
+    };
+    objects.all("Lease", NAMESPACE).iter().filter_map(older).collect()
 }
 
 /// A server holds the others to the duration in its own Lease, and an earlier release's is shorter.

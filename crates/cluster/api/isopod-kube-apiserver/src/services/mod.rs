@@ -317,7 +317,12 @@ impl Allocator<'_> {
             let is_free = |offset| !self.ips.contains(&range.address(offset));
             pick(offsets, reserved, is_free).map(|offset| range.address(offset))
         });
-        free.ok_or_else(|| ApiError::internal("failed to allocate a serviceIP: range is full"))
+        free.ok_or_else(|| {
+            let name = self.name;
+            ApiError::internal(format!(
+                "failed to allocate a serviceIP for Service {name:?}: range is full"
+            ))
+        })
     }
 
     fn node_ports(&mut self, spec: &mut Value, old: &Value) -> Result<()> {

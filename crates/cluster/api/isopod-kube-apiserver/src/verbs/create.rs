@@ -37,6 +37,7 @@ impl Writer {
         self.admission.mutate(call, Operation::Create, &mut object, None).await?;
         owners::drop_duplicates(call, &mut object, Stage::Mutated);
         call.check_identity(&mut object)?;
+        crate::skew::check_creation(&self.objects, call, metadata_text(&object, "name"))?;
         SYSTEM_METADATA.iter().for_each(|name| set_metadata(&mut object, name, Value::Null));
         set_metadata(&mut object, "uid", uuid::random());
         set_metadata(&mut object, "creationTimestamp", call.now.as_str());
@@ -45,7 +46,7 @@ impl Writer {
         if is_unnamed && call.served.is("LimitRange") {
             set_metadata(&mut object, "name", uuid::random());
         }
-        if call.served.group == "certificates.k8s.io" {
+        if call.served.is("CertificateSigningRequest") {
             set_requester(call, &mut object);
         }
 

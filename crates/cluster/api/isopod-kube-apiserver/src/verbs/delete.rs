@@ -8,7 +8,7 @@ use isopod_kube_storage::Object;
 use isopod_yaml::lenient::items;
 use serde_json::{Value, json};
 
-use super::Writer;
+use super::{Writer, unsafe_delete};
 use crate::admission::Operation;
 use crate::call::Call;
 use crate::decode::{Input, metadata_text, set_metadata};
@@ -41,6 +41,9 @@ impl DeleteOptions {
                 "orphanDependents": query.boolean("orphanDependents"),
                 "propagationPolicy": first("propagationPolicy"),
             });
+            if let Some(is_unsafe) = query.boolean(unsafe_delete::OPTION) {
+                options[unsafe_delete::OPTION] = is_unsafe.into();
+            }
             // For a collection, `resourceVersion` belongs to the list.
             for name in ["uid", "resourceVersion"].into_iter().filter(|_| !call.name.is_empty()) {
                 if let Some(expected) = first(name).filter(|expected| !expected.is_empty()) {

@@ -1,6 +1,7 @@
 //! The verbs. Each takes a routed [`Call`] and returns objects; only this file and the two that
 //! read collections build responses.
 
+mod binding;
 mod create;
 mod delete;
 mod list;
@@ -8,6 +9,7 @@ mod owners;
 mod patch;
 mod pods;
 mod scale;
+mod unsafe_delete;
 mod update;
 mod watch;
 mod writer;
@@ -90,6 +92,7 @@ impl Verbs {
             }
             ("delete", _) => {
                 let (call, options) = DeleteOptions::from_request(call, query, input)?;
+                self.writer.refuse_unsafe_deletion(&call).await?;
                 options.warn_of_orphans(&call);
                 let (object, is_gone) = self.writer.delete(&call, &options).await?;
                 // Kubernetes answers with the result of the update that it would have skipped.
@@ -108,6 +111,7 @@ impl Verbs {
             }
             ("deletecollection", _) => {
                 let (call, options) = DeleteOptions::from_request(call, query, input)?;
+                self.writer.refuse_unsafe_deletion(&call).await?;
                 options.warn_of_orphans(&call);
                 let (objects, metadata) = self.reader.select(&call, query).await?;
                 self.writer.delete_all(&call, &objects, &options).await?;

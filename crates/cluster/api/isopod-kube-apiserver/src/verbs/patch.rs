@@ -51,7 +51,7 @@ impl Change {
             }
             let patch = serde_json::from_slice(&input.bytes);
             let patch = patch
-                .map_err(|error| ApiError::bad_request(format!("error decoding patch: {error}")))?;
+                .map_err(|error| ApiError::bad_request(format!("invalid JSON patch: {error}")))?;
             return Ok(Self::Patch { input: input.clone(), patch });
         }
 
@@ -73,7 +73,7 @@ impl Change {
             && let Some(cause) = input.duplicate_yaml_key()
         {
             return Err(ApiError::bad_request(format!(
-                "error strict decoding YAML: error converting YAML to JSON: {cause}"
+                "error strict decoding patch: error converting YAML to JSON: {cause}"
             )));
         }
         call.check_fields(&[], input).map_err(ApiError::bad_request)?;

@@ -1,12 +1,13 @@
-//! The binding and eviction subresources of pods.
+//! The eviction subresource of pods.
 
 use isopod_kube_kinds::LabelSelector;
 use isopod_kube_schema::FieldPath;
 use isopod_kube_storage::Object;
+use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
-use super::Writer;
 use super::delete::DeleteOptions;
+use super::{Writer, unsafe_delete};
 use crate::admission::Operation;
 use crate::call::Call;
 use crate::decode::metadata_text;
@@ -17,67 +18,16 @@ use crate::{ApiError, Result};
 const DISRUPTED_PODS_MAX: usize = 2000;
 
 impl Writer {
-    /// Assigns a pod to a node.
-    pub(super) async fn bind(&self, call: &Call, mut binding: Value) -> Result<Value> {
-        self.admission.mutate(call, Operation::Create, &mut binding, None).await?;
-        let name = metadata_text(&binding, "name");
-        let target = &binding["target"];
-        let error = match target["kind"].as_str() {
-            None | Some("Node") => {
-                target["name"].is_null().then(|| FieldPath::new("target.name").required(""))
-            }
-            Some(kind) => {
-                Some(FieldPath::new("target.kind").not_supported(kind, &["Node", "<empty>"]))
-            }
-        };
-
-        if let Some(error) = error {
-            return Err(ApiError::invalid("", "Binding", name, &[error]));
-        }
-        self.admission.admit(call, Operation::Create, &binding, None).await?;
-        let call = Call {
-            served: self.objects.registry.builtin("Pod"),
-            name: name.into(),
-            ..call.clone()
-        };
-
-        self.store
-            .edit(&call, |pod| {
-                super::update::check_preconditions(&call, &binding, pod, false)?;
-                let refusal = match pod["spec"].get("nodeName") {
-                    _ if !metadata_text(pod, "deletionTimestamp").is_empty() => {
-                        "is being deleted, cannot be assigned to a host".into()
-                    }
-                    Some(node) => format!("is already assigned to node {node}"),
-                    None if pod["spec"].get("schedulingGates").is_some() => {
-                        "has non-empty .spec.schedulingGates".into()
-                    }
-                    None => String::new(),
-                };
-                if !refusal.is_empty() {
-                    return Err(ApiError::conflict(
-                        "",
-                        "pods/binding",
-                        name,
-                        &format!("pod {name} {refusal}"),
-                    ));
-                }
-                pod["spec"]["nodeName"] = target["name"].clone();
-                for (key, value) in
-                    binding["metadata"]["annotations"].as_object().into_iter().flatten()
-                {
-                    pod["metadata"]["annotations"][key] = value.clone();
-                }
-                set_condition(pod, json!({"type": "PodScheduled", "status": "True"}), &call.now);
-                Ok(())
-            })
-            .await?;
-        Ok(created())
-    }
-
     /// Deletes a pod if its disruption budget allows that.
     pub(super) async fn evict(&self, call: &Call, mut eviction: Value) -> Result<Value> {
         self.admission.mutate(call, Operation::Create, &mut eviction, None).await?;
+        if eviction["deleteOptions"][unsafe_delete::OPTION] == true {
+            let path = FieldPath::new("deleteOptions").child(unsafe_delete::OPTION);
+            let detail = "can not be set for pod eviction, try after removing the option";
+            let errors = [path.invalid(true, detail)];
+            return Err(ApiError::invalid("policy", "Eviction", &call.name, &errors));
+        }
+
         // As upstream, validating admission sees a dry run in the options of the deletion too.
         if let Some(options) = eviction.get_mut("deleteOptions").and_then(Value::as_object_mut)
             && call.dry_run
@@ -157,23 +107,35 @@ fn take_disruption(budget: &mut Value, pod: &Call, is_ready: bool) -> Result<()>
         Err(ApiError::new(429, "TooManyRequests", message).with_details(details))
     };
 
-    let pending = status["disruptedPods"].as_object().map_or(0, |pods| pods.len());
-    if Some(number("observedGeneration")) < budget["metadata"]["generation"].as_i64()
-        || pending > DISRUPTED_PODS_MAX
-    {
+    if Some(number("observedGeneration")) < budget["metadata"]["generation"].as_i64() {
         return refuse(
             format!("The disruption budget {name} is still being processed by the server."),
             10,
         );
     }
 
+    let blocked = format!("The disruption budget {name} does not allow evicting pods currently");
+    let pending = status["disruptedPods"].as_object().map_or(0, |pods| pods.len());
+    if pending > DISRUPTED_PODS_MAX {
+        let cause =
+            "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
+        let mut error = ApiError::forbidden("policy", "poddisruptionbudget", name, cause);
+        let message =
+            format!("{blocked}: too many pending evictions not confirmed by PDB controller");
+        error.details["causes"] = json!([{"reason": "DisruptionBudget", "message": message}]);
+        return Err(error);
+    }
+
     if allowed <= 0 {
-        return refuse(
-            format!(
+        let cause = match blocking_condition(status) {
+            Some(("SyncFailed", message)) => format!("{blocked} because it failed sync: {message}"),
+            _ if healthy <= desired => format!(
                 "The disruption budget {name} needs {desired} healthy pods and has {healthy} currently"
             ),
-            0,
-        );
+            Some((reason, message)) => format!("{blocked} ({reason}): {message}"),
+            None => blocked,
+        };
+        return refuse(cause, 0);
     }
 
     budget["status"]["disruptionsAllowed"] = (allowed - 1).into();
@@ -181,7 +143,16 @@ fn take_disruption(budget: &mut Value, pod: &Call, is_ready: bool) -> Result<()>
     Ok(())
 }
 
-fn set_condition(pod: &mut Value, mut condition: Value, now: &str) {
+/// Returns the reason and the message with which a budget's controller forbids disruptions.
+fn blocking_condition(status: &Value) -> Option<(&str, &str)> {
+    let mut conditions = items(&status["conditions"]).iter();
+    let condition =
+        conditions.find(|it| it["type"] == "DisruptionAllowed" && it["status"] == "False")?;
+    let message = text(&condition["message"]);
+    (!message.is_empty()).then(|| (text(&condition["reason"]), message))
+}
+
+pub(super) fn set_condition(pod: &mut Value, mut condition: Value, now: &str) {
     let mut conditions = pod["status"]["conditions"].as_array().cloned().unwrap_or_default();
     condition["lastTransitionTime"] = now.into();
     match conditions.iter_mut().find(|other| other["type"] == condition["type"]) {
@@ -196,7 +167,7 @@ fn set_condition(pod: &mut Value, mut condition: Value, now: &str) {
     pod["status"]["conditions"] = conditions.into();
 }
 
-fn created() -> Value {
+pub(super) fn created() -> Value {
     let mut status = success();
     status["code"] = 201.into();
     status

@@ -110,7 +110,7 @@ impl Reader {
             cursor: self.objects.storage.watch(&call.served.collection, revision),
             initial: initial.into_iter(),
             events: Vec::new().into_iter(),
-            owes_initial_bookmark: streams_list == Some(true) && allows_bookmarks,
+            owes_initial_bookmark: sends_initial && allows_bookmarks,
             allows_bookmarks,
             next_bookmark: Instant::now() + BOOKMARK_INTERVAL,
             deadline: Instant::now() + Duration::from_secs(timeout_s),

@@ -100,6 +100,7 @@ impl Writer {
         if let Some(warning) = notices::no_effect(served).filter(|_| call.subresource.is_empty()) {
             call.warnings.add(warning);
         }
+        crate::skew::warn_of_dropped_field(&self.objects, call, object);
         let warnings = match call.subresource.as_str() {
             "" | "scale" => served.strategy.warnings(object, old),
             "status" => served.strategy.status_warnings(object),
