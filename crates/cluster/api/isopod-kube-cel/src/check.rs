@@ -1,10 +1,10 @@
 //! Compilation: parsing, and the checks of names, of a schema's fields and of depth.
 
-use cel::common::ast::{CallExpr, EntryExpr, Expr, IdedExpr, LiteralValue, SourceInfo};
+use cel::common::ast::{CallExpr, EntryExpr, Expr, IdedExpr, LiteralValue, SourceInfo, StructExpr};
 use serde_json::Value as Json;
 
 use crate::value::unescape;
-use crate::{Error, Result, library, macros, types};
+use crate::{Error, Result, library, macros, mutation, types};
 
 const LENGTH_MAX: usize = 100_000;
 const DEPTH_MAX: usize = 250;
@@ -19,16 +19,38 @@ pub struct Program {
     result_type: Option<String>,
 }
 
+/// The variant of the language that an expression is compiled for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Dialect {
+    Plain,
+    /// With a check of the operands' types.
+    Typed,
+    /// With the literals and the function of [`mutation`].
+    Mutation,
+}
+
 impl Program {
     /// Compiles an expression over variables, each with its OpenAPI schema or null.
     pub fn compile(source: &str, variables: &[(&str, &Json)]) -> Result<Self> {
-        Self::build(source, variables, false)
+        Self::build(source, variables, Dialect::Plain)
     }
 
     /// Does the same, and also checks the types of operands, as far as the schemas give them.
     #[doc(hidden)]
     pub fn compile_typed(source: &str, variables: &[(&str, &Json)]) -> Result<Self> {
-        Self::build(source, variables, true)
+        Self::build(source, variables, Dialect::Typed)
+    }
+
+    /// Compiles a policy's mutation, which may use `Object{}`, `JSONPatch{}` and `jsonpatch.escapeKey`.
+    #[doc(hidden)]
+    pub fn compile_mutation(source: &str, variables: &[(&str, &Json)]) -> Result<Self> {
+        Self::build(source, variables, Dialect::Mutation)
+    }
+
+    /// Returns the CEL type of the result, if the expression is a literal.
+    #[doc(hidden)]
+    pub fn literal_type(&self) -> Option<String> {
+        literal_type(&self.root)
     }
 
     /// Checks only the syntax, for an expression that another program evaluates.
@@ -37,13 +59,13 @@ impl Program {
         parse(source).map(drop)
     }
 
-    fn build(source: &str, variables: &[(&str, &Json)], checks_types: bool) -> Result<Self> {
+    fn build(source: &str, variables: &[(&str, &Json)], dialect: Dialect) -> Result<Self> {
         let (root, positions) = parse(source)?;
         let mut checker =
-            Checker { positions: &positions, scope: variables.to_vec(), used: Vec::new() };
+            Checker { dialect, positions: &positions, scope: variables.to_vec(), used: Vec::new() };
         let schema = checker.check(&root, 0)?;
         let result_type = match &root.expr {
-            _ if checks_types => types::infer(&root, variables)
+            _ if dialect == Dialect::Typed => types::infer(&root, variables)
                 .map_err(|mismatch| checker.error(mismatch.node, mismatch.message))?
                 .openapi_name(),
             Expr::Literal(LiteralValue::String(_)) => Some("string"),
@@ -87,7 +109,27 @@ fn parse(source: &str) -> Result<(IdedExpr, SourceInfo)> {
     })
 }
 
+/// Returns the type of a literal. A list or a map has the type of its first element.
+fn literal_type(node: &IdedExpr) -> Option<String> {
+    Some(match &node.expr {
+        Expr::Literal(value) => crate::evaluate::literal(value).type_name().into(),
+        Expr::Struct(literal) => literal.type_name.clone(),
+        Expr::List(list) => match list.elements.first() {
+            Some(first) => format!("list({})", literal_type(first)?),
+            None => "list(dyn)".into(),
+        },
+        Expr::Map(map) => match map.entries.first().map(|entry| &entry.expr) {
+            Some(EntryExpr::MapEntry(first)) => {
+                format!("map({}, {})", literal_type(&first.key)?, literal_type(&first.value)?)
+            }
+            _ => "map(dyn, dyn)".into(),
+        },
+        _ => return None,
+    })
+}
+
 struct Checker<'a> {
+    dialect: Dialect,
     positions: &'a SourceInfo,
     scope: Vec<(&'a str, &'a Json)>,
     used: Vec<String>,
@@ -140,7 +182,7 @@ impl<'a> Checker<'a> {
                     }
                 }
             }
-            Expr::Struct(object) => return Err(self.undeclared(node, &object.type_name)),
+            Expr::Struct(literal) => self.fields(node, literal, depth)?,
             Expr::Literal(_) | Expr::Unspecified => {}
         }
         Ok(&Json::Null)
@@ -150,8 +192,27 @@ impl<'a> Checker<'a> {
         nodes.into_iter().try_for_each(|node| self.check(node, depth).map(drop))
     }
 
+    fn fields(&mut self, node: &'a IdedExpr, literal: &'a StructExpr, depth: usize) -> Result<()> {
+        if self.dialect != Dialect::Mutation || !mutation::is_type(&literal.type_name) {
+            return Err(self.undeclared(node, &literal.type_name));
+        }
+
+        for entry in &literal.entries {
+            let EntryExpr::StructField(entry) = &entry.expr else { continue };
+            if !mutation::has_field(&literal.type_name, &entry.field) {
+                return Err(self.error(node, format!("undefined field '{}'", entry.field)));
+            }
+            self.check(&entry.value, depth)?;
+        }
+        Ok(())
+    }
+
     fn call(&mut self, node: &'a IdedExpr, call: &'a CallExpr, depth: usize) -> Result<()> {
         let (name, target) = library::resolve(call);
+        if name == mutation::ESCAPE_KEY && self.dialect != Dialect::Mutation {
+            return Err(self.undeclared(call.target.as_deref().unwrap_or(node), "jsonpatch"));
+        }
+
         self.all(target, depth)?;
         let variables = macros::variables(call);
         let outer = self.scope.len();

@@ -109,7 +109,8 @@ impl<'a> Evaluator<'a> {
             Expr::Comprehension(each) => self.comprehension(each),
             Expr::List(list) => self.list(list),
             Expr::Map(map) => self.map(map),
-            Expr::Struct(_) | Expr::Unspecified => Err(Error::Overload),
+            Expr::Struct(literal) => self.construct(literal),
+            Expr::Unspecified => Err(Error::Overload),
         }
     }
 
@@ -191,7 +192,11 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Evaluates an element that `?` may mark as optional.
-    fn element(&mut self, node: &'a IdedExpr, is_optional: bool) -> Result<Option<Value<'a>>> {
+    pub(crate) fn element(
+        &mut self,
+        node: &'a IdedExpr,
+        is_optional: bool,
+    ) -> Result<Option<Value<'a>>> {
         match self.evaluate(node)? {
             value if !is_optional => Ok(Some(value)),
             Value::Optional(value) => Ok(value.as_deref().cloned()),
@@ -221,7 +226,7 @@ impl<'a> Evaluator<'a> {
     }
 }
 
-fn literal(value: &LiteralValue) -> Value<'_> {
+pub(crate) fn literal(value: &LiteralValue) -> Value<'_> {
     match value {
         LiteralValue::Null => Value::Null,
         LiteralValue::Boolean(value) => Value::Bool(*value.inner()),

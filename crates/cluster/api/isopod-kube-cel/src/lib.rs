@@ -19,12 +19,15 @@ mod check;
 mod evaluate;
 mod library;
 mod macros;
+mod mutation;
 mod operators;
 mod types;
 mod value;
 
 pub use check::Program;
 pub use evaluate::{Authorizer, Evaluator};
+#[doc(hidden)]
+pub use mutation::{PatchType, PatchValueError};
 pub use value::Value;
 
 /// The failure of an expression.

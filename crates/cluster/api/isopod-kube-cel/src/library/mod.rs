@@ -35,7 +35,10 @@ pub(crate) fn exists(name: &str) -> bool {
 /// Returns a call's function and receiver. In `sets.contains(a, b)`, `sets` is part of the name.
 pub(crate) fn resolve(call: &CallExpr) -> (Cow<'_, str>, Option<&IdedExpr>) {
     if let Some(Expr::Ident(prefix)) = call.target.as_ref().map(|target| &target.expr)
-        && matches!(prefix.as_str(), "optional" | "sets" | "lists" | "strings" | "format" | "ip")
+        && matches!(
+            prefix.as_str(),
+            "optional" | "sets" | "lists" | "strings" | "format" | "ip" | "jsonpatch"
+        )
         && let name = format!("{prefix}.{}", call.func_name)
         && exists(&name)
     {

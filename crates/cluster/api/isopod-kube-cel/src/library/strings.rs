@@ -8,7 +8,7 @@ use crate::Value::{self, Bool, Double, Int, List, String as Text, Uint};
 use crate::{Error, Evaluator, Result, fail};
 
 pub(super) const NAMES: &str = "contains startsWith endsWith matches find findAll charAt indexOf lastIndexOf \
-    lowerAscii upperAscii trim replace split substring join format strings.quote";
+    lowerAscii upperAscii trim replace split substring join format strings.quote jsonpatch.escapeKey";
 /// Room for a Unicode class, such as `\p{L}`, that is repeated a few hundred times.
 const PATTERN_BYTES_MAX: usize = 32 << 20;
 const SMALL_PATTERN_BYTES_MAX: usize = 2 << 20;
@@ -38,6 +38,7 @@ pub(super) fn call<'a>(
     };
     let owned = |part: &str| Value::text(part.to_owned());
     Ok(match (name, rest) {
+        ("jsonpatch.escapeKey", []) => Value::text(text.replace('~', "~0").replace('/', "~1")),
         ("contains", [Text(part)]) => Bool(text.contains(&***part)),
         ("startsWith", [Text(part)]) => Bool(text.starts_with(&***part)),
         ("endsWith", [Text(part)]) => Bool(text.ends_with(&***part)),

@@ -1,5 +1,7 @@
 //! Expressions against their results.
 
+mod mutation;
+
 use isopod_kube_cel::{Error, Evaluator, Program, Value};
 use serde_json::json;
 
