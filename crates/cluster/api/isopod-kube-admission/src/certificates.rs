@@ -1,7 +1,7 @@
-//! The plugins that guard CertificateSigningRequests.
+//! The plugins that guard CertificateSigningRequests and ClusterTrustBundles.
 
 use isopod_kube_types::Kind;
-use isopod_kube_types::certificates::CertificateSigningRequest as Csr;
+use isopod_kube_types::certificates::{CertificateSigningRequest as Csr, ClusterTrustBundle};
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509CertificationRequest};
 
 use crate::object::{Candidate, decode};
@@ -46,12 +46,33 @@ pub(crate) fn check_subject(request: &Request<'_>, object: &Candidate<'_>) -> Ve
     })
 }
 
-/// Checks the user's permission on the stored request's signer, or on all signers of its domain.
-fn check_signer(request: &Request<'_>, stored: &Csr, verb: &str) -> Verdict {
-    let signer = &stored.spec.signer_name;
+/// ClusterTrustBundleAttest: writing a signer's bundle takes the `attest` verb.
+pub(crate) fn check_attestation(request: &Request<'_>, object: &Candidate<'_>) -> Verdict {
+    if !request.writes(ClusterTrustBundle::KIND) {
+        return Ok(());
+    }
+    let mut old: ClusterTrustBundle = decode(request.old)?;
+    let new: ClusterTrustBundle = decode(object.json)?;
+    let signer = &new.spec.signer_name;
+
+    // The garbage collector changes these two, and attests for no signer.
+    old.metadata.finalizers.clone_from(&new.metadata.finalizers);
+    old.metadata.owner_references.clone_from(&new.metadata.owner_references);
+    require(signer.is_empty() || old == new || may_use_signer(request, "attest", signer), || {
+        format!("user not permitted to attest for signerName {signer:?}")
+    })
+}
+
+/// Returns whether the user has a permission on a signer, or on all signers of its domain.
+pub(crate) fn may_use_signer(request: &Request<'_>, verb: &str, signer: &str) -> bool {
     let wildcard = format!("{}/*", signer.split('/').next().unwrap_or_default());
     let may = |name: &str| request.context.is_allowed(verb, "certificates.k8s.io", "signers", name);
-    require(may(signer) || may(&wildcard), || {
+    may(signer) || may(&wildcard)
+}
+
+fn check_signer(request: &Request<'_>, stored: &Csr, verb: &str) -> Verdict {
+    let signer = &stored.spec.signer_name;
+    require(may_use_signer(request, verb, signer), || {
         format!("user not permitted to {verb} requests with signerName {signer:?}")
     })
 }

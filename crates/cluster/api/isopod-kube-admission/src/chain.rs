@@ -6,7 +6,7 @@ use crate::object::{Candidate, Draft};
 use crate::{Refusal, Request, Verdict};
 use crate::{
     certificates, classes, devices, hardening, limit_ranger, namespaces, node_restriction,
-    pod_security, scheduling, service_account,
+    pod_certificates, pod_security, resize, scheduling, service_account, topology,
 };
 
 struct Plugin {
@@ -64,11 +64,16 @@ const PLUGINS: &[Plugin] = &[
     },
     Plugin { validate: certificates::check_approval, ..plugin("CertificateApproval") },
     Plugin { validate: certificates::check_signing, ..plugin("CertificateSigning") },
+    Plugin { validate: certificates::check_attestation, ..plugin("ClusterTrustBundleAttest") },
     Plugin { validate: certificates::check_subject, ..plugin("CertificateSubjectRestriction") },
     Plugin { mutate: classes::set_ingress_class, ..plugin("DefaultIngressClass") },
     Plugin { validate: hardening::deny_external_ips, ..plugin("DenyServiceExternalIPs") },
+    Plugin { mutate: topology::copy_labels, ..plugin("PodTopologyLabels") },
+    Plugin { validate: resize::check_features, ..plugin("NodeDeclaredFeatureValidator") },
+    Plugin { validate: resize::check_node, ..plugin("PodResizeValidator") },
     // These need IO or a clock, so the server runs them itself after each phase.
     plugin("EventRateLimit"),
+    plugin("MutatingAdmissionPolicy"),
     plugin("MutatingAdmissionWebhook"),
     plugin("ValidatingAdmissionPolicy"),
     plugin("ValidatingAdmissionWebhook"),
@@ -120,6 +125,7 @@ impl Chain {
     pub fn validate(&self, request: &Request<'_>, object: &Value) -> Result<(), Refusal> {
         // Upstream checks these outside admission, so they cannot be disabled.
         devices::check_admin_access(request, object)?;
+        pod_certificates::check_signing(request, object)?;
         scheduling::protect_system_classes(request)?;
 
         let object = Candidate::new(object);

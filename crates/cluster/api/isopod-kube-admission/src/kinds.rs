@@ -2,7 +2,7 @@
 //! to decode whole. A test compares each field's name with the schema.
 
 use isopod_kube_types::core::{
-    LoadBalancerStatus, LocalObjectReference, PodExtendedResourceClaimStatus,
+    LoadBalancerStatus, LocalObjectReference, ObjectReference, PodExtendedResourceClaimStatus,
     PodResourceClaimStatus, PodTemplateSpec, PreemptionPolicy, QuotaScope, ScopeSelector, Taint,
 };
 use isopod_kube_types::meta::ObjectMeta;
@@ -89,6 +89,20 @@ lean! {
         taints: Vec<Taint> = "taints",
     }
 
+    /// The parts of a node that limit a resize.
+    NodeAbilities is "v1" "Node" of "core.v1.Node" {
+        metadata: ObjectMeta = "metadata",
+        status: NodeAbilitiesStatus = "status",
+    }
+    NodeAbilitiesStatus of "core.v1.NodeStatus" {
+        allocatable: Map<Quantity> = "allocatable",
+        declared_features: Vec<String> = "declaredFeatures",
+    }
+
+    Binding of "core.v1.Binding" {
+        target: ObjectReference = "target",
+    }
+
     /// The parts of a pod that tie it to its node.
     BoundPod is "v1" "Pod" of "core.v1.Pod" {
         metadata: ObjectMeta = "metadata",
@@ -133,6 +147,14 @@ lean! {
     }
     CronJobSpec of "batch.v1.CronJobSpec" {
         job_template: Workload = "jobTemplate",
+    }
+
+    DeviceClass is "resource.k8s.io/v1" "DeviceClass" of "resource.v1.DeviceClass" {
+        metadata: ObjectMeta = "metadata",
+        spec: DeviceClassSpec = "spec",
+    }
+    DeviceClassSpec of "resource.v1.DeviceClassSpec" {
+        extended_resource: Option<String> = "extendedResourceName",
     }
 
     ResourceSlice of "resource.v1.ResourceSlice" {

@@ -26,11 +26,14 @@ mod limit_ranger;
 mod namespaces;
 mod node_restriction;
 mod object;
+mod pod_certificates;
 mod pod_security;
 mod pods;
 mod quota;
+mod resize;
 mod scheduling;
 mod service_account;
+mod topology;
 
 use std::ops::Deref;
 
@@ -56,6 +59,17 @@ pub trait Context {
 
     /// Returns whether the request's user may apply a verb to a cluster-scoped object.
     fn is_allowed(&self, verb: &str, group: &str, resource: &str, name: &str) -> bool;
+
+    /// Like [`Self::is_allowed`], for an object in the request's namespace.
+    fn is_allowed_in_namespace(&self, verb: &str, group: &str, resource: &str, name: &str) -> bool {
+        self.is_allowed(verb, group, resource, name)
+    }
+
+    /// Returns a label of a node. A server can answer without parsing the node.
+    fn node_label(&self, node: &str, key: &str) -> Option<String> {
+        let node = self.get("Node", "", node)?;
+        node["metadata"]["labels"][key].as_str().map(String::from)
+    }
 
     /// Returns the resource of some API object that a pod refers to.
     fn referenced_resource(&self, pod: &Value) -> Option<&'static str>;
@@ -162,6 +176,17 @@ pub enum Refusal {
     /// A 422.
     #[error("the object is invalid")]
     Invalid(Vec<FieldError>),
+}
+
+impl Refusal {
+    /// Returns the `reason` of the cause by which clients recognize this refusal, if it has one.
+    #[doc(hidden)]
+    pub fn cause_type(&self) -> Option<&'static str> {
+        match self {
+            Self::Forbidden(cause) => resize::cause_type(cause),
+            _ => None,
+        }
+    }
 }
 
 type Verdict = Result<(), Refusal>;

@@ -15,7 +15,9 @@ pub(crate) fn check_lifecycle(request: &Request<'_>, _: &mut Draft<'_>) -> Verdi
             && PERMANENT.contains(&metadata(request.old)?.name.as_str());
         return require(!is_permanent, || "this namespace may not be deleted");
     }
-    if request.namespace.is_empty() {
+
+    // Updates remove finalizers, even from an object that has outlived its namespace.
+    if request.namespace.is_empty() || request.operation == Operation::Update {
         return Ok(());
     }
 
@@ -23,7 +25,6 @@ pub(crate) fn check_lifecycle(request: &Request<'_>, _: &mut Draft<'_>) -> Verdi
     let namespace =
         namespace.ok_or_else(|| Refusal::NotFound("namespaces", request.namespace.into()))?;
 
-    // Updates go on until the end, since they remove finalizers.
     if request.operation == Operation::Create
         && decode::<Namespace>(&namespace)?.status.phase == Some(NamespacePhase::Terminating)
     {

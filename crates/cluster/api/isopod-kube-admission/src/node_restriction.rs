@@ -14,7 +14,9 @@ use serde_json::Value;
 use crate::kinds::{BoundPod, NodeSettings, ResourceSlice};
 use crate::object::{Draft, decode, metadata};
 use crate::pods::{MIRROR_ANNOTATION, is_mirror, projections};
-use crate::{Operation, Refusal, Request, Verdict, certificates, forbid, require};
+use crate::{
+    Operation, Refusal, Request, Verdict, certificates, forbid, pod_certificates, require,
+};
 
 /// The labels in Kubernetes' own namespaces that a kubelet may set.
 const KUBELET_LABELS: [&str; 10] = [
@@ -78,6 +80,7 @@ pub(crate) fn check(request: &Request<'_>, draft: &mut Draft<'_>) -> Verdict {
             || "can only access ResourceSlice with the same NodeName as the requesting node",
         ),
         ("CertificateSigningRequest", "") if is_creation => check_csr(node, &decode(object)?),
+        ("PodCertificateRequest", _) => pod_certificates::check_node(request, node, object),
         _ => Ok(()),
     }
 }
@@ -292,10 +295,8 @@ fn check_token(request: &Request<'_>, node: &str, token: &TokenRequest) -> Verdi
         }
     }
     let verb = "request-serviceaccounts-token-audience";
-    require(request.context.is_allowed(verb, "", audience, request.name), || {
-        format!(
-            "audience {audience:?} not found in pod spec volume, system:node:{node} is not authorized to request tokens for this audience"
-        )
+    require(request.context.is_allowed_in_namespace(verb, "", audience, request.name), || {
+        format!("system:node:{node} is not authorized to request tokens for audience {audience:?}")
     })
 }
 

@@ -23,9 +23,12 @@ const CAPABILITIES: [&str; 13] = [
     "SETUID",
     "SYS_CHROOT",
 ];
+/// Further safe sysctls. The length of [`SAFE_SYSCTLS`] is part of its released type.
+const NEWER_SYSCTLS: [(&str, u32); 2] =
+    [("net.ipv4.tcp_slow_start_after_idle", 37), ("net.ipv4.tcp_notsent_lowat", 37)];
 const APP_ARMOR_ANNOTATION_PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
 
-/// Runs the checks. At the restricted level, three of them give way to stricter ones. The numbers
+/// Runs the checks. At the restricted level, four of them give way to stricter ones. The numbers
 /// are the minor versions of Kubernetes that introduced a check.
 pub(super) fn check(pod: &Pod<'_>, level: Level) -> Vec<Violation> {
     let unless_replaced = |since: u32, violation: Option<Violation>| {
@@ -39,7 +42,7 @@ pub(super) fn check(pod: &Pod<'_>, level: Level) -> Vec<Violation> {
         host_ports(pod),
         probe_hosts(pod).filter(|_| pod.minor >= 34),
         privileged(pod),
-        proc_mount(pod),
+        unless_replaced(35, proc_mount(pod)).filter(|_| !pod.is_user_namespaced()),
         se_linux(pod),
         unless_replaced(19, seccomp(pod)),
         sysctls(pod),
@@ -135,7 +138,7 @@ fn privileged(pod: &Pod<'_>) -> Option<Violation> {
     violation("privileged", format!("{subject} must not set securityContext.privileged=true"))
 }
 
-fn proc_mount(pod: &Pod<'_>) -> Option<Violation> {
+pub(super) fn proc_mount(pod: &Pod<'_>) -> Option<Violation> {
     let offenders = pod.containers(|container| {
         match container.security_context.and_then(|context| context.proc_mount.as_ref()) {
             None | Some(ProcMount::Default) => Vec::new(),
@@ -195,8 +198,12 @@ pub(super) fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
 }
 
 fn sysctls(pod: &Pod<'_>) -> Option<Violation> {
-    let is_safe =
-        |name: &str| SAFE_SYSCTLS.iter().any(|(safe, since)| *safe == name && pod.minor >= *since);
+    let is_safe = |name: &str| {
+        SAFE_SYSCTLS
+            .iter()
+            .chain(&NEWER_SYSCTLS)
+            .any(|(safe, since)| *safe == name && pod.minor >= *since)
+    };
     let names =
         pod.spec.security_context.as_ref()?.sysctls.iter().map(|sysctl| sysctl.name.as_str());
     let forbidden = Vec::from_iter(names.filter(|name| !is_safe(name)));

@@ -94,6 +94,12 @@ impl Offenders {
 }
 
 impl Pod<'_> {
+    /// Returns whether the standard makes allowance for the pod's user namespace, in which root is
+    /// not the host's root.
+    pub(super) fn is_user_namespaced(&self) -> bool {
+        self.minor >= 35 && self.spec.host_users == Some(false)
+    }
+
     /// Finds the volumes for which `offences` returns something.
     pub(super) fn volumes(&self, offences: impl Fn(&Volume) -> Vec<Value>) -> Option<Offenders> {
         let volumes = self.spec.volumes.iter();

@@ -17,9 +17,10 @@ pub(super) fn check(pod: &Pod<'_>) -> Vec<Violation> {
     let results = [
         on_linux(8, privilege_escalation(pod)),
         on_linux(22, capabilities(pod)),
+        baseline::proc_mount(pod).filter(|_| pod.minor >= 35),
         volumes(pod),
-        non_root(pod),
-        root_user(pod).filter(|_| pod.minor >= 23),
+        non_root(pod).filter(|_| !pod.is_user_namespaced()),
+        root_user(pod).filter(|_| pod.minor >= 23 && !pod.is_user_namespaced()),
         on_linux(19, seccomp(pod)),
     ];
     results.into_iter().flatten().collect()

@@ -1,6 +1,7 @@
 //! The ResourceQuota plugin. It is the last one, and the only one that writes: the server stores
 //! the quotas that [`charge_quota`] changed.
 
+mod extended_resources;
 mod usage;
 
 use isopod_kube_types::core::{PodSpec, ResourceQuota, ResourceQuotaSpec};
@@ -47,7 +48,10 @@ pub fn charge_quota(
             Value::Null => Usage::new(),
             old => Consumer::decode(request.kind, old)?.usage(&quota.spec, resource),
         };
-        let after = new.usage(&quota.spec, resource);
+        let mut after = new.usage(&quota.spec, resource);
+        if let Consumer::DeviceClaim(_) = new {
+            extended_resources::add(request, object, &mut after)?;
+        }
         charge(quota, &before, after)
     })
 }

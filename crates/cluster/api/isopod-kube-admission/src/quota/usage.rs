@@ -25,6 +25,8 @@ const COUNTED: [&str; 7] = [
     "secrets",
     "services",
 ];
+/// The end of the key that counts the devices of a class.
+pub(super) const DEVICES_SUFFIX: &str = ".deviceclass.resource.k8s.io/devices";
 /// The most devices of one allocation, and so the charge for a request for all devices of a class.
 const ALLOCATED_DEVICES_MAX: i64 = 32;
 
@@ -178,7 +180,7 @@ fn add_device_claim(usage: &mut Usage, claim: &ResourceClaim) {
         }
 
         for (class, count) in largest {
-            let key = format!("{class}.deviceclass.resource.k8s.io/devices");
+            let key = format!("{class}{DEVICES_SUFFIX}");
             let total = usage.entry(key).or_default();
             *total = *total + Quantity::from_units(count);
         }

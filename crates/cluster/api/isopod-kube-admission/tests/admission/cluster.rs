@@ -94,7 +94,7 @@ impl Cluster {
         body: &Value,
     ) -> Result<Value, Refusal> {
         // These bodies are of another kind than their resource, and are not stored.
-        if matches!(address.subresource, "eviction" | "token") {
+        if matches!(address.subresource, "binding" | "eviction" | "token") {
             let mut object = body.clone();
             self.admit(operation, address, &mut object, &Value::Null)?;
             return Ok(object);

@@ -48,6 +48,21 @@ fn a_write_pays_for_what_it_adds_to_a_quota() {
     run(include_str!("quota.txt"));
 }
 
+#[test]
+fn a_pod_gets_the_topology_of_its_node_and_resizes_within_it() {
+    run(include_str!("bound_pods.txt"));
+}
+
+#[test]
+fn pod_certificates_and_trust_bundles_need_their_signers_permission() {
+    run(include_str!("signers.txt"));
+}
+
+#[test]
+fn pod_security_relaxes_only_from_the_version_that_says_so() {
+    run(include_str!("pod_security_versions.txt"));
+}
+
 fn run(script: &str) {
     let mut cluster = Cluster::new();
     let mut variables = vec![
