@@ -2,6 +2,8 @@
 //!
 //! Every write calls both phases, again for each retry after a conflict.
 
+mod claim_status;
+
 use std::sync::Arc;
 
 pub(crate) use isopod_kube_admission::Operation;
@@ -19,7 +21,7 @@ use crate::objects::Objects;
 use crate::policies::Policies;
 use crate::request::RequestInfo;
 use crate::store::Store;
-use crate::webhooks::{Webhooks, Write};
+use crate::webhooks::{Webhooks, Write, warn_of_excluded};
 use crate::{ApiError, Result};
 
 /// Runs the admission plugins in their order.
@@ -57,8 +59,20 @@ impl Admission {
         };
 
         builtin(object)?;
-        if self.chain.runs("MutatingAdmissionWebhook") {
-            self.webhooks.mutate(write, object, builtin).await?;
+        let policies = match self.chain.runs("MutatingAdmissionPolicy") {
+            true => self.policies.mutate(write, object, None).await?,
+            false => Default::default(),
+        };
+        let webhooks = match self.chain.runs("MutatingAdmissionWebhook") {
+            true => self.webhooks.mutate(write, object).await?,
+            false => Default::default(),
+        };
+
+        // A second round lets each plugin see what later ones added, such as a container.
+        if policies.has_patched || webhooks.is_changed {
+            builtin(object)?;
+            self.policies.mutate(write, object, Some(&policies)).await?;
+            self.webhooks.reinvoke(write, object, webhooks).await?;
         }
 
         // This comes last, so that it sees the rules that will be stored.
@@ -78,6 +92,9 @@ impl Admission {
     ) -> Result<()> {
         let scope = Scope { admission: self, call };
         let write = Write { call, operation, old };
+        self.check_field_permissions(write, object)?;
+        warn_of_excluded(call, object);
+
         let verdict = self.chain.validate(&scope.request(operation, old), object);
         verdict.map_err(|refusal| report(call, object, refusal))?;
         if let Some(node) = call.user.addons_node() {
@@ -95,6 +112,17 @@ impl Admission {
             self.webhooks.validate(write, object).await?;
         }
         self.charge_quotas(write, object).await
+    }
+
+    /// Checks the fields that need a permission of their own. In Kubernetes that is part of
+    /// validation, so it cannot be disabled and the answer is 422.
+    fn check_field_permissions(&self, write: Write<'_>, object: &Value) -> Result<()> {
+        let mut errors = claim_status::check(&self.authorizer, write, object);
+        errors.extend(self.policies.check_parameter_access(write, object));
+        if errors.is_empty() {
+            return Ok(());
+        }
+        Err(report(write.call, object, Refusal::Invalid(errors)))
     }
 
     fn limit_events(&self, call: &Call, operation: Operation, event: &Value) -> Result<()> {
@@ -230,6 +258,16 @@ impl Context for Scope<'_> {
         self.admission.authorizer.decide(&self.call.user, &action).allowed
     }
 
+    fn is_allowed_in_namespace(&self, verb: &str, group: &str, resource: &str, name: &str) -> bool {
+        let namespace = &self.call.namespace;
+        let action = Attributes { verb, namespace, group, resource, name, ..Attributes::default() };
+        self.admission.authorizer.decide(&self.call.user, &action).allowed
+    }
+
+    fn node_label(&self, node: &str, key: &str) -> Option<String> {
+        self.admission.objects.find("Node", "", node)?.label(key).map(String::from)
+    }
+
     fn referenced_resource(&self, pod: &Value) -> Option<&'static str> {
         isopod_kube_auth::pod_references(pod).first().map(|(resource, _)| *resource)
     }
@@ -259,14 +297,23 @@ impl Context for Scope<'_> {
     }
 }
 
-fn report(call: &Call, object: &Value, refusal: Refusal) -> ApiError {
+/// Returns the name by which a refusal refers to an object.
+pub(crate) fn subject_name<'a>(call: &'a Call, object: &'a Value) -> &'a str {
     let names =
         [call.name.as_str(), metadata_text(object, "name"), metadata_text(object, "generateName")];
+    names.into_iter().find(|name| !name.is_empty()).unwrap_or("Unknown")
+}
+
+fn report(call: &Call, object: &Value, refusal: Refusal) -> ApiError {
     let served = &call.served;
-    let name = names.into_iter().find(|name| !name.is_empty()).unwrap_or("Unknown");
+    let name = subject_name(call, object);
     let mut error = ApiError::forbidden(&served.group, &served.plural, name, &refusal.to_string());
     match refusal {
-        Refusal::Forbidden(_) => {}
+        Refusal::Forbidden(_) => {
+            if let Some(reason) = refusal.cause_type() {
+                error.details["causes"] = json!([{"reason": reason}]);
+            }
+        }
         Refusal::NotFound(resource, name) => error = ApiError::not_found("", resource, &name),
         Refusal::Invalid(errors) => {
             error = ApiError::invalid(&served.group, &served.kind, name, &errors)

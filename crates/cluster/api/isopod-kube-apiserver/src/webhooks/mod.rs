@@ -1,5 +1,6 @@
 //! Admission webhooks: the order of the calls, and the effect of each answer.
 
+mod exclusions;
 mod matching;
 mod review;
 
@@ -11,6 +12,7 @@ use isopod_kube_storage::Object;
 use isopod_yaml::lenient::{items, text};
 use serde_json::Value;
 
+pub(crate) use self::exclusions::warn_of_excluded;
 pub(crate) use self::matching::Matcher;
 pub(crate) use self::review::admission_request;
 use self::review::{Answer, InvalidAnswer};
@@ -51,6 +53,19 @@ pub(crate) struct Write<'a> {
     pub(crate) old: Option<&'a Value>,
 }
 
+/// The outcome of the first round of the mutating webhooks.
+#[derive(Default)]
+pub(crate) struct Round {
+    pub(crate) is_changed: bool,
+    repeats: Vec<Repeat>,
+}
+
+/// A webhook whose `reinvocationPolicy` is `IfNeeded`, and the object as it left it.
+struct Repeat {
+    hook: Value,
+    seen: Value,
+}
+
 /// A call of a webhook that gave no valid answer.
 #[derive(Debug, thiserror::Error)]
 enum WebhookError {
@@ -73,32 +88,31 @@ pub(crate) struct Webhooks {
 }
 
 impl Webhooks {
-    /// Calls the mutating webhooks in turn. If one changed the object, `builtin` runs again, and so
-    /// do the webhooks that ask for it and have not seen the result.
-    pub(crate) async fn mutate(
-        &self,
-        write: Write<'_>,
-        object: &mut Value,
-        builtin: impl Fn(&mut Value) -> Result<()>,
-    ) -> Result<()> {
+    /// Calls the mutating webhooks in turn.
+    pub(crate) async fn mutate(&self, write: Write<'_>, object: &mut Value) -> Result<Round> {
         let configurations = self.configurations(write.call, Phase::Mutating);
-        let mut repeats = Vec::new();
-        let mut is_changed = false;
+        let mut round = Round::default();
 
         for hook in hooks(&configurations) {
             let Some(changed) = self.call_mutating(hook, write, object).await? else { continue };
-            is_changed |= changed;
+            round.is_changed |= changed;
             if hook["reinvocationPolicy"] == "IfNeeded" {
-                repeats.push((hook, object.clone()));
+                round.repeats.push(Repeat { hook: hook.clone(), seen: object.clone() });
             }
         }
+        Ok(round)
+    }
 
-        if is_changed {
-            builtin(object)?;
-        }
-        for (hook, seen) in repeats {
+    /// Calls the webhooks again that ask for it, and have not seen the object as it is now.
+    pub(crate) async fn reinvoke(
+        &self,
+        write: Write<'_>,
+        object: &mut Value,
+        first: Round,
+    ) -> Result<()> {
+        for Repeat { hook, seen } in first.repeats {
             if seen != *object {
-                self.call_mutating(hook, write, object).await?;
+                self.call_mutating(&hook, write, object).await?;
             }
         }
         Ok(())
@@ -174,18 +188,7 @@ impl Webhooks {
         isopod_kube_patch::json_patch(&mut object, patch.into()).map_err(ApiError::internal)?;
 
         let seen = Call { served: target, ..call.clone() };
-        seen.check_kind(&mut object).map_err(|error| broken(error.to_string()))?;
-        if !Arc::ptr_eq(&seen.served, &call.served) {
-            let mut canonical = object.clone();
-            seen.canonicalize_result(&mut canonical).map_err(|error| broken(error.to_string()))?;
-            // Without a conversion webhook, pruning would drop the fields of the call's version.
-            if call.served.builtin.is_some() || call.served.conversion.is_some() {
-                object = canonical;
-            }
-            object = self.converter.convert_body(call, object, &seen.served, &call.served).await?;
-        }
-        call.canonicalize_result(&mut object).map_err(|error| broken(error.to_string()))?;
-        Ok(object)
+        restore_version(&self.converter, call, &seen, object, &broken).await
     }
 
     /// Asks a webhook about an AdmissionRequest. Returns the operations of its patch.
@@ -259,6 +262,29 @@ impl Webhooks {
         self.metrics.observe(&WEBHOOK_DURATION, &labels, started.elapsed());
         answer
     }
+}
+
+/// Converts an object that was patched in the version of `seen` to that of `call`, and leaves it
+/// normalized and defaulted. `broken` reports an object that does not fit its type.
+pub(crate) async fn restore_version(
+    converter: &Converter,
+    call: &Call,
+    seen: &Call,
+    mut object: Value,
+    broken: &(dyn Fn(String) -> ApiError + Sync),
+) -> Result<Value> {
+    seen.check_kind(&mut object).map_err(|error| broken(error.to_string()))?;
+    if !Arc::ptr_eq(&seen.served, &call.served) {
+        let mut canonical = object.clone();
+        seen.canonicalize_result(&mut canonical).map_err(|error| broken(error.to_string()))?;
+        // Without a conversion webhook, pruning would drop the fields of the call's version.
+        if call.served.builtin.is_some() || call.served.conversion.is_some() {
+            object = canonical;
+        }
+        object = converter.convert_body(call, object, &seen.served, &call.served).await?;
+    }
+    call.canonicalize_result(&mut object).map_err(|error| broken(error.to_string()))?;
+    Ok(object)
 }
 
 fn hooks(configurations: &[Arc<Object>]) -> Vec<&Value> {

@@ -1,0 +1,109 @@
+//! One mutation of a MutatingAdmissionPolicy: from its expression to the patched object.
+
+use isopod_kube_cel::{PatchType, PatchValueError};
+use isopod_kube_patch::{MergeError, PatchError, json_patch, merge_configuration};
+use serde_json::Value;
+
+use super::expressions::{Environment, ExpressionError};
+use crate::call::Call;
+
+/// An element of a policy's `mutations`.
+pub(super) struct Mutation<'a> {
+    pub(super) form: PatchType,
+    /// The member that holds the expression.
+    pub(super) field: &'static str,
+    pub(super) expression: &'a str,
+}
+
+/// A mutation that was not applied.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MutationError {
+    #[error(transparent)]
+    Expression(#[from] ExpressionError),
+    #[error(transparent)]
+    Value(#[from] PatchValueError),
+    #[error("error applying patch: {0}")]
+    Merge(#[from] MergeError),
+    #[error("JSON Patch: {0}")]
+    JsonPatch(#[from] PatchError),
+    /// The result of a merge is not of the object's type.
+    #[error("{0}")]
+    Unconvertible(String),
+    /// The same for a JSON patch, which Kubernetes refuses under any `failurePolicy`.
+    #[error("{0}")]
+    Undecodable(String),
+}
+
+impl<'a> Mutation<'a> {
+    /// Returns `None` for a mutation that validation refuses.
+    pub(super) fn read(mutation: &'a Value) -> Option<Self> {
+        let (form, field) = match mutation["patchType"].as_str()? {
+            "ApplyConfiguration" => (PatchType::ApplyConfiguration, "applyConfiguration"),
+            "JSONPatch" => (PatchType::JsonPatch, "jsonPatch"),
+            _ => return None,
+        };
+        let expression = mutation[field]["expression"].as_str()?;
+        (!expression.trim().is_empty()).then_some(Self { form, field, expression })
+    }
+
+    /// Returns the object of an AdmissionRequest in the call's version, patched and defaulted.
+    pub(super) fn apply(
+        &self,
+        environment: &Environment<'_>,
+        call: &Call,
+        request: &Value,
+    ) -> Result<Value, MutationError> {
+        let mut patch = self.evaluate(environment, request)?;
+        let original = &request["object"];
+        let mut object = original.clone();
+
+        if self.form == PatchType::JsonPatch {
+            return match json_patch(&mut object, patch) {
+                Ok(()) => decode(call, object, MutationError::Undecodable),
+                // A `test` is the patch's condition.
+                Err(error) if error.is_failed_test() => Ok(original.clone()),
+                Err(error) => Err(error.into()),
+            };
+        }
+
+        let (api_version, kind) = call.served.body_kind(&call.subresource);
+        patch["apiVersion"] = api_version.into();
+        patch["kind"] = kind.into();
+        merge_configuration(call.field_manager().schema, &mut object, &patch)?;
+        decode(call, object, MutationError::Unconvertible)
+    }
+
+    fn evaluate(
+        &self,
+        environment: &Environment<'_>,
+        request: &Value,
+    ) -> Result<Value, MutationError> {
+        let failed = |source| ExpressionError { expression: self.expression.into(), source };
+        let program = environment.expressions.of_mutation(self).map_err(failed)?;
+
+        let mut evaluator = environment.evaluator(request);
+        let value = evaluator.run(program).map_err(failed)?;
+        Ok(evaluator.patch(&value, self.form)?)
+    }
+}
+
+/// Checks a patched object, and sets the defaults that the next mutation may rely on.
+fn decode(
+    call: &Call,
+    mut object: Value,
+    refuse: fn(String) -> MutationError,
+) -> Result<Value, MutationError> {
+    call.check_kind(&mut object).map_err(|cause| refuse(cause.to_string()))?;
+    // A custom object's unknown fields are pruned once it is in the request's version again.
+    if call.served.builtin.is_none() && call.has_own_kind() {
+        call.served.strategy.set_defaults(&mut object);
+        return Ok(object);
+    }
+
+    let unknown = call.canonicalize(&mut object).map_err(|cause| refuse(cause.to_string()))?;
+    if unknown.is_empty() {
+        return Ok(object);
+    }
+    let faults = Vec::from_iter(unknown.iter().map(|path| format!("unknown field {path:?}")));
+    Err(refuse(format!("strict decoding error: {}", faults.join(", "))))
+}
