@@ -1,11 +1,11 @@
-//! The fields that the server fills in for a pod: from its metadata, and from its earlier status.
+//! The fields that the server fills in for a pod: from its other fields, and from the stored pod.
 
 use std::collections::HashMap;
 
 use isopod_kube_schema::Object;
 use serde_json::{Value, json};
 
-use crate::defaults::{fill, items};
+use crate::defaults::{fill, items, pod_resources};
 
 pub(crate) fn prepare_create(pod: &mut Value) {
     let metadata = pod["metadata"].clone();
@@ -35,12 +35,26 @@ pub(crate) fn prepare_create(pod: &mut Value) {
             }
         }
     }
+
+    pod_resources(spec);
+    let class = crate::qos_class(spec);
+    pod["status"]["qosClass"] = class.into();
+}
+
+/// Keeps the pod-level resources that an older client leaves out, and completes those of a resize.
+pub(crate) fn prepare_update(subresource: &str, new: &mut Value, old: &Value) {
+    if let Some(resources) = old["spec"].get("resources") {
+        fill(&mut new["spec"], "resources", resources.clone());
+    }
+    if subresource == "resize" {
+        pod_resources(&mut new["spec"]);
+    }
 }
 
 /// Keeps the fields of a status that an older client leaves out.
 pub(crate) fn prepare_status(status: &mut Value, old: &Value) {
     const OBSERVED: &str = "observedGeneration";
-    for name in ["qosClass", OBSERVED] {
+    for name in ["qosClass", "resourceClaimStatuses", "extendedResourceClaimStatus", OBSERVED] {
         fill(status, name, old[name].clone());
     }
 

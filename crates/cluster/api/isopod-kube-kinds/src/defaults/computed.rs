@@ -2,7 +2,7 @@
 //! defaults of the types inside it.
 
 use base64::Engine;
-use isopod_kube_schema::{Message, Object, Quantity};
+use isopod_kube_schema::Message;
 use serde_json::{Map, Value, json};
 
 use super::fill;
@@ -15,13 +15,6 @@ pub(super) fn apply(message: &Message, object: &mut Value) {
             // `serviceAccount` is the deprecated name of the same field.
             fill(object, "serviceAccountName", object["serviceAccount"].clone());
             object["serviceAccount"] = object["serviceAccountName"].clone();
-            // Only sidecars have a restart policy: the feature gate for the others is off by default.
-            items(object, "containers").for_each(|own| own["restartPolicy"] = Value::Null);
-            for own in
-                items(object, "initContainers").filter(|own| own["restartPolicy"] != "Always")
-            {
-                own["restartPolicy"] = Value::Null;
-            }
         }
         ("core.v1", "PodStatus") => mirror_first(object, "podIP", "podIPs", Some("ip")),
         ("core.v1", "NodeSpec") => mirror_first(object, "podCIDR", "podCIDRs", None),
@@ -32,8 +25,6 @@ pub(super) fn apply(message: &Message, object: &mut Value) {
                 fill(entry, "ipMode", "VIP");
             }
         }
-        // The feature gate of this field is off by default.
-        ("apps.v1", "RollingUpdateStatefulSetStrategy") => object["maxUnavailable"] = Value::Null,
         ("core.v1", "Container" | "EphemeralContainer") => {
             fill(
                 object,
@@ -72,10 +63,7 @@ pub(super) fn apply(message: &Message, object: &mut Value) {
         {
             fill(object, "rollingUpdate", Map::new());
         }
-        ("apps.v1", "StatefulSetUpdateStrategy") if object["type"].is_null() => {
-            object["type"] = "RollingUpdate".into();
-            fill(object, "rollingUpdate", Map::new());
-        }
+        ("apps.v1", "StatefulSetUpdateStrategy") => stateful_set_strategy(object),
         ("batch.v1", "Job") => job(object),
         ("autoscaling.v2", "HorizontalPodAutoscalerSpec") => autoscaler(object),
         ("networking.v1", "NetworkPolicySpec") => {
@@ -147,70 +135,18 @@ fn pod(spec: &mut Value) {
             }
         }
     }
-    pod_huge_page_limits(spec);
-    pod_requests(spec);
 }
 
-/// A pod with resources of its own gets its containers' huge pages, unless it names that size.
-fn pod_huge_page_limits(spec: &mut Value) {
-    if ["requests", "limits"].iter().all(|list| spec["resources"][list].is_null()) {
-        return;
+/// Unlike a Deployment's, a strategy that states its type gets no `rollingUpdate` added.
+fn stateful_set_strategy(strategy: &mut Value) {
+    if strategy["type"].is_null() {
+        strategy["type"] = "RollingUpdate".into();
+        fill(strategy, "rollingUpdate", Map::new());
     }
-
-    let containers = ["containers", "initContainers"].iter().flat_map(|list| spec[list].items());
-    let sizes = Vec::from_iter(containers.flat_map(|own| huge_pages(&own["resources"]["limits"])));
-    for name in sizes {
-        if spec["resources"]["requests"][&name].is_null()
-            && let Some(total) = container_total(spec, "limits", &name)
-        {
-            fill(&mut spec["resources"]["limits"], &name, total.to_string());
-        }
+    if strategy["type"] == "RollingUpdate" && strategy["rollingUpdate"].is_object() {
+        fill(&mut strategy["rollingUpdate"], "partition", 0);
+        fill(&mut strategy["rollingUpdate"], "maxUnavailable", 1);
     }
-}
-
-/// A pod with limits requests what its containers do, or else its limits. Huge pages cannot be
-/// overcommitted, so their request is always the limit.
-fn pod_requests(spec: &mut Value) {
-    let limits = spec["resources"]["limits"].clone();
-    if limits.is_null() {
-        return;
-    }
-
-    for name in ["cpu", "memory"] {
-        let total = container_total(spec, "requests", name).map(|total| total.to_string().into());
-        if let Some(request) = total.or_else(|| limits.get(name).cloned()) {
-            fill(&mut spec["resources"]["requests"], name, request);
-        }
-    }
-    for name in huge_pages(&limits) {
-        fill(&mut spec["resources"]["requests"], &name, limits[&name].clone());
-    }
-}
-
-/// Returns the names in a resource list that are sizes of huge pages.
-fn huge_pages(amounts: &Value) -> impl Iterator<Item = String> {
-    let names = amounts.as_object().into_iter().flat_map(Map::keys);
-    names.filter(|name| name.starts_with("hugepages-")).cloned()
-}
-
-/// Returns the most of a resource that a pod's containers have at one time. `amounts` is
-/// `requests` or `limits`.
-pub(crate) fn container_total(spec: &Value, amounts: &str, name: &str) -> Option<Quantity> {
-    let list = |list: &str| spec[list].as_array().into_iter().flatten();
-    let amount = |own: &Value| own["resources"][amounts][name].as_str()?.parse::<Quantity>().ok();
-    let mut running = None;
-    let mut peak = None;
-    for (container, stays) in list("initContainers")
-        .map(|own| (own, own["restartPolicy"] == "Always"))
-        .chain(list("containers").map(|own| (own, true)))
-    {
-        let total = running.into_iter().chain(amount(container)).reduce(|sum, own| sum + own);
-        peak = peak.max(total);
-        if stays {
-            running = total;
-        }
-    }
-    peak
 }
 
 /// `stringData` is write-only: it overrides `data` and is not stored.

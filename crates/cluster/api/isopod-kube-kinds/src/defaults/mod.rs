@@ -1,6 +1,7 @@
 //! Defaulting. Defaults belong to types, so a container gets the same ones in every kind.
 
 mod computed;
+mod pod_resources;
 mod pull_policy;
 
 use std::collections::HashMap;
@@ -9,7 +10,8 @@ use std::sync::LazyLock;
 use isopod_kube_schema::{Message, Quantity, Shape, Type};
 use serde_json::Value;
 
-pub(crate) use computed::{autoscaler, container_total, items};
+pub(crate) use computed::{autoscaler, items};
+pub(crate) use pod_resources::{container_total, has_pod_resources, pod_resources};
 
 use crate::Resource;
 
@@ -27,6 +29,12 @@ impl Resource {
     /// Fills in the defaults of a normalized object. The result is normalized too.
     pub fn set_defaults(&self, object: &mut Value) {
         set_defaults(self.message(), object);
+    }
+
+    /// Completes the pod-level resources of a defaulted pod that no API server prepares.
+    #[doc(hidden)]
+    pub fn default_pod_resources(&self, pod: &mut Value) {
+        pod_resources(&mut pod["spec"]);
     }
 }
 
