@@ -43,7 +43,7 @@ pub(super) fn validate(container: &Cursor<'_>, pod: &Cursor<'_>, volumes: &HashS
         resource.required().inspect(|own| own.one_of("cpu memory"));
         restart.clone().required().inspect(|own| own.one_of("NotRequired RestartContainer"));
         if pod.get("restartPolicy").text() == "Never" && restart.text() != "NotRequired" {
-            restart.invalid("must be 'NotRequired' when `restartPolicy` is 'Never'");
+            restart.invalid("must be 'NotRequired' when pod `restartPolicy` is 'Never'");
         }
     }
     if let Some(mount) = container.find("securityContext.procMount")
@@ -57,19 +57,59 @@ pub(super) fn validate(container: &Cursor<'_>, pod: &Cursor<'_>, volumes: &HashS
 
 /// Checks the restart policy, the hooks and the probes of a container that is not ephemeral.
 pub(super) fn lifecycle(container: &Cursor<'_>, pod: &Cursor<'_>, is_init: bool) {
-    let restart = container.get("restartPolicy");
     if is_init {
-        restart.one_of("Always");
-    } else if restart.is_set() {
-        restart.forbidden("may not be set for non-init containers");
-    }
-    if is_init && restart.text() != "Always" {
-        let fields = ["lifecycle", "livenessProbe", "readinessProbe", "startupProbe"];
-        for field in fields.iter().filter_map(|name| container.find(name)) {
-            field.forbidden("may not be set for init containers without restartPolicy=Always");
+        // Kubernetes reads an init container's rules only if it has a policy.
+        if restart_policy(container) {
+            restart_rules(&container.get("restartPolicyRules"));
         }
-        return;
+        if container.value["restartPolicy"] == "Always" {
+            hooks_and_probes(container, pod);
+        } else {
+            run_to_completion(container);
+        }
+    } else {
+        hooks_and_probes(container, pod);
+        restart_policy(container);
+        restart_rules(&container.get("restartPolicyRules"));
     }
+}
+
+/// Checks a container's own restart policy, and returns whether it has one.
+fn restart_policy(container: &Cursor<'_>) -> bool {
+    let policy = container.get("restartPolicy");
+    policy.present_one_of("Always Never OnFailure");
+    if policy.value.is_null() && container.find("restartPolicyRules").is_some() {
+        policy.missing("must specify restartPolicy when restart rules are used");
+    }
+    !policy.value.is_null()
+}
+
+fn restart_rules(rules: &Cursor<'_>) {
+    rules.at_most(20);
+    for rule in rules.items() {
+        rule.get("action").required_one_of("Restart RestartAllContainers");
+        let codes = rule.get("exitCodes");
+        if codes.need("must be specified") {
+            codes.get("operator").required_one_of("In NotIn");
+            codes.get("values").at_most(255);
+        }
+    }
+}
+
+/// Checks an init container that is not a sidecar.
+fn run_to_completion(container: &Cursor<'_>) {
+    let fields = ["lifecycle", "livenessProbe", "readinessProbe", "startupProbe"];
+    for field in fields.iter().filter_map(|name| container.find(name)) {
+        field.forbidden("may not be set for init containers without restartPolicy=Always");
+    }
+    for restart in container.get("resizePolicy").items().map(|own| own.get("restartPolicy")) {
+        if restart.text() == "RestartContainer" {
+            restart.invalid("must not be set to 'RestartContainer' for non-sidecar initContainers");
+        }
+    }
+}
+
+fn hooks_and_probes(container: &Cursor<'_>, pod: &Cursor<'_>) {
     let grace_seconds = pod.get("terminationGracePeriodSeconds").int();
     for hook in ["lifecycle.postStart", "lifecycle.preStop"] {
         let Some(hook) = container.find(hook) else { continue };
@@ -165,9 +205,14 @@ fn environment(variable: &Cursor<'_>) {
         "metadata.name metadata.namespace metadata.uid spec.nodeName \
          spec.serviceAccountName status.hostIP status.hostIPs status.podIP status.podIPs",
     );
+    if let Some(reference) = from.find("fileKeyRef") {
+        reference.get("key").required_name(names::environment_variable);
+        reference.get("volumeName").required_name(names::dns_label);
+        reference.get("path").required().inspect(no_backsteps);
+    }
     match from.set_fields(&[]).len() {
         0 => fail(
-            "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`",
+            "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`",
         ),
         _ if variable.get("value").is_set() => {
             fail("may not be specified when `value` is not empty")
@@ -241,6 +286,10 @@ pub(super) fn descending_path(path: &Cursor<'_>) {
     if path.text().starts_with('/') {
         path.invalid("must be a relative path");
     }
+    no_backsteps(path);
+}
+
+pub(super) fn no_backsteps(path: &Cursor<'_>) {
     if path.text().split('/').any(|part| part == "..") {
         path.invalid("must not contain '..'");
     }

@@ -1,22 +1,20 @@
 //! Pods and pod templates.
 
+mod device_status;
+mod resize;
+mod status;
+
 use std::collections::HashSet;
 
+use isopod_kube_schema::Object;
 use serde_json::Value;
 
 use super::cursor::Cursor;
 use super::{addresses, container, pod_resources, scheduling, security, volume};
 use crate::names;
+pub(super) use status::status;
 
 const LISTS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];
-
-const RESIZABLE: [&str; 5] = [
-    "resources.requests.cpu",
-    "resources.requests.memory",
-    "resources.limits.cpu",
-    "resources.limits.memory",
-    "resizePolicy",
-];
 
 /// Returns the containers of all three lists, in the order in which they start.
 pub(super) fn containers<'a>(spec: &Cursor<'a>) -> impl Iterator<Item = Cursor<'a>> + use<'a> {
@@ -38,21 +36,12 @@ pub(super) fn template(template: &Cursor<'_>) {
 }
 
 pub(super) fn pod(pod: &Cursor<'_>, subresource: &str, old: Option<&Value>) {
+    if let (Some(old), "resize") = (old, subresource) {
+        return resize::validate(pod, old);
+    }
+
+    content(pod);
     let own = pod.get("spec");
-    spec(&own);
-    annotations(pod);
-    if !own.get("serviceAccountName").is_set() {
-        let sources =
-            own.get("volumes").items().flat_map(|volume| volume.get("projected.sources").items());
-        for token in sources.filter_map(|source| source.find("serviceAccountToken")) {
-            token.forbidden("must not be specified when serviceAccountName is not set");
-        }
-    }
-    for image in own.get("containers").items().map(|container| container.get("image")) {
-        if image.text().trim() != image.text() {
-            image.invalid("must not have leading or trailing whitespace");
-        }
-    }
     match (old, subresource) {
         (None, _) => {
             own.find("ephemeralContainers").inspect(|containers| {
@@ -64,7 +53,6 @@ pub(super) fn pod(pod: &Cursor<'_>, subresource: &str, old: Option<&Value>) {
             }
         }
         (Some(old), "") => update(&own, &old["spec"]),
-        (Some(old), "resize") => resize(&own, &old["spec"]),
         (Some(old), _) => {
             let containers = own.get("ephemeralContainers");
             for before in old["spec"]["ephemeralContainers"].as_array().into_iter().flatten() {
@@ -81,54 +69,21 @@ pub(super) fn pod(pod: &Cursor<'_>, subresource: &str, old: Option<&Value>) {
     }
 }
 
-fn resize(spec: &Cursor<'_>, before: &Value) {
-    if crate::qos_class(spec.value) != crate::qos_class(before) {
-        let detail = "Pod QOS Class may not change as a result of resizing";
-        spec.report([spec.path.invalid(crate::qos_class(before), detail)]);
-    }
-
-    let lists = ["containers", "initContainers"];
-    if !spec.passes(|| lists.iter().for_each(|list| same_containers(spec, before, list))) {
-        return;
-    }
-    for list in lists {
-        for (index, container) in spec.get(list).items().enumerate() {
-            let old = &before[list][index];
-            if list == "containers" || old["restartPolicy"] == "Always" {
-                no_removed_resources(&container.get("resources"), &old["resources"]);
-            } else if !is_same_resize(container.value, old) {
-                spec.forbidden("resources for non-sidecar init containers are immutable");
-            }
+/// Checks the rules that hold for every version of a pod.
+fn content(pod: &Cursor<'_>) {
+    let own = pod.get("spec");
+    spec(&own);
+    annotations(pod);
+    if !own.get("serviceAccountName").is_set() {
+        let sources =
+            own.get("volumes").items().flat_map(|volume| volume.get("projected.sources").items());
+        for token in sources.filter_map(|source| source.find("serviceAccountToken")) {
+            token.forbidden("must not be specified when serviceAccountName is not set");
         }
     }
-    if masked(spec.value, &RESIZABLE, &[]) != masked(before, &RESIZABLE, &[]) {
-        spec.forbidden("only cpu and memory resources are mutable");
-    }
-}
-
-fn is_same_resize(container: &Value, old: &Value) -> bool {
-    ["resources", "resizePolicy"].iter().all(|field| container[field] == old[field])
-}
-
-fn same_containers(spec: &Cursor<'_>, before: &Value, list: &str) {
-    let containers = spec.get(list);
-    if containers.items().count() != before[list].as_array().map_or(0, Vec::len) {
-        return containers.forbidden(&format!("{list} may not be added or removed on resize"));
-    }
-    for (index, container) in containers.items().enumerate() {
-        if container.value["name"] != before[list][index]["name"] {
-            let detail = format!("{list} may not be renamed or reordered on resize");
-            container.get("name").forbidden(&detail);
-        }
-    }
-}
-
-fn no_removed_resources(resources: &Cursor<'_>, old: &Value) {
-    for field in ["requests", "limits"] {
-        let amounts = resources.get(field);
-        let mut names = old[field].as_object().into_iter().flatten().map(|(name, _)| name);
-        if names.any(|name| amounts.value.get(name).is_none()) {
-            amounts.forbidden(&format!("resource {field} cannot be removed"));
+    for image in own.get("containers").items().map(|container| container.get("image")) {
+        if image.text().trim() != image.text() {
+            image.invalid("must not have leading or trailing whitespace");
         }
     }
 }
@@ -145,15 +100,12 @@ fn annotations(pod: &Cursor<'_>) {
     }
 }
 
-/// Returns a spec without some fields of its containers and some of its own.
-fn masked(spec: &Value, of_containers: &[&str], own: &[&str]) -> Value {
+/// Returns a spec without its images and some of its own fields.
+fn masked(spec: &Value, own: &[&str]) -> Value {
     let mut spec = spec.clone();
     for list in ["containers", "initContainers"] {
         for container in spec[list].as_array_mut().into_iter().flatten() {
-            for path in of_containers {
-                *path.split('.').fold(&mut *container, |value, name| &mut value[name]) =
-                    Value::Null;
-            }
+            container["image"] = Value::Null;
         }
     }
     own.iter().for_each(|name| spec[*name] = Value::Null);
@@ -201,7 +153,7 @@ fn update(spec: &Cursor<'_>, old: &Value) {
     if !gates.is_empty() {
         mutable.extend(["nodeSelector", "affinity"]);
     }
-    if masked(spec.value, &["image"], &mutable) != masked(old, &["image"], &mutable) {
+    if masked(spec.value, &mutable) != masked(old, &mutable) {
         spec.forbidden(
             "pod updates may not change fields other than `spec.containers[*].image`,\
              `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only \
@@ -247,6 +199,7 @@ fn spec(spec: &Cursor<'_>) {
     host_ports(spec);
     name_resolution(spec);
     resource_claims(spec);
+    hostname_override(spec);
     for name in ["serviceAccountName", "nodeName", "priorityClassName", "runtimeClassName"] {
         spec.get(name).name(names::dns_subdomain);
     }
@@ -261,6 +214,38 @@ fn spec(spec: &Cursor<'_>) {
         container::resource(name, &amount.moved(spec.path.child("overhead.limits").at(name)))
     });
     spec.find("resources").inspect(|own| pod_resources::validate(own, spec));
+    env_file_volumes(spec);
+}
+
+fn hostname_override(spec: &Cursor<'_>) {
+    let name = spec.get("hostnameOverride");
+    if name.value.is_null() {
+        return;
+    }
+    for flag in ["setHostnameAsFQDN", "hostNetwork"] {
+        if spec.value[flag] == true {
+            name.forbidden(&format!("may not be specified when {flag} is true"));
+        }
+    }
+    // This is Linux's HOST_NAME_MAX.
+    name.no_longer_than(64);
+    name.check(names::dns_subdomain);
+}
+
+/// Checks that each `fileKeyRef` reads from an `emptyDir`.
+fn env_file_volumes(spec: &Cursor<'_>) {
+    let volumes = spec.value["volumes"].items();
+    let variables = containers(spec).flat_map(|own| own.get("env").items());
+    for reference in variables.filter_map(|own| own.find("valueFrom.fileKeyRef")) {
+        let name = reference.get("volumeName");
+        match volumes.iter().rfind(|volume| volume["name"] == *name.value) {
+            None => name.report([name.path.not_found(name.text())]),
+            Some(volume) if volume["emptyDir"].is_null() => {
+                name.invalid("referenced volume must be of type emptyDir");
+            }
+            Some(_) => {}
+        }
+    }
 }
 
 fn ephemeral_container(own: &Cursor<'_>, spec: &Cursor<'_>) {
@@ -275,13 +260,14 @@ fn ephemeral_container(own: &Cursor<'_>, spec: &Cursor<'_>) {
         "resources.claims",
         "resizePolicy",
         "restartPolicy",
+        "restartPolicyRules",
     ];
     for mount in own.get("volumeMounts").items() {
         for path in ["subPath", "subPathExpr"].iter().filter_map(|name| mount.find(name)) {
             path.forbidden("cannot be set for an Ephemeral Container");
         }
     }
-    for name in fields.iter().filter(|name| own.get(name).is_set()) {
+    for name in fields.iter().filter(|name| !own.get(name).value.is_null()) {
         own.get(name.split('.').next().unwrap_or(name))
             .forbidden("cannot be set for an Ephemeral Container");
     }

@@ -6,19 +6,19 @@ use super::pod::containers;
 const LINUX_POD_FIELDS: [&str; 15] = [
     "securityContext.appArmorProfile",
     "securityContext.seLinuxOptions",
-    "hostUsers",
-    "hostPID",
-    "hostIPC",
     "securityContext.seccompProfile",
     "securityContext.fsGroup",
     "securityContext.fsGroupChangePolicy",
     "securityContext.sysctls",
-    "shareProcessNamespace",
     "securityContext.runAsUser",
     "securityContext.runAsGroup",
     "securityContext.supplementalGroups",
     "securityContext.supplementalGroupsPolicy",
     "securityContext.seLinuxChangePolicy",
+    "hostUsers",
+    "hostPID",
+    "hostIPC",
+    "shareProcessNamespace",
 ];
 const LINUX_CONTAINER_FIELDS: [&str; 10] = [
     "appArmorProfile",

@@ -132,6 +132,10 @@ pub(super) fn toleration(toleration: &Cursor<'_>) {
         "Exists" if value.is_set() => {
             value.invalid("value must be empty when `operator` is 'Exists'")
         }
+        // Their gate, TaintTolerationComparisonOperators, is off. Kubernetes lists them all the same.
+        name @ ("Lt" | "Gt") => {
+            operator.report([operator.path.not_supported(name, &["Equal", "Exists", "Lt", "Gt"])]);
+        }
         _ => operator.one_of("Equal Exists"),
     }
     effect.one_of(EFFECTS);

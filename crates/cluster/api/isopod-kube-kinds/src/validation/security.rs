@@ -13,7 +13,7 @@ pub(super) fn pod(spec: &Cursor<'_>) {
     own.get("supplementalGroups").items().for_each(|group| group.between(0, ID_MAX));
     own.get("fsGroupChangePolicy").one_of("Always OnRootMismatch");
     own.get("supplementalGroupsPolicy").one_of("Merge Strict");
-    own.get("seLinuxChangePolicy").one_of("Recursive");
+    own.get("seLinuxChangePolicy").present_one_of("MountOption Recursive");
     let mut seen = HashSet::new();
     for name in own.get("sysctls").items().filter_map(|sysctl| sysctl.get("name").required()) {
         if name.text().len() > 253 || !name.text().split(['.', '/']).all(is_sysctl_segment) {
@@ -25,7 +25,7 @@ pub(super) fn pod(spec: &Cursor<'_>) {
         }
     }
     if spec.value["hostPID"] == true && spec.value["shareProcessNamespace"] == true {
-        own.get("shareProcessNamespace")
+        spec.get("shareProcessNamespace")
             .invalid_as(true, "ShareProcessNamespace and HostPID cannot both be enabled");
     }
     super::pod_os::host_processes(spec);

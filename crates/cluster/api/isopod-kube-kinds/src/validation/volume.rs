@@ -1,8 +1,8 @@
 //! Volume sources, and the downward API.
 
-use std::collections::HashSet;
+mod projected;
 
-use super::container::descending_path;
+use super::container::{descending_path, no_backsteps};
 use super::cursor::Cursor;
 use super::volume_drivers::{self, Holder};
 use super::{csi, storage};
@@ -87,9 +87,7 @@ fn settings(kind: &str, source: &Cursor<'_>) {
             source.find("partition").iter().for_each(|own| own.between(1, 255))
         }
         "hostPath" | "local" if source.get("path").is_set() => {
-            if path.text().split('/').any(|part| part == "..") {
-                path.invalid("must not contain '..'");
-            }
+            no_backsteps(&path);
             // The first word is the empty type.
             source.get("type").one_of(
                 " BlockDevice CharDevice Directory DirectoryOrCreate File FileOrCreate Socket",
@@ -103,10 +101,7 @@ fn settings(kind: &str, source: &Cursor<'_>) {
         "csi" => csi::driver_name(&source.get("driver")),
         "secret" | "configMap" => keys(source),
         "downwardAPI" => downward_files(source),
-        "projected" => {
-            source.get("sources").items().for_each(|own| projection(source, &own));
-            distinct_paths(source);
-        }
+        "projected" => projected::validate(source),
         "ephemeral" => source.find("volumeClaimTemplate").iter().for_each(claim_template),
         _ => {}
     }
@@ -135,50 +130,23 @@ fn mode(mode: &Cursor<'_>) {
 }
 
 fn file(item: &Cursor<'_>) {
-    if let Some(path) = item.get("path").required() {
-        descending_path(&path);
-        if path.text().starts_with("..") && !path.text().starts_with("../") {
-            path.invalid("must not start with '..'");
-        }
-    }
+    file_path(&item.get("path"));
     mode(&item.get("mode"));
+}
+
+/// Checks the path of a file in a volume. The kubelet keeps the names that start with `..`.
+fn file_path(path: &Cursor<'_>) {
+    path.need("");
+    descending_path(path);
+    if path.text().starts_with("..") && !path.text().starts_with("../") {
+        path.invalid("must not start with '..'");
+    }
 }
 
 fn keys(source: &Cursor<'_>) {
     for item in source.get("items").items() {
         item.require_all(&["key"]);
         file(&item);
-    }
-}
-
-fn projection(volume: &Cursor<'_>, projection: &Cursor<'_>) {
-    for source in ["secret", "configMap"].iter().filter_map(|name| projection.find(name)) {
-        source.require_all(&["name"]);
-        keys(&source);
-    }
-    downward_files(&projection.get("downwardAPI"));
-    if let Some(token) = projection.find("serviceAccountToken") {
-        let lifetime = token.get("expirationSeconds");
-        lifetime.within(600.., "may not specify a duration less than 10 minutes");
-        lifetime.within(..=1 << 32, "may not specify a duration larger than 2^32 seconds");
-        token.get("path").moved(volume.path.child("path")).required().inspect(descending_path);
-    }
-    if projection.set_fields(&[]).len() > 1 {
-        projection.forbidden("may not specify more than 1 volume type per source");
-    }
-}
-
-fn distinct_paths(volume: &Cursor<'_>) {
-    let mut seen = HashSet::new();
-    for projection in volume.get("sources").items() {
-        for source in ["secret", "configMap", "downwardAPI"].map(|kind| projection.get(kind)) {
-            for path in source.get("items").items().filter_map(|item| item.find("path")) {
-                if !seen.insert(path.text()) {
-                    let shown = source.find("name").unwrap_or(path);
-                    volume.invalid_as(shown.text(), "conflicting duplicate paths");
-                }
-            }
-        }
     }
 }
 

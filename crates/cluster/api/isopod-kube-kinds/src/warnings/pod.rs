@@ -118,10 +118,29 @@ fn overlapping_paths(volume: &Value, out: &mut Vec<String>) {
             let items = source["items"].items().iter().take(COMPARED_MAX);
             files.extend(items.map(|item| (item["path"].text(), format!(" ({description})"))));
         }
-        let token = projection["serviceAccountToken"]["path"].as_str();
-        files.extend(token.map(|path| (path, " (ServiceAccountToken)".to_owned())));
+        files.extend(credential_files(projection));
     }
     overlaps(volume, "Projected", files.into_iter(), out);
+}
+
+/// Returns the files of a projected token, trust bundle or certificate, each with its origin.
+fn credential_files(projection: &Value) -> Vec<(&str, String)> {
+    if let Some(bundle) = projection.get("clusterTrustBundle") {
+        let name = bundle.get("name").unwrap_or(&bundle["signerName"]);
+        return vec![(bundle["path"].text(), format!(" (ClusterTrustBundle {name})"))];
+    }
+
+    let certificate = &projection["podCertificate"];
+    let files = [
+        (&projection["serviceAccountToken"]["path"], "ServiceAccountToken"),
+        (&certificate["certificateChainPath"], "PodCertificate chain"),
+        (&certificate["keyPath"], "PodCertificate key"),
+        (&certificate["credentialBundlePath"], "PodCertificate credential bundle"),
+    ];
+    files
+        .into_iter()
+        .filter_map(|(path, origin)| Some((path.as_str()?, format!(" ({origin})"))))
+        .collect()
 }
 
 /// Returns the sources that have `items`, each with its description.
