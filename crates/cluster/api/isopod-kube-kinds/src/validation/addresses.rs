@@ -5,13 +5,20 @@ use std::net::IpAddr;
 use serde_json::Value;
 
 use super::cursor::Cursor;
+use crate::NameCheck;
 
-/// Parses an address. Kubernetes accepts leading zeros in the parts of an IPv4 address.
+/// Parses an address. Like Kubernetes' `ParseIPSloppy`, it accepts leading zeros, which stored
+/// objects may have.
 pub(crate) fn parse(text: &str) -> Option<IpAddr> {
     text.parse().ok().or_else(|| {
-        let part = |part: &str| part.parse().ok().filter(|_| !part.starts_with('+'));
-        let parts: Vec<u8> = text.split('.').map(part).collect::<Option<_>>()?;
-        <[u8; 4]>::try_from(parts).ok().map(IpAddr::from)
+        let mut trimmed = String::new();
+        for mut part in text.split_inclusive(['.', ':']) {
+            while matches!(part.as_bytes(), [b'0', next, ..] if next.is_ascii_hexdigit()) {
+                part = &part[1..];
+            }
+            trimmed.push_str(part);
+        }
+        trimmed.parse().ok()
     })
 }
 
@@ -29,7 +36,7 @@ fn parse_range(text: &str) -> Option<(u128, u32)> {
     }
 }
 
-/// Returns whether Kubernetes accepts a text as a CIDR value.
+/// Returns whether Kubernetes can parse a text as a CIDR value. Most fields have stricter rules.
 pub fn is_cidr(text: &str) -> bool {
     parse_range(text).is_some()
 }
@@ -40,14 +47,52 @@ pub(super) fn is_strict_subset(inner: &str, outer: &str) -> Option<bool> {
     Some(inner_length > length && (inner ^ outer).leading_zeros() >= length)
 }
 
+/// Checks an address. Programs disagree on leading zeros and on mapped addresses (CVE-2021-29923).
 pub(super) fn ip(text: &str) -> Vec<String> {
-    let message = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)";
-    parse(text).is_none().then(|| message.to_owned()).into_iter().collect()
+    let message = match (parse(text), text.parse::<IpAddr>()) {
+        (None, _) => "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)",
+        (_, Err(_)) => "must not have leading 0s",
+        (_, Ok(address)) if is_mapped(address) => "must not be an IPv4-mapped IPv6 address",
+        _ => return Vec::new(),
+    };
+    vec![message.to_owned()]
 }
 
+/// Checks a range, which must be written with its first address.
 pub(super) fn cidr(text: &str) -> Vec<String> {
-    let message = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
-    parse_range(text).is_none().then(|| message.to_owned()).into_iter().collect()
+    let (Some((bits, length)), Some((address, digits))) = (parse_range(text), text.split_once('/'))
+    else {
+        return vec!["must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)".to_owned()];
+    };
+    let has_host_bits = bits.trailing_zeros() < u128::BITS - length;
+    let message = match address.parse().ok().filter(|_| digits == length.to_string()) {
+        None => "must not have leading 0s in IP or prefix length",
+        Some(address) if is_mapped(address) => "must not have an IPv4-mapped IPv6 address",
+        Some(_) if has_host_bits => "must not have bits set beyond the prefix length",
+        Some(_) => return Vec::new(),
+    };
+    vec![message.to_owned()]
+}
+
+fn is_mapped(address: IpAddr) -> bool {
+    address.to_canonical() != address
+}
+
+/// Checks an address in a field that also demands the form of RFC 5952.
+pub(super) fn canonical_ip(text: &str) -> Vec<String> {
+    canonical(text, ip)
+}
+
+/// Runs `check` on an address or a range, and then demands the form of RFC 5952.
+fn canonical(text: &str, check: NameCheck) -> Vec<String> {
+    let messages = check(text);
+    let (address, suffix) = text.split_at(text.find('/').unwrap_or(text.len()));
+    match parse(address).map(|address| format!("{address}{suffix}")) {
+        Some(expected) if messages.is_empty() && expected != text => {
+            vec![format!("must be in canonical form ({expected:?})")]
+        }
+        _ => messages,
+    }
 }
 
 /// Checks an interface's address with its prefix length, which must be in canonical form.
@@ -66,9 +111,11 @@ pub(super) fn interface_address(text: &str) -> Vec<String> {
     )
 }
 
-/// Checks an address to which other hosts send traffic.
+/// Checks that other hosts can send traffic to an address. [`ip`] checks its form.
 pub(super) fn routable_ip(text: &str) -> Vec<String> {
-    let Some(address) = parse(text).map(|address| address.to_canonical()) else { return ip(text) };
+    let Some(address) = parse(text).map(|address| address.to_canonical()) else {
+        return vec!["must be a valid IP address".to_owned()];
+    };
     let (is_link_local, is_local_multicast) = match address {
         IpAddr::V4(address) => (address.is_link_local(), address.octets()[..3] == [224, 0, 0]),
         IpAddr::V6(address) => {
@@ -93,7 +140,7 @@ pub(super) fn routable_ip(text: &str) -> Vec<String> {
 
 pub(super) fn ip_address(spec: &Cursor<'_>, old: Option<&Value>) {
     spec.get("parentRef").required().inspect(|parent| parent.require_all(&["resource", "name"]));
-    old.inspect(|old| spec.immutable(&old["spec"], &["parentRef"]));
+    old.inspect(|old| spec.frozen(&old["spec"], &["parentRef"]));
 }
 
 pub(super) fn service_cidr(spec: &Cursor<'_>, old: Option<&Value>) {
@@ -103,7 +150,7 @@ pub(super) fn service_cidr(spec: &Cursor<'_>, old: Option<&Value>) {
         ranges.invalid("may only hold up to 2 values");
     }
     for (index, range) in ranges.items().enumerate() {
-        range.check(cidr);
+        range.check(|text| canonical(text, cidr));
         if old.and_then(|old| old["spec"]["cidrs"].get(index)).is_some_and(|old| old != range.value)
         {
             range.invalid("field is immutable");
@@ -113,7 +160,26 @@ pub(super) fn service_cidr(spec: &Cursor<'_>, old: Option<&Value>) {
 
 #[cfg(test)]
 mod tests {
-    use super::is_cidr;
+    use super::*;
+
+    #[test]
+    fn ambiguous_forms_are_refused() {
+        let cases: [(NameCheck, &str, &str); 10] = [
+            (ip, "2001:DB8::01", ""),
+            (ip, "10.0.00.1", "must not have leading 0s"),
+            (ip, "::00001", "must not have leading 0s"),
+            (ip, "::ffff:10.0.0.1", "must not be an IPv4-mapped IPv6 address"),
+            (canonical_ip, "A::1", "must be in canonical form (\"a::1\")"),
+            (cidr, "0.0.0.0/0", ""),
+            (cidr, "::1/128", ""),
+            (cidr, "10.0.0.0/08", "must not have leading 0s in IP or prefix length"),
+            (cidr, "::ffff:10.0.0.0/104", "must not have an IPv4-mapped IPv6 address"),
+            (cidr, "10.0.0.1/31", "must not have bits set beyond the prefix length"),
+        ];
+        for (check, text, expected) in cases {
+            assert_eq!(check(text).concat(), expected, "{text}");
+        }
+    }
 
     #[test]
     fn ranges_are_read_as_in_kubernetes() {

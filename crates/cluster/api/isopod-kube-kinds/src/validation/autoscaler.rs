@@ -7,8 +7,11 @@ use super::cursor::Cursor;
 pub(super) fn validate(spec: &Cursor<'_>) {
     let least = spec.get("minReplicas");
     let most = spec.get("maxReplicas");
-    least.within(1.., "must be greater than or equal to 1");
-    most.within(1.., "must be greater than 0");
+    least.non_negative();
+    match most.int() {
+        0 => most.missing(""),
+        _ => most.within(1.., "must be greater than or equal to 1"),
+    }
     most.within(least.int().., "must be greater than or equal to `minReplicas`");
     spec.get("scaleTargetRef").require_all(&["kind", "name"]);
     let version = spec.get("scaleTargetRef.apiVersion");
@@ -32,6 +35,7 @@ pub(super) fn validate(spec: &Cursor<'_>) {
             .get("stabilizationWindowSeconds")
             .within(..=3600, "must be less than or equal to 3600");
         rules.get("selectPolicy").one_of("Disabled Max Min");
+        rules.get("tolerance").non_negative();
         for policy in rules.get("policies").items() {
             policy.get("type").required_one_of("Percent Pods");
             policy.get("value").positive();

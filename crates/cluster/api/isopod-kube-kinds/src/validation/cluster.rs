@@ -36,17 +36,55 @@ pub(super) fn node(node: &Cursor<'_>, old: Option<&Value>) {
         if !seen.insert((taint.get("key").text(), taint.get("effect").text())) {
             let error =
                 taint.path.error(Reason::Duplicate, "taints must be unique by key and effect pair");
-            taint.report([error.with_value(taint.value.clone())]);
+            taint.report_struct("core.v1.Taint", error.with_value(taint.value.clone()));
         }
     }
     spec.get("podCIDRs").items().for_each(|range| range.check(addresses::cidr));
-    for (name, noun) in [("podCIDRs", "podCIDR"), ("providerID", "providerID")] {
-        if old.and_then(|old| old["spec"].get(name)).is_some_and(|old| *old != spec.value[name]) {
-            spec.get(name).forbidden(&format!(
-                "node updates may not change {noun} except from \"\" to valid"
-            ));
-        }
+    declared_features(&node.get("status"));
+
+    let is_changed = |name: &str| {
+        old.and_then(|old| old["spec"].get(name)).is_some_and(|old| *old != spec.value[name])
+    };
+    if is_changed("podCIDRs") {
+        spec.get("podCIDRs")
+            .forbidden("node updates may not change podCIDR except from \"\" to valid");
     }
+    if is_changed("providerID") {
+        let provider = spec.get("providerID");
+        let change = if provider.is_set() { "modified" } else { "cleared" };
+        provider.invalid_as(Value::Null, &format!("field cannot be {change} once set"));
+    }
+}
+
+/// Checks the features in a node's status, which are a sorted set.
+pub(super) fn declared_features(status: &Cursor<'_>) {
+    let mut previous = None;
+    for feature in status.get("declaredFeatures").items() {
+        let name = feature.text();
+        if previous == Some(name) {
+            feature.report([feature.path.duplicate(name)]);
+        } else if previous > Some(name) {
+            feature.invalid("list must be sorted alphabetically");
+        }
+        feature.check(feature_name);
+        previous = Some(name);
+    }
+}
+
+fn feature_name(name: &str) -> Vec<String> {
+    let is_segment = |segment: &str| {
+        segment.starts_with(|c: char| c.is_ascii_alphabetic())
+            && segment.chars().all(|c| c.is_ascii_alphanumeric())
+    };
+    let rule = if name.len() > 253 {
+        "must be no more than 253 characters"
+    } else if name.starts_with(char::is_uppercase) && name.split('/').all(is_segment) {
+        return Vec::new();
+    } else {
+        "must start with an UpperCamelCase segment, with subsequent segments separated by '/' (e.g., \
+         MyFeature or MyFeature/mySubFeature), and contain only alphanumeric characters and slashes"
+    };
+    vec![format!("invalid feature name {name:?}: {rule}")]
 }
 
 pub(super) fn lease(spec: &Cursor<'_>) {
@@ -81,16 +119,21 @@ pub(super) fn priority_class(class: &Cursor<'_>, old: Option<&Value>) {
 }
 
 pub(super) fn runtime_class(class: &Cursor<'_>, old: Option<&Value>) {
-    class.get("handler").check(names::dns_label);
+    // Kubernetes' declarative rule, which counts bytes, skips an update.
+    class.get("handler").required_name(if old.is_none() { short_name } else { names::dns_label });
     class.get("scheduling.nodeSelector").labels();
     for (name, amount) in class.get("overhead.podFixed").entries() {
         super::container::resource(name, &amount.moved(FieldPath::new("overhead.limits").at(name)));
     }
-    let tolerations = class
-        .get("scheduling.tolerations")
-        .moved(FieldPath::new("scheduling.tolerations.tolerations"));
+    let tolerations = class.get("scheduling.tolerations");
     tolerations.items().for_each(|own| scheduling::toleration(&own));
-    old.inspect(|old| class.immutable(old, &["handler"]));
+    old.inspect(|old| class.frozen(old, &["handler"]));
+}
+
+/// Checks the format `k8s-short-name`.
+fn short_name(name: &str) -> Vec<String> {
+    let messages = names::dns_label(name);
+    messages.iter().map(|message| message.replace("63 characters", "63 bytes")).collect()
 }
 
 pub(super) fn api_service(service: &Cursor<'_>) {

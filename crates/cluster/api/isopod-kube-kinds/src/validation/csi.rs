@@ -1,13 +1,15 @@
 //! The kinds that CSI drivers use.
 
+use isopod_kube_schema::Reason;
 use serde_json::Value;
 
 use super::cursor::Cursor;
-use super::storage::forbid_updates;
 use crate::names;
 
 pub(super) fn driver_name(name: &Cursor<'_>) {
-    name.need("");
+    if !name.need("") {
+        return;
+    }
     name.no_longer_than(63);
     name.check(|name| names::dns_subdomain(&name.to_lowercase()));
 }
@@ -23,6 +25,15 @@ pub(super) fn driver(spec: &Cursor<'_>, old: Option<&Value>) {
     modes
         .items()
         .for_each(|mode| mode.moved(modes.path.clone()).required_one_of("Persistent Ephemeral"));
+    if let Some(period) = spec.find("nodeAllocatableUpdatePeriodSeconds") {
+        period.within(10.., "must be greater than or equal to 10 seconds");
+    }
+    let in_secrets = spec.get("serviceAccountTokenInSecrets");
+    if in_secrets.is_set() && !spec.get("tokenRequests").is_set() {
+        in_secrets
+            .invalid("serviceAccountTokenInSecrets is set but no tokenRequests are specified");
+    }
+
     let Some(old) = old.map(|old| &old["spec"]) else { return };
     spec.immutable(old, &["volumeLifecycleModes"]);
     if spec.value["attachRequired"] != old["attachRequired"] {
@@ -32,7 +43,7 @@ pub(super) fn driver(spec: &Cursor<'_>, old: Option<&Value>) {
     }
 }
 
-pub(super) fn node(spec: &Cursor<'_>) {
+pub(super) fn node(spec: &Cursor<'_>, old: Option<&Value>) {
     let mut seen = std::collections::HashSet::new();
     for driver in spec.get("drivers").items() {
         driver.get("name").unique(&mut seen);
@@ -42,6 +53,24 @@ pub(super) fn node(spec: &Cursor<'_>) {
         driver_name(&driver.get("name"));
         driver.require_all(&["nodeID"]);
         driver.get("allocatable.count").non_negative();
+    }
+    old.inspect(|old| registered_drivers(&spec.get("drivers"), &old["spec"]["drivers"]));
+}
+
+/// Checks that a node's drivers change only their volume limits while they stay registered.
+fn registered_drivers(drivers: &Cursor<'_>, old: &Value) {
+    for before in old.as_array().into_iter().flatten() {
+        for driver in drivers.items().filter(|driver| driver.value["name"] == before["name"]) {
+            let mut shown = driver.value.clone();
+            shown["allocatable"] = Value::Null;
+
+            // Go compares an empty list as equal to none.
+            let has_other_keys = shown["topologyKeys"].as_array().filter(|keys| !keys.is_empty())
+                != before["topologyKeys"].as_array().filter(|keys| !keys.is_empty());
+            if has_other_keys || shown["nodeID"] != before["nodeID"] {
+                drivers.invalid_struct("storage.v1.CSINodeDriver", &shown, "field is immutable");
+            }
+        }
     }
 }
 
@@ -54,7 +83,10 @@ pub(super) fn capacity(capacity: &Cursor<'_>, old: Option<&Value>) {
 
 pub(super) fn attachment(attachment: &Cursor<'_>, old: Option<&Value>) {
     let spec = attachment.get("spec");
-    driver_name(&spec.get("attacher"));
+    match old {
+        None => new_attacher(&spec.get("attacher")),
+        Some(_) => driver_name(&spec.get("attacher")),
+    }
     let source = spec.get("source");
     let detail = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
     match source.set_fields(&[]).len() {
@@ -68,11 +100,39 @@ pub(super) fn attachment(attachment: &Cursor<'_>, old: Option<&Value>) {
         _ => source.forbidden(detail),
     }
     spec.get("nodeName").check(names::dns_subdomain);
-    old.inspect(|old| attachment.immutable(old, &["spec"]));
+    old.inspect(|old| attachment.frozen(old, &["spec"]));
+}
+
+/// Checks a driver's name in the words of Kubernetes' declarative rules, which skip an update.
+fn new_attacher(name: &Cursor<'_>) {
+    if !name.need("") {
+        return;
+    }
+    for message in names::dns_subdomain(&name.text().to_lowercase()) {
+        let caseless = (message.replace("a lowercase RFC", "an RFC"))
+            .replace("lower case ", "")
+            .replace("example.com", "Example.com")
+            .replace("253 characters", "253 bytes");
+        name.invalid(&caseless);
+    }
+    if name.text().chars().count() > 63 {
+        name.report([name.path.error(Reason::TooLong, "may not be more than 63 characters")]);
+    }
+}
+
+pub(super) fn attachment_status(status: &Cursor<'_>) {
+    for error in ["attachError", "detachError"].map(|name| status.get(name)) {
+        error.get("message").no_longer_than(1024);
+        error.get("errorCode").between(0, i32::MAX.into());
+    }
 }
 
 pub(super) fn attributes_class(class: &Cursor<'_>, old: Option<&Value>) {
     class.get("driverName").lowercase_qualified_name();
     class.get("parameters").need("must contain at least one key/value pair");
-    old.inspect(|old| forbid_updates(class, old, &["driverName", "parameters"]));
+    for name in ["driverName", "parameters"] {
+        if old.is_some_and(|old| old[name] != class.value[name]) {
+            class.get(name).forbidden(&format!("updates to {name} are forbidden."));
+        }
+    }
 }

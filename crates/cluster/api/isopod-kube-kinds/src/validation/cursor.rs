@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::ops::RangeBounds;
 
 use base64::Engine;
-use isopod_kube_schema::{FieldError, FieldPath, Quantity, Reason};
+use isopod_kube_schema::{FieldError, FieldPath, Quantity};
 use serde_json::Value;
 
 use crate::{NameCheck, split_path, validate_annotations, validate_labels};
@@ -152,8 +152,16 @@ impl<'a> Cursor<'a> {
 
     /// Reports the field as invalid, and shows a struct of the table's type `type_name`.
     pub(super) fn invalid_struct(&self, type_name: &str, value: &Value, detail: &str) {
-        let detail = format!("{}: {detail}", super::go_value::render(type_name, value));
-        self.report([self.path.error(Reason::Invalid, detail)]);
+        self.report_struct(type_name, self.path.invalid(value.clone(), detail));
+    }
+
+    /// Reports an error whose value is a struct of the table's type `type_name`, or a list of them.
+    pub(super) fn report_struct(&self, type_name: &str, mut error: FieldError) {
+        // A `Value` would lose the order of Go's fields, so the text joins the detail.
+        let shown = super::go_value::render(type_name, &error.value.take().unwrap_or_default());
+        let separator = if error.detail.is_empty() { "" } else { ": " };
+        error.detail = format!("{shown}{separator}{}", error.detail);
+        self.report([error]);
     }
 
     /// Reports an unset value with a detail, and returns whether it is set.
@@ -266,6 +274,24 @@ impl<'a> Cursor<'a> {
             let field = self.get(path);
             if field.value != path.split('.').fold(old, |value, name| &value[name]) {
                 field.report([field.path.invalid(field.value.clone(), "field is immutable")]);
+            }
+        }
+    }
+
+    /// Checks that a struct of the table's type `type_name`, or a list of them, equals `old`.
+    pub(super) fn immutable_struct(&self, type_name: &str, old: &Value) {
+        if self.value != old {
+            self.invalid_struct(type_name, self.value, "field is immutable");
+        }
+    }
+
+    /// Checks fields as [`Self::immutable`] does, where Kubernetes' declarative rule
+    /// `+k8s:immutable` is in force. That one shows null for any value.
+    pub(super) fn frozen(&self, old: &Value, paths: &[&str]) {
+        for path in paths {
+            let field = self.get(path);
+            if field.value != self.with_value(old).get(path).value {
+                field.invalid_as(Value::Null, "field is immutable");
             }
         }
     }

@@ -52,25 +52,32 @@ fn rule(rule: &Cursor<'_>) {
     }
 }
 
+/// Checks a field that only one `type` of its parent may have, and returns it under that type.
+fn member<'a>(parent: &Cursor<'a>, name: &str, kind: &str) -> Option<Cursor<'a>> {
+    if parent.get("type").text() == kind {
+        return Some(parent.get(name));
+    }
+    parent.find(name).inspect(|field| field.forbidden(""));
+    None
+}
+
 pub(super) fn priority_level(spec: &Cursor<'_>) {
-    spec.get("type").required_one_of("Exempt Limited");
-    if spec.get("type").text() != "Limited" {
+    spec.get("type").required().inspect(|kind| kind.one_of("Exempt Limited"));
+    member(spec, "exempt", "Exempt");
+    let is_limited = member(spec, "limited", "Limited").and_then(Cursor::required).is_some();
+
+    // Kubernetes' declarative rules also look into a `limited` that the type forbids.
+    let Some(limited) = spec.find("limited") else { return };
+    let response = limited.get("limitResponse");
+    response.require_all(&["type"]);
+    let queuing = member(&response, "queuing", "Queue").and_then(Cursor::required);
+    if !is_limited {
         return;
     }
-    spec.find("exempt").inspect(|exempt| exempt.forbidden("must be nil if the type is Limited"));
-    let limited = spec.get("limited");
-    if !limited.need("must not be empty when type is Limited") {
-        return;
-    }
+
     limited.get("lendablePercent").between(0, 100);
-    let kind = limited.get("limitResponse.type");
-    let queuing = limited.get("limitResponse.queuing");
-    kind.required_one_of("Queue Reject");
-    if kind.text() == "Reject" && queuing.is_set() {
-        queuing.forbidden("must be nil if limited.limitResponse.type is not Limited");
-    } else if kind.text() == "Queue"
-        && queuing.need("must not be empty if limited.limitResponse.type is Limited")
-    {
+    response.get("type").one_of("Queue Reject");
+    if let Some(queuing) = queuing {
         for name in ["queueLengthLimit", "queues", "handSize"] {
             queuing.get(name).within(1.., "must be positive");
         }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::cursor::Cursor;
-use crate::IndexSet;
+use crate::{IndexSet, names};
 
 const PARALLELISM_MAX: i64 = 100_000;
 /// Above this many completions, the lists of indexes could outgrow the Job's status.
@@ -24,6 +24,20 @@ pub(super) fn validate(spec: &Cursor<'_>) {
         rules.need("at least one rules must be specified when the successPolicy is specified");
         rules.at_most(SUCCESS_RULES_MAX);
         rules.items().for_each(|rule| success_rule(&rule, spec.get("completions").int()));
+    }
+}
+
+/// Checks that a Job's name leaves room for the index in the host name of its last pod.
+pub(super) fn host_names(job: &Cursor<'_>) {
+    let completions = job.get("spec.completions").int();
+    if job.get("spec.completionMode").text() != "Indexed" || completions <= 0 {
+        return;
+    }
+
+    let name = job.get("metadata.name");
+    let last = format!("{}-{}", name.text(), completions - 1);
+    if !names::dns_label(&last).is_empty() {
+        name.invalid(&format!("will not able to create pod with invalid DNS label: {last}"));
     }
 }
 

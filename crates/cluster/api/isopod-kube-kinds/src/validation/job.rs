@@ -24,7 +24,14 @@ fn job_spec(spec: &Cursor<'_>) {
     for name in ["backoffLimitPerIndex", "maxFailedIndexes", "successPolicy"] {
         spec.get(name).non_negative();
         if spec.get(name).is_set() && spec.get("completionMode").text() != "Indexed" {
-            spec.get(name).invalid("requires indexed completion mode");
+            let field = spec.get(name);
+            let detail = "requires indexed completion mode";
+            match name {
+                "successPolicy" => {
+                    field.invalid_struct("batch.v1.SuccessPolicy", field.value, detail)
+                }
+                _ => field.invalid(detail),
+            }
         }
     }
     spec.get("podReplacementPolicy").one_of(if spec.get("podFailurePolicy").is_set() {
@@ -90,46 +97,62 @@ pub(super) fn job(job: &Cursor<'_>, old: Option<&Value>) {
     job_spec(spec);
     selector.clone().required().inspect(Cursor::selector);
     workloads::selects_template(spec);
-    if spec.value["manualSelector"] != true && !selector.value.is_null() {
-        generated_selector(job, old);
-    }
-    let Some(old) = old else { return };
-    spec.immutable(
-        &old["spec"],
-        &[
-            "selector",
-            "completionMode",
-            "podFailurePolicy",
-            "backoffLimitPerIndex",
-            "managedBy",
-            "successPolicy",
-        ],
-    );
-    if spec.get("completionMode").text() != "Indexed" {
-        spec.immutable(&old["spec"], &["completions"]);
-    }
-
-    // A queue controller may steer a suspended job that has never started.
-    let may_steer = old["spec"]["suspend"] == true && old["status"]["startTime"].is_null();
-    let template = spec.get("template");
-    if !may_steer || fixed_parts(template.value) != fixed_parts(&old["spec"]["template"]) {
-        spec.immutable(&old["spec"], &["template"]);
+    indexed_job::host_names(job);
+    if let Some(old) = old {
+        update(spec, old);
+    } else if spec.value["manualSelector"] != true && !selector.value.is_null() {
+        generated_selector(job);
     }
 }
 
-/// Checks that a Job selects only its own pods, by the labels that the server gave them.
-fn generated_selector(job: &Cursor<'_>, old: Option<&Value>) {
+fn update(spec: &Cursor<'_>, old: &Value) {
+    let before = &old["spec"];
+    spec.immutable(before, &["completionMode", "backoffLimitPerIndex", "managedBy"]);
+    for (name, type_name) in [
+        ("selector", workloads::SELECTOR),
+        ("podFailurePolicy", "batch.v1.PodFailurePolicy"),
+        ("successPolicy", "batch.v1.SuccessPolicy"),
+    ] {
+        spec.get(name).immutable_struct(type_name, &before[name]);
+    }
+
+    let completions = spec.get("completions");
+    let is_resized = completions.is_set() && *completions.value != before["completions"];
+    if spec.get("completionMode").text() != "Indexed" {
+        spec.immutable(before, &["completions"]);
+    } else if is_resized && completions.int() != spec.get("parallelism").int() {
+        completions.invalid("can only be modified in tandem with spec.parallelism");
+    }
+
+    let pod = spec.get("template.spec");
+    if !is_at_rest(&spec.with_value(old)) {
+        spec.get("template").immutable_struct("core.v1.PodTemplateSpec", &before["template"]);
+    } else if fixed_parts(pod.value) != fixed_parts(&before["template"]["spec"]) {
+        pod.invalid_struct("core.v1.PodSpec", pod.value, "field is immutable");
+    }
+}
+
+/// Returns whether a Job is suspended and has no pods, so that a queue controller may place and
+/// size its next ones. One that has run must first have been seen as suspended by its controller.
+fn is_at_rest(job: &Cursor<'_>) -> bool {
+    let status = job.get("status");
+    let has_stopped = (status.get("conditions").items())
+        .any(|own| own.value["type"] == "Suspended" && own.value["status"] == "True");
+    job.value["spec"]["suspend"] == true
+        && (has_stopped || !status.get("startTime").is_set())
+        && status.get("active").int() == 0
+}
+
+/// Checks that a new Job selects only its own pods, by the labels that the server gave them.
+fn generated_selector(job: &Cursor<'_>) {
     let name = job.get("metadata.name").value;
     let uid = job.get("metadata.uid").value;
-    let mut generated = json!({"job-name": name, "controller-uid": uid});
-
-    // A Job from before Kubernetes 1.27 lacks these.
-    let prefixed =
-        [("batch.kubernetes.io/job-name", name), ("batch.kubernetes.io/controller-uid", uid)];
-    let old_labels = old.map(|old| &old["spec"]["template"]["metadata"]["labels"]);
-    if old_labels.is_none_or(|labels| prefixed.iter().all(|(key, _)| labels.get(key).is_some())) {
-        prefixed.into_iter().for_each(|(key, value)| generated[key] = value.clone());
-    }
+    let generated = json!({
+        "job-name": name,
+        "controller-uid": uid,
+        "batch.kubernetes.io/job-name": name,
+        "batch.kubernetes.io/controller-uid": uid,
+    });
 
     let labels = job.get("spec.template.metadata.labels");
     for (key, expected) in generated.as_object().into_iter().flatten() {
@@ -144,21 +167,27 @@ fn generated_selector(job: &Cursor<'_>, old: Option<&Value>) {
 
     let selector = job.get("spec.selector");
     if LabelSelector::from_json(selector.value).is_ok_and(|own| !own.matches_json(&generated)) {
-        selector.invalid("`selector` not auto-generated");
+        selector.invalid_struct(
+            workloads::SELECTOR,
+            selector.value,
+            "`selector` not auto-generated",
+        );
     }
 }
 
-/// Returns a pod template without its labels, annotations and scheduling directives.
-fn fixed_parts(template: &Value) -> Value {
-    let mut template = template.clone();
-    for name in ["labels", "annotations"] {
-        template["metadata"][name] = Value::Null;
-    }
+/// Returns a pod's spec without its scheduling directives and its containers' resources.
+fn fixed_parts(pod: &Value) -> Value {
+    let mut pod = pod.clone();
     for name in ["nodeSelector", "tolerations", "schedulingGates"] {
-        template["spec"][name] = Value::Null;
+        pod[name] = Value::Null;
     }
-    template["spec"]["affinity"]["nodeAffinity"] = Value::Null;
-    template
+    pod["affinity"]["nodeAffinity"] = Value::Null;
+    for list in ["containers", "initContainers"] {
+        for container in pod[list].as_array_mut().into_iter().flatten() {
+            container["resources"] = Value::Null;
+        }
+    }
+    pod
 }
 
 pub(super) fn cron_job(cron_job: &Cursor<'_>, old: Option<&Value>) {

@@ -8,6 +8,9 @@ use super::container::port_or_name;
 use super::cursor::Cursor;
 use crate::names;
 
+/// The lists of rules in a NetworkPolicy, each with the field that holds a rule's peers.
+const DIRECTIONS: [(&str, &str); 2] = [("ingress", "from"), ("egress", "to")];
+
 fn host_pattern(host: &str) -> Vec<String> {
     const WILDCARD: &str = r"a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character (e.g. '*.example.com', regex used for validation is '\*\.[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
     let messages = names::dns_subdomain(host.strip_prefix("*.").unwrap_or(host));
@@ -76,7 +79,7 @@ fn backend(backend: &Cursor<'_>) {
         [] => fail("resource or service backend is required"),
         ["resource"] => backend.get("resource").require_all(&["kind", "name"]),
         ["service"] => {
-            backend.get("service.name").required_name(names::dns_1035_label);
+            backend.get("service.name").required_name(names::dns_label);
             let port = backend.get("service.port");
             match port.set_fields(&[])[..] {
                 [] => backend.missing("port name or number is required"),
@@ -107,12 +110,15 @@ pub(super) fn ingress_class(spec: &Cursor<'_>, old: Option<&Value>) {
     old.inspect(|old| spec.immutable(&old["spec"], &["controller"]));
 }
 
-pub(super) fn network_policy(spec: &Cursor<'_>) {
+pub(super) fn network_policy(spec: &Cursor<'_>, old: Option<&Value>) {
+    let old = spec.with_value(old.map_or(&Value::Null, |old| &old["spec"]));
+    let stored = ranges(&old);
+
     spec.get("podSelector").selector();
-    for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
+    for (direction, peers) in DIRECTIONS {
         for rule in spec.get(direction).items() {
             rule.get("ports").items().for_each(|port| policy_port(&port));
-            rule.get(peers).items().for_each(|peer| policy_peer(&peer));
+            rule.get(peers).items().for_each(|peer| policy_peer(&peer, &stored));
         }
     }
     let types = spec.get("policyTypes");
@@ -130,28 +136,114 @@ fn policy_port(port: &Cursor<'_>) {
         Value::Null => end.invalid("may not be specified when `port` is not specified"),
         Value::String(_) => end.invalid("may not be specified when `port` is non-numeric"),
         start if Some(end.int()) < start.as_i64() => {
-            end.invalid_as(start.clone(), "must be greater than or equal to `port`")
+            end.invalid("must be greater than or equal to `port`");
+            end.port();
         }
         _ => end.port(),
     }
 }
 
-fn policy_peer(peer: &Cursor<'_>) {
+fn policy_peer(peer: &Cursor<'_>, stored: &[&str]) {
     peer.get("podSelector").selector();
     peer.get("namespaceSelector").selector();
-    peer.find("ipBlock").inspect(|block| block.get("cidr").required_name(cidr));
-    for range in peer.get("ipBlock.except").items() {
-        range.check(cidr);
-        if addresses::is_strict_subset(range.text(), peer.get("ipBlock.cidr").text()) == Some(false)
-        {
-            range.invalid("must be a strict subset of `cidr`");
-        }
-    }
+    peer.find("ipBlock").inspect(|block| ip_block(block, stored));
     match peer.set_fields(&[]).len() {
         0 => peer.missing("must specify a peer"),
         2.. if peer.get("ipBlock").is_set() => {
             peer.forbidden("may not specify both ipBlock and another peer")
         }
         _ => {}
+    }
+}
+
+/// Checks a block. An update may keep the `stored` ranges, in any rule, even if they are ambiguous.
+fn ip_block(block: &Cursor<'_>, stored: &[&str]) {
+    let check_form = |range: &Cursor<'_>| {
+        if !stored.contains(&range.text()) {
+            range.check(cidr);
+        }
+    };
+    let Some(outer) = block.get("cidr").required() else { return };
+    check_form(&outer);
+    if !addresses::is_cidr(outer.text()) {
+        return;
+    }
+
+    for range in block.get("except").items() {
+        check_form(&range);
+        if addresses::is_strict_subset(range.text(), outer.text()) == Some(false) {
+            range.invalid("must be a strict subset of `cidr`");
+        }
+    }
+}
+
+/// Returns every range that a NetworkPolicy's spec names.
+fn ranges<'a>(spec: &Cursor<'a>) -> Vec<&'a str> {
+    let mut all = Vec::new();
+    for (direction, peers) in DIRECTIONS {
+        for peer in spec.get(direction).items().flat_map(|rule| rule.get(peers).items()) {
+            all.extend(peer.get("ipBlock.cidr").value.as_str());
+            all.extend(peer.get("ipBlock.except").items().map(|range| range.text()));
+        }
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use crate::Resource;
+
+    /// A real server cannot be given such an object, so no differential case shows this.
+    #[test]
+    fn an_update_may_move_an_ambiguous_address_but_not_add_one() {
+        for (api_version, kind, subresource, template, [valid, kept, added]) in [
+            (
+                "networking.k8s.io/v1",
+                "NetworkPolicy",
+                "",
+                "spec: {egress: [{to: [{ipBlock: {cidr: 0.0.0.0/0, except: [LIST]}}]}]}",
+                ["9.0.0.0/8", "10.0.0.1/8", "11.0.0.1/8"],
+            ),
+            (
+                "v1",
+                "Service",
+                "",
+                "spec: {type: LoadBalancer, ports: [{port: 1}], loadBalancerSourceRanges: [LIST]}",
+                ["9.0.0.0/8", "' 10.0.0.1/8'", "11.0.0.1/8"],
+            ),
+            (
+                "v1",
+                "Service",
+                "",
+                "spec: {ports: [{port: 1}], externalIPs: [LIST]}",
+                ["192.0.2.1", "192.0.2.02", "192.0.2.03"],
+            ),
+            (
+                "networking.k8s.io/v1",
+                "Ingress",
+                "status",
+                "status: {loadBalancer: {ingress: [LIST]}}",
+                ["{ip: 192.0.2.1}", "{ip: 192.0.2.02}", "{ip: 192.0.2.03}"],
+            ),
+        ] {
+            let resource = Resource::of_kind(api_version, kind).expect("built in");
+            let object = |list: &str| {
+                let content = template.replace("LIST", list);
+                let yaml = format!("{{metadata: {{name: a, namespace: b}}, {content}}}");
+                let mut object: Value = isopod_yaml::from_str(&yaml).expect("valid YAML");
+                resource.renormalize(&mut object);
+                resource.set_defaults(&mut object);
+                object
+            };
+            let stored = object(kept);
+            let prepend = |first: &str| {
+                resource.validate(subresource, &object(&format!("{first}, {kept}")), Some(&stored))
+            };
+
+            assert_eq!(prepend(valid), [], "{template}");
+            assert_eq!(prepend(added).len(), 1, "{template}");
+        }
     }
 }

@@ -10,7 +10,7 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 pub(super) fn role(role: &Cursor<'_>, namespaced: bool) {
     for rule in role.get("rules").items() {
         let need = |name: &str, detail: &str| rule.get(name).need(detail);
-        need("verbs", "verbs must contain at least one value");
+        need("verbs", "");
         let Some(urls) = rule.find("nonResourceURLs") else {
             need("apiGroups", "resource rules must supply at least one api group");
             need("resources", "resource rules must supply at least one resource");
@@ -57,7 +57,5 @@ pub(super) fn binding(binding: &Cursor<'_>, namespaced: bool, old: Option<&Value
             _ => supported(subject.get("kind"), &["ServiceAccount", "User", "Group"]),
         }
     }
-    if old.is_some_and(|old| old["roleRef"] != *role.value) {
-        role.invalid("cannot change roleRef");
-    }
+    old.inspect(|old| role.immutable_struct("rbac.v1.RoleRef", &old["roleRef"]));
 }

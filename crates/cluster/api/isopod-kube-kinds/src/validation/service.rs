@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::addresses::{self, routable_ip};
 use super::container::{PROTOCOLS, port_or_name};
@@ -43,7 +43,8 @@ pub(super) fn service(spec: &Cursor<'_>, old: Option<&Value>) {
             node_port.report([node_port.path.duplicate(node_port.int())]);
         }
         if !numbers.insert((port.get("port").int(), port.get("protocol").text())) {
-            port.report([port.path.duplicate(port.value.clone())]);
+            let key = json!({"port": port.value["port"], "protocol": port.value["protocol"]});
+            port.report_struct("core.v1.ServicePort", port.path.duplicate(key));
         }
     }
     spec.get("selector").labels();
@@ -51,10 +52,22 @@ pub(super) fn service(spec: &Cursor<'_>, old: Option<&Value>) {
     spec.find("sessionAffinityConfig.clientIP.timeoutSeconds").inspect(|seconds| {
         seconds.within(1..=86_400, "must be greater than 0 and less than 86400")
     });
-    spec.get("externalIPs").items().for_each(|address| address.check(routable_ip));
+    for address in spec.get("externalIPs").items() {
+        let is_kept = is_stored(old, "externalIPs", address.text());
+        if is_kept || address.passes(|| address.check(addresses::ip)) {
+            address.check(routable_ip);
+        }
+    }
     spec.get("type").one_of("ClusterIP ExternalName LoadBalancer NodePort");
     traffic_policies(spec, old);
     load_balancer(spec, old);
+}
+
+/// Returns whether a list of the stored spec has an address or a range. An update may keep it, at
+/// any index, in a form that is refused in new ones.
+fn is_stored(old: Option<&Value>, list: &str, text: &str) -> bool {
+    let stored = old.and_then(|old| old["spec"][list].as_array());
+    stored.into_iter().flatten().filter_map(Value::as_str).any(|own| own.trim() == text)
 }
 
 /// Checks the fields that the ports of Services and of Endpoints share.
@@ -118,7 +131,12 @@ fn load_balancer(spec: &Cursor<'_>, old: Option<&Value>) {
     let ranges =
         spec.get("loadBalancerSourceRanges").moved(spec.path.child("LoadBalancerSourceRanges"));
     let class = spec.get("loadBalancerClass");
-    ranges.items().for_each(|range| range.check(|text| addresses::cidr(text.trim())));
+    for range in ranges.items() {
+        let text = range.text().trim();
+        if !is_stored(old, "loadBalancerSourceRanges", text) {
+            addresses::cidr(text).iter().for_each(|message| range.invalid_as(text, message));
+        }
+    }
     if spec.get("type").text() != "LoadBalancer" {
         for field in [ranges, class, spec.get("allocateLoadBalancerNodePorts")]
             .iter()
@@ -143,10 +161,8 @@ pub(super) fn endpoints(endpoints: &Cursor<'_>) {
         }
         for address in lists.iter().flat_map(Cursor::items) {
             let ip = address.get("ip");
+            ip.check(addresses::ip);
             ip.check(routable_ip);
-            if addresses::parse(ip.text()).is_none() {
-                ip.invalid("must be a valid IP address");
-            }
             address.get("hostname").name(names::dns_label);
             address.get("nodeName").name(names::dns_subdomain);
         }
@@ -158,11 +174,16 @@ pub(super) fn endpoint_slice(slice: &Cursor<'_>, old: Option<&Value>) {
     let family = slice.get("addressType").text();
     slice.get("addressType").required().inspect(|family| family.one_of("FQDN IPv4 IPv6"));
     slice.get("endpoints").at_most(1000);
-    for endpoint in slice.get("endpoints").items() {
+    let has_changed = old.is_none_or(|old| old["endpoints"] != slice.value["endpoints"]);
+    for endpoint in slice.get("endpoints").items().filter(|_| has_changed) {
         let list = endpoint.get("addresses");
-        list.need("must contain at least 1 address");
+        list.need("");
         list.at_most(100);
         for address in list.items().filter(|_| ["IPv4", "IPv6"].contains(&family)) {
+            let form = if family == "IPv4" { addresses::ip } else { addresses::canonical_ip };
+            if !address.passes(|| address.check(form)) {
+                continue;
+            }
             address.check(routable_ip);
             if addresses::parse(address.text()).is_some_and(|ip| ip.is_ipv4() != (family == "IPv4"))
             {
@@ -186,5 +207,5 @@ pub(super) fn endpoint_slice(slice: &Cursor<'_>, old: Option<&Value>) {
         port.get("protocol").one_of(PROTOCOLS);
         port.get("appProtocol").name(names::qualified_name);
     }
-    old.inspect(|old| slice.immutable(old, &["addressType"]));
+    old.inspect(|old| slice.frozen(old, &["addressType"]));
 }

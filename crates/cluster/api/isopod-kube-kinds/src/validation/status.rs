@@ -3,7 +3,9 @@
 use serde_json::Value;
 
 use super::cursor::Cursor;
-use super::{addresses, certificates, devices};
+use super::{
+    addresses, certificates, cluster, conditions, csi, devices, migration, pod, pod_certificate,
+};
 use crate::names;
 
 pub(super) fn validate(kind: &str, subresource: &str, object: &Cursor<'_>, old: &Value) {
@@ -14,14 +16,16 @@ pub(super) fn validate(kind: &str, subresource: &str, object: &Cursor<'_>, old: 
             counters();
             replicas(&status, kind);
         }
-        "DaemonSet" | "Job" | "PodDisruptionBudget" | "HorizontalPodAutoscaler" => counters(),
-        "Pod" => {
-            for entry in ["podIPs", "hostIPs"].iter().flat_map(|list| status.get(list).items()) {
-                entry.get("ip").moved(entry.path.clone()).check(addresses::ip);
+        "DaemonSet" | "Job" | "PodDisruptionBudget" => counters(),
+        "HorizontalPodAutoscaler" => {
+            counters();
+            for condition in status.get("conditions").items() {
+                condition.get("observedGeneration").non_negative();
             }
-            status.get("nominatedNodeName").name(names::dns_subdomain);
-            status.immutable(&old["status"], &["qosClass"]);
         }
+        "Node" => cluster::declared_features(&status),
+        "VolumeAttachment" => csi::attachment_status(&status),
+        "Pod" => pod::status(object, old),
         "Service" | "Ingress" => {
             let entries = status.get("loadBalancer.ingress");
             if kind == "Service"
@@ -30,7 +34,7 @@ pub(super) fn validate(kind: &str, subresource: &str, object: &Cursor<'_>, old: 
             {
                 return entries.forbidden("may only be used when `spec.type` is 'LoadBalancer'");
             }
-            entries.items().for_each(|entry| load_balancer(&entry));
+            entries.items().for_each(|entry| load_balancer(&entry, &old["status"]));
         }
         "Namespace" => {
             let phase = status.get("phase").moved(status.path.child("Phase"));
@@ -44,6 +48,10 @@ pub(super) fn validate(kind: &str, subresource: &str, object: &Cursor<'_>, old: 
             }
         }
         "ResourceClaim" => devices::claim_status(object, &old["status"]),
+        "DeviceTaintRule" => devices::rule_status(&status),
+        "PodCertificateRequest" => pod_certificate::status(object, &old["status"]),
+        "StorageVersionMigration" => migration::status(&status, &old["status"]),
+        "ValidatingAdmissionPolicy" => conditions::validate(&status.get("conditions")),
         "APIService" => {
             for condition in status.get("conditions").items() {
                 condition.get("status").required_one_of("True False Unknown");
@@ -52,6 +60,11 @@ pub(super) fn validate(kind: &str, subresource: &str, object: &Cursor<'_>, old: 
         "CertificateSigningRequest" => certificates::status(&status, subresource, &old["status"]),
         _ => {}
     }
+}
+
+/// Returns whether a stored list has an entry's `ip`, which may then keep an ambiguous form.
+fn is_stored(entry: &Cursor<'_>, list: &Value) -> bool {
+    list.as_array().into_iter().flatten().any(|stored| stored["ip"] == entry.value["ip"])
 }
 
 fn replicas(status: &Cursor<'_>, kind: &str) {
@@ -73,9 +86,11 @@ fn replicas(status: &Cursor<'_>, kind: &str) {
     at_most("availableReplicas", "readyReplicas", label);
 }
 
-fn load_balancer(entry: &Cursor<'_>) {
+fn load_balancer(entry: &Cursor<'_>, old_status: &Value) {
     let hostname = entry.get("hostname");
-    entry.get("ip").name(addresses::ip);
+    if !is_stored(entry, &old_status["loadBalancer"]["ingress"]) {
+        entry.get("ip").name(addresses::ip);
+    }
     entry.get("ipMode").one_of("Proxy VIP");
     hostname.name(names::dns_subdomain);
     if addresses::parse(hostname.text()).is_some() {

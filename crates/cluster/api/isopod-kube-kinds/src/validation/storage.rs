@@ -231,12 +231,5 @@ pub(super) fn storage_class(class: &Cursor<'_>, old: Option<&Value>) {
     class.get("reclaimPolicy").one_of("Delete Retain");
     class.get("volumeBindingMode").present_one_of("Immediate WaitForFirstConsumer");
     let Some(old) = old else { return };
-    forbid_updates(class, old, &["parameters", "provisioner", "reclaimPolicy"]);
-    class.immutable(old, &["volumeBindingMode"]);
-}
-
-pub(super) fn forbid_updates(class: &Cursor<'_>, old: &Value, names: &[&str]) {
-    for name in names.iter().filter(|name| class.value[name] != old[name]) {
-        class.get(name).forbidden(&format!("updates to {name} are forbidden."));
-    }
+    class.frozen(old, &["provisioner", "parameters", "reclaimPolicy", "volumeBindingMode"]);
 }

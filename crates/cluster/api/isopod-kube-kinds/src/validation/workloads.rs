@@ -6,6 +6,8 @@ use super::cursor::Cursor;
 use super::{pod, storage};
 use crate::{LabelSelector, names};
 
+pub(super) const SELECTOR: &str = "meta.v1.LabelSelector";
+
 /// Checks the fields that all controllers of long-running pods have.
 fn controller(spec: &Cursor<'_>, kind: &str, old: Option<&Value>) {
     spec.get("replicas").non_negative();
@@ -19,7 +21,8 @@ fn controller(spec: &Cursor<'_>, kind: &str, old: Option<&Value>) {
     }
     selector.selector();
     if kind != "DaemonSet" && LabelSelector::from_json(selector.value).is_err() {
-        selector.invalid(if kind == "StatefulSet" { "" } else { "invalid label selector" });
+        let detail = if kind == "StatefulSet" { "" } else { "invalid label selector" };
+        selector.invalid_struct(SELECTOR, selector.value, detail);
     }
     if *selector.value == json!({}) {
         let noun = kind.replace("ReplicaSet", "Deployment").to_lowercase();
@@ -27,8 +30,7 @@ fn controller(spec: &Cursor<'_>, kind: &str, old: Option<&Value>) {
     }
     selects_template(spec);
     long_running_template(spec, &kind.replace("Deployment", "ReplicaSet"));
-    old.filter(|_| kind != "StatefulSet")
-        .inspect(|old| spec.immutable(&old["spec"], &["selector"]));
+    old.inspect(|old| selector.immutable_struct(SELECTOR, &old["spec"]["selector"]));
 }
 
 /// Checks that a structured selector matches the labels of the pod template.
@@ -92,14 +94,17 @@ fn count_or_percent(field: &Cursor<'_>, at_most_all: bool) -> i64 {
     }
     let digits =
         field.text().strip_suffix('%').filter(|digits| digits.bytes().all(|b| b.is_ascii_digit()));
-    match digits.and_then(|digits| digits.parse().ok()) {
-        Some(percent) if percent > 100 && at_most_all => field.invalid("must not be greater than 100%"),
-        Some(percent) => return percent,
-        None => field.invalid(
+    let Some(percent) = digits.and_then(|digits| digits.parse().ok()) else {
+        field.invalid(
             "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')",
-        ),
+        );
+        // Kubernetes goes on with the text as a count, or else with 0.
+        return field.text().parse().unwrap_or(0);
+    };
+    if percent > 100 && at_most_all {
+        field.invalid("must not be greater than 100%");
     }
-    1
+    percent
 }
 
 pub(super) fn deployment(spec: &Cursor<'_>, old: Option<&Value>) {
@@ -116,9 +121,11 @@ pub(super) fn deployment(spec: &Cursor<'_>, old: Option<&Value>) {
                 rolling.get("maxUnavailable").invalid("may not be 0 when `maxSurge` is 0");
             }
         }
-        _ => strategy.report([strategy
-            .path
-            .not_supported(strategy.value.clone(), &["Recreate", "RollingUpdate"])]),
+        _ => {
+            let kinds = ["Recreate", "RollingUpdate"];
+            let error = strategy.path.not_supported(strategy.value.clone(), &kinds);
+            strategy.report_struct("apps.v1.DeploymentStrategy", error);
+        }
     }
     let deadline = spec.get("progressDeadlineSeconds");
     deadline.non_negative();
@@ -136,7 +143,8 @@ pub(super) fn daemon_set(spec: &Cursor<'_>, old: Option<&Value>) {
     let strategy = spec.get("updateStrategy");
     let kinds = ["RollingUpdate", "OnDelete"];
     if !kinds.contains(&strategy.get("type").text()) {
-        strategy.report([strategy.path.not_supported(strategy.value.clone(), &kinds)]);
+        let error = strategy.path.not_supported(strategy.value.clone(), &kinds);
+        strategy.report_struct("apps.v1.DaemonSetUpdateStrategy", error);
     }
     if let Some(rolling) = spec
         .find("updateStrategy.rollingUpdate")
@@ -146,8 +154,8 @@ pub(super) fn daemon_set(spec: &Cursor<'_>, old: Option<&Value>) {
         let surge = rolling.get("maxSurge");
         match (count_or_percent(&unavailable, true), count_or_percent(&surge, true)) {
             (0, 0) => unavailable.missing("cannot be 0 when maxSurge is 0"),
-            (1.., 1..) => surge.invalid("may not be set when maxUnavailable is non-zero"),
-            _ => {}
+            (0, _) | (_, 0) => {}
+            _ => surge.invalid("may not be set when maxUnavailable is non-zero"),
         }
     }
 }
@@ -157,31 +165,52 @@ pub(super) fn stateful_set(spec: &Cursor<'_>, old: Option<&Value>) {
     if !["OrderedReady", "Parallel"].contains(&policy.text()) {
         policy.invalid("must be 'OrderedReady' or 'Parallel'");
     }
-    if !["RollingUpdate", "OnDelete"].contains(&spec.get("updateStrategy.type").text()) {
-        spec.get("updateStrategy").invalid("must be 'RollingUpdate' or 'OnDelete'");
-    }
-    let rolling = spec.get("updateStrategy.rollingUpdate");
-    if rolling.is_set() && spec.get("updateStrategy.type").text() == "OnDelete" {
-        rolling.invalid("only allowed for updateStrategy 'RollingUpdate'");
-    }
-    rolling.get("partition").non_negative();
+    stateful_strategy(&spec.get("updateStrategy"));
     spec.get("ordinals.start").non_negative();
     for name in ["whenDeleted", "whenScaled"] {
         spec.get("persistentVolumeClaimRetentionPolicy").get(name).one_of("Retain Delete");
     }
-    spec.get("serviceName").name(names::dns_label);
+    if old.is_none() {
+        spec.get("serviceName").name(names::dns_label);
+    }
     spec.get("volumeClaimTemplates")
         .items()
         .filter(|_| old.is_none())
         .for_each(|claim| storage::claim(&claim.get("spec"), None));
     controller(spec, "StatefulSet", old);
-    let fixed = ["selector", "serviceName", "volumeClaimTemplates", "podManagementPolicy"];
-    if old.is_some_and(|old| fixed.iter().any(|name| spec.value[name] != old["spec"][name])) {
-        spec.forbidden(
-            "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', \
-             'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and \
-             'minReadySeconds' are forbidden",
-        );
+
+    let Some(old) = old.map(|old| &old["spec"]) else { return };
+    spec.get("volumeClaimTemplates")
+        .immutable_struct("core.v1.PersistentVolumeClaim", &old["volumeClaimTemplates"]);
+    for name in ["serviceName", "podManagementPolicy"] {
+        if spec.value[name] != old[name] {
+            spec.get(name).invalid("field is immutable");
+        }
+    }
+}
+
+fn stateful_strategy(strategy: &Cursor<'_>) {
+    let rolling = strategy.get("rollingUpdate");
+    match strategy.get("type").text() {
+        "RollingUpdate" => {
+            rolling.get("partition").non_negative();
+            let unavailable = rolling.get("maxUnavailable");
+            if !unavailable.value.is_null() && count_or_percent(&unavailable, true) == 0 {
+                unavailable.invalid("cannot be 0");
+            }
+        }
+        "OnDelete" if rolling.is_set() => rolling.invalid_struct(
+            "apps.v1.RollingUpdateStatefulSetStrategy",
+            rolling.value,
+            "only allowed for updateStrategy 'RollingUpdate'",
+        ),
+        "OnDelete" => {}
+        // That includes `Recreate`, whose feature gate is off.
+        _ => strategy.invalid_struct(
+            "apps.v1.StatefulSetUpdateStrategy",
+            strategy.value,
+            "must be 'RollingUpdate' or 'OnDelete'",
+        ),
     }
 }
 
@@ -206,7 +235,8 @@ pub(super) fn revision(revision: &Cursor<'_>, old: Option<&Value>) {
 
 pub(super) fn disruption_budget(spec: &Cursor<'_>) {
     if spec.get("minAvailable").is_set() && spec.get("maxUnavailable").is_set() {
-        spec.invalid("minAvailable and maxUnavailable cannot be both set");
+        let detail = "minAvailable and maxUnavailable cannot be both set";
+        spec.invalid_struct("policy.v1.PodDisruptionBudgetSpec", spec.value, detail);
     }
     count_or_percent(&spec.get("minAvailable"), true);
     count_or_percent(&spec.get("maxUnavailable"), true);
