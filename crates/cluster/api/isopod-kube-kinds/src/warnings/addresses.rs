@@ -5,8 +5,6 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use super::Place;
 use crate::validation::parse_address;
 
-const LATER_INVALID: &str = "will be considered invalid in a future Kubernetes release";
-
 /// Returns the address in its standard form, and whether the text has leading zeros or maps IPv4.
 fn standard(text: &str) -> Option<(IpAddr, bool)> {
     let address = parse_address(text)?.to_canonical();
@@ -18,7 +16,7 @@ pub(super) fn ip(Place(path, value): &Place<'_>) -> Option<String> {
     let (address, is_odd) = standard(text)?;
     if is_odd {
         return Some(format!(
-            "{path}: non-standard IP address {value} {LATER_INVALID}: use \"{address}\""
+            "{path}: non-standard IP address {value} is invalid: use \"{address}\""
         ));
     }
     (address.to_string() != text).then(|| {
@@ -29,7 +27,7 @@ pub(super) fn ip(Place(path, value): &Place<'_>) -> Option<String> {
 }
 
 pub(super) fn cidr(Place(path, value): &Place<'_>) -> Option<String> {
-    let (text, length) = value.as_str()?.trim().split_once('/')?;
+    let (text, length) = value.as_str()?.split_once('/')?;
     let length: u32 = length.parse().ok()?;
     let (address, is_odd) = standard(text)?;
     let (network, bits) = match address {
@@ -48,7 +46,7 @@ pub(super) fn cidr(Place(path, value): &Place<'_>) -> Option<String> {
             "CIDR value {value} is ambiguous in this context (should be \"{network}/{length}\" or \"{address}/{bits}\"?)"
         )
     } else if is_odd {
-        format!("non-standard CIDR value {value} {LATER_INVALID}: use \"{network}/{length}\"")
+        format!("non-standard CIDR value {value} is invalid: use \"{network}/{length}\"")
     } else if address.to_string() != text {
         format!(
             "IPv6 CIDR value {value} should be in RFC 5952 canonical format (\"{network}/{length}\")"

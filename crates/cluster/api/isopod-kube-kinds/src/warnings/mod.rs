@@ -2,7 +2,9 @@
 //! their author meant.
 
 mod addresses;
+mod admission;
 mod pod;
+mod service;
 mod workloads;
 
 use base64::Engine;
@@ -110,7 +112,12 @@ impl Resource {
         let spec = &new["spec"];
         let mut out = workloads::warnings(self.kind, new, old);
         match self.kind {
-            "Service" => service(&root, &mut out),
+            "Service" => service::warn(&root, &mut out),
+            "CSIDriver" => out.extend(driver_tokens(spec, old)),
+            "ResourceQuota" if old.is_none() => {
+                let resources = ["cpu", "memory", "storage", "ephemeral-storage"];
+                out.extend(resources.iter().filter_map(|name| quota(&spec["hard"], name)));
+            }
             "Secret" if new["type"] == "kubernetes.io/tls" => out.extend(key_pair(&new["data"])),
             "ServiceAccount" if old.is_none_or(|old| old.annotation(MOUNTABLE.0).is_none()) => {
                 out.extend(root.annotation(MOUNTABLE.0, MOUNTABLE.1));
@@ -176,6 +183,13 @@ impl Resource {
             {
                 out.push("annotation \"kubernetes.io/ingress.class\" is deprecated, please use 'spec.ingressClassName' instead".into());
             }
+            "ResourceSlice" if spec["driver"].text().contains(char::is_uppercase) => {
+                out.push(format!(
+                    "spec.driver: driver names should be lowercase; {} contains uppercase characters",
+                    spec["driver"]
+                ));
+            }
+            _ if self.group == "admissionregistration.k8s.io" => admission::warn(&root, &mut out),
             _ => {}
         }
         out
@@ -197,39 +211,28 @@ impl Resource {
     }
 }
 
-fn service(service: &Place<'_>, out: &mut Vec<String>) {
-    if service.1.annotation("service.kubernetes.io/topology-aware-hints").is_some() {
-        out.push("annotation service.kubernetes.io/topology-aware-hints is deprecated, please use service.kubernetes.io/topology-mode instead".into());
-    }
-    for path in ["spec.externalIPs.*", "spec.loadBalancerIP"] {
-        out.extend(service.all(path).iter().filter_map(addresses::ip));
-    }
-    out.extend(service.all("spec.loadBalancerSourceRanges.*").iter().filter_map(addresses::cidr));
+/// Warns of a driver that newly asks for tokens and would get them among a volume's attributes.
+fn driver_tokens(spec: &Value, old: Option<&Value>) -> Option<String> {
+    let requests = spec.get("tokenRequests")?;
+    let is_new = old.is_none_or(|old| old["spec"]["tokenRequests"] != *requests);
+    let advice = "spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set \
+                  to true to prevent possible logging of tokens in volume attributes";
+    (is_new && spec["serviceAccountTokenInSecrets"].is_null()).then(|| advice.to_owned())
+}
 
-    let spec = &service.1["spec"];
-    let is_headless = spec["clusterIP"] == "None";
-    let is_alias = spec["type"] == "ExternalName";
-    let has = |field: &str| !spec[field].is_null();
-    let checks = [
-        (
-            is_headless && has("loadBalancerIP"),
-            "spec.loadBalancerIP is ignored for headless services",
-        ),
-        (is_headless && has("externalIPs"), "spec.externalIPs is ignored for headless services"),
-        (
-            is_headless && spec["sessionAffinity"] == "ClientIP",
-            "spec.SessionAffinity is ignored for headless services",
-        ),
-        (
-            is_alias && has("externalIPs"),
-            "spec.externalIPs is ignored when spec.type is \"ExternalName\"",
-        ),
-        (
-            !is_alias && has("externalName"),
-            "spec.externalName is ignored when spec.type is not \"ExternalName\"",
-        ),
-    ];
-    out.extend(checks.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()));
+/// Warns of a quota that allows more requests of a resource than limits.
+fn quota(hard: &Value, resource: &str) -> Option<String> {
+    let mut name = format!("requests.{resource}");
+    if hard[&name].is_null() && ["cpu", "memory"].contains(&resource) {
+        resource.clone_into(&mut name);
+    }
+    let request = hard[&name].as_str()?;
+    let limit = hard[format!("limits.{resource}")].as_str()?;
+
+    let exceeds = request.parse::<Quantity>().ok()? > limit.parse::<Quantity>().ok()?;
+    exceeds.then(|| {
+        format!("ResourceQuota {name} ({request}) should be less than limits.{resource} ({limit})")
+    })
 }
 
 fn deprecated_label(label: &str) -> Option<String> {
@@ -312,7 +315,7 @@ mod tests {
         }
     }
 
-    /// The expected texts are the starts of kube-apiserver 1.34's.
+    /// The expected texts are the starts of kube-apiserver's.
     #[test]
     fn warnings_come_in_upstreams_order() {
         for (api_version, kind, yaml, expected) in [
@@ -385,6 +388,41 @@ mod tests {
                 "{spec: {completionMode: Indexed, completions: 100001, parallelism: 10001}}",
                 &["spec: In Indexed Jobs"],
             ),
+            (
+                "v1",
+                "Service",
+                "{spec: {externalIPs: [192.0.2.1], loadBalancerIP: 192.0.2.02, trafficDistribution: PreferClose}}",
+                &[
+                    "spec.externalIPs is deprecated",
+                    r#"spec.loadBalancerIP: non-standard IP address "192.0.2.02" is invalid"#,
+                    "spec.trafficDistribution:",
+                ],
+            ),
+            (
+                "v1",
+                "Service",
+                "{spec: {clusterIP: None, externalIPs: [192.0.2.1]}}",
+                &["spec.externalIPs is ignored"],
+            ),
+            (
+                "v1",
+                "ResourceQuota",
+                "{spec: {hard: {cpu: '1', limits.cpu: 500m, requests.memory: 1Gi, limits.memory: 1Gi}}}",
+                &["ResourceQuota cpu (1) should be less than limits.cpu (500m)"],
+            ),
+            (
+                "storage.k8s.io/v1",
+                "CSIDriver",
+                "{spec: {tokenRequests: [{audience: a}]}}",
+                &["spec.serviceAccountTokenInSecrets is unset"],
+            ),
+            (
+                "admissionregistration.k8s.io/v1",
+                "MutatingWebhookConfiguration",
+                "{webhooks: [{rules: [{apiGroups: [a, authentication.k8s.io], resources: [b, tokenreviews]}]}]}",
+                &["webhooks[0].rules[0]: tokenreviews.authentication.k8s.io is excluded"],
+            ),
+            ("resource.k8s.io/v1", "ResourceSlice", "{spec: {driver: A.b}}", &["spec.driver:"]),
             ("v1", "PersistentVolume", "{spec: {flocker: {datasetName: d}}}", &[]),
             ("v1", "Secret", "{type: kubernetes.io/tls}", &["tls: failed to find any PEM data in cert"]),
         ] {
