@@ -138,6 +138,15 @@ pub(super) fn node_roles(node: &Value, _: i64) -> String {
     or(join(roles.into_iter().map(str::to_owned)), NONE)
 }
 
+pub(super) fn node_kernel(node: &Value, _: i64) -> String {
+    let info = &node["status"]["nodeInfo"];
+    let version = or(text(&info["kernelVersion"]), "<unknown>");
+    match text(&info["architecture"]).as_str() {
+        "" => version,
+        architecture => format!("{version} ({architecture})"),
+    }
+}
+
 pub(super) fn node_address(node: &Value, kind: &str) -> String {
     let found = list(&node["status"]["addresses"]).iter().find(|address| address["type"] == kind);
     found.map_or(NONE.to_owned(), |address| text(&address["address"]))

@@ -2,16 +2,16 @@
 
 use serde_json::Value;
 
-use super::cells::Cell::{Computed, Count, Flag, Json, Number, Text};
+use super::cells::Cell::{Age, Computed, Count, Flag, Json, Number, Text};
 use super::cells::{self, NONE, UNSET, join, list, or, reference, text};
+use super::default_class::ingress_class_name;
 use super::kinds::{AGE, Definition, NAME};
 use super::summaries::{self, qualified, quota_usage, subjects};
 
+const CREATED_AT: Definition = ("Created At@", Text("/metadata/creationTimestamp", ""));
+
 pub(super) const KINDS: &[(&str, &[Definition])] = &[
-    (
-        "Role ClusterRole CustomResourceDefinition LimitRange CSIStorageCapacity",
-        &[NAME, ("Created At@", Text("/metadata/creationTimestamp", ""))],
-    ),
+    ("Role ClusterRole LimitRange CSIStorageCapacity", &[NAME, CREATED_AT]),
     (
         "RoleBinding ClusterRoleBinding",
         &[
@@ -61,7 +61,7 @@ pub(super) const KINDS: &[(&str, &[Definition])] = &[
     (
         "IngressClass",
         &[
-            NAME,
+            ("Name", Computed(ingress_class_name)),
             ("Controller", Text("/spec/controller", "")),
             (
                 "Parameters",
@@ -148,7 +148,7 @@ pub(super) const KINDS: &[(&str, &[Definition])] = &[
         ],
     ),
     (
-        "ValidatingAdmissionPolicyBinding",
+        "MutatingAdmissionPolicyBinding ValidatingAdmissionPolicyBinding",
         &[
             NAME,
             ("PolicyName", Text("/spec/policyName", "")),
@@ -205,7 +205,92 @@ pub(super) const KINDS: &[(&str, &[Definition])] = &[
             AGE,
         ],
     ),
+    (
+        "DeviceTaintRule",
+        &[
+            NAME,
+            ("Key", Text("/spec/taint/key", "")),
+            ("Value", Text("/spec/taint/value", "")),
+            ("Effect", Text("/spec/taint/effect", "")),
+            ("TimeAdded", Age("/spec/taint/timeAdded")),
+            AGE,
+        ],
+    ),
+    (
+        "MutatingAdmissionPolicy",
+        &[
+            NAME,
+            ("Mutations#", Count(&["/spec/mutations"])),
+            ("ParamKind", Computed(parameter_kind)),
+            AGE,
+        ],
+    ),
+    ("ClusterTrustBundle", &[NAME, ("SignerName", Text("/spec/signerName", NONE))]),
+    (
+        "PodCertificateRequest",
+        &[
+            NAME,
+            ("PodName", Text("/spec/podName", "")),
+            ("ServiceAccountName", Text("/spec/serviceAccountName", "")),
+            ("NodeName", Text("/spec/nodeName", "")),
+            ("SignerName", Text("/spec/signerName", "")),
+            ("State", Text("/status/conditions/0/type", "Pending")),
+            ("UnverifiedUserAnnotations", Computed(user_annotations)),
+        ],
+    ),
+    (
+        "StorageVersionMigration",
+        &[NAME, ("Resource", Computed(migrated_resource)), ("Status", Computed(migration_status))],
+    ),
+    (
+        "CustomResourceDefinition",
+        &[
+            NAME,
+            ("Scope", Text("/spec/scope", "")),
+            ("Versions", Computed(served_versions)),
+            CREATED_AT,
+            ("+Group", Text("/spec/group", "")),
+            ("+Kind", Text("/spec/names/kind", "")),
+            (
+                "+ShortNames",
+                Computed(|own, _| join(list(&own["spec"]["names"]["shortNames"]).iter().map(text))),
+            ),
+            ("+Established?", Json(|own| (cells::condition(own, "Established") == "True").into())),
+        ],
+    ),
 ];
+
+fn user_annotations(request: &Value, _: i64) -> String {
+    let entries = request["spec"]["unverifiedUserAnnotations"].as_object().into_iter().flatten();
+    let mut pairs = Vec::from_iter(entries.map(|(key, value)| format!("{key}={}", text(value))));
+    pairs.sort();
+    or(pairs.join(","), NONE)
+}
+
+fn migrated_resource(migration: &Value, _: i64) -> String {
+    let own = &migration["spec"]["resource"];
+    match text(&own["group"]).as_str() {
+        "" => text(&own["resource"]),
+        group => format!("{}.{group}", text(&own["resource"])),
+    }
+}
+
+fn migration_status(migration: &Value, _: i64) -> String {
+    let last = list(&migration["status"]["conditions"]).iter().rfind(|own| {
+        own["status"] == "True"
+            && matches!(own["type"].as_str(), Some("Running" | "Failed" | "Succeeded"))
+    });
+    last.map_or("Unknown".to_owned(), |own| text(&own["type"]))
+}
+
+fn served_versions(definition: &Value, _: i64) -> String {
+    let served = list(&definition["spec"]["versions"]).iter().filter(|own| own["served"] == true);
+    let label =
+        |own: &Value| text(&own["name"]) + if own["storage"] == true { "(storage)" } else { "" };
+    let mut labels = Vec::from_iter(served.map(label));
+    labels.sort();
+    labels.join(",")
+}
 
 fn token_audiences(driver: &Value, _: i64) -> String {
     let requests = list(&driver["spec"]["tokenRequests"]);

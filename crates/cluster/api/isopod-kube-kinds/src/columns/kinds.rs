@@ -148,14 +148,13 @@ const KINDS: &[(&str, &[Definition])] = &[
             ("+Internal-IP", Computed(|node, _| cells::node_address(node, "InternalIP"))),
             ("+External-IP", Computed(|node, _| cells::node_address(node, "ExternalIP"))),
             ("+OS-Image", Text("/status/nodeInfo/osImage", "<unknown>")),
-            ("+Kernel-Version", Text("/status/nodeInfo/kernelVersion", "<unknown>")),
+            ("+Kernel-Version", Computed(cells::node_kernel)),
             ("+Container-Runtime", Text("/status/nodeInfo/containerRuntimeVersion", "<unknown>")),
         ],
     ),
     ("Namespace", &[NAME, ("Status", Text("/status/phase", "")), AGE]),
     ("ConfigMap", &[NAME, ("Data", Count(&["/data", "/binaryData"])), AGE]),
     ("Secret", &[NAME, ("Type", Text("/type", "")), ("Data", Count(&["/data"])), AGE]),
-    ("ServiceAccount", &[NAME, ("Secrets", Count(&["/secrets"])), AGE]),
     ("Lease", &[NAME, ("Holder", Text("/spec/holderIdentity", "")), AGE]),
     (
         "PersistentVolumeClaim",
@@ -209,7 +208,7 @@ const KINDS: &[(&str, &[Definition])] = &[
     (
         "StorageClass",
         &[
-            ("Name", Computed(summaries::storage_class_name)),
+            NAME,
             ("Provisioner", Text("/provisioner", "")),
             ("ReclaimPolicy", Text("/reclaimPolicy", "")),
             ("VolumeBindingMode", Text("/volumeBindingMode", "")),

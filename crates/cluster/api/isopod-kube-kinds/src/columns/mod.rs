@@ -2,6 +2,7 @@
 
 mod cells;
 mod cluster_kinds;
+mod default_class;
 mod kinds;
 mod pod;
 mod summaries;
@@ -9,6 +10,7 @@ mod summaries;
 use serde_json::Value;
 
 use crate::Resource;
+pub use default_class::mark_default_storage_class;
 
 /// A column of a Table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,6 +30,8 @@ impl Resource {
     pub fn columns(&self) -> Vec<Column> {
         let column = |(header, _): &kinds::Definition| {
             let name = header.trim_matches(['#', '?', '@', '+']);
+            let is_name =
+                matches!(name, "Name" | "Attacher") && self.kind != "StorageVersionMigration";
             Column {
                 name,
                 cell_type: match header.chars().last() {
@@ -36,7 +40,7 @@ impl Resource {
                     Some('@') => "date",
                     _ => "string",
                 },
-                format: if name == "Name" || name == "Attacher" { "name" } else { "" },
+                format: if is_name { "name" } else { "" },
                 priority: i32::from(header.starts_with('+')),
             }
         };

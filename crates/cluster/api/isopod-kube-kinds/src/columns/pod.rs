@@ -76,14 +76,23 @@ pub(super) fn status(pod: &Value, _: i64) -> String {
     let containers = list(&own["containerStatuses"]);
     let is_gated = list(&own["conditions"]).iter().any(|own| own["reason"] == "SchedulingGated");
     match containers.iter().find_map(reason) {
-        Some(reason)
-            if reason == "Completed" && containers.iter().any(|own| own["ready"] == true) =>
-        {
-            if condition(pod, "Ready") == "True" { "Running" } else { "NotReady" }.to_owned()
-        }
+        Some(reason) if reason == "Completed" => after_completion(pod, containers),
         Some(reason) => reason,
         None if is_gated => "SchedulingGated".to_owned(),
         None => text(own.get("reason").unwrap_or(&own["phase"])),
+    }
+}
+
+/// Returns the status of a pod with a completed container, which must not hide the others.
+fn after_completion(pod: &Value, containers: &[Value]) -> String {
+    let has_running = containers.iter().any(|own| own["ready"] == true);
+    let has_failed =
+        |own: &&Value| own["state"].get("terminated").is_some_and(|end| end["exitCode"] != 0);
+    match containers.iter().find(has_failed).and_then(reason) {
+        _ if has_running && condition(pod, "Ready") == "True" => "Running".to_owned(),
+        Some(failure) => failure,
+        None if has_running => "NotReady".to_owned(),
+        None => "Completed".to_owned(),
     }
 }
 

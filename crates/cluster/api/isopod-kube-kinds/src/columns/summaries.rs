@@ -161,15 +161,6 @@ pub(super) fn qualified(
     or(parts.into_iter().flatten().collect(), NONE)
 }
 
-pub(super) fn storage_class_name(class: &Value, _: i64) -> String {
-    let keys = [
-        "storageclass.kubernetes.io/is-default-class",
-        "storageclass.beta.kubernetes.io/is-default-class",
-    ];
-    let is_default = keys.iter().any(|key| class["metadata"]["annotations"][key] == "true");
-    text(&class["metadata"]["name"]) + if is_default { " (default)" } else { "" }
-}
-
 pub(super) fn requested_duration(request: &Value, _: i64) -> String {
     request["spec"]["expirationSeconds"].as_i64().map_or(NONE.to_owned(), duration)
 }
