@@ -4,20 +4,24 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
-use super::{ITEMS_MAX, attribute_name, bounded, configuration, distinct, selectors};
+use super::taints::tolerations;
+use super::{ITEMS_MAX, SUBREQUESTS_MAX, configuration, fitting, selectors};
 use crate::names;
 use crate::validation::cursor::Cursor;
 use crate::validation::volume::template_metadata;
 
-pub(in crate::validation) fn claim(claim: &Cursor<'_>, old: Option<&Value>) {
-    devices(&claim.get("spec.devices"));
-    old.inspect(|old| claim.immutable(old, &["spec"]));
+pub(in crate::validation) fn claim(spec: &Cursor<'_>) {
+    devices(&spec.get("devices"));
 }
 
 pub(in crate::validation) fn template(template: &Cursor<'_>, old: Option<&Value>) {
     template_metadata(&template.get("spec.metadata"));
     devices(&template.get("spec.spec.devices"));
-    old.inspect(|old| template.immutable(old, &["spec"]));
+    if let Some(old) = old {
+        template
+            .get("spec")
+            .immutable_struct("resource.v1.ResourceClaimTemplateSpec", &old["spec"]);
+    }
 }
 
 /// The names by which other fields refer to a claim's requests: `REQUEST[/SUBREQUEST]`.
@@ -54,35 +58,24 @@ impl RequestNames {
 
     /// Checks the `requests` of a constraint or a configuration.
     pub(super) fn check_list(&self, parent: &Cursor<'_>) {
-        let mut seen = HashSet::new();
-        for reference in bounded(parent, "requests", ITEMS_MAX) {
-            self.check(&reference);
-            distinct(&reference, &mut seen);
-        }
+        fitting(parent, "requests", ITEMS_MAX).for_each(|reference| self.check(&reference));
     }
 }
 
 fn devices(devices: &Cursor<'_>) {
-    let mut seen = HashSet::new();
-    for own in bounded(devices, "requests", ITEMS_MAX) {
-        request(&own);
-        distinct(&own.get("name"), &mut seen);
-    }
+    fitting(devices, "requests", ITEMS_MAX).for_each(|own| request(&own));
 
     let requests = RequestNames::of(devices);
-    for constraint in bounded(devices, "constraints", ITEMS_MAX) {
+    for constraint in fitting(devices, "constraints", ITEMS_MAX) {
         requests.check_list(&constraint);
-        let attribute = constraint.get("matchAttribute");
-        if attribute.value.is_null() {
-            attribute.missing("");
-            continue;
-        }
-        attribute_name(&attribute, attribute.text());
-        if attribute.is_set() && !attribute.text().contains('/') {
-            attribute.invalid("must include a domain");
+        if constraint.set_fields(&["requests"]).is_empty() {
+            // Kubernetes says this when neither is set, and accepts both.
+            constraint.missing(
+                r#"exactly one of "matchAttribute" or "distinctAttribute" is required, but multiple fields are set"#,
+            );
         }
     }
-    for own in bounded(devices, "config", ITEMS_MAX) {
+    for own in fitting(devices, "config", ITEMS_MAX) {
         requests.check_list(&own);
         configuration(&own);
     }
@@ -91,28 +84,27 @@ fn devices(devices: &Cursor<'_>) {
 fn request(request: &Cursor<'_>) {
     const RULE: &str = "exactly one of `exactly` or `firstAvailable` is required";
     request.get("name").check(names::dns_label);
-    let mut seen = HashSet::new();
-    for own in bounded(request, "firstAvailable", 8) {
-        own.get("name").check(names::dns_label);
-        choice(&own);
-        distinct(&own.get("name"), &mut seen);
-    }
-    request.find("exactly").inspect(choice);
-
-    match request.set_fields(&["name"]).len() {
-        0 => request.missing(RULE),
-        1 => {}
+    match (request.find("exactly"), request.find("firstAvailable")) {
+        (None, None) => request.missing(RULE),
+        (Some(own), None) => {
+            own.get("deviceClassName").required_name(names::dns_subdomain);
+            choice(&own);
+        }
+        (None, Some(_)) => {
+            for own in fitting(request, "firstAvailable", SUBREQUESTS_MAX) {
+                own.get("name").check(names::dns_label);
+                choice(&own);
+            }
+        }
         _ => request.invalid_as(Value::Null, &format!("{RULE}, but multiple fields are set")),
     }
 }
 
 /// Checks an exact request or a subrequest.
 fn choice(choice: &Cursor<'_>) {
-    choice.get("deviceClassName").required_name(names::dns_subdomain);
     selectors(choice);
     let mode = choice.get("allocationMode");
     let count = choice.get("count");
-    mode.one_of("All ExactCount");
     match mode.text() {
         "All" if count.is_set() => {
             count.invalid("must not be specified when allocationMode is 'All'");
@@ -120,17 +112,5 @@ fn choice(choice: &Cursor<'_>) {
         "ExactCount" => count.positive(),
         _ => {}
     }
-    choice.get("tolerations").items().for_each(|own| toleration(&own));
-}
-
-fn toleration(toleration: &Cursor<'_>) {
-    let operator = toleration.get("operator");
-    let value = toleration.get("value");
-    toleration.get("key").name(names::qualified_name);
-    match operator.text() {
-        "Exists" if value.is_set() => value.invalid("must be empty for operator `Exists`"),
-        "Equal" => value.name(names::label_value),
-        _ => operator.one_of("Equal Exists"),
-    }
-    toleration.get("effect").one_of("NoExecute NoSchedule");
+    tolerations(choice);
 }
