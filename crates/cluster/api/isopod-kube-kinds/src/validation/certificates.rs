@@ -1,10 +1,13 @@
-//! Certificate signing requests. The request's content and signature are left to the signer.
+//! Certificate signing requests, and the rules for signers that other kinds share.
+//!
+//! A request's content and signature are left to the signer.
 
 use std::collections::HashSet;
 
 use serde_json::Value;
 
 use super::cursor::Cursor;
+use crate::metadata::ANNOTATIONS_BYTES_MAX;
 use crate::{NameCheck, names};
 
 const DECISIONS: [&str; 2] = ["Approved", "Denied"];
@@ -47,15 +50,19 @@ pub(super) fn request(spec: &Cursor<'_>) {
         }
         usage.unique(&mut seen);
     }
-    spec.get("signerName").required().inspect(signer_name);
+    let signer = spec.get("signerName");
+    if signer.text() == "kubernetes.io/legacy-unknown" {
+        signer.invalid("the legacy signerName is not allowed via this API version");
+    }
+    signer_name(&signer);
     spec.find("expirationSeconds").inspect(|seconds| {
         seconds.within(600.., "may not specify a duration less than 600 seconds (10 minutes)");
     });
 }
 
-fn signer_name(signer: &Cursor<'_>) {
-    if signer.text() == "kubernetes.io/legacy-unknown" {
-        return signer.invalid("the legacy signerName is not allowed via this API version");
+pub(super) fn signer_name(signer: &Cursor<'_>) {
+    if !signer.need("") {
+        return;
     }
     let [domain, path] = Vec::from_iter(signer.text().split('/'))[..] else {
         return signer.invalid(
@@ -80,6 +87,42 @@ fn signer_name(signer: &Cursor<'_>) {
     signer.no_longer_than(571);
 }
 
+pub(super) fn is_kubernetes_signer(signer: &str) -> bool {
+    let domain = signer.split('/').next().unwrap_or_default();
+    domain == "kubernetes.io" || domain.ends_with(".kubernetes.io")
+}
+
+/// Checks the name of a ClusterTrustBundle. `signer` is empty for a bundle without one.
+pub(super) fn trust_bundle_name(signer: &str, name: &str) -> Vec<String> {
+    if signer.is_empty() {
+        let rule = r#"ClusterTrustBundle without signer name must not have ":" in its name"#;
+        return if name.contains(':') { vec![rule.to_owned()] } else { names::dns_subdomain(name) };
+    }
+    let prefix = signer.replace('/', ":") + ":";
+    match name.strip_prefix(&prefix) {
+        Some(rest) => names::dns_subdomain(rest),
+        None => vec![format!(
+            "ClusterTrustBundle for signerName {signer} must be named with prefix {prefix}"
+        )],
+    }
+}
+
+/// Checks the annotations that a pod passes to its signer.
+pub(super) fn user_annotations(annotations: &Cursor<'_>) {
+    let mut bytes = 0;
+    for (key, value) in annotations.entries() {
+        bytes += key.len() + value.text().len();
+        let lowercase = Value::from(key.to_lowercase());
+        let Some(key) = annotations.with_value(&lowercase).required() else { continue };
+        if key.passes(|| key.check(names::qualified_name)) && !key.text().contains('/') {
+            key.invalid(r#"must be a domain-prefixed key (such as "acme.io/foo")"#);
+        }
+    }
+    if bytes > ANNOTATIONS_BYTES_MAX {
+        annotations.report([annotations.path.too_long(ANNOTATIONS_BYTES_MAX)]);
+    }
+}
+
 /// Checks that only `approval` decides on a request, and that no decision is taken back.
 pub(super) fn status(status: &Cursor<'_>, subresource: &str, old: &Value) {
     let conditions = status.get("conditions");
@@ -95,17 +138,19 @@ pub(super) fn status(status: &Cursor<'_>, subresource: &str, old: &Value) {
         };
         conditions.forbidden(&format!("updates may not {verb} a condition of type {kind:?}"));
     }
-    let mut decisions = HashSet::new();
     for condition in conditions.items() {
         let kind = condition.get("type").text();
         condition.require_all(&["type", "status"]);
         let is_final = DECISIONS.contains(&kind) || kind == "Failed";
         condition.get("status").one_of(if is_final { "True" } else { "False True Unknown" });
-        if DECISIONS.contains(&kind) && decisions.insert(kind) && decisions.len() > 1 {
-            conditions.invalid_as(kind, "Approved and Denied conditions are mutually exclusive");
-        }
     }
     if !old["certificate"].is_null() && old["certificate"] != status.value["certificate"] {
         status.get("certificate").forbidden("updates may not modify existing certificate content");
+    }
+    if DECISIONS.iter().all(|kind| find(conditions.value, kind).is_some()) {
+        let [approved, denied] =
+            DECISIONS.map(|kind| format!(r#"conditions[{{"type": "{kind}"}}]"#));
+        let rule = format!("must specify at most one of: `{approved}`, `{denied}`");
+        conditions.invalid_as(format!("{{{approved}, {denied}}}"), &rule);
     }
 }
