@@ -26,7 +26,9 @@ const SELECTABLE: &[(&str, &str)] = &[
     ("ReplicaSet", "status.replicas:0"),
     ("Job", "status.successful=status.succeeded:0"),
     ("CertificateSigningRequest", "spec.signerName"),
-    ("ResourceSlice", "spec.nodeName spec.driver"),
+    ("ClusterTrustBundle", "spec.signerName"),
+    ("PodCertificateRequest", "spec.signerName spec.podName spec.nodeName"),
+    ("ResourceSlice", "spec.nodeName spec.driver spec.pool.name"),
 ];
 
 impl Resource {

@@ -15,6 +15,7 @@ mod autoscaler_annotations;
 mod columns;
 mod convert;
 mod defaults;
+mod device_taints;
 mod disabled_fields;
 mod equality;
 mod fields;
@@ -30,6 +31,8 @@ mod strategy;
 mod validation;
 mod warnings;
 
+#[doc(hidden)]
+pub use columns::mark_default_storage_class;
 pub use columns::{Column, age};
 pub use defaults::set_defaults;
 #[doc(hidden)]

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::names;
 
-const ANNOTATIONS_BYTES_MAX: usize = 256 << 10;
+pub(crate) const ANNOTATIONS_BYTES_MAX: usize = 256 << 10;
 
 /// A check of an object's name, from [`crate::names`].
 pub type NameCheck = fn(&str) -> Vec<String>;
@@ -21,9 +21,7 @@ pub fn validate_metadata(
     let text = |name: &str| metadata[name].as_str().unwrap_or_default();
     let mut errors = Vec::new();
     if let Some(prefix) = metadata["generateName"].as_str() {
-        // The server appends to the prefix, so it may end with a dash.
-        let masked =
-            prefix.strip_suffix('-').map_or(prefix.to_owned(), |start| format!("{start}a"));
+        let masked = mask_trailing_dash(prefix);
         errors.extend(invalid(&path.child("generateName"), prefix, check_name(&masked)));
     }
     match text("name") {
@@ -43,6 +41,11 @@ pub fn validate_metadata(
     errors.extend(finalizers(&metadata["finalizers"], &path.child("finalizers")));
     errors.extend(old.into_iter().flat_map(|old| update(metadata, &old["metadata"], &path)));
     errors
+}
+
+/// Returns a name that is valid if `prefix` is. The server appends to it, so it may end with a dash.
+pub(crate) fn mask_trailing_dash(prefix: &str) -> String {
+    prefix.strip_suffix('-').map_or(prefix.to_owned(), |start| format!("{start}a"))
 }
 
 /// Validates a map of labels.
@@ -76,12 +79,8 @@ pub(crate) fn invalid(path: &FieldPath, value: &str, messages: Vec<String>) -> V
 fn owner_references(references: &Value, path: &FieldPath) -> Vec<FieldError> {
     let owners = references.as_array().map(Vec::as_slice).unwrap_or_default();
     let mut errors = Vec::new();
-    for owner in owners {
-        for (field, noun) in [("apiVersion", "version "), ("kind", ""), ("name", ""), ("uid", "")] {
-            if owner[field].as_str().unwrap_or_default().is_empty() {
-                errors.push(path.child(field).invalid("", format!("{noun}must not be empty")));
-            }
-        }
+    for (index, owner) in owners.iter().enumerate() {
+        errors.extend(owner_reference(owner, &path.at(index)));
     }
     let describe = |owner: &Value| {
         [&owner["kind"], &owner["name"]].map(|v| v.as_str().unwrap_or_default()).join("/")
@@ -93,6 +92,21 @@ fn owner_references(references: &Value, path: &FieldPath) -> Vec<FieldError> {
             "Only one reference can have Controller set to true. Found \"true\" in references for {first} and {second}"
         );
         errors.push(path.invalid(references.clone(), detail));
+    }
+    errors
+}
+
+fn owner_reference(owner: &Value, path: &FieldPath) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    let api_version = owner["apiVersion"].as_str().unwrap_or_default();
+    if api_version.ends_with('/') || api_version.matches('/').count() > 1 {
+        let rule = "must be <group>/<version> or <version>";
+        errors.push(path.child("apiVersion").invalid(api_version, rule));
+    }
+    for field in ["apiVersion", "kind", "name", "uid"] {
+        if owner[field].as_str().unwrap_or_default().is_empty() {
+            errors.push(path.child(field).required("must not be empty"));
+        }
     }
     errors
 }

@@ -2,7 +2,7 @@
 
 /// The version that servers and nodes report. `scripts/setup.sh` and `cargo xtask kube-diff` read
 /// this line too.
-pub const VERSION: &str = "v1.34.3+isopod";
+pub const VERSION: &str = "v1.37.3+isopod";
 
 /// Returns the minor version: 2 for `v1.2.3`.
 pub fn minor() -> u32 {

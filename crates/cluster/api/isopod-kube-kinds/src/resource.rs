@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn the_table_has_the_surface_of_the_release() {
         let subresources = Resource::all().iter().flat_map(|resource| &resource.subresources);
-        assert_eq!((Resource::all().len(), subresources.clone().count()), (66, 45));
+        assert_eq!((Resource::all().len(), subresources.clone().count()), (72, 49));
         assert!(subresources.clone().all(|s| Message::of_kind(s.api_version, s.kind).is_some()));
         assert!(Resource::all().iter().all(|resource| resource.message().name == resource.kind));
         let stored = |group, version, plural| {

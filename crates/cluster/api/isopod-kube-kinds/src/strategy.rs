@@ -1,6 +1,6 @@
 //! The changes that the server makes to an object on create, update and delete.
 
-use isopod_kube_schema::Object;
+use isopod_kube_schema::{Object, parse_time};
 use serde_json::{Value, json};
 
 use crate::Resource;
@@ -13,14 +13,16 @@ const GENERATIONS: &str = "Pod PodTemplate ReplicationController Deployment Repl
     DaemonSet Job CronJob Ingress IngressClass NetworkPolicy PodDisruptionBudget EndpointSlice \
     CustomResourceDefinition MutatingWebhookConfiguration ValidatingWebhookConfiguration \
     ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding FlowSchema \
-    PriorityLevelConfiguration PriorityClass DeviceClass ResourceSlice";
+    PriorityLevelConfiguration PriorityClass DeviceClass ResourceSlice DeviceTaintRule \
+    HorizontalPodAutoscaler MutatingAdmissionPolicy MutatingAdmissionPolicyBinding";
 
 /// Metadata that a write to a subresource leaves as it is.
 const KEPT_METADATA: [&str; 2] = ["ownerReferences", "deletionTimestamp"];
 
 /// Kinds whose status cannot be used to change their labels, annotations or finalizers either.
 const STATUS_ONLY: &str = "APIService FlowSchema PriorityLevelConfiguration ResourceClaim ServiceCIDR \
-    ValidatingAdmissionPolicy VolumeAttachment";
+    ValidatingAdmissionPolicy VolumeAttachment CSINode DeviceTaintRule PodCertificateRequest \
+    StorageVersionMigration";
 
 /// The annotation in which a DaemonSet counts the changes to its template.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
@@ -32,6 +34,10 @@ impl Resource {
 
     fn has_generation(&self) -> bool {
         GENERATIONS.split_whitespace().any(|kind| kind == self.kind)
+    }
+
+    fn status_keeps_metadata(&self) -> bool {
+        STATUS_ONLY.split_whitespace().any(|kind| kind == self.kind)
     }
 
     /// Prepares a new, defaulted object: resets its status and sets its generation. `now` is the
@@ -60,11 +66,16 @@ impl Resource {
             "Job" => generate_job_selector(object),
             "Pod" => crate::pod_strategy::prepare_create(object),
             "PersistentVolumeClaim" => mirror_data_source(&mut object["spec"]),
+            "PodDisruptionBudget" => drop_beta_expressions(&mut object["spec"]["selector"]),
             "DaemonSet" if template_generation(object) < 1 => {
                 object["metadata"]["annotations"][TEMPLATE_GENERATION] = "1".into();
             }
             _ => {}
         }
+        if let Some((now_s, _)) = parse_time(now) {
+            self.stamp_taints(object, None, now_s);
+        }
+        crate::disabled_fields::drop_disabled(self.kind, object);
         self.prepare_write(object);
         self.renormalize(object);
     }
@@ -85,7 +96,6 @@ impl Resource {
 
     /// Makes the changes that creates and updates share.
     fn prepare_write(&self, object: &mut Value) {
-        crate::disabled_fields::drop_disabled(self.kind, object);
         match self.kind {
             "ServiceAccount" => items(object, "secrets")
                 .for_each(|secret| *secret = json!({"name": secret["name"]})),
@@ -98,6 +108,7 @@ impl Resource {
     /// Prepares a defaulted update of `old` through a subresource, or through the object itself if
     /// that is empty: restores what this request may not change, and advances the generation.
     pub fn prepare_update(&self, subresource: &str, new: &mut Value, old: &Value) {
+        crate::disabled_fields::drop_disabled(self.kind, new);
         match subresource {
             "" | "scale" => {
                 if self.has_status() {
@@ -108,6 +119,11 @@ impl Resource {
                 }
                 if self.kind == "PersistentVolumeClaim" {
                     mirror_data_source(&mut new["spec"]);
+                }
+                if self.kind == "PodDisruptionBudget"
+                    && new["spec"]["selector"] != old["spec"]["selector"]
+                {
+                    drop_beta_expressions(&mut new["spec"]["selector"]);
                 }
                 if self.kind == "DaemonSet" {
                     let before = respelled(self.message(), old, new);
@@ -127,15 +143,16 @@ impl Resource {
             "resize" => resize(new, old),
             _ => self.prepare_status(subresource, new, old),
         }
+        if self.kind == "Pod" {
+            crate::pod_strategy::prepare_update(subresource, new, old);
+        }
+
         new["metadata"]["generation"] = old["metadata"]["generation"].clone();
         self.renormalize(new);
         // A CSIDriver starts without a generation, and a PriorityClass keeps its first.
         let counts =
             self.kind == "CSIDriver" || (self.has_generation() && self.kind != "PriorityClass");
-        if counts
-            && subresource != "status"
-            && self.changes_generation(new, &respelled(self.message(), old, new))
-        {
+        if counts && subresource != "status" && self.changes_generation(new, old) {
             let generation = old["metadata"]["generation"].as_i64().unwrap_or(0);
             new["metadata"]["generation"] = generation.saturating_add(1).into();
         }
@@ -146,9 +163,7 @@ impl Resource {
         new["spec"] = old["spec"].clone();
         let kept: &[&str] = match self.kind {
             "Deployment" => &["labels"],
-            kind if STATUS_ONLY.split_whitespace().any(|own| own == kind) => {
-                &["labels", "annotations", "finalizers"]
-            }
+            _ if self.status_keeps_metadata() => &["labels", "annotations", "finalizers"],
             _ => &[],
         };
         for name in KEPT_METADATA.iter().chain(kept) {
@@ -167,6 +182,19 @@ impl Resource {
     }
 
     fn changes_generation(&self, new: &Value, old: &Value) -> bool {
+        // This version has a part of its spec in annotations.
+        if self.api_version == "autoscaling/v1" {
+            let mut both = [new.clone(), old.clone()];
+            both.iter_mut().for_each(|object| self.to_storage(object));
+            return self.storage().changes_generation(&both[0], &both[1]);
+        }
+
+        let mut old = respelled(self.message(), old, new);
+        // These kinds have defaults that are newer than some stored objects, and no change.
+        if matches!(self.kind, "StatefulSet" | "CSIDriver") {
+            self.set_defaults(&mut old);
+        }
+
         let differs = |name: &str| new[name] != old[name];
         let metadata_differs = |name: &str| new["metadata"][name] != old["metadata"][name];
         let fields = self.message().fields.iter().map(|field| field.name);
@@ -180,6 +208,7 @@ impl Resource {
     pub fn reset_fields(&self, subresource: &str) -> &'static [&'static str] {
         match subresource {
             "status" | "approval" if self.kind == "Deployment" => &["spec", "metadata.labels"],
+            "status" if self.status_keeps_metadata() => &["metadata", "spec"],
             "status" | "approval" => &["spec"],
             _ if self.has_status() => &["status"],
             _ => &[],
@@ -217,6 +246,17 @@ fn drop_deallocated_devices(status: &mut Value, old: &Value) {
     status["devices"] = reports.into();
 }
 
+/// Removes the expression that stands for the empty selector of `policy/v1beta1`, unless it is the
+/// whole selector. Beside other terms it would make the budget select nothing.
+fn drop_beta_expressions(selector: &mut Value) {
+    const KEY: &str = "pdb.kubernetes.io/deprecated-v1beta1-empty-selector-match";
+    if *selector != json!({"matchExpressions": [{"key": KEY, "operator": "Exists"}]})
+        && let Some(Value::Array(expressions)) = selector.get_mut("matchExpressions")
+    {
+        expressions.retain(|expression| expression["key"] != KEY);
+    }
+}
+
 fn inherit_template_labels(job: &mut Value) {
     if let Some(labels) = job.pointer("/spec/template/metadata/labels").cloned() {
         fill(&mut job["metadata"], "labels", labels);
@@ -241,8 +281,8 @@ fn restore_all_but_managed_fields(new: &mut Value, old: &Value) {
     }
 }
 
-/// Keeps only the changes to the containers' resources. A changed list of containers stays as it
-/// is, so that validation refuses it.
+/// Keeps only the changes to resources. A changed list of containers stays as it is,
+/// so that validation refuses it.
 fn resize(new: &mut Value, old: &Value) {
     const LISTS: [&str; 2] = ["containers", "initContainers"];
     let names = |pod: &Value, list: &str| -> Vec<Value> {
@@ -253,6 +293,7 @@ fn resize(new: &mut Value, old: &Value) {
     }
     let requested = new["spec"].take();
     restore_all_but_managed_fields(new, old);
+    new["spec"]["resources"] = requested["resources"].clone();
     for list in LISTS {
         for (index, container) in new["spec"][list].as_array_mut().into_iter().flatten().enumerate()
         {
@@ -292,7 +333,7 @@ fn initial_definition_status(spec: &Value) -> Value {
 }
 
 fn initial_pod_status(spec: &Value, now: &str) -> Value {
-    let mut status = json!({"phase": "Pending", "qosClass": qos_class(spec)});
+    let mut status = json!({"phase": "Pending"});
     if !spec["schedulingGates"].is_null() {
         status["conditions"] = json!([{
             "type": "PodScheduled", "status": "False", "reason": "SchedulingGated",

@@ -5,6 +5,17 @@ use std::collections::HashSet;
 use super::cursor::Cursor;
 use crate::names;
 
+/// Checks that a new object's name cannot be mistaken for that of a manifest on a server's disk.
+pub(super) fn unreserved_name(object: &Cursor<'_>) {
+    let name = object.get("metadata.name");
+    if name.text().ends_with(".static.k8s.io") {
+        name.invalid(
+            "names ending with \".static.k8s.io\" are reserved for static manifest-based \
+             configurations and cannot be managed via the API",
+        );
+    }
+}
+
 pub(super) fn webhooks(configuration: &Cursor<'_>) {
     let mut seen = HashSet::new();
     for hook in configuration.get("webhooks").items() {
@@ -175,13 +186,44 @@ fn matching(parent: &Cursor<'_>, lists: &[&str]) {
 
 const POLICY_RULES: [&str; 2] = ["resourceRules", "excludeResourceRules"];
 
-pub(super) fn policy(spec: &Cursor<'_>) {
+/// Checks the fields that say when a policy of either kind applies.
+fn policy_scope(spec: &Cursor<'_>) {
     spec.get("failurePolicy").present_one_of("Fail Ignore");
-    spec.find("paramKind").inspect(|kind| kind.require_all(&["apiVersion", "kind"]));
+    spec.find("paramKind").inspect(parameter_kind);
     if let Some(constraints) = spec.get("matchConstraints").required() {
         matching(&constraints, &POLICY_RULES);
         constraints.require_all(&["resourceRules"]);
     }
+}
+
+fn parameter_kind(parameter: &Cursor<'_>) {
+    let report = |field: &Cursor<'_>, shown: &str, start: &str, messages: Vec<String>| {
+        if !messages.is_empty() {
+            field.invalid_as(shown, &format!("{start}{}", messages.join(",")));
+        }
+    };
+    if let Some(own) = parameter.get("apiVersion").required() {
+        let (group, version) = own.text().split_once('/').unwrap_or(("", own.text()));
+        if version.contains('/') {
+            own.invalid(&format!("unexpected GroupVersion string: {}", own.text()));
+        } else {
+            if !group.is_empty() {
+                report(&own, group, "", names::dns_subdomain(group));
+            }
+            match version {
+                "" => own.invalid("version must be specified"),
+                _ => report(&own, version, "", names::dns_1035_label(version)),
+            }
+        }
+    }
+    if let Some(kind) = parameter.get("kind").required() {
+        let messages = names::dns_1035_label(&kind.text().to_lowercase());
+        report(&kind, kind.text(), "may have mixed case, but should otherwise match: ", messages);
+    }
+}
+
+pub(super) fn policy(spec: &Cursor<'_>) {
+    policy_scope(spec);
     let lists = [spec.get("validations"), spec.get("auditAnnotations")];
     if !lists.iter().any(Cursor::is_set) {
         lists.iter().for_each(|list| {
@@ -193,6 +235,13 @@ pub(super) fn policy(spec: &Cursor<'_>) {
         validation.get("reason").present_one_of("Forbidden Invalid RequestEntityTooLarge");
     }
     match_conditions(&spec.get("matchConditions"));
+    variables(spec);
+    for annotation in spec.get("auditAnnotations").items() {
+        annotation.get("valueExpression").need("valueExpression is not specified");
+    }
+}
+
+fn variables(spec: &Cursor<'_>) {
     for variable in spec.get("variables").items() {
         let name = variable.get("name");
         if name.need("name is not specified") && !is_cel_identifier(name.text()) {
@@ -200,12 +249,49 @@ pub(super) fn policy(spec: &Cursor<'_>) {
         }
         variable.get("expression").need("expression is not specified");
     }
-    for annotation in spec.get("auditAnnotations").items() {
-        annotation.get("valueExpression").need("valueExpression is not specified");
+}
+
+pub(super) fn mutating_policy(spec: &Cursor<'_>) {
+    policy_scope(spec);
+    mutable_operations(&spec.get("matchConstraints"));
+    match_conditions(&spec.get("matchConditions"));
+    variables(spec);
+
+    let mutations = spec.get("mutations");
+    mutations.need("mutations must contain at least one item");
+    mutations.items().for_each(|own| mutation(&own));
+    spec.get("reinvocationPolicy").required().inspect(|own| own.one_of("IfNeeded Never"));
+}
+
+/// Refuses DELETE, which has no object to patch. The path has no indexes, as in Kubernetes.
+fn mutable_operations(resources: &Cursor<'_>) {
+    let rules = resources.get("resourceRules");
+    for operation in rules.items().flat_map(|rule| rule.get("operations").items()) {
+        operation.moved(rules.path.child("operations")).required_one_of("* CONNECT CREATE UPDATE");
     }
 }
 
-pub(super) fn binding(spec: &Cursor<'_>) {
+fn mutation(mutation: &Cursor<'_>) {
+    let Some(patch_type) = mutation.get("patchType").required() else { return };
+    let (own, other) = match patch_type.text() {
+        "ApplyConfiguration" => ("applyConfiguration", "jsonPatch"),
+        "JSONPatch" => ("jsonPatch", "applyConfiguration"),
+        _ => return patch_type.one_of("ApplyConfiguration JSONPatch"),
+    };
+    let rule = format!("be specified when patchType is {}", patch_type.text());
+
+    let patch = mutation.get(own);
+    let expression = patch.get("expression");
+    if patch.need(&format!("must {rule}")) && expression.text().trim().is_empty() {
+        expression.missing("");
+    }
+    if let Some(surplus) = mutation.find(other) {
+        surplus.invalid_as(format!("{{{other}}}"), &format!("must not {rule}"));
+    }
+}
+
+/// Checks the fields that bindings of both kinds have.
+fn binding_scope(spec: &Cursor<'_>) {
     spec.get("policyName").required_name(names::dns_subdomain);
     if let Some(reference) = spec.find("paramRef") {
         match (reference.find("name"), reference.find("selector")) {
@@ -219,8 +305,17 @@ pub(super) fn binding(spec: &Cursor<'_>) {
         reference.get("parameterNotFoundAction").required().inspect(|own| own.one_of("Deny Allow"));
     }
     matching(&spec.get("matchResources"), &POLICY_RULES);
+}
+
+pub(super) fn mutating_binding(spec: &Cursor<'_>) {
+    binding_scope(spec);
+    mutable_operations(&spec.get("matchResources"));
+}
+
+pub(super) fn binding(spec: &Cursor<'_>) {
+    binding_scope(spec);
     let actions = spec.get("validationActions");
-    actions.need("at least one validation action is required");
+    actions.need("");
     let mut seen = HashSet::new();
     for action in actions.items() {
         action.required_one_of("Audit Deny Warn");

@@ -1,6 +1,6 @@
 //! Validation of built-in kinds. A kind that is not named here has only its metadata checked.
 //!
-//! Messages and paths equal those of Kubernetes 1.34, odd ones included. The rules are a subset of
+//! Messages and paths equal those of Kubernetes, odd ones included. The rules are a subset of
 //! its rules: `tests/differential` shows those that were compared.
 
 mod addresses;
@@ -8,6 +8,7 @@ mod admission;
 mod autoscaler;
 mod certificates;
 mod cluster;
+mod conditions;
 mod container;
 mod csi;
 mod cursor;
@@ -17,9 +18,12 @@ mod flow_control;
 mod go_value;
 mod indexed_job;
 mod job;
+mod migration;
 mod network;
+mod pem;
 mod pod;
 mod pod_annotations;
+mod pod_certificate;
 mod pod_os;
 mod pod_resources;
 mod quota;
@@ -29,6 +33,7 @@ mod security;
 mod service;
 mod status;
 mod storage;
+mod trust_bundle;
 mod volume;
 mod volume_drivers;
 mod workloads;
@@ -87,6 +92,9 @@ impl Resource {
         if self.kind == "Job" && old.is_none() && crate::strategy::has_only_generated_labels(new) {
             errors.retain(|error| error.field != FieldPath::new("metadata.labels"));
         }
+        if self.has_declared_name() {
+            errors.retain(|error| error.field != FieldPath::new("metadata.generateName"));
+        }
 
         let errors = RefCell::new(errors);
         let object = Cursor::new(new, &errors);
@@ -112,6 +120,14 @@ impl Resource {
         }
         if self.kind == "Pod" {
             pod_annotations::validate(&object, old);
+        }
+        match self.group {
+            "admissionregistration.k8s.io" if old.is_none() => admission::unreserved_name(&object),
+            "resource.k8s.io" => {
+                let old = old.map(|old| respelled(self.message(), old, new));
+                devices::declared(self.message(), &object, old.as_ref());
+            }
+            _ => {}
         }
         errors.into_inner()
     }
@@ -139,7 +155,7 @@ impl Resource {
             "EndpointSlice" => service::endpoint_slice(object, old),
             "Ingress" => network::ingress(object, old),
             "IngressClass" => network::ingress_class(spec, old),
-            "NetworkPolicy" => network::network_policy(spec),
+            "NetworkPolicy" => network::network_policy(spec, old),
             "IPAddress" => addresses::ip_address(spec, old),
             "ServiceCIDR" => addresses::service_cidr(spec, old),
             "ConfigMap" => storage::config_map(object, old),
@@ -148,7 +164,7 @@ impl Resource {
             "PersistentVolumeClaim" => storage::claim(spec, old),
             "StorageClass" => storage::storage_class(object, old),
             "CSIDriver" => csi::driver(spec, old),
-            "CSINode" => csi::node(spec),
+            "CSINode" => csi::node(spec, old),
             "CSIStorageCapacity" => csi::capacity(object, old),
             "VolumeAttachment" => csi::attachment(object, old),
             "VolumeAttributesClass" => csi::attributes_class(object, old),
@@ -167,13 +183,19 @@ impl Resource {
             "Event" if self.group.is_empty() => event::core(object),
             "Event" => event::current(object, old),
             "CertificateSigningRequest" => certificates::request(spec),
+            "ClusterTrustBundle" => trust_bundle::validate(object, old),
+            "PodCertificateRequest" => pod_certificate::request(object, old),
+            "StorageVersionMigration" => migration::validate(object, old),
             "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration" => {
                 admission::webhooks(object)
             }
             "ValidatingAdmissionPolicy" => admission::policy(spec),
             "ValidatingAdmissionPolicyBinding" => admission::binding(spec),
+            "MutatingAdmissionPolicy" => admission::mutating_policy(spec),
+            "MutatingAdmissionPolicyBinding" => admission::mutating_binding(spec),
+            "DeviceTaintRule" => devices::rule(spec),
             "DeviceClass" => devices::class(spec),
-            "ResourceClaim" => devices::claim(object, old),
+            "ResourceClaim" if old.is_none() => devices::claim(spec),
             "ResourceClaimTemplate" => devices::template(object, old),
             "ResourceSlice" => devices::slice(spec, old),
             _ => {}
@@ -182,9 +204,11 @@ impl Resource {
 
     fn name_check(&self) -> NameCheck {
         match (self.group, self.kind) {
-            (_, "Namespace" | "StatefulSet") => names::dns_label,
-            (_, "Service") => names::dns_1035_label,
-            (_, "IPAddress") => addresses::ip,
+            (_, "Namespace" | "Service" | "StatefulSet") => names::dns_label,
+            _ if self.has_declared_name() => devices::long_name,
+            // Its name depends on its signer, and is checked with that.
+            (_, "ClusterTrustBundle") => |_| Vec::new(),
+            (_, "IPAddress") => addresses::canonical_ip,
             ("rbac.authorization.k8s.io", _)
             | ("", "Event")
             | (_, "APIService" | "CertificateSigningRequest" | "PodDisruptionBudget") => {
@@ -194,9 +218,23 @@ impl Resource {
         }
     }
 
+    /// Whether a declared rule checks the name. It sees only the generated name, not its prefix.
+    fn has_declared_name(&self) -> bool {
+        matches!(self.kind, "DeviceClass" | "ReplicationController")
+    }
+
     fn needs_qualified_finalizers(&self) -> bool {
-        let groups =
-            ["", "apps", "batch", "autoscaling", "networking.k8s.io", "rbac.authorization.k8s.io"];
+        let groups = [
+            "",
+            "apps",
+            "batch",
+            "autoscaling",
+            "certificates.k8s.io",
+            "networking.k8s.io",
+            "rbac.authorization.k8s.io",
+            "resource.k8s.io",
+            "storagemigration.k8s.io",
+        ];
         groups.contains(&self.group) && self.kind != "Event"
     }
 }
@@ -235,6 +273,7 @@ mod tests {
         let mut pod = json!({"metadata": {"name": "p", "namespace": "n"}, "spec": spec});
         resource.renormalize(&mut pod);
         resource.set_defaults(&mut pod);
+        resource.prepare_create(&mut pod, "2026-01-01T00:00:00Z");
 
         let errors = resource.validate("", &pod, None).iter().map(ToString::to_string).collect();
         (pod, errors)
@@ -269,7 +308,7 @@ mod tests {
         let (pod, errors) =
             checked_pod(json!({"resources": {"requests": {"cpu": "1"}}}), &container);
 
-        let expected = json!({"limits": {"hugepages-2Mi": "4Mi"},
+        let expected = json!({"limits": {"memory": "1Gi", "hugepages-2Mi": "4Mi"},
             "requests": {"cpu": "1", "memory": "1Gi", "hugepages-2Mi": "4Mi"}});
         assert_eq!(pod["spec"]["resources"], expected);
         assert!(errors.is_empty(), "{errors:?}");
@@ -322,6 +361,7 @@ mod tests {
                 "spec": {"resources": own, "containers": containers}});
             resource.renormalize(&mut pod);
             resource.set_defaults(&mut pod);
+            resource.prepare_create(&mut pod, "2026-01-01T00:00:00Z");
 
             let errors = resource.validate("", &pod, None);
             assert_eq!(Vec::from_iter(errors.iter().map(ToString::to_string)), expected);
@@ -343,7 +383,7 @@ mod tests {
         });
         resource.renormalize(&mut stored);
         resource.set_defaults(&mut stored);
-        assert_eq!(resource.validate("", &stored, None).len(), 1);
+        assert_eq!(resource.validate("", &stored, None).len(), 3);
 
         let mut new = stored.clone();
         new["metadata"]["finalizers"].take();

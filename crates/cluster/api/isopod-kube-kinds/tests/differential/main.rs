@@ -1,4 +1,4 @@
-//! Compares a running isopod with kube-apiserver 1.34.
+//! Compares a running isopod with kube-apiserver.
 //!
 //! `cases/` holds requests (see [`script`]) and `answers/` the real server's answers, which
 //! [`peers`] records. `known-differences.txt` lists the requests that we answer differently.
