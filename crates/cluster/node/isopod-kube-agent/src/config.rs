@@ -3,6 +3,7 @@
 pub(crate) mod annotations;
 mod container;
 pub(crate) mod docker;
+mod env_files;
 mod sandbox;
 mod security;
 pub(crate) mod user_namespace;
@@ -40,6 +41,10 @@ pub(crate) enum Error {
     Source(#[from] isopod_kube_client::Error),
     #[error(transparent)]
     Environment(#[from] EnvironmentError),
+    #[error("cannot find the volume {0:?} referenced by FileKeyRef")]
+    NoEnvVolume(String),
+    #[error("cannot read env file {name:?}")]
+    EnvFile { name: String, source: std::io::Error },
     #[error("cannot find volume {volume:?} to mount into container {container:?}")]
     NoVolume { volume: String, container: String },
     #[error("failed to prepare subPath for volumeMount {volume:?} of container {container:?}")]

@@ -19,6 +19,7 @@ use isopod_base::files::FileError;
 use isopod_base::lock;
 use isopod_kube_client::{Patch, Resource};
 use isopod_kube_pods::resources::{Amounts, to_amount};
+use isopod_kube_types::core::{ResourceHealth, ResourceStatus};
 pub(crate) use messages::ContainerEdits;
 pub(crate) use registration::serve;
 use tokio::sync::Notify;
@@ -120,6 +121,26 @@ impl Devices {
         }
     }
 
+    /// Returns the health of a pod's devices, for each container and resource.
+    pub(crate) fn health(&self, uid: &str) -> Vec<(String, ResourceStatus)> {
+        let allocations = lock(&self.allocations).get(uid).cloned().unwrap_or_default();
+        let pools = lock(&self.pools);
+        let status = |Allocation { container, resource, ids, .. }| {
+            let pool = pools.get(&resource).filter(|pool| pool.plugin.is_some());
+            let device = |resource_id: String| {
+                let health = match pool {
+                    Some(pool) if pool.healthy.contains(&resource_id) => "Healthy",
+                    Some(_) => "Unhealthy",
+                    None => "Unknown",
+                };
+                ResourceHealth { resource_id, health: health.into(), ..Default::default() }
+            };
+            let resources = ids.into_iter().map(device).collect();
+            (container, ResourceStatus { name: resource, resources, ..Default::default() })
+        };
+        allocations.into_iter().map(status).collect()
+    }
+
     /// Returns the devices of a resource that any pod holds.
     fn held(&self, resource: &str) -> BTreeSet<String> {
         let allocations = lock(&self.allocations);
@@ -156,11 +177,14 @@ impl Devices {
     }
 }
 
-/// Keeps the Node's capacity of each resource at the number of its healthy devices.
+/// Keeps the Node's capacity of each resource at the number of its healthy devices, and their
+/// health in the statuses of pods.
 pub(crate) async fn report(agent: Arc<Agent>) {
     loop {
         // A change and the interval both start the next report.
         timeout(REPORT_INTERVAL, agent.devices.changed.notified()).await.ok();
+        let holders = Vec::from_iter(lock(&agent.devices.allocations).keys().cloned());
+        holders.iter().filter_map(|uid| agent.worker(uid)).for_each(|worker| worker.publish());
         let Some(node) = agent.node() else { continue };
 
         let pools = lock(&agent.devices.pools).clone();

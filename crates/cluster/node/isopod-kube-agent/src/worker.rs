@@ -180,14 +180,17 @@ impl Worker {
         }
 
         // Admission looks at all workers, so the state must not be locked meanwhile.
-        let allocated = self.pod();
-        let unresized = pod.with_resources(|name| Some(&allocated.container(name)?.1.resources));
-        let refusal = if unresized.is_clone_of(pod) { None } else { admit_resize(pod).err() };
+        let unresized = pod.with_resources_of(&self.pod());
+        let is_resize = !unresized.is_clone_of(pod);
+        let refusal = if is_resize { admit_resize(pod).err() } else { None };
         let granted = if refusal.is_some() { unresized } else { pod.clone() };
 
         let is_news = self.state().progress.resize_pending != refusal;
         if let Some(why) = refusal.as_ref().filter(|_| is_news) {
-            self.warning("", &format!("Resize{}", why.reason), &why.message);
+            let message = resize::event_message(pod, &why.reason, &why.message);
+            self.warning("", &format!("Resize{}", why.reason), &message);
+        } else if is_resize && refusal.is_none() {
+            self.normal("", "ResizeStarted", &resize::event_message(pod, "started", ""));
         }
 
         let inputs_changed = self.state().accept(pod.clone(), granted, refusal);
@@ -220,7 +223,8 @@ impl Worker {
         }
     }
 
-    fn fail(&self, why: Reason, grace_s: i64, disrupted: bool) {
+    /// Fails the pod, without waiting for its containers to stop.
+    pub(crate) fn fail(&self, why: Reason, grace_s: i64, disrupted: bool) {
         self.state().fail(why, disrupted);
         self.terminate(grace_s);
     }
@@ -241,13 +245,17 @@ impl Worker {
     }
 
     /// Computes the status, and has it written.
-    fn publish(&self) {
+    pub(crate) fn publish(&self) {
         let runtime = &self.agent.runtime;
         let name = &runtime.version.runtime_name;
         let is_recursive = runtime.has_recursive_read_only();
-        let before = self.state().status().phase.clone();
-        if self.state().refresh_status(name, is_recursive, &self.agent.host_ips, Timestamp::now()) {
-            let phase = self.state().status().phase.clone();
+        let devices = self.agent.devices.health(&self.uid);
+
+        let mut state = self.state();
+        let before = state.status().phase.clone();
+        if state.refresh_status(name, is_recursive, &self.agent.host_ips, Timestamp::now()) {
+            state.add_devices(devices);
+            let phase = state.status().phase.clone();
             if let Some(phase) = phase.filter(|phase| before.as_ref() != Some(phase)) {
                 tracing::debug!(parent: &self.span, ?phase, "the pod's phase has changed");
             }

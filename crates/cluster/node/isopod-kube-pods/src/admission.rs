@@ -10,6 +10,9 @@ use crate::status::Reason;
 
 /// The prefixes of the sysctls that belong to an IPC namespace.
 const IPC_PREFIXES: [&str; 4] = ["kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."];
+/// The sysctls that are safe from Kubernetes 1.37 on, beside those of [`is_safe_sysctl`].
+const NEWER_SAFE_SYSCTLS: [&str; 2] =
+    ["net.ipv4.tcp_notsent_lowat", "net.ipv4.tcp_slow_start_after_idle"];
 
 /// The node, as admission sees it.
 #[derive(Debug, Clone, Copy)]
@@ -111,11 +114,12 @@ impl Admission<'_> {
                     .strip_suffix('*')
                     .map_or(*pattern == name, |prefix| name.starts_with(prefix))
             });
+            let is_safe = is_safe_sysctl(&name) || NEWER_SAFE_SYSCTLS.contains(&name.as_str());
             let is_net = name.starts_with("net.");
             let is_ipc = IPC_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
 
             // A sysctl without a namespace would change the whole node, whatever the list says.
-            let problem = if !(is_safe_sysctl(&name) || is_listed && (is_net || is_ipc)) {
+            let problem = if !(is_safe || is_listed && (is_net || is_ipc)) {
                 "not allowlisted"
             } else if is_net && pod.spec().host_network {
                 "not allowed with host net enabled"

@@ -243,7 +243,7 @@ pub struct Container {
 
 /// Copies a run between its two types, which differ only in `resources`.
 macro_rules! convert_run {
-    ($run:expr => $($target:ident)::+, $resources:expr $(, $absent:ident)?) => {{
+    ($run:expr => $($target:ident)::+, $resources:expr $(, $absent:ident)*) => {{
         let run = $run;
         $($target)::+ {
             id: run.id,
@@ -262,7 +262,7 @@ macro_rules! convert_run {
             image_ref: run.image_ref,
             health: run.health,
             resources: $resources(&run.resources),
-            $($absent: None,)?
+            $($absent: None,)*
         }
     }};
 }
@@ -294,7 +294,7 @@ impl Container {
     }
 
     fn typed(&self) -> typed::Container {
-        convert_run!(self.clone() => typed::Container, decode, user)
+        convert_run!(self.clone() => typed::Container, decode, user, epoch)
     }
 }
 
@@ -323,8 +323,9 @@ impl Observation {
     /// Adds the containers that `status` reports and the runtime no longer has, so that a finished
     /// container does not run again and restart counts do not fall.
     pub fn recall(&mut self, pod: &Pod, status: &Value) {
-        let mut observed = self.typed();
-        observed.recall(&pod.typed(), &decode(status));
+        let pod = &pod.typed();
+        let mut observed = self.typed(pod);
+        observed.recall(pod, &decode(status));
 
         // The recalled runs come first, and have no resources.
         observed.containers.truncate(observed.containers.len() - self.containers.len());
@@ -332,8 +333,10 @@ impl Observation {
         self.containers.splice(0..0, lost.map(|it| convert_run!(it => Container, |_| Value::Null)));
     }
 
-    fn typed(&self) -> typed::Observation {
-        let containers = self.containers.iter().map(Container::typed).collect();
+    fn typed(&self, pod: &typed::Pod) -> typed::Observation {
+        let mut containers = Vec::from_iter(self.containers.iter().map(Container::typed));
+        // Callers record only a container's own resources.
+        containers.iter_mut().for_each(|it| it.resources = pod.effective_resources(&it.resources));
         typed::Observation { sandboxes: self.sandboxes.clone(), containers }
     }
 }
@@ -427,13 +430,15 @@ pub struct StatusInput<'a> {
 #[deprecated = "use the module `typed`"]
 pub fn pod_status(input: &StatusInput<'_>) -> Value {
     let StatusInput { pod, observed, progress, previous, runtime, host_ips, now } = *input;
+    let pod = &pod.typed();
     let input = typed::StatusInput {
-        pod: &pod.typed(),
-        observed: &observed.typed(),
+        pod,
+        observed: &observed.typed(pod),
         previous: &decode(previous),
         progress,
         runtime,
         has_recursive_read_only: false,
+        is_cgroup_outdated: false,
         host_ips,
         now,
     };
@@ -473,7 +478,8 @@ pub fn is_terminal(status: &Value) -> bool {
 /// Returns the steps for a pod that is meant to run.
 #[deprecated = "use the module `typed`"]
 pub fn plan(pod: &Pod, observed: &Observation, now: Timestamp) -> Vec<Step> {
-    typed::plan(&pod.typed(), &observed.typed(), now)
+    let pod = &pod.typed();
+    typed::plan(pod, &observed.typed(pod), now)
 }
 
 /// Returns a hash of the fields whose change replaces a running container.
@@ -609,7 +615,9 @@ impl Environment {
         sources: &SourceData,
         services: Self,
     ) -> Result<Self, String> {
-        let built = downward.with_typed(|it| it.environment(&decode(spec), sources, services));
+        let files = &typed::EnvFiles::new();
+        let built =
+            downward.with_typed(|it| it.environment(&decode(spec), sources, files, services));
         built.map_err(|error| error.to_string())
     }
 

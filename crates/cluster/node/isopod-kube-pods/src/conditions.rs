@@ -3,9 +3,7 @@
 use isopod_kube_types::core::{ContainerStatus, PodPhase, PodStatus};
 use isopod_kube_types::{Condition, ConditionType, Conditions, Meta};
 
-use crate::observation::State;
 use crate::pod::Role;
-use crate::resources::differing;
 use crate::status::{Reason, StatusInput, is_terminal, reported_status, to_time};
 
 /// The types that only the node writes. `DisruptionTarget` is shared with the control plane.
@@ -48,6 +46,9 @@ pub(crate) fn owned(input: &StatusInput<'_>, status: &PodStatus) -> Conditions {
         (ConditionType::ContainersReady, containers_ready),
         (ConditionType::PodScheduled, (true, Reason::default())),
     ]);
+    if input.pod.can_restart_all() {
+        verdicts.push(("AllContainersRestarting".into(), all_restarting(input, status)));
+    }
     Conditions(verdicts.into_iter().map(|(kind, it)| condition(input, kind, it)).collect())
 }
 
@@ -63,12 +64,23 @@ fn condition(input: &StatusInput<'_>, kind: ConditionType, (holds, why): Verdict
 }
 
 fn resize_in_progress(input: &StatusInput<'_>) -> Option<Reason> {
-    let lags = input.pod.containers().any(|(_, spec)| {
-        let run = input.observed.latest(&spec.name).filter(|run| run.state == State::Running);
-        run.is_some_and(|run| !differing(&run.resources, &spec.resources).is_empty())
-    });
     let error = input.progress.resize_error.as_ref().map(|error| Reason::new("Error", error));
-    lags.then(|| error.unwrap_or_default())
+    input.is_resizing().then(|| error.unwrap_or_default())
+}
+
+fn all_restarting(input: &StatusInput<'_>, status: &PodStatus) -> Verdict {
+    if is_terminal(status) {
+        return ended(status);
+    }
+    if input.progress.stopping || input.observed.blocking_restart(input.pod).next().is_none() {
+        return (false, Reason::default());
+    }
+    (true, Reason::new("RestartAllContainersStarted", "container exited with restart policy rule"))
+}
+
+fn ended(status: &PodStatus) -> Verdict {
+    let succeeded = status.phase == Some(PodPhase::Succeeded);
+    (false, Reason::new(if succeeded { "PodCompleted" } else { "PodFailed" }, ""))
 }
 
 /// Returns the names of the containers that hold up a condition.
@@ -106,8 +118,7 @@ fn initialized(input: &StatusInput<'_>, status: &PodStatus) -> Verdict {
 
 fn containers_ready(input: &StatusInput<'_>, status: &PodStatus) -> Verdict {
     if is_terminal(status) {
-        let succeeded = status.phase == Some(PodPhase::Succeeded);
-        return (false, Reason::new(if succeeded { "PodCompleted" } else { "PodFailed" }, ""));
+        return ended(status);
     }
 
     let unready = lacking(input, status, |role, container| match role {

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, HashMap};
 
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{
-    ConfigMapEnvSource, ConfigMapKeySelector, EnvFromSource, EnvVar, EnvVarSource, SecretEnvSource,
-    SecretKeySelector, Service, ServiceSpec,
+    ConfigMapEnvSource, ConfigMapKeySelector, EnvFromSource, EnvVar, EnvVarSource, FileKeySelector,
+    SecretEnvSource, SecretKeySelector, Service, ServiceSpec,
 };
 
 use crate::downward::Downward;
+use crate::env_file::{self, InvalidEnvFile};
 use crate::pod::{ContainerSpec, Pod};
 
 /// The two kinds of objects that hold configuration.
@@ -30,6 +31,9 @@ impl SourceKind {
 /// The decoded data of ConfigMaps and Secrets by kind and name. Missing objects have no entry.
 pub type SourceData = HashMap<(SourceKind, String), BTreeMap<String, Vec<u8>>>;
 
+/// The texts of env files by `VOLUME/PATH`. Missing files have no entry.
+pub type EnvFiles = BTreeMap<String, String>;
+
 /// Environment variables in the order of their definition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Environment(pub Vec<(String, String)>);
@@ -44,6 +48,12 @@ pub enum EnvironmentError {
     Key { kind: SourceKind, namespace: String, name: String, key: String },
     #[error("key {key} of {kind:?} {name} is not valid UTF-8; mount it as a file, or encode it")]
     NotText { kind: SourceKind, name: String, key: String },
+    #[error("couldn't parse env file {file:?}")]
+    FileSyntax { file: String, source: InvalidEnvFile },
+    #[error("environment variable key {key:?} not found in file {file:?}")]
+    FileKey { file: String, key: String },
+    #[error("env file {0:?} does not exist")]
+    NoFile(String),
     #[error("unsupported fieldPath: {0}")]
     FieldPath(String),
     #[error("container {0} not found")]
@@ -126,6 +136,7 @@ impl Downward<'_> {
         &self,
         spec: &ContainerSpec,
         sources: &SourceData,
+        files: &EnvFiles,
         services: Environment,
     ) -> Result<Environment, EnvironmentError> {
         let mut environment = services;
@@ -141,8 +152,11 @@ impl Downward<'_> {
         }
 
         for EnvVar { name, value, value_from, other: _ } in &spec.env {
-            let value = match value_from {
+            let value = match value_from.as_deref() {
                 None => Some(environment.expand(value)),
+                Some(EnvVarSource { file_key_ref: Some(selector), .. }) => {
+                    file_value(selector, files)?
+                }
                 Some(source) => self.value_from(source, &spec.name, sources)?,
             };
             if let Some(value) = value {
@@ -174,6 +188,23 @@ impl Downward<'_> {
                 key: key.to_owned(),
             }),
         }
+    }
+}
+
+/// Returns the value of a `fileKeyRef`, or `None` if an optional one is missing.
+fn file_value(
+    selector: &FileKeySelector,
+    files: &EnvFiles,
+) -> Result<Option<String>, EnvironmentError> {
+    let FileKeySelector { volume_name, path, key, optional, other: _ } = selector;
+    let file = format!("{volume_name}/{path}");
+    match files.get(&file).map(|text| env_file::lookup(text, key)) {
+        Some(Err(source)) => Err(EnvironmentError::FileSyntax { file, source }),
+        // The kubelet takes an empty value for a missing one.
+        Some(Ok(Some(value))) if !value.is_empty() => Ok(Some(value)),
+        _ if *optional == Some(true) => Ok(None),
+        Some(Ok(_)) => Err(EnvironmentError::FileKey { file, key: key.clone() }),
+        None => Err(EnvironmentError::NoFile(file)),
     }
 }
 

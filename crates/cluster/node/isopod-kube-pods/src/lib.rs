@@ -19,6 +19,7 @@ mod admission;
 mod compat;
 mod conditions;
 mod downward;
+mod env_file;
 mod environment;
 mod eviction;
 mod id_ranges;
@@ -26,7 +27,9 @@ pub mod names;
 mod observation;
 mod plan;
 mod pod;
+mod pod_level;
 pub mod resources;
+mod restart;
 mod status;
 mod support;
 
@@ -49,7 +52,8 @@ pub use support::Unsupported;
 pub mod typed {
     pub use crate::admission::Admission;
     pub use crate::downward::Downward;
-    pub use crate::environment::{EnvironmentError, environment_sources};
+    pub use crate::env_file::InvalidEnvFile;
+    pub use crate::environment::{EnvFiles, EnvironmentError, environment_sources};
     pub use crate::eviction::{InvalidThreshold, can_run_on, eviction_victim};
     pub use crate::id_ranges::{IDS_PER_POD, IdPool, InvalidIdPool};
     pub use crate::observation::{Container, Observation};
@@ -59,6 +63,7 @@ pub mod typed {
         StatusInput, is_stored, is_terminal, merge_status, pod_status, reported_status, to_time,
         to_timestamp,
     };
+    pub use crate::support::DECLARED_FEATURES;
     pub use crate::{
         Environment, Health, ProbeKind, Progress, Reason, Role, Sandbox, Signal, SourceData,
         SourceKind, State, Step, StopCause, Threshold, Unsupported, api_time, backoff, sysctl_name,

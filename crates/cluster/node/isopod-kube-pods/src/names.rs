@@ -132,12 +132,14 @@ impl Pod {
     }
 
     /// Returns the short host name and, with a subdomain, the fully qualified one.
+    /// `hostnameOverride` replaces both.
     fn host_names(&self, domain: &str) -> (String, Option<String>) {
         let spec = self.spec();
         let name = if spec.hostname.is_empty() { self.name() } else { &spec.hostname };
+        let name = spec.hostname_override.as_deref().unwrap_or(name);
         let short = name.get(..63).unwrap_or(name).trim_end_matches(['-', '.']).to_owned();
 
-        let full = (!spec.subdomain.is_empty())
+        let full = (!spec.subdomain.is_empty() && spec.hostname_override.is_none())
             .then(|| format!("{short}.{}.{}.svc.{domain}", spec.subdomain, self.namespace()));
         (short, full)
     }

@@ -2,10 +2,10 @@
 
 use isopod_base::times::Timestamp;
 use isopod_kube_types::core::{
-    ContainerStatus, ContainerUser, PodStatus, Probe, ResourceRequirements, RestartPolicy,
+    ContainerStatus, ContainerUser, PodStatus, Probe, ResourceRequirements,
 };
 
-use crate::pod::{ContainerSpec, Pod, Role, container_hash};
+use crate::pod::{ContainerSpec, Pod, container_hash};
 use crate::status::{LOST_EXIT_CODE, LOST_MESSAGE, LOST_REASON, reported_status, to_timestamp};
 
 /// A pod's sandboxes and containers, each newest first.
@@ -59,6 +59,8 @@ pub struct Container {
     pub attempt: u32,
     /// The number of short runs directly before this one, which sets the back-off.
     pub crashes: u32,
+    /// The number of restarts of all containers before this run; `None` if that is not known.
+    pub epoch: Option<u32>,
     /// The [`container_hash`] of the spec that it was created from.
     pub hash: String,
     /// The start time; zero if it never started.
@@ -75,7 +77,7 @@ pub struct Container {
     pub image: String,
     /// The image's digest or ID.
     pub image_ref: String,
-    /// The `resources` that are in force.
+    /// The `resources` that are in force, with the limits that it has from its pod.
     pub resources: ResourceRequirements,
     /// The identity of its first process, if the runtime reports that.
     pub user: Option<Box<ContainerUser>>,
@@ -151,18 +153,6 @@ impl Container {
     /// Returns whether it exited with status 0.
     pub fn has_succeeded(&self) -> bool {
         self.state == State::Exited && self.exit_code == 0 && !self.health.replace
-    }
-
-    /// Returns whether the restart policy starts it again after its exit.
-    pub fn will_restart(&self, pod: &Pod, role: Role) -> bool {
-        match (role, pod.restart_policy()) {
-            (Role::Ephemeral, _) => false,
-            (Role::Sidecar, _) => true,
-            _ if self.health.replace => true,
-            (_, RestartPolicy::Never) => false,
-            (Role::Init, _) | (_, RestartPolicy::OnFailure) => self.exit_code != 0,
-            _ => true,
-        }
     }
 }
 

@@ -72,7 +72,7 @@ pub enum Step {
 /// The reason to stop one container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StopCause {
-    /// Its image changed.
+    /// Its image changed, or a rule restarts all containers.
     SpecChanged,
     /// A resource changed whose resize policy is `RestartContainer`.
     Resized,
@@ -107,6 +107,12 @@ pub fn plan(pod: &Pod, observed: &Observation, now: Timestamp) -> Vec<Step> {
         return [garbage(observed), vec![Step::RunSandbox { attempt }]].concat();
     }
 
+    let kill = |run: &Container| Step::Stop { id: run.id.clone(), cause: StopCause::SpecChanged };
+    let kills = Vec::from_iter(observed.blocking_restart(pod).map(kill));
+    if !kills.is_empty() {
+        return kills;
+    }
+
     let mut steps = garbage(observed);
     let reached = progress(pod, observed);
     let mut blocked = false;
@@ -117,7 +123,7 @@ pub fn plan(pod: &Pod, observed: &Observation, now: Timestamp) -> Vec<Step> {
         }
         steps.extend(container_step(pod, role, spec, observed, now));
 
-        let current = observed.current(&spec.name);
+        let current = current(pod, observed, &spec.name);
         blocked |= match role {
             Role::Init => !current.is_some_and(Container::has_succeeded),
             Role::Sidecar => !passed && !current.is_some_and(|run| run.has_started(spec)),
@@ -130,7 +136,7 @@ pub fn plan(pod: &Pod, observed: &Observation, now: Timestamp) -> Vec<Step> {
 /// Returns `Succeeded` or `Failed` if no init or regular container will run again.
 pub(crate) fn outcome(pod: &Pod, observed: &Observation) -> Option<PodPhase> {
     let ended = |role, spec: &ContainerSpec| {
-        let run = observed.latest(&spec.name);
+        let run = observed.latest(&spec.name).filter(|run| !observed.is_superseded(pod, run));
         run.filter(|run| run.state == State::Exited && !run.will_restart(pod, role))
     };
     let of = |wanted| pod.containers().filter(move |(role, _)| *role == wanted);
@@ -146,11 +152,16 @@ pub(crate) fn outcome(pod: &Pod, observed: &Observation) -> Option<PodPhase> {
     })
 }
 
-/// Returns the position of the last container that the newest sandbox has seen. Initialization
+/// Returns a container's run since the pod last began its initialization.
+fn current<'a>(pod: &Pod, observed: &'a Observation, name: &str) -> Option<&'a Container> {
+    observed.current(name).filter(|run| !observed.is_superseded(pod, run))
+}
+
+/// Returns the position of the last container that has a [`current`] run. Initialization
 /// does not go back behind it.
 fn progress(pod: &Pod, observed: &Observation) -> usize {
     let seen = pod.containers().enumerate().filter(|(_, (role, spec))| {
-        *role != Role::Ephemeral && observed.current(&spec.name).is_some()
+        *role != Role::Ephemeral && current(pod, observed, &spec.name).is_some()
     });
     seen.last().map_or(0, |(index, _)| index)
 }
@@ -168,6 +179,7 @@ fn container_step(
     let stop = |cause| Some(Step::Stop { id: run.id.clone(), cause });
     let changed = run.hash != container_hash(spec);
     let in_old_sandbox = observed.current(name).is_none();
+    let is_superseded = observed.is_superseded(pod, run);
 
     match run.state {
         State::Created => start(run.attempt, run.crashes),
@@ -175,11 +187,13 @@ fn container_step(
         State::Running if changed => stop(StopCause::SpecChanged),
         State::Running => match run.health.failed {
             Some(kind) => stop(StopCause::Probe(kind)),
-            None => resize_step(spec, run),
+            None => resize_step(pod, spec, run),
         },
         // A new sandbox has lost whatever an init container set up in the old one.
         State::Exited if role == Role::Init && in_old_sandbox => start(run.attempt + 1, 0),
-        State::Exited if !run.will_restart(pod, role) => None,
+        // Only the container that caused a restart of all has a back-off.
+        State::Exited if is_superseded && !run.restarts_all(pod) => start(run.attempt + 1, 0),
+        State::Exited if !is_superseded && !run.will_restart(pod, role) => None,
         // A restart that the container did not cause needs no back-off.
         State::Exited if changed || (run.health.replace && run.health.failed.is_none()) => {
             start(run.attempt + 1, 0)
@@ -213,8 +227,8 @@ pub fn backoff(failures: u32) -> Duration {
     }
 }
 
-fn resize_step(spec: &ContainerSpec, run: &Container) -> Option<Step> {
-    let changed = differing(&run.resources, &spec.resources);
+fn resize_step(pod: &Pod, spec: &ContainerSpec, run: &Container) -> Option<Step> {
+    let changed = differing(&run.resources, &pod.effective_resources(&spec.resources));
     let restarts = spec.resize_policy.iter().any(|policy| {
         changed.contains(&policy.resource_name.as_str())
             && policy.restart_policy == "RestartContainer"

@@ -92,9 +92,14 @@ impl Pod {
         &self.0.unreadable
     }
 
-    /// Returns the init containers and the regular ones for editing. Other clones do not change.
+    /// Returns the spec for editing. Other clones do not change.
+    pub(crate) fn spec_mut(&mut self) -> &mut PodSpec {
+        &mut Arc::make_mut(&mut self.0).object.spec
+    }
+
+    /// Returns the init containers and the regular ones for editing.
     pub(crate) fn lasting_containers_mut(&mut self) -> impl Iterator<Item = &mut ContainerSpec> {
-        let spec = &mut Arc::make_mut(&mut self.0).object.spec;
+        let spec = self.spec_mut();
         spec.init_containers.iter_mut().chain(&mut spec.containers)
     }
 

@@ -14,6 +14,9 @@ use crate::pod::{ContainerSpec, Pod, Role};
 /// The CFS period of every CPU limit.
 pub const CPU_PERIOD_US: i64 = 100_000;
 
+/// The resources that can change while a pod runs.
+pub(crate) const RESIZABLE: [&str; 2] = ["cpu", "memory"];
+
 /// Amounts by resource name: millicores for `cpu`, whole units for all others.
 pub type Amounts = BTreeMap<String, i64>;
 
@@ -84,7 +87,7 @@ pub fn differing(old: &ResourceRequirements, new: &ResourceRequirements) -> Vec<
         to_amount(&old.requests, name) != to_amount(&new.requests, name)
             || to_amount(&old.limits, name) != to_amount(&new.limits, name)
     };
-    ["cpu", "memory"].into_iter().filter(differs).collect()
+    RESIZABLE.into_iter().filter(differs).collect()
 }
 
 impl Pod {
@@ -189,21 +192,21 @@ impl Pod {
     }
 
     /// Returns the pod with each container's resources replaced by those that `allocated` returns
-    /// for its name. If none differ, the result [is a clone](Self::is_clone_of).
+    /// for it. If none differ, the result [is a clone](Self::is_clone_of).
     #[must_use]
-    pub fn with_resources<'a>(
+    pub(crate) fn with_resources(
         &self,
-        allocated: impl Fn(&str) -> Option<&'a ResourceRequirements>,
+        allocated: &dyn Fn(&ContainerSpec) -> Option<ResourceRequirements>,
     ) -> Self {
         let replacement = |spec: &ContainerSpec| {
-            allocated(&spec.name).filter(|it| !differing(it, &spec.resources).is_empty())
+            allocated(spec).filter(|it| !differing(it, &spec.resources).is_empty())
         };
 
         let mut copy = self.clone();
         if self.containers().any(|(_, spec)| replacement(spec).is_some()) {
             for spec in copy.lasting_containers_mut() {
                 if let Some(resources) = replacement(spec) {
-                    spec.resources = resources.clone();
+                    spec.resources = resources;
                 }
             }
         }

@@ -14,12 +14,16 @@ use crate::conditions;
 use crate::observation::{Container, Observation, State};
 use crate::plan::outcome;
 use crate::pod::{ContainerSpec, Pod, Role};
+use crate::pod_level::to_quantities;
 
 /// The kubelet's account of a container that the runtime no longer has.
 pub(crate) const LOST_EXIT_CODE: i32 = 137;
 pub(crate) const LOST_REASON: &str = "ContainerStatusUnknown";
 pub(crate) const LOST_MESSAGE: &str =
     "The container could not be located when the pod was terminated";
+
+const RESTARTING_ALL_MESSAGE: &str =
+    "The container is removed because RestartAllContainers in place";
 
 /// A machine-readable reason with a message for people.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -73,10 +77,19 @@ pub struct StatusInput<'a> {
     pub runtime: &'a str,
     /// Whether the runtime can make mounts read-only recursively.
     pub has_recursive_read_only: bool,
+    /// Whether the pod's own cgroup has yet to get the allocated resources.
+    pub is_cgroup_outdated: bool,
     /// The node's addresses.
     pub host_ips: &'a [String],
     /// The current time.
     pub now: Timestamp,
+}
+
+impl StatusInput<'_> {
+    /// Returns whether allocated resources are not yet in force.
+    pub(crate) fn is_resizing(&self) -> bool {
+        self.is_cgroup_outdated || self.observed.awaits_resize(self.pod)
+    }
 }
 
 /// Formats a time as the API stores it, in whole seconds.
@@ -141,6 +154,12 @@ pub fn pod_status(input: &StatusInput<'_>) -> PodStatus {
     status.container_statuses.sort_by(|a, b| a.name.cmp(&b.name));
     status.ephemeral_container_statuses.sort_by(|a, b| a.name.cmp(&b.name));
 
+    status.set_allocated_resources(to_quantities(&pod.requests()));
+    status.set_resources(match previous.resources() {
+        Ok(Some(in_force)) if input.is_resizing() => Some(in_force),
+        _ => Some(Box::new(pod.total_resources())),
+    });
+
     status.conditions = conditions::owned(input, &status);
     status
 }
@@ -152,12 +171,15 @@ pub fn merge_status(current: &PodStatus, owned: &PodStatus) -> PodStatus {
         !conditions::OWNED.contains(&condition.r#type)
             && owned.conditions.get(condition.r#type.clone()).is_none()
     });
+    let mut other = current.other.clone();
+    owned.other.iter().for_each(|(name, value)| other.insert(name, value.clone()));
+
     PodStatus {
         conditions: Conditions(foreign.chain(owned.conditions.iter()).cloned().collect()),
         qos_class: current.qos_class.clone(),
         resource_claim_statuses: current.resource_claim_statuses.clone(),
         extended_resource_claim_status: current.extended_resource_claim_status.clone(),
-        other: current.other.clone(),
+        other,
         ..owned.clone()
     }
 }
@@ -175,11 +197,21 @@ pub fn is_stored(ours: &PodStatus, stored: &PodStatus) -> bool {
         }
     }
 
+    // These two are kept as JSON, in which equal amounts may be written differently.
+    let totals = |status: &PodStatus| (status.resources(), status.allocated_resources());
+    let has_totals = stored.resources() != Ok(None);
+    if !has_totals || totals(ours) == totals(stored) {
+        expected.other = stored.other.clone();
+    }
+
     let init = expected.init_container_statuses.iter_mut().zip(&stored.init_container_statuses);
     let regular = expected.container_statuses.iter_mut().zip(&stored.container_statuses);
     for (container, stored) in init.chain(regular) {
         if stored.volume_mounts.is_empty() {
             container.volume_mounts.clear();
+        }
+        if stored.allocated_resources_status.is_empty() {
+            container.allocated_resources_status.clear();
         }
         if stored.user.is_none() {
             container.user = None;
@@ -213,9 +245,12 @@ fn phase(input: &StatusInput<'_>) -> PodPhase {
 
     let mut runs = pod.spec().containers.iter().map(|spec| observed.latest(&spec.name));
     if progress.stopped {
+        // A success before a restart of all containers no longer counts.
+        let epoch = observed.containers.iter().filter_map(|run| run.epoch).max();
+        let counts = |run: &Container| run.epoch.is_none() || run.epoch == epoch;
         let succeeded = progress.failure.is_none()
             && outcome(pod, observed) != Some(PodPhase::Failed)
-            && runs.all(|run| run.is_some_and(|run| run.exit_code == 0));
+            && runs.all(|run| run.is_some_and(|run| run.exit_code == 0 && counts(run)));
         return if succeeded { PodPhase::Succeeded } else { PodPhase::Failed };
     }
 
@@ -239,6 +274,8 @@ fn container_status(input: &StatusInput<'_>, role: Role, spec: &ContainerSpec) -
     let mut runs = observed.runs(&spec.name).filter(|run| run.state != State::Created);
     let latest = runs.next();
     let earlier = runs.next();
+    let is_superseded =
+        !progress.stopping && latest.is_some_and(|run| observed.is_superseded(input.pod, run));
 
     let mut status = ContainerStatus {
         name: spec.name.clone(),
@@ -248,6 +285,7 @@ fn container_status(input: &StatusInput<'_>, role: Role, spec: &ContainerSpec) -
         user: latest.and_then(|run| run.user.clone()),
         restart_count: latest.map_or(0, |run| run.attempt.into()),
         ready: latest.is_some_and(|run| match role {
+            _ if is_superseded => false,
             Role::Init => run.has_succeeded(),
             Role::Ephemeral => false,
             Role::Sidecar | Role::Regular => run.is_ready(spec),
@@ -279,10 +317,15 @@ fn container_status(input: &StatusInput<'_>, role: Role, spec: &ContainerSpec) -
     status.state = match (latest, obstacle) {
         (Some(run), _) if run.state == State::Running && !run.health.in_post_start => running(run),
         (Some(run), Some(obstacle))
-            if run.state == State::Exited && run.will_restart(input.pod, role) =>
+            if run.state == State::Exited
+                && (is_superseded || run.will_restart(input.pod, role)) =>
         {
             status.last_state = terminated(run, runtime);
             waiting(&obstacle.reason, &obstacle.message)
+        }
+        (Some(run), None) if run.state == State::Exited && is_superseded => {
+            status.last_state = terminated(run, runtime);
+            waiting("RestartingAllContainers", RESTARTING_ALL_MESSAGE)
         }
         (Some(run), _) if run.state == State::Exited => terminated(run, runtime),
         (_, Some(obstacle)) => waiting(&obstacle.reason, &obstacle.message),

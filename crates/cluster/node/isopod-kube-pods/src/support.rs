@@ -1,7 +1,7 @@
 //! The decision on each field of a pod: used, refused, or reported as ignored.
 //!
-//! Each struct is taken apart without `..`, so a field that Kubernetes adds does not compile until
-//! someone decides about it. A field bound to `_` is used, and the comment says where.
+//! Each struct is taken apart without `..`. A field bound to `_` is used, and the comment says where.
+//! Fields newer than Kubernetes 1.34 are in `other`, and are refused or reported unless named here.
 
 mod container;
 mod security;
@@ -11,6 +11,17 @@ use isopod_kube_types::OtherFields;
 use isopod_kube_types::core::{DnsPolicy, PodSpec, RestartPolicy};
 
 use crate::pod::Pod;
+
+/// The Node's `status.declaredFeatures`, which must be sorted. The scheduler and the API server
+/// keep pods and resizes that need another away from the node.
+pub const DECLARED_FEATURES: [&str; 3] = [
+    "InPlacePodLevelResourcesVerticalScaling",
+    "InPlacePodVerticalScalingInitContainers",
+    "RestartAllContainersOnContainerExits",
+];
+
+/// The fields in a spec's `other` that only the control plane acts on.
+const CONTROL_PLANE_FIELDS: [&str; 2] = ["evictionResponders", "schedulingGroup"];
 
 /// The parts of a pod that this node does not carry out.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -31,6 +42,10 @@ impl Pod {
         }
 
         found.pod(self.spec());
+        // A scheduler has met an extended resource with a claim, where no device plugin offers it.
+        if let Some(claim) = &self.status().extended_resource_claim_status {
+            found.claim(&claim.resource_claim_name);
+        }
         for (role, spec) in self.containers() {
             found.container(role, spec);
         }
@@ -50,6 +65,7 @@ impl Unsupported {
             readiness_gates: _,
             // `names`.
             hostname: _,
+            hostname_override: _,
             subdomain: _,
             set_hostname_as_fqdn: _,
             // The sandbox, the environment, pulls, cgroups and tokens.
@@ -86,14 +102,14 @@ impl Unsupported {
             resources,
             volumes,
             resource_claims,
-            hostname_override,
             security_context,
             other,
         } = spec;
 
-        self.refuse_if(!resource_claims.is_empty(), "resource claims");
-        self.ignore_if(hostname_override.is_some(), "spec", "hostnameOverride");
-        self.ignore_unknown("spec", other);
+        resource_claims.iter().for_each(|claim| self.claim(&claim.name));
+        for (field, _) in other.iter() {
+            self.ignore_if(!CONTROL_PLANE_FIELDS.contains(&field.as_str()), "spec", field);
+        }
         if let Some(context) = security_context {
             self.pod_security(context);
         }
@@ -107,8 +123,9 @@ impl Unsupported {
         resources.iter().for_each(|it| self.ignore_unknown("spec.resources", &it.other));
     }
 
-    fn refuse_if(&mut self, is_used: bool, feature: &str) {
-        self.refused.extend(is_used.then(|| feature.to_owned()));
+    fn claim(&mut self, name: &str) {
+        let consequence = format!("the resource claim {name:?} cannot be met");
+        self.refused.push(format!("dynamic resource allocation ({consequence})"));
     }
 
     fn ignore_if(&mut self, is_set: bool, path: &str, field: &str) {

@@ -56,6 +56,13 @@ impl Group {
         Manager::load(&self.paths).ok()?.stats().ok()
     }
 
+    /// Returns the memory in use, without the inactive files that the kernel can drop.
+    pub(crate) fn working_set_bytes(&self) -> Option<u64> {
+        let memory = self.stats()?.memory;
+        let inactive = memory.raw.get("total_inactive_file").or(memory.raw.get("inactive_file"));
+        Some(memory.usage.usage.saturating_sub(*inactive?))
+    }
+
     /// Returns the processes in it and below it.
     pub(crate) fn processes(&self) -> Vec<i32> {
         Manager::load(&self.paths).and_then(|group| group.processes(true)).unwrap_or_default()

@@ -11,7 +11,9 @@ use crate::handlers;
 
 pub(crate) const HASH: &str = "io.kubernetes.container.hash";
 pub(crate) const CRASHES: &str = "dev.isopod.container.crashes";
-/// The container's `resources` as JSON. They are compared by amount, never as text.
+/// The number of restarts of all containers before this one's start. It is left out if it is zero.
+pub(crate) const EPOCH: &str = "dev.isopod.container.epoch";
+/// The container's effective `resources` as JSON. They are compared by amount, never as text.
 pub(crate) const RESOURCES: &str = "dev.isopod.container.resources";
 /// The IDs of the container's image volumes, separated by commas. They must not be collected.
 pub(crate) const MOUNTED_IMAGES: &str = "dev.isopod.container.mounted-images";
@@ -40,7 +42,7 @@ pub(crate) fn of_run(
         (RESTART_COUNT, attempt.to_string()),
         (GRACE_PERIOD, pod.grace_period_s().to_string()),
         (CRASHES, crashes.to_string()),
-        (RESOURCES, spec.resources.to_json().to_string()),
+        (RESOURCES, pod.effective_resources(&spec.resources).to_json().to_string()),
     ];
     let pre_stop = handlers::resolved_pre_stop(spec, pod_ips);
     let pre_stop = pre_stop.map(|hook| (PRE_STOP, hook.to_json().to_string()));

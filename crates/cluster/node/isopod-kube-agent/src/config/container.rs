@@ -18,7 +18,8 @@ use isopod_kube_types::core::{MountPropagation, RecursiveReadOnly, VolumeDevice,
 use isopod_kube_volumes::bind_subpath;
 
 use super::{
-    Error, annotations, container_resources, log_path, pod_labels, security, termination_log,
+    Error, annotations, container_resources, env_files, log_path, pod_labels, security,
+    termination_log,
 };
 use crate::devices::ContainerEdits;
 use crate::stock_paths::StockPaths;
@@ -80,9 +81,9 @@ impl ContainerRequest<'_> {
             startup_probe: _,
             resize_policy: _,
             restart_policy: _,
+            restart_policy_rules: _,
             termination_message_policy: _,
             // `Pod::unsupported` has decided on these.
-            restart_policy_rules: _,
             other: _,
         } = spec;
 
@@ -135,6 +136,9 @@ impl ContainerRequest<'_> {
         if !self.image_volumes.is_empty() {
             let ids = Vec::from_iter(self.image_volumes.values().map(|it| it.image.as_str()));
             config.annotations.insert(annotations::MOUNTED_IMAGES.into(), ids.join(","));
+        }
+        if let epoch @ 1.. = self.observed.epoch(pod) {
+            config.annotations.insert(annotations::EPOCH.into(), epoch.to_string());
         }
         self.devices.iter().for_each(|edits| edits.apply(&mut config));
         super::docker::apply(pod, spec, &mut config)?;
@@ -203,7 +207,8 @@ impl ContainerRequest<'_> {
             host_ips: &agent.host_ips,
             allocatable: &agent.machine.allocatable,
         };
-        let mut environment = downward.environment(self.spec, &data, linked)?;
+        let files = env_files::read_all(self.spec, self.volumes)?;
+        let mut environment = downward.environment(self.spec, &data, &files, linked)?;
 
         // As with the kubelet, the container's own variables replace those of device plugins.
         for (name, value) in self.devices.iter().flat_map(|edits| &edits.envs) {

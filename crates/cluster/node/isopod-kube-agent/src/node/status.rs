@@ -8,12 +8,12 @@ use isopod_base::times::Timestamp;
 use isopod_cri::v1;
 use isopod_kube_client::{Error, Resource};
 use isopod_kube_pods::resources::Amounts;
-use isopod_kube_pods::typed::to_time;
+use isopod_kube_pods::typed::{DECLARED_FEATURES, to_time};
 use isopod_kube_types::core::{
     ContainerImage, EventType, Node, NodeAddress, NodeAddressType, NodeFeatures,
     NodeRuntimeHandler, NodeRuntimeHandlerFeatures, NodeStatus,
 };
-use isopod_kube_types::{Condition, ConditionType, Map, Meta, Quantity};
+use isopod_kube_types::{Condition, ConditionType, Map, Meta, Quantity, decode_lossy};
 use tokio::time::Instant;
 
 use super::{machine, wireguard};
@@ -59,6 +59,8 @@ pub(super) struct Reporter {
     written_at: Option<Instant>,
     runtime_down_since: Option<Instant>,
     images_listed_at: Option<Instant>,
+    /// The last write lost the fields that are newer than Kubernetes 1.34.
+    has_older_server: bool,
     /// The pod CIDRs and the MTU that the runtime has been given.
     configured: (String, Option<u32>),
 }
@@ -106,14 +108,14 @@ impl Reporter {
         let is_due = self.written_at.is_none_or(|time| time.elapsed() >= HEARTBEAT_INTERVAL);
         let are_images_due =
             self.images_listed_at.is_none_or(|time| time.elapsed() >= IMAGES_INTERVAL);
-        if updated.status != node.status || is_due || are_images_due {
+        if self.differs(&updated.status, &node.status) || is_due || are_images_due {
             self.images_listed_at = Some(Instant::now());
             if let Some(images) = images(agent).await {
                 updated.status.images = images;
             }
         }
 
-        if updated.status != node.status || is_due {
+        if self.differs(&updated.status, &node.status) || is_due {
             // The heartbeat changes all the time, and so is written only with something else.
             for condition in &mut updated.status.conditions.0 {
                 if own.iter().any(|it| it.r#type == condition.r#type) {
@@ -124,6 +126,8 @@ impl Reporter {
             // An update from a stale Node would be refused for its labels, and not as a conflict.
             let written =
                 api::patch_status(&agent.client, &Resource::NODES, node, &updated).await?;
+            let (stored, _) = decode_lossy::<Node>(&written);
+            self.has_older_server = stored.status.node_info.running_in_user_namespace() == Ok(None);
             agent.nodes.observe(written);
             self.written_at = Some(Instant::now());
         }
@@ -137,6 +141,18 @@ impl Reporter {
             }
         }
         Ok(problem.is_none())
+    }
+
+    /// Returns whether a status must be written. Fields that the server drops would cause a write
+    /// in each round, so they only go along with other changes and with the heartbeat.
+    fn differs(&self, ours: &NodeStatus, stored: &NodeStatus) -> bool {
+        if !self.has_older_server {
+            return ours != stored;
+        }
+        let mut expected = ours.clone();
+        expected.other = stored.other.clone();
+        expected.node_info.other = stored.node_info.other.clone();
+        expected != *stored
     }
 
     /// Passes the pod CIDRs on, and returns why the runtime is not ready, if it is not.
@@ -231,6 +247,7 @@ fn set_facts(agent: &Agent, status: &mut NodeStatus) {
     }
     status.daemon_endpoints.kubelet_endpoint.port = agent.port.into();
     status.node_info = machine::node_info(&agent.runtime.version);
+    status.set_declared_features(DECLARED_FEATURES.map(str::to_owned).into());
     status.volumes_in_use = Vec::from_iter(Drivers::volumes_in_use(&agent.options.root_directory));
 
     let v1::StatusResponse { runtime_handlers, features, .. } = agent.runtime.last_status();

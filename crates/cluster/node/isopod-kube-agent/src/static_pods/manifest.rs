@@ -60,6 +60,7 @@ fn parse(text: &str, node_name: &str) -> Result<Manifest, Error> {
     let uid = Digest::sha256(format!("{node_name} {json}").as_bytes()).hex()[..32].to_owned();
     let mut json = bind(core::Pod::from_json(&json)?, node_name, uid)?.to_json();
     pods.set_defaults(&mut json);
+    pods.default_pod_resources(&mut json);
 
     let mut pod = core::Pod::from_json(&json)?;
     pod.status.qos_class = Some(isopod_kube_kinds::qos_class(&pod.spec.to_json()).into());
@@ -123,6 +124,7 @@ fn refers_to_objects(pod: &Pod) -> bool {
             || it.host_path.is_some()
             || it.downward_api.is_some()
             || it.nfs.is_some()
+            || it.image.is_some()
     };
     pod.containers().any(|(_, spec)| !environment_sources(spec).is_empty())
         || !spec.volumes.iter().all(is_local)

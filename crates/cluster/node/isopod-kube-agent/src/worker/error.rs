@@ -23,6 +23,11 @@ pub(super) enum StepError {
          ({limit_bytes}) below current usage ({used_bytes})"
     )]
     MemoryInUse { container: String, limit_bytes: u64, used_bytes: u64 },
+    #[error(
+        "cannot decrease memory limits: attempting to set pod memory limit ({limit_bytes}) below \
+         current usage ({used_bytes})"
+    )]
+    PodMemoryInUse { limit_bytes: u64, used_bytes: u64 },
     #[error(transparent)]
     Runtime(#[from] CallError),
     #[error(transparent)]

@@ -192,6 +192,7 @@ pub(super) fn to_run(
         state,
         attempt: metadata.attempt,
         crashes: annotation(annotations::CRASHES).parse().unwrap_or(0),
+        epoch: Some(annotation(annotations::EPOCH).parse().unwrap_or(0)),
         hash: annotation(annotations::HASH).to_owned(),
         started_at: Timestamp::from_nanos(status.started_at.into()),
         finished_at: Timestamp::from_nanos(status.finished_at.into()),

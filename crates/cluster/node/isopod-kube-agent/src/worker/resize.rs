@@ -1,47 +1,85 @@
 //! The limits of a pod's cgroup, and in-place resizes of its containers.
 
 use isopod_cri::v1;
-use isopod_kube_pods::resources::{CgroupLimits, differing};
-use isopod_kube_pods::typed::{Container, ContainerSpec, Observation, Pod, State};
-use isopod_kube_types::Json;
+use isopod_kube_pods::resources::CgroupLimits;
+use isopod_kube_pods::typed::{Container, ContainerSpec, Observation, Pod};
+use isopod_kube_types::core::ResourceRequirements;
+use isopod_kube_types::{Json, Meta, message};
 
 use super::Worker;
 use super::error::StepError;
 use crate::cgroups::{self, Cgroups};
-use crate::config;
 use crate::runtime::call;
 use crate::stats::operations;
+use crate::{config, describe};
 
 /// A pod's cgroup, with the limits that were last written to it.
 #[derive(Default)]
 pub(super) struct PodCgroup(Option<CgroupLimits>);
 
 impl PodCgroup {
-    /// Sets the limits. While a resize is under way the pod has none of its own, so that
-    /// containers can grow and shrink in any order.
-    pub(super) async fn apply(
-        &mut self,
+    /// Refuses a new pod-level memory limit below the usage, at which the kernel would kill.
+    pub(super) fn check_memory(
+        &self,
         cgroups: &Cgroups,
         pod: &Pod,
         observed: &Observation,
-    ) -> Result<(), cgroups::Error> {
-        let lags = |run: &Container| {
-            let spec = pod.container(&run.name).filter(|_| run.state == State::Running);
-            spec.is_some_and(|(_, spec)| !differing(&run.resources, &spec.resources).is_empty())
-        };
-        let mut limits = pod.cgroup_limits();
-        if observed.containers.iter().any(lags) && pod.pod_level_limits().is_empty() {
-            limits.cpu_quota_us = None;
-            limits.memory_bytes = None;
+    ) -> Result<(), StepError> {
+        let limit = pod.cgroup_limits().memory_bytes;
+        let is_new = self.0.is_none_or(|old| old.memory_bytes != limit);
+        let is_own = pod.pod_level_limits().contains_key("memory");
+        if is_new
+            && is_own
+            && observed.ready_sandbox().is_some()
+            && let Some(limit_bytes) = limit.map(i64::unsigned_abs)
+            && let Some(used_bytes) = cgroups.of_pod(pod).working_set_bytes()
+            && used_bytes > limit_bytes
+        {
+            return Err(StepError::PodMemoryInUse { limit_bytes, used_bytes });
         }
+        Ok(())
+    }
+
+    /// Returns the limits within which containers can grow and shrink in any order.
+    ///
+    /// A limit that is only the containers' sum is lifted. One of the pod itself is the higher of
+    /// the old and the new, since cgroup v1 refuses a CPU quota below that of a child.
+    fn during_resize(&self, pod: &Pod) -> CgroupLimits {
+        let own = pod.pod_level_limits();
+        let new = pod.cgroup_limits();
+        let old = self.0.unwrap_or(CgroupLimits { cpu_quota_us: None, ..new });
+        let higher = |name: &str, old: Option<i64>, new: Option<i64>| {
+            own.contains_key(name).then_some(old?.max(new?))
+        };
+        CgroupLimits {
+            cpu_shares: new.cpu_shares,
+            cpu_quota_us: higher("cpu", old.cpu_quota_us, new.cpu_quota_us),
+            memory_bytes: higher("memory", old.memory_bytes, new.memory_bytes),
+        }
+    }
+
+    /// Sets the limits. This is the first and the last step of a resize.
+    pub(super) async fn apply(
+        &mut self,
+        worker: &Worker,
+        pod: &Pod,
+        observed: &Observation,
+    ) -> Result<(), cgroups::Error> {
+        let is_resizing = observed.awaits_resize(pod);
+        let limits = if is_resizing { self.during_resize(pod) } else { pod.cgroup_limits() };
 
         // A runtime may delete the cgroup together with a sandbox.
         if self.0 != Some(limits) || observed.ready_sandbox().is_none() {
             let started = std::time::Instant::now();
-            cgroups.apply_pod(pod, limits).await?;
+            worker.agent.cgroups.apply_pod(pod, limits).await?;
             let operation = if self.0.is_none() { "create" } else { "update" };
             operations::observe(&operations::CGROUP_UPDATE, &[operation], started.elapsed());
             self.0 = Some(limits);
+        }
+
+        let has_completed = !is_resizing && worker.state().complete_resize(pod);
+        if has_completed {
+            worker.normal("", "ResizeCompleted", &event_message(pod, "completed", ""));
         }
         Ok(())
     }
@@ -70,14 +108,49 @@ pub(super) async fn resize(worker: &Worker, pod: &Pod, run: &Container) -> Resul
         ..Default::default()
     };
     call(runtime.update_container_resources(request)).await?;
-    worker.state().set_resized(&run.id, &spec.resources);
-
-    worker.normal("", "ResizeCompleted", &completion_message(spec));
+    worker.state().set_resized(&run.id, &pod.effective_resources(&spec.resources));
     Ok(())
 }
 
-fn completion_message(spec: &ContainerSpec) -> String {
-    let name = spec.name.clone();
-    let entry = ContainerSpec { name, resources: spec.resources.clone(), ..Default::default() };
-    format!("Pod resize completed: {{\"containers\":[{}]}}", entry.to_json())
+/// Reports why a resize does not go on, in the pod's condition and once as an Event.
+pub(super) fn report_error(worker: &Worker, pod: &Pod, error: &StepError) {
+    let error = describe(error);
+    let is_first = worker.state().progress.resize_error.replace(error.clone()).is_none();
+    if is_first {
+        worker.warning("", "ResizeError", &event_message(pod, "error", &error));
+    }
+}
+
+/// Returns the kubelet's message for an Event about a resize.
+pub(super) fn event_message(pod: &Pod, stage: &str, error: &str) -> String {
+    let list = |specs: &[ContainerSpec]| {
+        let entry = |spec: &ContainerSpec| ContainerSummary {
+            name: spec.name.clone(),
+            resources: spec.resources.clone(),
+        };
+        specs.iter().map(entry).collect()
+    };
+    let summary = Summary {
+        init_containers: list(&pod.spec().init_containers),
+        containers: list(&pod.spec().containers),
+        generation: pod.meta().generation,
+        error: error.to_owned(),
+    };
+    format!("Pod resize {stage}: {}", summary.to_json())
+}
+
+message! {
+    struct Summary {
+        init_containers: Vec<ContainerSummary> = omit_empty("initContainers"),
+        containers: Vec<ContainerSummary> = omit_empty("containers"),
+        generation: i64 = always("generation"),
+        error: String = omit_empty("error"),
+    }
+}
+
+message! {
+    struct ContainerSummary {
+        name: String = always("name"),
+        resources: ResourceRequirements = always("resources"),
+    }
 }

@@ -171,7 +171,7 @@ impl<'a> Starter<'a> {
             call(runtime.create_container(request)).inspect(runtime_call("create_container")).await;
         let id =
             created.map_err(|error| self.refuse(name, "CreateContainerError", error))?.container_id;
-        worker.normal(name, "Created", &format!("Created container: {name}"));
+        worker.normal(name, "Created", "Container created");
 
         // The observer must not see it as started before its hook has run.
         let hook = spec.lifecycle.as_ref().and_then(|hooks| hooks.post_start.as_deref());
@@ -185,7 +185,7 @@ impl<'a> Starter<'a> {
             return Err(self.refuse(name, "RunContainerError", error));
         }
         worker.state().progress.waiting.remove(name);
-        worker.normal(name, "Started", &format!("Started container {name}"));
+        worker.normal(name, "Started", "Container started");
         logs::link_for_collectors(worker, pod, name, &id, attempt);
 
         match hook {

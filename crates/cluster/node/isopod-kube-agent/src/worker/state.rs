@@ -8,7 +8,7 @@ use isopod_kube_pods::typed::{
     pod_status, reported_status,
 };
 use isopod_kube_types::Meta;
-use isopod_kube_types::core::{PodStatus, ResourceRequirements};
+use isopod_kube_types::core::{PodStatus, ResourceRequirements, ResourceStatus};
 
 pub(super) struct PodState {
     pub(super) progress: Progress,
@@ -18,6 +18,8 @@ pub(super) struct PodState {
     desired: Pod,
     /// The same with the resources that the node has granted.
     allocated: Pod,
+    /// The pod's cgroup has yet to get the resources that were granted last.
+    is_resizing: bool,
     /// The runtime's state; `None` until it has answered.
     observed: Option<Observation>,
     status: PodStatus,
@@ -35,12 +37,12 @@ struct Tracked {
 impl PodState {
     /// Begins from the status that the API has. The resources in it are those that were granted.
     pub(super) fn new(pod: Pod, status: PodStatus, rejection: Option<Reason>) -> Self {
-        let granted = |name: &str| reported_status(pod.status(), name)?.resources.as_deref();
         let rejected = rejection.is_some();
         Self {
             progress: Progress { rejected, failure: rejection, ..Progress::default() },
             is_removed: false,
-            allocated: pod.with_resources(granted),
+            allocated: pod.as_reported(),
+            is_resizing: false,
             desired: pod,
             observed: None,
             status,
@@ -87,10 +89,24 @@ impl PodState {
             || desired.meta().labels != self.desired.meta().labels
             || desired.meta().annotations != self.desired.meta().annotations;
 
+        self.is_resizing |= !self.has_resources_of(&granted);
         self.desired = desired;
         self.allocated = granted;
         self.progress.resize_pending = refusal;
         inputs_changed
+    }
+
+    fn has_resources_of(&self, pod: &Pod) -> bool {
+        pod.with_resources_of(&self.allocated).is_clone_of(pod)
+    }
+
+    /// Notes that a version's resources are in force, and returns whether that ends a resize.
+    pub(super) fn complete_resize(&mut self, applied: &Pod) -> bool {
+        self.progress.resize_error = None;
+        // Another resize may have been granted meanwhile.
+        let has_ended = self.is_resizing && self.has_resources_of(applied);
+        self.is_resizing &= !has_ended;
+        has_ended
     }
 
     /// Notes why the pod fails, unless it is ending for another reason already.
@@ -128,13 +144,19 @@ impl PodState {
     /// A container from before the agent's start keeps its reported health and resources.
     fn adopt(&self, container: &Container) -> Tracked {
         let reported = reported_status(&self.status, &container.name);
-        let Some(reported) = reported.filter(|it| it.container_id.ends_with(&container.id)) else {
-            return Tracked::default();
-        };
+        let mut tracked = Tracked::default();
+        if let Some(reported) = reported.filter(|it| it.container_id.ends_with(&container.id)) {
+            tracked.health.started = reported.started == Some(true);
+            tracked.health.ready = reported.ready;
+            tracked.resized.clone_from(&reported.resources);
+        }
 
-        let started = reported.started == Some(true);
-        let health = Health { started, ready: reported.ready, ..Health::default() };
-        Tracked { health, resized: reported.resources.clone() }
+        // Earlier releases gave a container the pod's limits too, but did not record them.
+        if self.allocated.spec().resources.is_some() {
+            let recorded = tracked.resized.as_deref().unwrap_or(&container.resources);
+            tracked.resized = Some(Box::new(self.allocated.effective_resources(recorded)));
+        }
+        tracked
     }
 
     /// Tracks a container that the agent has just created.
@@ -195,9 +217,21 @@ impl PodState {
             previous: &self.status,
             runtime,
             has_recursive_read_only,
+            is_cgroup_outdated: self.is_resizing,
             host_ips,
             now,
         });
         true
+    }
+
+    /// Adds the health of devices, by the name of their container, to the status just computed.
+    pub(super) fn add_devices(&mut self, devices: Vec<(String, ResourceStatus)>) {
+        for (name, health) in devices {
+            if let Some(status) =
+                self.status.container_statuses.iter_mut().find(|it| it.name == name)
+            {
+                status.allocated_resources_status.push(health);
+            }
+        }
     }
 }

@@ -123,6 +123,19 @@ impl<'a> GracefulStop<'a> {
     }
 }
 
+/// Kills a container because a rule restarts all of them. As with the kubelet, it gets neither its
+/// preStop hook nor the pod's grace period.
+pub(super) async fn kill_superseded(
+    worker: &Worker,
+    pod: &Pod,
+    container: &Container,
+) -> Result<(), StepError> {
+    let message = format!("Container {} is restarted with all others", container.name);
+    GracefulStop::begin(worker, pod, 0).stop_one(container, &message).await?;
+    worker.set_health(&container.id, |health| health.replace = true);
+    Ok(())
+}
+
 /// Stops one container of a pod that goes on.
 pub(super) async fn stop_for(
     worker: &Worker,
@@ -131,7 +144,7 @@ pub(super) async fn stop_for(
     cause: StopCause,
 ) -> Result<(), StepError> {
     let name = &container.name;
-    let (role, spec) = pod.container(name).ok_or(StepError::NoContainer)?;
+    let (_, spec) = pod.container(name).ok_or(StepError::NoContainer)?;
     let what = match cause {
         StopCause::SpecChanged => "definition changed",
         StopCause::Resized => "resize requires restart",
@@ -144,7 +157,7 @@ pub(super) async fn stop_for(
     let mut restarts = true;
     let mut grace_s = pod.grace_period_s();
     if let StopCause::Probe(kind) = cause {
-        restarts = role == Role::Sidecar || pod.restart_policy() != RestartPolicy::Never;
+        restarts = pod.restart_policy_of(name) != RestartPolicy::Never;
         grace_s = kind
             .of(spec)
             .and_then(|probe| probe.termination_grace_period_seconds)

@@ -11,7 +11,7 @@ use isopod_kube_types::core::PodPhase;
 use tokio::time::{Instant, timeout_at};
 
 use super::error::StepError;
-use super::resize::{PodCgroup, resize};
+use super::resize::{self, PodCgroup, resize};
 use super::run_once::reruns_ended_container;
 use super::start::Starter;
 use super::{RETRY_MAX, Worker, retry_pause, stop, teardown};
@@ -144,7 +144,11 @@ impl<'a> Syncer<'a> {
             self.wake_by(due);
         }
 
-        if let Err(error) = self.cgroup.apply(&worker.agent.cgroups, pod, observed).await {
+        if let Err(error) = self.cgroup.check_memory(&worker.agent.cgroups, pod, observed) {
+            // The old limits stay, and containers can still restart within them.
+            resize::report_error(worker, pod, &error);
+            self.wake_by(Instant::now() + RETRY_MAX);
+        } else if let Err(error) = self.cgroup.apply(worker, pod, observed).await {
             let message = format!("unable to ensure pod container exists: {}", describe(&error));
             worker.warning("", "FailedCreatePodContainer", &message);
             self.wake_by(Instant::now() + RETRY_MAX);
@@ -205,13 +209,15 @@ impl<'a> Syncer<'a> {
                 Box::pin(self.starter.start_container(pod, observed, name, *attempt, *crashes))
                     .await
             }
+            Step::Stop { id, .. } if observed.is_superseded(pod, container(id)?) => {
+                Box::pin(stop::kill_superseded(worker, pod, container(id)?)).await
+            }
             Step::Stop { id, cause } => {
                 Box::pin(stop::stop_for(worker, pod, container(id)?, *cause)).await
             }
             Step::Resize { id } => {
                 let result = resize(worker, pod, container(id)?).await;
-                worker.state().progress.resize_error = result.as_ref().err().map(describe);
-                result
+                result.inspect_err(|error| resize::report_error(worker, pod, error))
             }
             Step::Remove { id } => Ok(teardown::remove_container(worker, container(id)?).await?),
             Step::RemoveSandbox { id } => Ok(worker.agent.runtime.remove_sandbox(id).await?),

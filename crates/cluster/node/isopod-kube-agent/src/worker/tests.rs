@@ -111,3 +111,14 @@ fn a_new_container_gets_the_released_annotations() {
         }
     }
 }
+
+#[test]
+fn a_released_container_counts_as_having_its_pods_limits() {
+    let mut case = released().remove(0);
+    case.pod["spec"]["resources"] = serde_json::json!({"limits": {"cpu": "2"}});
+    let pod = Pod::decode(&case.pod);
+
+    let mut state = PodState::new(pod.clone(), pod.status().clone(), None);
+    state.record(observation(&pod, &case));
+    assert_eq!(plan(state.allocated(), &state.observation(), Timestamp::now()), []);
+}

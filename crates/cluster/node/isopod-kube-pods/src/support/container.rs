@@ -2,12 +2,13 @@
 
 use isopod_kube_types::core::{
     self, EnvFromSource, HTTPGetAction, Lifecycle, LifecycleHandler, MountPropagation, Probe,
-    Protocol, PullPolicy, RecursiveReadOnly, ResourceRequirements, TerminationMessagePolicy,
-    UriScheme, VolumeMount,
+    Protocol, PullPolicy, RecursiveReadOnly, ResourceRequirements, RestartPolicy,
+    TerminationMessagePolicy, UriScheme, VolumeMount,
 };
 
 use super::Unsupported;
 use crate::pod::{ContainerSpec, Role};
+use crate::restart::Rule;
 
 impl Unsupported {
     pub(super) fn container(&mut self, role: Role, spec: &ContainerSpec) {
@@ -44,8 +45,10 @@ impl Unsupported {
         } = spec;
         let path = &format!("spec.{}{{{name}}}", role.spec_field());
 
-        self.ignore_if(restart_policy.is_some() && role != Role::Sidecar, path, "restartPolicy");
-        self.ignore_if(!restart_policy_rules.is_empty(), path, "restartPolicyRules");
+        let is_unknown = matches!(restart_policy, Some(RestartPolicy::Other(_)));
+        self.ignore_if(is_unknown, path, "restartPolicy");
+        let is_unknown = restart_policy_rules.iter().any(|rule| Rule::parse(rule).is_none());
+        self.ignore_if(is_unknown, path, "restartPolicyRules");
         self.ignore_unknown(path, other);
 
         let is_unknown = matches!(image_pull_policy, Some(PullPolicy::Other(_)));
@@ -92,11 +95,10 @@ impl Unsupported {
             resource_field_ref: _,
             config_map_key_ref: _,
             secret_key_ref: _,
-            file_key_ref,
+            file_key_ref: _,
             other,
         } = source;
 
-        self.refuse_if(file_key_ref.is_some(), "variables from files (fileKeyRef)");
         self.refuse_unknown(&format!("{path}.env.valueFrom"), other);
     }
 
@@ -119,7 +121,7 @@ impl Unsupported {
         if let Some(MountPropagation::Other(mode)) = mount_propagation {
             self.refused.push(format!("{path}.mountPropagation: {mode}"));
         }
-        // Options of a mount, such as noexec, are guards.
+        // Options of a mount, such as `bindMountOptions`, are guards.
         self.refuse_unknown(&path, other);
     }
 
@@ -127,18 +129,19 @@ impl Unsupported {
         let Probe {
             exec: _,
             tcp_socket: _,
-            grpc: _,
             initial_delay_seconds: _,
             timeout_seconds: _,
             period_seconds: _,
             success_threshold: _,
             failure_threshold: _,
             termination_grace_period_seconds: _,
+            grpc,
             http_get,
             other,
         } = probe;
 
         self.request(path, http_get.as_deref());
+        grpc.iter().for_each(|it| self.ignore_unknown(&format!("{path}.grpc"), &it.other));
         self.ignore_unknown(path, other);
     }
 

@@ -187,7 +187,12 @@ fn a_variable_has_the_bytes_of_its_secret_or_is_refused() {
         let build = |bytes: &[u8]| {
             let data = [("K".to_owned(), bytes.to_vec())].into();
             let sources = [((SourceKind::Secret, "s".to_owned()), data)].into();
-            downward.environment(&typed(spec.clone()), &sources, Environment::default())
+            downward.environment(
+                &typed(spec.clone()),
+                &sources,
+                &EnvFiles::new(),
+                Environment::default(),
+            )
         };
         assert_eq!(build("é".as_bytes()), Ok(Environment(vec![("K".into(), "é".into())])));
         assert!(
@@ -204,7 +209,8 @@ fn a_binary_file_in_a_config_map_is_no_variable() {
     let data = [("K".to_owned(), b"v".to_vec()), ("keystore".to_owned(), b"\xfe\xed".to_vec())];
     let sources = [((SourceKind::ConfigMap, "c".to_owned()), data.into())].into();
 
-    let built = downward.environment(&typed(spec), &sources, Environment::default());
+    let built =
+        downward.environment(&typed(spec), &sources, &EnvFiles::new(), Environment::default());
     assert_eq!(built, Ok(Environment(vec![("K".into(), "v".into())])));
 }
 
@@ -220,8 +226,24 @@ fn a_field_that_is_not_carried_out_is_refused_if_it_guards_and_else_reported() {
         (container(json!({"securityContext": {"windowsOptions": {"runAsUserName": "a"}}})), "", ""),
         (json!({"initContainers": [{"name": "c", "restartPolicy": "Always"}]}), "", ""),
         (mount("recursiveReadOnly", "IfPossible".into()), "", ""),
-        (json!({"hostnameOverride": "a", "later": 1}), "", "spec.hostnameOverride spec.later"),
-        (container(json!({"restartPolicy": "Never"})), "", "spec.containers{c}.restartPolicy"),
+        (json!({"hostnameOverride": "a", "later": 1}), "", "spec.later"),
+        (json!({"schedulingGroup": {}}), "", ""),
+        (
+            json!({"resourceClaims": [{"name": "gpu"}]}),
+            "dynamic resource allocation (the resource claim \"gpu\" cannot be met)",
+            "",
+        ),
+        (
+            container(json!({"livenessProbe": {"grpc": {"mode": "TLS"}}})),
+            "",
+            "spec.containers{c}.livenessProbe.grpc.mode",
+        ),
+        (
+            container(json!({"restartPolicyRules": [{"action": "Later"}]})),
+            "",
+            "spec.containers{c}.restartPolicyRules",
+        ),
+        (container(json!({"restartPolicy": "Never"})), "", ""),
         (
             container(json!({"lifecycle": {"stopSignal": "SIGINT"}})),
             "",
@@ -370,4 +392,13 @@ fn a_pod_can_run_on_an_open_node_that_has_its_volumes() {
         let volumes = [typed(json!({"spec": volume}))];
         assert_eq!(can_run_on(&pod(spec), &volumes, &node), expected, "{case}");
     }
+}
+
+#[test]
+fn hostname_override_replaces_the_name_and_the_subdomain() {
+    let pod = pod(json!({"hostnameOverride": "mail.example", "hostname": "h", "subdomain": "s"}));
+    assert_eq!(pod.hostname("cluster.local").unwrap(), "mail.example");
+
+    let hosts = pod.hosts_file(&["10.0.0.2".into()], "cluster.local", "");
+    assert!(hosts.ends_with("10.0.0.2\tmail.example\n"), "{hosts}");
 }

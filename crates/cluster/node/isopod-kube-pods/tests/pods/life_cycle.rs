@@ -33,6 +33,7 @@ fn observe(text: &str) -> Observation {
             sandbox_id: "box".into(),
             name: name.into(),
             hash: container_hash(&typed(json!({"name": name}))),
+            epoch: Some(0),
             started_at: at(999),
             finished_at: at(1000),
             ..Container::default()
@@ -43,6 +44,7 @@ fn observe(text: &str) -> Observation {
                 ("created", _) => run.state = State::Created,
                 ("exit", code) => run.exit_code = code.parse().expect("a number"),
                 ("crashes", count) => run.crashes = count.parse().expect("a number"),
+                ("epoch", count) => run.epoch = count.parse().ok(),
                 ("stable", _) => run.started_at = at(100),
                 ("began", time) => run.started_at = at(time.parse().expect("a number")),
                 ("ended", time) => run.finished_at = at(time.parse().expect("a number")),
@@ -127,6 +129,7 @@ fn status(
         previous,
         runtime: "r",
         has_recursive_read_only: true,
+        is_cgroup_outdated: false,
         host_ips: &[],
         now,
     })
@@ -232,6 +235,7 @@ fn a_status_is_stored_even_if_an_older_server_dropped_fields() {
     assert!(!is_stored(&ours, &stored));
 
     stored.observed_generation = 0;
+    stored.other = Default::default();
     stored.conditions.0.iter_mut().for_each(|it| it.observed_generation = 0);
     stored.container_statuses[0].volume_mounts.clear();
     stored.container_statuses[0].allocated_resources = Map::new();
@@ -269,4 +273,90 @@ fn a_stopped_pod_shows_as_lost_only_the_containers_that_the_kubelet_does() {
     let stored = typed(json!({"containerStatuses": [{"name": "a", "state": {"terminated": {}}}]}));
     let status = status(&pod("Never", "i a"), &observe(""), true, &stored, at(1001));
     assert!(status.container_statuses[0].state.terminated.is_some());
+}
+
+/// Builds a pod whose containers have the policy `Never`, and a rule for all exit codes above 1.
+fn pod_with_rules(action: &str) -> Pod {
+    let rule = json!({"action": action, "exitCodes": {"operator": "NotIn", "values": [0, 1]}});
+    let spec = |name| json!({"name": name, "restartPolicy": "Never", "restartPolicyRules": [rule]});
+    super::pod(json!({"initContainers": [spec("i")], "containers": [spec("a"), spec("b")]}))
+}
+
+#[test]
+fn plans_with_restart_rules() {
+    const ALL: &str = "RestartAllContainers";
+    for (action, observed, expected) in [
+        ("Restart", "a:exit=2 b:exit=1", "start a#1"),
+        ("Restart", "a:exit=0 b:exit=1", "Finish"),
+        ("Restart", "i:exit=2", "start i#1"),
+        ("Restart", "i:exit=1", "Finish"),
+        (ALL, "i:exit=0 a:exit=1 b:running", ""),
+        (ALL, "i:exit=0 a:exit=143,replace b:running", "start a#1"),
+        (ALL, "i:exit=0 a:exit=2 b:running", "stop b2 SpecChanged"),
+        (ALL, "i:exit=0 a:exit=2 b:exit=137", "start i#1"),
+        (ALL, "i:running,epoch=1 a:exit=2 b:exit=137", ""),
+        (ALL, "i:exit=1,epoch=1 a:exit=2 b:exit=137", "Finish"),
+        (ALL, "i:exit=0,epoch=1 a:exit=2 b:exit=0", "start a#1; start b#1"),
+        (ALL, "i:exit=0,epoch=1 a:exit=2,crashes=1 b:exit=0", "wait a 9s; start b#1"),
+        (ALL, "a:running,epoch=1 b:running,epoch=1 a:exit=2 b:exit=137", ""),
+        (ALL, "a:exit=0,epoch=1 b:exit=0,epoch=1 a:exit=2", "Finish"),
+    ] {
+        let steps = plan(&pod_with_rules(action), &observe(observed), at(1001));
+        let steps: Vec<_> = steps.into_iter().map(summary).collect();
+        assert_eq!(steps.join("; "), expected, "{action} [{observed}]");
+    }
+}
+
+#[test]
+fn a_restart_of_all_containers_shows_in_the_status() {
+    let pod = pod_with_rules("RestartAllContainers");
+    for (observed, is_restarting) in [("a:exit=2 b:running", true), ("a:exit=2 b:exit=137", false)]
+    {
+        let status = status(&pod, &observe(observed), false, &PodStatus::default(), at(1001));
+        let condition = status.conditions.get("AllContainersRestarting".into()).unwrap();
+        assert_eq!(condition.is_true(), is_restarting);
+
+        let waiting = status.container_statuses[0].state.waiting.as_ref().unwrap();
+        assert_eq!(waiting.reason, "RestartingAllContainers");
+        assert!(!status.container_statuses[1].ready);
+    }
+}
+
+#[test]
+fn a_running_init_container_is_resized() {
+    let init = json!({"name": "i", "resources": {"requests": {"cpu": "1"}}});
+    let pod = super::pod(json!({"initContainers": [init], "containers": [{"name": "a"}]}));
+    assert_eq!(plan(&pod, &observe("i:running"), at(1001)), [Step::Resize { id: "i0".into() }]);
+}
+
+#[test]
+fn a_pods_new_limit_reaches_its_containers_before_its_status() {
+    let sized = |memory| {
+        let container = json!({"name": "a", "resources": {"requests": {"cpu": "100m"}}});
+        super::pod(json!({"resources": {"limits": {"memory": memory}}, "containers": [container]}))
+    };
+    let in_force =
+        |memory| typed(json!({"requests": {"cpu": "100m"}, "limits": {"memory": memory}}));
+    let old = sized("1Gi");
+    let new = sized("2Gi");
+
+    let mut observed = observe("a:running");
+    observed.containers[0].resources = in_force("1Gi");
+    assert_eq!(plan(&old, &observed, at(1001)), []);
+    assert_eq!(plan(&new, &observed, at(1001)), [Step::Resize { id: "a0".into() }]);
+
+    let before = status(&old, &observed, false, &PodStatus::default(), at(1001));
+    let during = status(&new, &observed, false, &before, at(1001));
+    assert_eq!(during.resources(), Ok(Some(Box::new(in_force("1Gi")))));
+    assert_eq!(during.allocated_resources(), Ok(typed(json!({"cpu": "100m"}))));
+    assert!(during.conditions.get(ConditionType::PodResizeInProgress).is_some());
+
+    // An agent that starts now goes on from the old size.
+    let mut stored = new.object().clone();
+    stored.status = during.clone();
+    assert_eq!(Pod::from(stored).as_reported().spec(), old.spec());
+
+    observed.containers[0].resources = in_force("2Gi");
+    let after = merge_status(&during, &status(&new, &observed, false, &during, at(1001)));
+    assert_eq!(after.resources(), Ok(Some(Box::new(in_force("2Gi")))));
 }

@@ -1,6 +1,7 @@
 //! Tests of the pure pod lifecycle.
 
 mod compat;
+mod env_files;
 mod inputs;
 mod life_cycle;
 
