@@ -12,6 +12,7 @@ use isopod_kube_types::lean::Pod;
 use isopod_kube_types::meta::{LabelSelector, LabelSelectorOperator, LabelSelectorRequirement};
 use isopod_kube_types::{Kind, Map, Meta};
 
+use crate::WatchedPod;
 use crate::constraints::NodeRules;
 use crate::resources::Resources;
 
@@ -31,6 +32,7 @@ pub(crate) struct Class {
     pub(crate) is_terminating: bool,
     pub(crate) priority: i64,
     pub(crate) can_preempt: bool,
+    pub(crate) restarts_all: bool,
     pub(crate) requests: Resources,
     pub(crate) ports: Vec<HostPort>,
     pub(crate) images: Vec<String>,
@@ -89,7 +91,8 @@ pub(crate) struct Spread {
 }
 
 impl Class {
-    pub(crate) fn new(pod: &Pod) -> Self {
+    pub(crate) fn new(watched: &WatchedPod) -> Self {
+        let pod = &*watched.pod;
         let spec = &pod.spec;
         let owner = pod.controller().filter(|owner| REPLICATED_KINDS.contains(&&*owner.kind));
         let mut labels = pod.metadata.labels.clone();
@@ -101,6 +104,7 @@ impl Class {
         };
         let ports = pod.lasting_containers().flat_map(|container| &container.ports);
         let containers = spec.containers.iter().chain(&spec.init_containers);
+        let images = containers.map(|container| &container.image).chain(&watched.volume_images);
 
         Self {
             namespace: pod.namespace().to_owned(),
@@ -108,9 +112,10 @@ impl Class {
             is_terminating: pod.is_terminating(),
             priority: spec.priority.unwrap_or_default(),
             can_preempt: spec.preemption_policy != Some(PreemptionPolicy::Never),
-            requests: Resources::of_pod(pod),
+            restarts_all: watched.restarts_all,
+            requests: Resources::of_pod(pod, &watched.granted),
             ports: ports.filter_map(HostPort::new).collect(),
-            images: containers.map(|container| with_tag(&container.image)).collect(),
+            images: images.map(|image| with_tag(image)).collect(),
             node_rules: Rc::new(NodeRules::of_pod(spec)),
             terms: Term::all(pod),
             spreads,

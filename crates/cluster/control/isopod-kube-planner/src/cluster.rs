@@ -4,8 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 
-use isopod_kube_types::{Key, Map, core, lean};
+use isopod_kube_types::{Key, Map, core};
 
+use crate::WatchedPod;
 use crate::class::{Class, HostPort, PodSelector};
 use crate::constraints::{Fit, NodeRules, NodeTraits};
 use crate::resources::Resources;
@@ -224,7 +225,7 @@ impl Cluster {
     }
 
     /// Returns the class of a pod, and counts the pod as one of its users.
-    pub(crate) fn acquire_class(&mut self, pod: &lean::Pod) -> ClassId {
+    pub(crate) fn acquire_class(&mut self, pod: &WatchedPod) -> ClassId {
         let class = Class::new(pod);
         if let Some(&id) = self.class_ids.get(&class) {
             self.entry_mut(id).users += 1;

@@ -6,6 +6,8 @@ use isopod_kube_types::core::{
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Map, lean};
 
+use crate::watched::RESTART_ALL_FEATURE;
+
 /// The effects that keep a new pod off a node.
 pub(crate) const HARD_EFFECTS: &[TaintEffect] = &[TaintEffect::NoSchedule, TaintEffect::NoExecute];
 
@@ -91,15 +93,21 @@ pub(crate) struct NodeTraits {
     /// Only the name and the labels.
     pub(crate) metadata: ObjectMeta,
     pub(crate) taints: Vec<Taint>,
+    pub(crate) can_restart_all: bool,
     is_cordoned: bool,
 }
 
 impl NodeTraits {
     pub(crate) fn of(node: &core::Node) -> Self {
         let labels = node.metadata.labels.clone();
+        let features = node.status.declared_features().unwrap_or_else(|error| {
+            tracing::error!(node = node.metadata.name, "the scheduler ignores a field: {error}");
+            Vec::new()
+        });
         Self {
             metadata: ObjectMeta { labels, ..ObjectMeta::named("", &node.metadata.name) },
             taints: node.spec.taints.clone(),
+            can_restart_all: features.iter().any(|name| name == RESTART_ALL_FEATURE),
             is_cordoned: node.spec.unschedulable,
         }
     }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use isopod_kube_types::core::PersistentVolumeClaim;
 use isopod_kube_types::meta::{LabelSelector, ObjectMeta};
-use isopod_kube_types::storage::{CSINode, StorageClass};
+use isopod_kube_types::storage::{CSIDriver, CSINode, StorageClass};
 use isopod_kube_types::{ClaimUse, Key, Meta, Quantity, message};
 
 use crate::cluster::{Cluster, NodeId};
@@ -31,11 +31,20 @@ pub(crate) type AttachLimits = BTreeMap<String, usize>;
 pub(crate) struct Drivers {
     /// The limits of the nodes that have any, by the node's name.
     pub(crate) attach_limits: BTreeMap<String, AttachLimits>,
-    /// Whether each driver sets `storageCapacity`.
-    pub(crate) tracks_capacity: BTreeMap<String, bool>,
+    /// The drivers of the nodes that have any, by the node's name.
+    pub(crate) installed: BTreeMap<String, Vec<String>>,
+    pub(crate) settings: BTreeMap<String, Driver>,
     pub(crate) capacities: BTreeMap<Key, Rc<StorageCapacity>>,
     /// The number of placed pods that mount each claim, on each node.
     claims_on: HashMap<NodeId, BTreeMap<Key, usize>>,
+}
+
+/// The part of a CSIDriver that placement depends on.
+#[derive(Debug)]
+pub(crate) struct Driver {
+    tracks_capacity: bool,
+    /// Whether its volumes keep a pod off the nodes on which it has not registered.
+    is_required: bool,
 }
 
 /// A volume that takes up one of a node's attachments.
@@ -44,6 +53,19 @@ enum Attachment<'a> {
     Handle(&'a str),
     /// The volume that a claim is yet to get.
     Pending(Key),
+}
+
+impl Driver {
+    pub(crate) fn of(driver: &CSIDriver) -> Self {
+        let is_required = driver.spec.prevent_pod_scheduling_if_missing().unwrap_or_else(|error| {
+            tracing::error!(driver = driver.name(), "the scheduler ignores a field: {error}");
+            None
+        });
+        Self {
+            tracks_capacity: driver.spec.storage_capacity == Some(true),
+            is_required: is_required == Some(true),
+        }
+    }
 }
 
 impl StorageCapacity {
@@ -62,7 +84,17 @@ pub(crate) fn attach_limits(node: &CSINode) -> Option<AttachLimits> {
     Some(limits.collect::<AttachLimits>()).filter(|limits| !limits.is_empty())
 }
 
+/// Returns the drivers in a CSINode, or `None` if it has none.
+pub(crate) fn installed_drivers(node: &CSINode) -> Option<Vec<String>> {
+    let names = Vec::from_iter(node.spec.drivers.iter().map(|driver| driver.name.clone()));
+    (!names.is_empty()).then_some(names)
+}
+
 impl Drivers {
+    fn is_installed(&self, driver: &str, node: &str) -> bool {
+        self.installed.get(node).is_some_and(|names| names.iter().any(|name| name == driver))
+    }
+
     /// Counts a pod's use of a claim on a node, or takes that back.
     pub(crate) fn count_use(&mut self, node: NodeId, claim: Key, is_entered: bool) {
         let claims = self.claims_on.entry(node).or_default();
@@ -77,7 +109,7 @@ impl Drivers {
         claim: &PersistentVolumeClaim,
         class: &StorageClass,
     ) -> Option<Vec<Rc<StorageCapacity>>> {
-        self.tracks_capacity.get(&class.provisioner).filter(|tracks| **tracks)?;
+        self.settings.get(&class.provisioner).filter(|driver| driver.tracks_capacity)?;
         let size = *claim.spec.resources.requests.get("storage")?;
 
         let is_enough = |own: &&Rc<StorageCapacity>| {
@@ -114,6 +146,29 @@ impl Volumes {
         let limited =
             limited.filter_map(|(name, limits)| Some((cluster.node_ids.get(name)?, limits)));
         limited.filter(|(id, limits)| is_full(id, limits)).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the nodes that lack a driver which a pod's volumes require, each with that driver.
+    pub(crate) fn missing_drivers(
+        &self,
+        cluster: &Cluster,
+        namespace: &str,
+        uses: &[ClaimUse],
+    ) -> BTreeMap<NodeId, String> {
+        let volumes =
+            uses.iter().filter_map(|own| self.attachment(&Key::new(namespace, &own.name)));
+        let mut missing = BTreeMap::new();
+        for (driver, _) in volumes {
+            if !self.drivers.settings.get(driver).is_some_and(|own| own.is_required) {
+                continue;
+            }
+            for &id in &cluster.live {
+                if !self.drivers.is_installed(driver, &cluster.nodes[id].name) {
+                    missing.insert(id, driver.to_owned());
+                }
+            }
+        }
+        missing
     }
 
     /// Returns the CSI volumes behind claims, by driver.

@@ -2,11 +2,8 @@
 
 use std::rc::Rc;
 
-use isopod_kube_types::core::Taint;
-
 use crate::class::Class;
 use crate::cluster::{Cluster, FitTable, NodeId};
-use crate::constraints::HARD_EFFECTS;
 use crate::obstacle::VolumeConflict;
 use crate::resources::{PODS, STANDARD};
 use crate::topology::{Affinity, Skew};
@@ -20,12 +17,14 @@ pub(crate) enum Rejection {
     NodeAffinity,
     Ports,
     Resources,
+    MissingDriver,
     Volumes(VolumeConflict),
     SpreadLabel,
     Spread,
     PodAffinity,
     AntiAffinity,
     ExistingAntiAffinity,
+    Features,
 }
 
 impl Rejection {
@@ -49,7 +48,7 @@ pub(crate) struct Cycle<'a> {
     pub(crate) fits: Rc<FitTable>,
     pub(crate) affinity: Affinity,
     pub(crate) skews: Vec<Skew<'a>>,
-    volumes: &'a Needs,
+    pub(crate) volumes: &'a Needs,
 }
 
 impl<'a> Cycle<'a> {
@@ -79,6 +78,7 @@ impl<'a> Cycle<'a> {
             Rejection::Resources,
         )?;
         if !self.volumes.is_empty() {
+            require(!self.volumes.missing_drivers.contains_key(&id), Rejection::MissingDriver)?;
             let is_full = self.volumes.full_nodes.contains(&id);
             require(!is_full, Rejection::Volumes(VolumeConflict::AttachLimit))?;
             self.volumes.assign(&node.traits.metadata).map_err(Rejection::Volumes)?;
@@ -98,7 +98,8 @@ impl<'a> Cycle<'a> {
             Rejection::PodAffinity,
         )?;
         require(affinity.avoided.sum(id) == 0, Rejection::AntiAffinity)?;
-        require(affinity.objecting.sum(id) == 0, Rejection::ExistingAntiAffinity)
+        require(affinity.objecting.sum(id) == 0, Rejection::ExistingAntiAffinity)?;
+        require(!class.restarts_all || node.traits.can_restart_all, Rejection::Features)
     }
 
     fn lacks(&self, id: NodeId, index: usize) -> bool {
@@ -145,21 +146,14 @@ impl<'a> Cycle<'a> {
                 };
                 return standard.chain(self.lacking_extended(id)).map(word).collect();
             }
-            Rejection::Tainted => {
-                let taints = &self.cluster.nodes[id].traits.taints;
-                let word = |Taint { key, value, .. }: &Taint| {
-                    format!("node(s) had untolerated taint {{{key}: {value}}}")
-                };
-                return self
-                    .fits
-                    .rules
-                    .untolerated(taints, HARD_EFFECTS)
-                    .take(1)
-                    .map(word)
-                    .collect();
+            Rejection::MissingDriver => {
+                let driver = &self.volumes.missing_drivers[&id];
+                return vec![format!("{driver} CSI driver is not installed on the node")];
             }
             Rejection::Volumes(conflict) => return vec![conflict.to_string()],
             Rejection::Cordoned => "node(s) were unschedulable",
+            Rejection::Tainted => "node(s) had untolerated taint(s)",
+            Rejection::Features => "node(s) didn't match Pod's required features",
             Rejection::NodeAffinity => "node(s) didn't match Pod's node affinity/selector",
             Rejection::Ports => "node(s) didn't have free ports for the requested pod ports",
             Rejection::SpreadLabel => {

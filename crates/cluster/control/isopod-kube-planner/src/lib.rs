@@ -18,6 +18,7 @@ mod cluster;
 mod compat;
 mod constraints;
 mod csi;
+mod devices;
 mod filter;
 #[doc(hidden)]
 pub mod matching;
@@ -32,6 +33,7 @@ mod score;
 mod shares;
 mod topology;
 mod volumes;
+mod watched;
 
 pub use compat::{
     capacity, claim_names, is_available_for, is_reserved_for, matches_node_affinity, mismatch,
@@ -49,6 +51,8 @@ pub use resources::RESERVED_ANNOTATION;
 pub use resources::effective_requests;
 pub use shares::WEIGHT_ANNOTATION;
 pub use volumes::{BIND_COMPLETED, BOUND_BY_CONTROLLER, SELECTED_NODE, VolumeWrite};
+#[doc(hidden)]
+pub use watched::WatchedPod;
 
 /// Something to do about one pod. If it fails, call [`Planner::fail`].
 #[derive(Debug, Clone, PartialEq)]

@@ -11,8 +11,9 @@ use isopod_kube_types::storage::{CSIDriver, CSINode, StorageClass};
 use isopod_kube_types::{DecodeError, Json, Key, Kind, Meta, Time, message};
 use serde_json::Value;
 
-use crate::POD_GROUP_LABEL;
 use crate::csi::StorageCapacity;
+use crate::devices::DeviceClass;
+use crate::{POD_GROUP_LABEL, WatchedPod};
 
 message! {
     /// A gang, as the coscheduling plugin defines it.
@@ -39,7 +40,7 @@ pub struct Observed {
 /// An object of some kind, or `None` after its deletion.
 #[derive(Debug)]
 pub(crate) enum ObjectState {
-    Pod(Option<Arc<Pod>>),
+    Pod(Option<Arc<WatchedPod>>),
     Node(Option<Box<Node>>),
     Namespace(Option<Box<Namespace>>),
     Claim(Option<Box<PersistentVolumeClaim>>),
@@ -49,6 +50,7 @@ pub(crate) enum ObjectState {
     CsiDriver(Option<Box<CSIDriver>>),
     Capacity(Option<Box<StorageCapacity>>),
     Budget(Option<Box<PodDisruptionBudget>>),
+    DeviceClass(Option<Box<DeviceClass>>),
     PodGroup(Option<Box<PodGroup>>),
 }
 
@@ -62,8 +64,8 @@ impl Observed {
 
     /// Takes a pod that is already decoded.
     #[doc(hidden)]
-    pub fn of_pod(pod: Arc<Pod>) -> Self {
-        let key = Key::new(pod.namespace(), pod.name());
+    pub fn of_pod(pod: Arc<WatchedPod>) -> Self {
+        let key = Key::new(pod.pod.namespace(), pod.pod.name());
         Self { key, state: Some(ObjectState::Pod(Some(pod))) }
     }
 
@@ -98,7 +100,7 @@ impl Observed {
 
     fn pod(&self) -> Option<&Pod> {
         match &self.state {
-            Some(ObjectState::Pod(pod)) => pod.as_deref(),
+            Some(ObjectState::Pod(pod)) => pod.as_ref().map(|watched| &*watched.pod),
             _ => None,
         }
     }
@@ -107,7 +109,7 @@ impl Observed {
 impl ObjectState {
     fn decode(kind: &str, object: &Value) -> Result<Option<Self>, DecodeError> {
         Ok(Some(match kind {
-            Pod::KIND => Self::Pod(Option::<Pod>::from_json(object)?.map(Arc::new)),
+            Pod::KIND => Self::Pod(Option::<WatchedPod>::from_json(object)?.map(Arc::new)),
             Node::KIND => Self::Node(Json::from_json(object)?),
             Namespace::KIND => Self::Namespace(Json::from_json(object)?),
             PersistentVolumeClaim::KIND => Self::Claim(Json::from_json(object)?),
@@ -117,6 +119,7 @@ impl ObjectState {
             CSIDriver::KIND => Self::CsiDriver(Json::from_json(object)?),
             StorageCapacity::KIND => Self::Capacity(Json::from_json(object)?),
             PodDisruptionBudget::KIND => Self::Budget(Json::from_json(object)?),
+            DeviceClass::KIND => Self::DeviceClass(Json::from_json(object)?),
             PodGroup::KIND => Self::PodGroup(Json::from_json(object)?),
             _ => return Ok(None),
         }))

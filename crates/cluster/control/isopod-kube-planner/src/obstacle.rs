@@ -9,6 +9,11 @@ use crate::pod::GANG_MINIMUM;
 pub(crate) enum Obstacle {
     #[error("this scheduler does not allocate resourceClaims")]
     DeviceClaims,
+    #[error(
+        "{resource} needs a device of the DeviceClass {class:?}, and this scheduler does not \
+         allocate devices"
+    )]
+    DeviceClass { resource: String, class: String },
     #[error("persistentvolumeclaim {0:?} not found")]
     MissingClaim(String),
     #[error("waiting for ephemeral volume controller to create the persistentvolumeclaim {0:?}")]

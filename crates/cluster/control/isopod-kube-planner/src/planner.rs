@@ -11,13 +11,14 @@ use isopod_kube_types::policy::PodDisruptionBudget;
 use isopod_kube_types::storage::{CSIDriver, CSINode, StorageClass};
 use isopod_kube_types::{Key, Kind, Meta, lean};
 
-use crate::Decision;
 use crate::cluster::Cluster;
-use crate::csi::{StorageCapacity, attach_limits};
+use crate::csi::{Driver, StorageCapacity, attach_limits, installed_drivers};
+use crate::devices::DeviceClass;
 use crate::observed::{ObjectState, Observed, PodGroup};
 use crate::pod::{Pod, State};
 use crate::shares::Queue;
 use crate::volumes::{Progress, VolumeWrite, Volumes};
+use crate::{Decision, WatchedPod};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
@@ -31,6 +32,8 @@ pub struct Planner {
     pub(crate) budgets: BTreeMap<Key, Box<PodDisruptionBudget>>,
     /// The `minMember` of each `PodGroup`.
     pub(crate) group_sizes: BTreeMap<Key, usize>,
+    /// The `extendedResourceName` of each DeviceClass that has one.
+    pub(crate) device_classes: BTreeMap<String, String>,
     pub(crate) pods: HashMap<Rc<Key>, Pod>,
     pub(crate) gangs: HashMap<Key, BTreeSet<Rc<Key>>>,
     /// The placed pods that mount each claim.
@@ -85,13 +88,15 @@ impl Planner {
                 self.has_new_volumes = true;
             }
             ObjectState::CsiNode(node) => {
+                let installed = node.as_deref().and_then(installed_drivers);
+                store(&mut self.volumes.drivers.installed, key.name.clone(), installed);
                 let limits = node.as_deref().and_then(attach_limits);
                 store(&mut self.volumes.drivers.attach_limits, key.name, limits);
                 self.has_new_volumes = true;
             }
             ObjectState::CsiDriver(driver) => {
-                let tracks = driver.map(|own| own.spec.storage_capacity == Some(true));
-                store(&mut self.volumes.drivers.tracks_capacity, key.name, tracks);
+                let driver = driver.as_deref().map(Driver::of);
+                store(&mut self.volumes.drivers.settings, key.name, driver);
                 self.has_new_volumes = true;
             }
             ObjectState::Capacity(capacity) => {
@@ -99,6 +104,11 @@ impl Planner {
                 self.has_new_volumes = true;
             }
             ObjectState::Budget(budget) => store(&mut self.budgets, key, budget),
+            ObjectState::DeviceClass(class) => {
+                let resource = class.and_then(|own| own.spec.extended_resource_name);
+                self.has_more_room |= self.device_classes.get(&key.name) != resource.as_ref();
+                store(&mut self.device_classes, key.name, resource);
+            }
             ObjectState::PodGroup(group) => {
                 let size = group.map(|own| own.spec.min_member.max(0) as usize);
                 store(&mut self.group_sizes, key, size);
@@ -123,10 +133,11 @@ impl Planner {
             PersistentVolumeClaim::KIND => self.volumes.claims.keys().cloned().collect(),
             PersistentVolume::KIND => self.volumes.volumes.keys().map(named).collect(),
             StorageClass::KIND => self.volumes.classes.keys().map(named).collect(),
-            CSINode::KIND => self.volumes.drivers.attach_limits.keys().map(named).collect(),
-            CSIDriver::KIND => self.volumes.drivers.tracks_capacity.keys().map(named).collect(),
+            CSINode::KIND => self.volumes.drivers.installed.keys().map(named).collect(),
+            CSIDriver::KIND => self.volumes.drivers.settings.keys().map(named).collect(),
             StorageCapacity::KIND => self.volumes.drivers.capacities.keys().cloned().collect(),
             PodDisruptionBudget::KIND => self.budgets.keys().cloned().collect(),
+            DeviceClass::KIND => self.device_classes.keys().map(named).collect(),
             PodGroup::KIND => self.group_sizes.keys().cloned().collect(),
             _ => BTreeSet::new(),
         };
@@ -155,6 +166,15 @@ impl Planner {
         self.timers.first().map(|(time, _)| *time)
     }
 
+    /// Returns the node on which a pod holds room while its claims are being bound.
+    #[doc(hidden)]
+    pub fn expected_node(&self, pod: &Key) -> Option<&str> {
+        match self.pods.get(pod)?.state {
+            State::AwaitingVolumes(node, _) => Some(&self.cluster.nodes[node].name),
+            _ => None,
+        }
+    }
+
     /// Reports that a decision could not be carried out. The pod is tried again later.
     pub fn fail(&mut self, key: &Key, uid: &str, unwritten: &[VolumeWrite], now: i64) {
         unwritten.iter().for_each(|write| self.volumes.undo(write));
@@ -180,12 +200,13 @@ impl Planner {
         pod.retry_at
     }
 
-    fn set_pod(&mut self, key: &Key, object: Option<&lean::Pod>) {
+    fn set_pod(&mut self, key: &Key, object: Option<&WatchedPod>) {
         // An ended pod holds no room. The new class is acquired before the old one is released, so
         // that an unchanged pod keeps its class.
-        let object = object.filter(|pod| !pod.is_terminal());
+        let object = object.filter(|own| !own.pod.is_terminal());
         self.arrivals += 1;
-        let new = object.map(|pod| Pod::new(pod, self.cluster.acquire_class(pod), self.arrivals));
+        let new =
+            object.map(|own| Pod::new(&own.pod, self.cluster.acquire_class(own), self.arrivals));
         let old = self.remove_pod(key);
 
         let previous =
@@ -200,7 +221,7 @@ impl Planner {
         }
 
         if let Some((new, object)) = new.zip(object) {
-            self.insert_pod(new, object, previous, is_unchanged);
+            self.insert_pod(new, &object.pod, previous, is_unchanged);
         }
         if let Some(old) = old {
             self.cluster.release_class(old.class);

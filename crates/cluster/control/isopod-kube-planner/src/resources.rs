@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use isopod_kube_types::core::Node;
-use isopod_kube_types::lean::{Container, ContainerStatus, Pod};
+use isopod_kube_types::lean::{Container, Pod};
 use isopod_kube_types::{ConditionType, Json, Map, Meta, Quantity};
+
+use crate::watched::Granted;
 
 /// The resources that every node has, in the order of [`Resources::standard`].
 pub(crate) const STANDARD: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pods"];
@@ -30,7 +32,7 @@ pub(crate) struct Resources {
 
 /// Returns a pod's effective requests: CPU in millicores, and the rest in whole units.
 pub fn effective_requests(pod: &Pod) -> BTreeMap<String, i64> {
-    let Resources { standard, mut extended, .. } = Resources::of_pod(pod);
+    let Resources { standard, mut extended, .. } = Resources::of_pod(pod, &Granted::default());
     extended.extend(STANDARD.map(String::from).into_iter().zip(standard));
     extended
 }
@@ -55,49 +57,68 @@ impl Resources {
         self
     }
 
-    /// Returns the most that a pod requests at any time of its life.
+    /// Returns the room that a pod takes on its node.
+    ///
+    /// A request of the pod itself replaces that of its containers, and the runtime's overhead comes
+    /// on top. During a resize, the pod holds the larger of its old and its new total. If the node
+    /// has refused the resize, only the old one counts.
+    pub(crate) fn of_pod(pod: &Pod, granted: &Granted) -> Self {
+        let mut desired = Self::of_containers(pod, &Self::of_container);
+        let mut total = Self::of_containers(pod, &|own| Self::of_running_container(pod, own));
+        if let Some(resources) = &pod.spec.resources {
+            desired.override_with(&resources.requests);
+            total.override_with(&granted.applied.as_ref().unwrap_or(resources).requests);
+        }
+
+        let pending = pod.status.conditions.get(ConditionType::PodResizePending);
+        if pending.is_none_or(|condition| condition.reason != "Infeasible") {
+            total.raise_to(&desired);
+        }
+
+        total.add(&Self::from_list(&pod.spec.overhead), 1);
+        // The node may have accepted a size that it has not applied, and that the spec has left.
+        total.raise_to(&Self::from_list(&granted.allocated));
+        total.standard[PODS] = 1;
+        total.with_reservation(pod)
+    }
+
+    /// Returns the most that a pod's containers request at any time of its life.
     ///
     /// Init containers run one at a time, each beside the sidecars that started before it. Then the
-    /// regular containers run beside all sidecars. A request of the pod itself replaces that
-    /// amount, and the runtime's overhead comes on top.
-    pub(crate) fn of_pod(pod: &Pod) -> Self {
+    /// regular containers run beside all sidecars.
+    fn of_containers(pod: &Pod, request: &dyn Fn(&Container) -> Self) -> Self {
         let mut total = Self::default();
         let mut peak = Self::default();
         for container in &pod.spec.init_containers {
             let mut running = total.clone();
-            running
-                .add(&Self::of_container(pod, container, &pod.status.init_container_statuses), 1);
+            running.add(&request(container), 1);
             peak.raise_to(&running);
             if container.is_sidecar() {
                 total = running;
             }
         }
         for container in &pod.spec.containers {
-            total.add(&Self::of_container(pod, container, &pod.status.container_statuses), 1);
+            total.add(&request(container), 1);
         }
         total.raise_to(&peak);
-
-        if let Some(resources) = &pod.spec.resources {
-            total.override_with(&resources.requests);
-        }
-        total.add(&Self::from_list(&pod.spec.overhead), 1);
-        total.standard[PODS] = 1;
-        total.with_reservation(pod)
+        total
     }
 
-    /// During a resize, a container holds the larger of its old and its new request.
-    /// If the node has refused the resize, only the old one counts.
-    fn of_container(pod: &Pod, container: &Container, statuses: &[ContainerStatus]) -> Self {
+    fn of_container(container: &Container) -> Self {
         let mut resources = Self { assumed: ASSUMED, ..Self::default() };
         resources.override_with(&container.resources.requests);
+        resources
+    }
 
-        let status = statuses.iter().find(|own| own.name == container.name);
-        if let Some(granted) = status.and_then(|status| status.resources.as_ref()) {
-            let pending = pod.status.conditions.get(ConditionType::PodResizePending);
-            if pending.is_some_and(|condition| condition.reason == "Infeasible") {
-                resources.override_with(&granted.requests);
-            }
-            resources.raise_to(&Self::from_list(&granted.requests));
+    /// Returns the requests that the node has applied, or else those of the spec.
+    fn of_running_container(pod: &Pod, container: &Container) -> Self {
+        let mut statuses =
+            pod.status.container_statuses.iter().chain(&pod.status.init_container_statuses);
+        let status = statuses.find(|own| own.name == container.name);
+
+        let mut resources = Self::of_container(container);
+        if let Some(applied) = status.and_then(|status| status.resources.as_ref()) {
+            resources.override_with(&applied.requests);
         }
         resources
     }

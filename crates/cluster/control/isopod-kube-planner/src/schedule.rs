@@ -128,9 +128,7 @@ impl Planner {
 
     pub(crate) fn needs(&self, key: &Key) -> Result<Needs, Obstacle> {
         let pod = &self.pods[key];
-        if pod.has_device_claims {
-            return Err(Obstacle::DeviceClaims);
-        }
+        self.check_devices(pod)?;
 
         for claim in pod.claims.iter().map(|claim| Key::new(&key.namespace, &claim.name)) {
             let stored = self.volumes.claims.get(&claim);
@@ -144,6 +142,8 @@ impl Planner {
 
         let mut needs = self.volumes.needs(key, &pod.uid, &pod.claims)?;
         needs.full_nodes = self.volumes.full_nodes(&self.cluster, &key.namespace, &pod.claims);
+        needs.missing_drivers =
+            self.volumes.missing_drivers(&self.cluster, &key.namespace, &pod.claims);
         Ok(needs)
     }
 

@@ -30,6 +30,10 @@ impl Cycle<'_> {
         if self.skews.iter().any(|skew| !skew.spread.is_required) {
             add(2.0, self.spread_scores(nodes));
         }
+        if !self.volumes.is_empty() {
+            let nodes = &self.cluster.nodes;
+            add(1.0, each(&|id| self.volumes.capacity_score(&nodes[id].traits.metadata)));
+        }
 
         let images: Vec<_> =
             self.class.images.iter().filter_map(|image| self.cluster.images.get(image)).collect();
@@ -65,9 +69,12 @@ impl Cycle<'_> {
             return least_allocated;
         }
 
-        let real = [0, 1]
+        // The balance of CPU and memory counts by how much the pod improves it, from 50 to 100.
+        let before = [0, 1].map(|index| share(index, node.requested.standard[index]));
+        let after = [0, 1]
             .map(|index| share(index, node.requested.standard[index] + requests.standard[index]));
-        least_allocated + 100.0 - 50.0 * (real[0] - real[1]).abs()
+        let improvement = (before[0] - before[1]).abs() - (after[0] - after[1]).abs();
+        least_allocated + 75.0 + 25.0 * improvement
     }
 
     fn spread_scores(&self, nodes: &[NodeId]) -> Vec<f32> {

@@ -9,7 +9,7 @@ use isopod_kube_types::core::{
 };
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::storage::{StorageClass, VolumeBindingMode};
-use isopod_kube_types::{ClaimUse, Key, Kind, Meta, merge_patch};
+use isopod_kube_types::{ClaimUse, Key, Kind, Meta, Quantity, merge_patch};
 use serde_json::Value;
 
 use crate::cluster::NodeId;
@@ -67,6 +67,15 @@ pub(crate) struct Needs {
     unbound: Vec<Unbound>,
     /// The nodes that can attach no further volume.
     pub(crate) full_nodes: BTreeSet<NodeId>,
+    /// The nodes that lack a required CSI driver, each with its name.
+    pub(crate) missing_drivers: BTreeMap<NodeId, String>,
+}
+
+/// The bytes that a pod's claims of one storage class ask for, and those that a node has for them.
+#[derive(Default)]
+struct Space {
+    requested: f32,
+    offered: f32,
 }
 
 impl Volumes {
@@ -213,6 +222,33 @@ impl Volumes {
 impl Needs {
     pub(crate) fn is_empty(&self) -> bool {
         self.bound.is_empty() && self.unbound.is_empty()
+    }
+
+    /// Returns the percentage of a node's storage that the unbound claims leave free, as the mean
+    /// over their classes. If any claim gets an existing volume, only such claims count.
+    pub(crate) fn capacity_score(&self, node: &ObjectMeta) -> f32 {
+        let Ok(volumes) = self.assign(node) else { return 0.0 };
+        let provisions_all = volumes.iter().all(Option::is_none);
+        let bytes = |size: Option<&Quantity>| size.map_or(0.0, |size| size.units() as f32);
+
+        let mut classes = BTreeMap::<&str, Space>::new();
+        for (need, volume) in self.unbound.iter().zip(volumes) {
+            let requested = bytes(need.claim.spec.resources.requests.get("storage"));
+            let pool = need.room.iter().flatten().find(|own| own.serves(node));
+            if let Some(volume) = volume {
+                let space = classes.entry(need.class.name()).or_default();
+                space.requested += requested;
+                space.offered += bytes(volume.spec.capacity.get("storage"));
+            } else if let Some(pool) = pool.filter(|_| provisions_all) {
+                // The new volumes of a class share one pool.
+                let space = classes.entry(need.class.name()).or_default();
+                space.requested += requested;
+                space.offered = bytes(pool.capacity.as_ref());
+            }
+        }
+
+        let free = |space: &Space| 1.0 - (space.requested / space.offered.max(1.0)).min(1.0);
+        100.0 * classes.values().map(free).sum::<f32>() / classes.len().max(1) as f32
     }
 
     /// Returns the volume for each unbound claim on a node, or `None` if one is to be provisioned.

@@ -54,7 +54,7 @@ fn filters_and_scores() {
             [
                 "a",
                 "b",
-                "0/3 nodes are available: 1 node(s) had untolerated taint {gpu: }, 2 Insufficient cpu.",
+                "0/3 nodes are available: 1 node(s) had untolerated taint(s), 2 Insufficient cpu.",
             ],
         ),
         (
@@ -299,4 +299,85 @@ fn a_volume_is_provisioned_only_where_its_driver_reports_room() {
         let expected = if fits { "prepare true" } else { "did not have enough free storage" };
         assert!(place_on_a(&mut planner, "p", "data").contains(expected), "{report}");
     }
+}
+
+fn assert_refused(planner: &mut Planner, reason: &str) {
+    let found = outcomes(planner, 0);
+    assert!(matches!(&found[..], [message] if message.contains(reason)), "{found:?}");
+}
+
+#[test]
+fn a_rule_that_restarts_all_containers_needs_a_node_that_declares_it() {
+    let mut planner = cluster();
+    let rules = json!([{"action": "RestartAllContainers"}]);
+    planner.observe(pod("p", &json!({"initContainers": [{"restartPolicyRules": rules}]})));
+    assert_refused(&mut planner, "2 node(s) didn't match Pod's required features");
+
+    planner.observe(json!({"kind": "Node", "metadata": {"name": "b"},
+        "status": {"allocatable": {"pods": "9"}, "declaredFeatures": ["RestartAllContainersOnContainerExits"]}}));
+    assert_eq!(outcomes(&mut planner, 1000), ["b"]);
+}
+
+#[test]
+fn a_resource_of_a_device_class_is_refused_unless_a_node_offers_it() {
+    let mut planner = cluster();
+    planner.observe(json!({"kind": "DeviceClass", "metadata": {"name": "gpu"}, "spec": {"extendedResourceName": "x.org/gpu"}}));
+    for name in ["deviceclass.resource.kubernetes.io/gpu", "x.org/gpu"] {
+        planner
+            .observe(pod("p", &json!({"containers": [{"resources": {"requests": {name: "1"}}}]})));
+        assert_refused(&mut planner, "needs a device of the DeviceClass \"gpu\"");
+    }
+
+    planner.observe(json!({"kind": "Node", "metadata": {"name": "b"}, "status": {"allocatable": {"pods": "9", "x.org/gpu": "1"}}}));
+    assert_eq!(outcomes(&mut planner, 1000), ["b"]);
+}
+
+#[test]
+fn a_pod_that_is_resized_as_a_whole_holds_the_larger_size() {
+    let requests = |amount| json!({"requests": {"cpu": amount}});
+    for (desired, applied, reason, has_room) in
+        [("1", "2", "", false), ("2", "1", "Deferred", false), ("9", "1", "Infeasible", true)]
+    {
+        let mut planner = cluster();
+        let mut resized = pod("resized", &json!({"nodeName": "a", "resources": requests(desired)}));
+        resized["status"] = json!({"resources": requests(applied), "conditions": [{"type": "PodResizePending", "reason": reason}]});
+        planner.observe(resized);
+        planner.observe(pod("p", &json!({"nodeSelector": {"host": "a"}, "containers": cpu("1")})));
+        assert_eq!(outcomes(&mut planner, 0) == ["a"], has_room, "{desired} {applied}");
+    }
+}
+
+/// Returns a cluster with the pod `p`, whose claim the driver `disk` is to provision.
+fn cluster_with_driver(spec: &Value) -> Planner {
+    let mut planner = cluster();
+    planner.observe(json!({"kind": "CSIDriver", "metadata": {"name": "disk"}, "spec": spec}));
+    planner.observe(json!({"kind": "StorageClass", "metadata": {"name": "s"}, "provisioner": "disk", "volumeBindingMode": "WaitForFirstConsumer"}));
+    planner.observe(
+        json!({"kind": "PersistentVolumeClaim", "metadata": {"namespace": "n", "name": "data"},
+        "spec": {"storageClassName": "s", "resources": {"requests": {"storage": "1Gi"}}}}),
+    );
+    planner
+        .observe(pod("p", &json!({"volumes": [{"persistentVolumeClaim": {"claimName": "data"}}]})));
+    planner
+}
+
+#[test]
+fn a_driver_can_keep_pods_off_the_nodes_that_lack_it() {
+    let mut planner = cluster_with_driver(&json!({"preventPodSchedulingIfMissing": true}));
+    assert_refused(&mut planner, "2 disk CSI driver is not installed on the node");
+
+    planner.observe(json!({"kind": "CSINode", "metadata": {"name": "b"}, "spec": {"drivers": [{"name": "disk"}]}}));
+    assert_eq!(outcomes(&mut planner, 1000), ["prepare true"]);
+    assert_eq!(planner.expected_node(&Key::new("n", "p")), Some("b"));
+}
+
+#[test]
+fn a_new_volume_goes_where_most_space_is_left() {
+    let mut planner = cluster_with_driver(&json!({"storageCapacity": true}));
+    for (node, capacity) in [("a", "2Gi"), ("b", "9Gi")] {
+        planner.observe(json!({"kind": "CSIStorageCapacity", "metadata": {"namespace": "n", "name": node},
+            "storageClassName": "s", "capacity": capacity, "nodeTopology": {"matchLabels": {"host": node}}}));
+    }
+    assert_eq!(outcomes(&mut planner, 0), ["prepare true"]);
+    assert_eq!(planner.expected_node(&Key::new("n", "p")), Some("b"));
 }

@@ -5,8 +5,7 @@ use std::time::Duration;
 use isopod_kube_client::{
     Decoded, Event, Key, Object, Resource, SharedReflector, SharedUpdate, Update, reflect_unmanaged,
 };
-use isopod_kube_planner::{Observed, Planner};
-use isopod_kube_types::lean::Pod;
+use isopod_kube_planner::{Observed, Planner, WatchedPod};
 use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -22,7 +21,9 @@ const POD_GROUPS: Resource =
     Resource::fixed("scheduling.x-k8s.io/v1alpha1", "PodGroup", "podgroups", true);
 const STORAGE_CAPACITIES: Resource =
     Resource::fixed("storage.k8s.io/v1", "CSIStorageCapacity", "csistoragecapacities", true);
-/// The resources besides pods.
+const DEVICE_CLASSES: Resource =
+    Resource::fixed("resource.k8s.io/v1", "DeviceClass", "deviceclasses", false);
+/// The resources besides pods that must be listed before the first decision.
 const WATCHED: [Resource; 9] = [
     Resource::NODES,
     Resource::NAMESPACES,
@@ -62,9 +63,10 @@ impl Change {
         })
     }
 
-    fn of_pods(update: SharedUpdate<Pod>) -> Self {
-        let observe =
-            |pod: Decoded<Pod>| pod.map_or_else(|json| Observed::decode(&json), Observed::of_pod);
+    fn of_pods(update: SharedUpdate<WatchedPod>) -> Self {
+        let observe = |pod: Decoded<WatchedPod>| {
+            pod.map_or_else(|json| Observed::decode(&json), Observed::of_pod)
+        };
         match update {
             SharedUpdate::Listed(pods, _) => Self::Listed(pods.into_iter().map(observe).collect()),
             SharedUpdate::Applied(pod) => Self::Applied(observe(pod)),
@@ -74,7 +76,11 @@ impl Change {
 }
 
 /// Schedules until the future is dropped, which also ends its requests.
-pub(crate) async fn drive(executor: &Executor, pods: &SharedReflector<Pod>, metrics: &Metrics) {
+pub(crate) async fn drive(
+    executor: &Executor,
+    pods: &SharedReflector<WatchedPod>,
+    metrics: &Metrics,
+) {
     let mut planner = Planner::new(crate::NAME);
     let (sender, mut updates) = mpsc::unbounded_channel();
     let _subscription = pods.subscribe({
@@ -90,6 +96,8 @@ pub(crate) async fn drive(executor: &Executor, pods: &SharedReflector<Pod>, metr
         watches.spawn(reflect_unmanaged(executor.client.clone(), resource, sink));
     };
     WATCHED.into_iter().for_each(&mut watch);
+    // These only improve a message, so nothing waits for their list.
+    watch(DEVICE_CLASSES);
     let mut unlisted: Vec<_> = WATCHED.into_iter().map(|resource| resource.kind).collect();
     unlisted.push(Resource::PODS.kind);
     // Most clusters do not define PodGroups, so their watch starts when a pod names one.
@@ -105,7 +113,8 @@ pub(crate) async fn drive(executor: &Executor, pods: &SharedReflector<Pod>, metr
             let Some(decision) = planner.poll(now()) else { break };
             let attempt = metrics.begin(&decision, started);
             let span = tracing::warn_span!("schedule", pod = %decision.pod);
-            let requests = executor.clone().carry_out(decision).instrument(span);
+            let expected_node = planner.expected_node(&decision.pod).map(str::to_owned);
+            let requests = executor.clone().carry_out(decision, expected_node).instrument(span);
             running.spawn(async move { (attempt, requests.await) });
         }
 

@@ -9,7 +9,8 @@ mod requests;
 use std::sync::Arc;
 
 use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder, Resource, SharedReflector};
-use isopod_kube_types::lean::Pod;
+#[doc(hidden)]
+pub use isopod_kube_planner::WatchedPod;
 #[doc(hidden)]
 pub use metrics::Metrics;
 
@@ -47,7 +48,7 @@ pub async fn run_with_metrics(
 pub async fn run_extended(
     client: Client,
     options: Options,
-    pods: &SharedReflector<Pod>,
+    pods: &SharedReflector<WatchedPod>,
     metrics: Arc<Metrics>,
 ) -> std::convert::Infallible {
     let executor =

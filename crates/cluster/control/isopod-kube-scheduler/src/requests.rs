@@ -34,12 +34,20 @@ enum Error {
 }
 
 impl Executor {
-    pub(crate) async fn carry_out(self, decision: Decision) -> Result<(), Failed> {
+    /// `expected_node` is the node on which the pod waits for its volumes, if it does.
+    pub(crate) async fn carry_out(
+        self,
+        decision: Decision,
+        expected_node: Option<String>,
+    ) -> Result<(), Failed> {
         let pod = identity(&decision.pod, &decision.uid);
         let mut unwritten = Vec::new();
         let result = match &decision.action {
             Action::Bind { node } => self.bind(&pod, node).await,
             Action::PrepareVolumes(writes) => {
+                if let Some(node) = &expected_node {
+                    self.nominate(&pod, node).await;
+                }
                 unwritten.clone_from(writes);
                 self.write_volumes(&mut unwritten).await
             }
@@ -70,6 +78,15 @@ impl Executor {
         let message = format!("Successfully assigned {} to {node}", pod.key());
         self.recorder.normal(&pod.to_json(), "Scheduled", &message);
         Ok(())
+    }
+
+    /// Shows a node autoscaler, and the next scheduler, that the node's room is taken. That is only
+    /// a hint, so the pod goes on without it.
+    async fn nominate(&self, pod: &Pod, node: &str) {
+        let patch = json!({"metadata": {"uid": pod.uid()}, "status": {"nominatedNodeName": node}});
+        if let Err(error) = self.patch_status(pod, &patch).await {
+            tracing::debug!(node, "cannot nominate the node: {error}");
+        }
     }
 
     async fn write_volumes(&self, writes: &mut Vec<VolumeWrite>) -> Result<(), Error> {
