@@ -29,12 +29,13 @@ struct Spec<'a> {
     template: &'a PodTemplateSpec,
 }
 
-/// The active pods that a run found.
+/// The pods that a run found. All but `terminating` count active ones.
 struct Counts {
     all: i64,
     fully_labeled: i64,
     ready: i64,
     available: i64,
+    terminating: i64,
 }
 
 fn triggers<K: Selecting>(cache: &Cache, change: &Change<'_>) -> Vec<Key> {
@@ -58,6 +59,7 @@ fn reconcile_set<'a>(plan: &mut Plan<'a>, set: &'a ReplicaSet) {
         fully_labeled_replicas: counts.fully_labeled,
         ready_replicas: counts.ready,
         available_replicas: counts.available,
+        terminating_replicas: Some(counts.terminating),
         conditions,
         ..set.status.clone()
     };
@@ -100,6 +102,7 @@ fn scale(
     let mut active = claim::<Pod>(plan, set)?;
     let is_ending = |pod: &Pod| !pod.is_active() && !pod.is_terminal();
     let awaits_singleton = active.iter().any(|pod| pods::is_singleton(pod) && is_ending(pod));
+    let terminating = pods::count(&active, is_ending);
     active.retain(|pod| pod.is_active());
     let wanted = match set.is_terminating() {
         true => active.len(),
@@ -132,6 +135,7 @@ fn scale(
         available: pods::count(&active, |pod| {
             pods::is_available(plan, pod, spec.min_ready_seconds)
         }),
+        terminating,
     })
 }
 

@@ -1,14 +1,18 @@
-//! An autoscaler's `behavior`: the stabilization windows, and the limits on the rate of change.
+//! An autoscaler's `behavior`: the tolerance, the stabilization windows, and the rate limits.
+
+use std::ops::RangeInclusive;
 
 use isopod_kube_types::autoscaling::{
     HPAScalingRules, HorizontalPodAutoscalerBehavior as Behavior, ScalingPolicyType, SelectPolicy,
 };
 
+use super::metrics::amount;
 use crate::{Millis, SECOND};
 
 /// The longest stabilization window that the API allows.
 const MEMORY: Millis = 3600 * SECOND;
 const SCALE_DOWN_WINDOW_S: i64 = 300;
+const DEFAULT_TOLERANCE: f64 = 0.1;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct History {
@@ -90,6 +94,15 @@ impl History {
         let default = if sign > 0 { (2 * current).max(4) - current } else { current };
         current + sign * (desired - current).abs().min(step.unwrap_or(default))
     }
+}
+
+/// Returns the ratios of usage to target at which nothing is scaled.
+pub(super) fn tolerated_ratios(behavior: Option<&Behavior>) -> RangeInclusive<f64> {
+    let tolerance = |is_up| {
+        let own = rules(behavior, is_up).and_then(|rules| rules.tolerance.as_ref());
+        own.map_or(DEFAULT_TOLERANCE, amount)
+    };
+    (1.0 - tolerance(false))..=(1.0 + tolerance(true))
 }
 
 fn rules(behavior: Option<&Behavior>, is_up: bool) -> Option<&HPAScalingRules> {

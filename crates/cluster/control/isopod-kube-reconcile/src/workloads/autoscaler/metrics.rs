@@ -3,6 +3,8 @@
 //! Each metric proposes `ceil(pods × usage / target)`, and the highest proposal wins. The rules for
 //! pods without a usable reading are those of kube-controller-manager's `replica_calculator.go`.
 
+use std::ops::RangeInclusive;
+
 use isopod_kube_schema::LabelSelector;
 use isopod_kube_types::autoscaling::{
     ContainerResourceMetricStatus, ExternalMetricStatus, HorizontalPodAutoscaler,
@@ -14,6 +16,7 @@ use isopod_kube_types::core::PodPhase;
 use isopod_kube_types::lean::Pod;
 use isopod_kube_types::{Json, Meta, OtherFields, Quantity};
 
+use super::behavior::tolerated_ratios;
 use super::samples::{MetricValueList, PodMetricsList};
 use crate::action::Query;
 use crate::collection::escape;
@@ -21,8 +24,6 @@ use crate::object::kind_name;
 use crate::plan::Plan;
 use crate::{Millis, SECOND, pods};
 
-/// The distance of a ratio from 1 within which nothing is scaled.
-const TOLERANCE: f64 = 0.1;
 /// The time after its start in which the CPU use of an unready pod is put down to starting.
 const CPU_INITIALIZATION: Millis = 300 * SECOND;
 /// A pod that has been unready since this soon after its start has never been ready.
@@ -56,6 +57,8 @@ pub(super) enum ReadError {
     UnknownKind(String),
     #[error("missing request for {resource} in container {container} of Pod {pod}")]
     NoRequest { resource: String, container: String, pod: String },
+    #[error("container {container} not found in Pod {pod}")]
+    NoContainer { container: String, pod: String },
     #[error("did not receive metrics for targeted pods (pods might be unready)")]
     NoPods,
     #[error("no metrics returned")]
@@ -80,6 +83,7 @@ struct Target<'a> {
     selector: String,
     pods: Vec<&'a Pod>,
     replicas: i64,
+    tolerated_ratios: RangeInclusive<f64>,
 }
 
 /// The result of one metric.
@@ -121,6 +125,7 @@ pub(super) fn propose(
             .filter(|pod| pod.is_active() && selector.matches(|key| pod.label(key)))
             .collect(),
         replicas: scale.spec.replicas,
+        tolerated_ratios: tolerated_ratios(autoscaler.spec.behavior.as_deref()),
     };
 
     let mut highest = None;
@@ -354,7 +359,8 @@ impl Target<'_> {
     }
 
     fn scaled(&self, ratio: f64, pods: i64) -> i64 {
-        if (ratio - 1.0).abs() <= TOLERANCE {
+        // Without pods, any demand needs one, however close it is to the target.
+        if self.replicas > 0 && self.tolerated_ratios.contains(&ratio) {
             self.replicas
         } else {
             ((ratio * pods as f64 - 1e-9).ceil() as i32).into()
@@ -431,6 +437,12 @@ fn request(pod: &Pod, resource: &str, container: Option<&str>) -> Result<f64, Re
         }
     }
 
+    if let Some(name) = container
+        && !pod.lasting_containers().any(|own| own.name == name)
+    {
+        return Err(ReadError::NoContainer { container: name.into(), pod: pod.name().into() });
+    }
+
     let meant =
         pod.lasting_containers().filter(|own| container.is_none_or(|name| name == own.name));
     let requests = meant.map(|own| {
@@ -460,7 +472,7 @@ fn fetch<T: Json>(plan: &mut Plan<'_>, path: String) -> Result<T, ReadError> {
     answer.map_err(|failure| ReadError::Fetch(failure.message))
 }
 
-fn amount(quantity: &Quantity) -> f64 {
+pub(super) fn amount(quantity: &Quantity) -> f64 {
     quantity.nanos() as f64 / 1e9
 }
 

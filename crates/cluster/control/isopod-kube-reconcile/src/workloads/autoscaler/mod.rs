@@ -22,12 +22,17 @@ use crate::{Key, Millis};
 pub(crate) const AUTOSCALER: Controller<HorizontalPodAutoscaler, State> =
     Controller::stateful("horizontal-pod-autoscaler", reconcile);
 
+/// The condition that tells an idle target from one that its user has stopped.
+const SCALED_TO_ZERO: &str = "ScaledToZero";
+
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct State {
     /// The spec of the last evaluation. Only a change of it brings the next one forward.
     spec: Option<HorizontalPodAutoscalerSpec>,
     due: Millis,
     history: History,
+    /// Stands in for [`SCALED_TO_ZERO`] if the status could not be written after the scale.
+    has_scaled_to_zero: bool,
 }
 
 /// The reason why an evaluation has no result.
@@ -43,7 +48,7 @@ enum Error {
 struct Evaluation<'p, 'a> {
     plan: &'p mut Plan<'a>,
     autoscaler: &'a HorizontalPodAutoscaler,
-    history: &'p mut History,
+    state: &'p mut State,
     status: HorizontalPodAutoscalerStatus,
 }
 
@@ -63,7 +68,7 @@ fn reconcile<'a>(plan: &mut Plan<'a>, autoscaler: &'a HorizontalPodAutoscaler, s
 
     let mut status = autoscaler.status.clone();
     status.observed_generation = Some(autoscaler.metadata.generation);
-    let mut evaluation = Evaluation { plan, autoscaler, history: &mut state.history, status };
+    let mut evaluation = Evaluation { plan, autoscaler, state, status };
     if let Err(error) = evaluation.run() {
         let (r#type, reason) = match &error {
             Error::Scale(_) => (AbleToScale, "FailedGetScale"),
@@ -95,6 +100,11 @@ impl Evaluation<'_, '_> {
         let message = "the HPA controller was able to get the target's current scale";
         self.set(AbleToScale, true, "SucceededGetScale", message);
 
+        self.state.has_scaled_to_zero &= scale.spec.replicas == 0;
+        if self.state.has_scaled_to_zero {
+            self.set_scaled_to_zero(true);
+        }
+
         let decision = self.decide(&scale)?;
         self.status.desired_replicas = decision.replicas;
         if decision.replicas != scale.spec.replicas {
@@ -106,7 +116,7 @@ impl Evaluation<'_, '_> {
     fn decide(&mut self, scale: &Scale) -> Result<Decision, Error> {
         let current = scale.spec.replicas;
         let decision = |replicas, cause: &str| Ok(Decision { replicas, cause: cause.to_owned() });
-        if current == 0 && self.least() > 0 {
+        if current == 0 && !self.status.conditions.is_true(SCALED_TO_ZERO.into()) {
             let message = "scaling is disabled since the replica count of the target is zero";
             self.set(ScalingActive, false, "ScalingDisabled", message);
             return decision(0, "");
@@ -132,7 +142,7 @@ impl Evaluation<'_, '_> {
 
     fn stabilize(&mut self, current: i64, proposed: i64) -> i64 {
         let behavior = self.autoscaler.spec.behavior.as_deref();
-        let stable = self.history.stabilize(behavior, current, proposed, self.plan.now);
+        let stable = self.state.history.stabilize(behavior, current, proposed, self.plan.now);
 
         let (reason, message) = match stable.cmp(&proposed) {
             Ordering::Equal => ("ReadyForNewScale", "recommended size matches current size"),
@@ -153,7 +163,7 @@ impl Evaluation<'_, '_> {
 
     fn limit(&mut self, current: i64, stable: i64) -> i64 {
         let behavior = self.autoscaler.spec.behavior.as_deref();
-        let reachable = self.history.limit_rate(behavior, current, stable, self.plan.now);
+        let reachable = self.state.history.limit_rate(behavior, current, stable, self.plan.now);
         let desired = reachable.min(self.most()).max(self.least());
 
         let (reason, predicate) = match desired.cmp(&stable) {
@@ -183,7 +193,7 @@ impl Evaluation<'_, '_> {
     }
 
     fn rescale(&mut self, target: Key, mut scale: Scale, Decision { replicas, cause }: Decision) {
-        self.history.record_change(replicas - scale.spec.replicas, self.plan.now);
+        self.state.history.record_change(replicas - scale.spec.replicas, self.plan.now);
         scale.spec.replicas = replicas;
         let message = format!("New size: {replicas}; reason: {cause}");
         self.plan
@@ -195,6 +205,16 @@ impl Evaluation<'_, '_> {
         let message =
             format!("the HPA controller was able to update the target scale to {replicas}");
         self.set(AbleToScale, true, "SucceededRescale", &message);
+        self.set_scaled_to_zero(replicas == 0);
+    }
+
+    fn set_scaled_to_zero(&mut self, holds: bool) {
+        let (reason, message) = match holds {
+            true => ("ScaledToZero", "the HPA controller scaled the workload to zero"),
+            false => ("NotScaledToZero", "the HPA controller did not scale the workload to zero"),
+        };
+        self.state.has_scaled_to_zero = holds;
+        self.set(SCALED_TO_ZERO.into(), holds, reason, message);
     }
 
     fn least(&self) -> i64 {
@@ -206,8 +226,8 @@ impl Evaluation<'_, '_> {
     }
 
     fn set(&mut self, r#type: ConditionType, holds: bool, reason: &str, message: &str) {
-        self.status
-            .conditions
-            .set(Condition::new(r#type, holds, reason, message), self.plan.time());
+        let mut condition = Condition::new(r#type, holds, reason, message);
+        condition.observed_generation = self.autoscaler.metadata.generation;
+        self.status.conditions.set(condition, self.plan.time());
     }
 }

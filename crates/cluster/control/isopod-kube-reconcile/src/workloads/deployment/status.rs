@@ -4,7 +4,7 @@
 //! the rollout has timed out once it is older than `progressDeadlineSeconds`.
 
 use isopod_kube_types::ConditionType::{Available, Progressing, ReplicaFailure};
-use isopod_kube_types::apps::{Deployment, DeploymentStatus};
+use isopod_kube_types::apps::{Deployment, DeploymentStatus, ReplicaSet};
 use isopod_kube_types::{Condition, ConditionStatus, Meta, Time};
 
 use super::{Family, size};
@@ -34,6 +34,7 @@ pub(super) fn update(plan: &mut Plan<'_>, family: &Family<'_>) {
         ready_replicas: family.total(|set| set.status.ready_replicas),
         available_replicas: available,
         unavailable_replicas: (family.total(size) - available).max(0),
+        terminating_replicas: family.all().map(terminating).sum(),
         ..deployment.status.clone()
     };
 
@@ -59,6 +60,12 @@ pub(super) fn update(plan: &mut Plan<'_>, family: &Family<'_>) {
         None => status.conditions.remove(ReplicaFailure),
     }
     plan.set_status(deployment, &status);
+}
+
+/// Returns `None` if the set's status was written by a release that does not count these pods.
+fn terminating(set: &ReplicaSet) -> Option<i64> {
+    let is_new = set.status.observed_generation == 0;
+    set.status.terminating_replicas.or(is_new.then_some(0))
 }
 
 /// Starts the progress deadline, or records why the ReplicaSet could not be created.

@@ -99,6 +99,8 @@ fn reconcile<'a>(plan: &mut Plan<'a>, job: &'a Job) {
     let mut transition = track_suspension(job, &mut status, plan.time());
     let verdict = verdict::decide(plan, &tally, &status, &active);
     if let Some(verdict) = &verdict {
+        // A Job that ends needs a start time, even if it is suspended.
+        status.start_time = status.start_time.or(job.status.start_time).or(Some(plan.time()));
         set_condition(&mut status, verdict.clone(), plan.time());
         if owned.iter().all(|pod| pod.is_terminal() && !pod.has_finalizer(FINALIZER)) {
             transition = Some(finish(&mut status, verdict, plan.time()));
@@ -156,11 +158,13 @@ fn finish(status: &mut JobStatus, verdict: &Condition, now: Time) -> Transition 
     Transition::Completed
 }
 
-/// Keeps the condition `Suspended`, and the start time, which resuming resets.
+/// Keeps the condition `Suspended`, and the start time, which suspending clears and resuming sets.
 fn track_suspension(job: &Job, status: &mut JobStatus, now: Time) -> Option<Transition> {
     let was_suspended = job.status.conditions.is_true(Suspended);
     if !is_suspended(job) && (was_suspended || status.start_time.is_none()) {
         status.start_time = Some(now);
+    } else if is_suspended(job) && !was_suspended {
+        status.start_time = None;
     }
 
     let (transition, reason, message) = match (was_suspended, is_suspended(job)) {

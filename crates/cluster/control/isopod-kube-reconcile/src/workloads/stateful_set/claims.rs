@@ -56,7 +56,7 @@ pub(super) fn create_missing(plan: &mut Plan<'_>, set: &StatefulSet, pod_name: &
         let claim =
             PersistentVolumeClaim { metadata, spec: template.spec.clone(), ..Default::default() };
 
-        let action = format!("create Claim {name} Pod {pod_name} in StatefulSet {}", set.name());
+        let action = format!("Create Claim {name} Pod {pod_name} in StatefulSet {}", set.name());
         plan.create(&claim)
             .report("SuccessfulCreate", format!("{action} success"))
             .or_warn("FailedCreate", format!("{action} failed error: {{}}"));

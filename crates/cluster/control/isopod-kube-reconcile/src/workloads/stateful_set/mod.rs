@@ -2,21 +2,21 @@
 //!
 //! A run first scales: it fills the ordinals from the lowest, and deletes surplus pods from the
 //! highest. Under the policy `OrderedReady` it stops at the first pod that is not healthy. Only then
-//! does it update: it deletes the highest outdated pod, provided that all pods above that one are
-//! healthy. A later run creates that pod again from the new revision.
+//! does it update: it deletes the highest outdated pods, until `maxUnavailable` pods are down. A
+//! later run creates those pods again from the new revision.
 
 mod claims;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use isopod_kube_types::Meta;
 use isopod_kube_types::apps::{
     ControllerRevision, PodManagementPolicy, StatefulSet, StatefulSetStatus, UpdateStrategyType,
 };
 use isopod_kube_types::core::{PersistentVolumeClaim, PodPhase};
 use isopod_kube_types::lean::Pod;
 use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Meta, Rounding};
 
 use super::revisions::{self, History, REVISION_LABEL};
 use crate::change::{Change, keys};
@@ -175,20 +175,42 @@ impl Set<'_> {
         false
     }
 
+    /// A percentage is rounded down, but never to zero, which would stall the update.
+    fn max_unavailable(&self) -> usize {
+        let rolling = self.object.spec.update_strategy.rolling_update.as_ref();
+        let limit = rolling.and_then(|own| own.max_unavailable.as_ref());
+        let replicas = self.ordinals.end - self.ordinals.start;
+        limit.map_or(1, |limit| limit.scaled(replicas, Rounding::Down).max(1) as usize)
+    }
+
+    /// Every missing or unhealthy pod counts against the limit, even one below the partition.
     fn replace_outdated(&self, plan: &mut Plan<'_>) {
-        for ordinal in (self.partition()..self.ordinals.end).rev() {
-            match self.pods.get(&ordinal) {
-                Some(pod) if pod.is_terminal() => return,
-                Some(pod) if !has_revision(pod, self.update) => return self.delete_pod(plan, pod),
-                Some(pod) if self.is_healthy(plan, pod) => {}
-                _ => return,
+        let is_down =
+            |ordinal: &i64| self.pods.get(ordinal).is_none_or(|pod| !self.is_healthy(plan, pod));
+        let down = self.ordinals.clone().filter(is_down).count();
+        let mut budget = self.max_unavailable().saturating_sub(down);
+
+        let reached = (self.partition()..self.ordinals.end).rev();
+        for pod in reached.filter_map(|ordinal| self.pods.get(&ordinal)) {
+            // Scaling has already deleted a pod that has ended.
+            if has_revision(pod, self.update) || pod.is_terminal() {
+                continue;
+            }
+
+            // Replacing a pod that is down costs nothing, and lets a rollback repair the set. Only
+            // the policy `Parallel` gets here with such a pod.
+            if !self.is_healthy(plan, pod) {
+                self.delete_pod(plan, pod);
+            } else if budget > 0 {
+                budget -= 1;
+                self.delete_pod(plan, pod);
             }
         }
     }
 
     fn create_pod(&self, plan: &mut Plan<'_>, ordinal: i64) {
         let name = self.pod_name(ordinal);
-        let action = format!("create Pod {name} in StatefulSet {}", self.object.name());
+        let action = format!("Create Pod {name} in StatefulSet {}", self.object.name());
         let revision = if ordinal < self.partition() { self.current } else { self.update };
         let Some(template) = revisions::template(revision) else {
             let cause = format!("ControllerRevision {} holds no pod template", revision.name());
@@ -213,7 +235,7 @@ impl Set<'_> {
 
     fn delete_pod(&self, plan: &mut Plan<'_>, pod: &Pod) {
         if !pod.is_terminating() {
-            let action = format!("delete Pod {} in StatefulSet {}", pod.name(), self.object.name());
+            let action = format!("Delete Pod {} in StatefulSet {}", pod.name(), self.object.name());
             plan.delete(pod)
                 .report("SuccessfulDelete", format!("{action} successful"))
                 .or_warn("FailedDelete", format!("{action} failed error: {{}}"));
