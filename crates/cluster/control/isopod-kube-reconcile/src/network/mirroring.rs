@@ -1,5 +1,7 @@
 //! EndpointSlices for the Endpoints that users write for Services without a selector.
 
+use std::net::IpAddr;
+
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{EndpointAddress, Endpoints, Service};
 use isopod_kube_types::discovery::{Endpoint, EndpointConditions, EndpointSlice};
@@ -57,11 +59,36 @@ fn reconcile<'a>(plan: &mut Plan<'a>, endpoints: &'a Endpoints) {
 fn mirror(address: &EndpointAddress, is_ready: bool) -> Endpoint {
     let EndpointAddress { ip, hostname, node_name, target_ref, other: _ } = address.clone();
     Endpoint {
-        addresses: vec![ip],
+        addresses: vec![canonical(&ip).map_or(ip, |ip| ip.to_string())],
         conditions: EndpointConditions { ready: Some(is_ready), ..EndpointConditions::default() },
         hostname: Some(hostname).filter(|name| !name.is_empty()),
         node_name,
         target_ref,
         ..Endpoint::default()
+    }
+}
+
+/// An EndpointSlice takes only the canonical form. Endpoints may have upper case, and old ones also
+/// mapped addresses and leading zeros, which Kubernetes reads as decimal.
+fn canonical(text: &str) -> Option<IpAddr> {
+    if let Ok(address) = text.parse::<IpAddr>() {
+        return Some(address.to_canonical());
+    }
+    let octets: Vec<u8> = text.split('.').map(|octet| octet.parse().ok()).collect::<Option<_>>()?;
+    <[u8; 4]>::try_from(octets).ok().map(IpAddr::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_mirrored_in_their_canonical_form() {
+        for (ip, expected) in
+            [("FD00:0::1", "fd00::1"), ("::ffff:10.0.0.1", "10.0.0.1"), ("010.0.0.1", "10.0.0.1")]
+        {
+            let address = EndpointAddress { ip: ip.to_owned(), ..EndpointAddress::default() };
+            assert_eq!(mirror(&address, true).addresses, [expected]);
+        }
     }
 }
