@@ -11,7 +11,7 @@ use isopod_kube_client::{
     reflect_unmanaged,
 };
 use isopod_kube_reconcile::{
-    Answer, Collection, Manager, Millis, Observed, Query, Task, Work, Write,
+    Answer, Collection, Manager, Millis, Observed, Query, Task, WatchedPod, Work, Write,
 };
 use isopod_kube_types::Kind;
 use isopod_kube_types::lean::Pod;
@@ -81,9 +81,11 @@ impl Change {
         })
     }
 
-    fn of_pods(update: SharedUpdate<Pod>) -> Self {
-        let observe =
-            |pod: Decoded<Pod>| pod.map_or_else(|json| Observed::decode(&json), Observed::of_pod);
+    fn of_pods(update: SharedUpdate<WatchedPod>) -> Self {
+        let observe = |pod: Decoded<WatchedPod>| match pod {
+            Ok(watched) => Observed::of_pod(watched.pod()),
+            Err(json) => Observed::decode(&json),
+        };
         match update {
             SharedUpdate::Listed(pods, revision) => {
                 Self::Listed(pods.into_iter().map(observe).collect(), revision)
@@ -97,7 +99,7 @@ impl Change {
 /// One watch for each resource. The garbage collector needs them all.
 struct Watches<'a> {
     client: Client,
-    pods: &'a SharedReflector<Pod>,
+    pods: &'a SharedReflector<WatchedPod>,
     sender: mpsc::UnboundedSender<(Arc<Collection>, Change)>,
     tasks: JoinSet<()>,
     running: BTreeMap<Collection, AbortHandle>,
@@ -170,7 +172,7 @@ impl Watches<'_> {
 /// Runs the controllers until the future is dropped, which also ends its requests.
 pub(crate) async fn drive(
     manager: Manager,
-    pods: &SharedReflector<Pod>,
+    pods: &SharedReflector<WatchedPod>,
     executor: &Arc<Executor>,
     recorder: &Recorder,
     metrics: Option<&Metrics>,
@@ -188,6 +190,8 @@ pub(crate) async fn drive(
     };
     watches.follow(&mut manager);
     watches.unlisted = watches.running.keys().cloned().collect();
+    // The list of a kind that the server lacks would never come. Its watch keeps trying.
+    watches.unlisted.retain(|own| manager.cache().is_served(&own.kind_name()));
 
     let mut running: JoinSet<(Task, Outcome)> = JoinSet::new();
     let clock = Clock::start();

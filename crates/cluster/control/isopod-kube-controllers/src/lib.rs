@@ -11,9 +11,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder, Resource, SharedReflector};
-use isopod_kube_reconcile::Manager;
 pub use isopod_kube_reconcile::{HelmOptions, Limits, Settings, next_time};
-use isopod_kube_types::lean::Pod;
+use isopod_kube_reconcile::{Manager, WatchedPod};
 #[doc(hidden)]
 pub use metrics::Metrics;
 
@@ -44,7 +43,7 @@ pub struct Extensions {
     /// Receives the metrics of the queues.
     pub metrics: Option<Arc<Metrics>>,
     /// The source of pods, if a scheduler in this process shares it.
-    pub pods: Option<Arc<SharedReflector<Pod>>>,
+    pub pods: Option<Arc<SharedReflector<WatchedPod>>>,
 }
 
 /// Runs the controllers whenever this process holds their Lease. Returns only a fatal error.

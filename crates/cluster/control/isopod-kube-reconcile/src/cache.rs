@@ -12,6 +12,17 @@ use isopod_kube_types::{Kind, Meta};
 use crate::object::{Object, Observed, Typed, kind_name};
 use crate::{Collection, Key};
 
+/// The built-in kinds that a server of Kubernetes 1.34 lacks. The controllers may meet one during
+/// an upgrade.
+const OPTIONAL_KINDS: [&str; 6] = [
+    "ClusterTrustBundle",
+    "DeviceTaintRule",
+    "MutatingAdmissionPolicy",
+    "MutatingAdmissionPolicyBinding",
+    "PodCertificateRequest",
+    "StorageVersionMigration",
+];
+
 /// The latest observed version of every object.
 #[derive(Debug)]
 pub struct Cache {
@@ -90,6 +101,19 @@ impl Cache {
     /// Returns the resource of a kind, which is named as in a [`Key`].
     pub fn collection(&self, kind: &str) -> Option<&Collection> {
         self.collections.get(kind)
+    }
+
+    /// Returns whether the server is known to have a kind. For one that older servers lack, only a
+    /// list shows that.
+    #[doc(hidden)]
+    pub fn is_served(&self, kind: &str) -> bool {
+        !OPTIONAL_KINDS.contains(&kind) || self.objects.contains_key(kind)
+    }
+
+    pub(crate) fn mark_served(&mut self, kind: &str) {
+        if !self.is_served(kind) {
+            self.objects.insert(kind.to_owned(), BTreeMap::new());
+        }
     }
 
     pub(crate) fn entry(&self, kind: &str, namespace: &str, name: &str) -> Option<&Observed> {

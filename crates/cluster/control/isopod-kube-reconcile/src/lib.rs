@@ -39,6 +39,8 @@ pub use cache::Cache;
 pub use collection::{Collection, Key};
 pub use compat::trim;
 pub use helm::HelmOptions;
+#[doc(hidden)]
+pub use isopod_kube_planner::WatchedPod;
 pub use manager::{Manager, Task, Work};
 #[doc(hidden)]
 pub use object::Observed;
@@ -130,6 +132,7 @@ static CONTROLLERS: &[&dyn controller::AnyController] = &[
     &storage::binding::CLAIMS,
     &storage::binding::VOLUMES,
     &storage::claims::CLAIM_PROTECTION,
+    &storage::claims::CLAIM_USAGE,
     &storage::claims::VOLUME_PROTECTION,
     &storage::claims::EPHEMERAL,
     &storage::attribute_classes::PROTECTION,
@@ -137,6 +140,10 @@ static CONTROLLERS: &[&dyn controller::AnyController] = &[
     &storage::attachment::DETACH,
     &storage::attachment::NODE_STATUS,
     &cluster::certificates::CERTIFICATES,
+    &cluster::certificates::POD_REQUEST_CLEANER,
+    &cluster::trust_bundle::PUBLISHER,
+    &cluster::device_taints::RULE_STATUS,
+    &cluster::migration::MIGRATOR,
     &cluster::policy_status::POLICY_STATUS,
     &cluster::service_cidr::SERVICE_CIDR,
     &helm::DEFINITIONS,

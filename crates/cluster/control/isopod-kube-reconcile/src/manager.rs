@@ -195,6 +195,7 @@ impl Manager {
     /// Takes the result of a list, which replaces all objects of the kind.
     #[doc(hidden)]
     pub fn replace(&mut self, kind: &str, listed: Vec<Observed>, list_revision: u64) {
+        self.cache.mark_served(kind);
         let mut unlisted: BTreeSet<Key> =
             self.cache.entries(kind).map(|entry| entry.object.cache_key()).collect();
         for observed in &listed {

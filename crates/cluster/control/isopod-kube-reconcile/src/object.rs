@@ -11,12 +11,15 @@ use isopod_kube_schema::Object as _;
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{
     DecodeError, Json, Kind, Meta, apps, autoscaling, batch, certificates, coordination, core,
-    discovery, lean, networking, policy, storage,
+    discovery, lean, networking, policy, storage, storagemigration,
 };
 use serde_json::{Value, json};
 
 use crate::Key;
 use crate::cluster::accounts::{ROOT_CA_NAME, TOKEN_TYPE};
+use crate::cluster::device_taints::DeviceTaintRule;
+use crate::cluster::quota::ResourceClaim;
+use crate::cluster::trust_bundle;
 use crate::helm::{HelmChart, HelmChartConfig};
 use crate::storage::attribute_classes::VolumeAttributesClass;
 
@@ -175,6 +178,9 @@ fn decode_typed(key: &Key, json: &Value) -> Result<Option<Arc<dyn Object>>, Deco
         storage::CSIDriver,
         storage::StorageClass,
         storage::VolumeAttachment,
+        storagemigration::StorageVersionMigration,
+        DeviceTaintRule,
+        ResourceClaim,
         VolumeAttributesClass
     );
 
@@ -195,6 +201,11 @@ fn decode_typed(key: &Key, json: &Value) -> Result<Option<Arc<dyn Object>>, Deco
         }
         core::Secret::KIND if member(json, "type") == TOKEN_TYPE => {
             Arc::new(core::Secret::from_json(json)?)
+        }
+        certificates::ClusterTrustBundle::KIND
+            if key.name.starts_with(trust_bundle::NAME_PREFIX) =>
+        {
+            Arc::new(certificates::ClusterTrustBundle::from_json(json)?)
         }
         HelmChart::KIND_NAME => Arc::new(HelmChart::from_json(json)?),
         HelmChartConfig::KIND_NAME => Arc::new(HelmChartConfig::from_json(json)?),

@@ -84,6 +84,14 @@ impl Planned<'_> {
         self
     }
 
+    /// Makes the write whatever becomes of the earlier ones.
+    pub(crate) fn even_after_failure(mut self) -> Self {
+        if let Some(write) = &mut self.write {
+            write.needs_success = false;
+        }
+        self
+    }
+
     /// Skips the write if an earlier one fails, which is the default except for a status.
     pub(crate) fn after_success(mut self) -> Self {
         if let Some(write) = &mut self.write {
@@ -162,7 +170,10 @@ impl<'a> Plan<'a> {
         };
         match self.ask(Query::Get(collection.path(&key.namespace, &key.name))) {
             Some(Ok(object)) => Live::Found(object),
-            Some(Err(failure)) if failure.code == 404 => Live::Missing,
+            // A server that lacks the kind answers 404 even for an object that exists.
+            Some(Err(failure)) if failure.code == 404 && self.cache.is_served(&key.kind) => {
+                Live::Missing
+            }
             Some(Err(failure)) => {
                 tracing::debug!("cannot read {} {}: {}", key.kind, key.name, failure.message);
                 self.wake(self.now + READ_RETRY);

@@ -1,16 +1,22 @@
-//! Signs approved CertificateSigningRequests, and removes old requests.
+//! Signs approved CertificateSigningRequests, and removes old requests, those of pods too.
 
 use isopod_kube_types::ConditionType::{Approved, Denied, Failed};
-use isopod_kube_types::certificates::CertificateSigningRequest;
-use isopod_kube_types::{Condition, Json, Meta};
+use isopod_kube_types::certificates::{CertificateSigningRequest, PodCertificateRequest};
+use isopod_kube_types::{Condition, Json, Kind, Meta};
 
 use crate::action::Query;
 use crate::controller::Controller;
+use crate::object::Object;
 use crate::plan::Plan;
 use crate::{Millis, SECOND};
 
 pub(crate) const CERTIFICATES: Controller<CertificateSigningRequest> =
     Controller::new("certificate-controller", reconcile);
+
+/// It needs only metadata, which keeps the requests' keys and certificates out of the cache.
+pub(crate) const POD_REQUEST_CLEANER: Controller<dyn Object> =
+    Controller::<dyn Object>::new("podcertificaterequest-cleaner-controller", expire_pod_request)
+        .only(|_, own| own.kind_name() == PodCertificateRequest::KIND && !own.is_terminating());
 
 const SIGNERS: [&str; 3] = [
     "kubernetes.io/kube-apiserver-client",
@@ -18,6 +24,7 @@ const SIGNERS: [&str; 3] = [
     "kubernetes.io/kubelet-serving",
 ];
 const HOUR: Millis = 3600 * SECOND;
+const POD_REQUEST_LIFE: Millis = 15 * 60 * SECOND;
 
 fn reconcile<'a>(plan: &mut Plan<'a>, request: &'a CertificateSigningRequest) {
     let conditions = &request.status.conditions;
@@ -39,6 +46,12 @@ fn reconcile<'a>(plan: &mut Plan<'a>, request: &'a CertificateSigningRequest) {
         && SIGNERS.contains(&request.spec.signer_name.as_str())
     {
         sign(plan, request);
+    }
+}
+
+fn expire_pod_request<'a>(plan: &mut Plan<'a>, request: &'a dyn Object) {
+    if plan.has_date_passed(request.created().millis() + POD_REQUEST_LIFE) {
+        plan.delete(request);
     }
 }
 

@@ -2,8 +2,10 @@
 
 pub(crate) mod accounts;
 pub(crate) mod certificates;
+pub(crate) mod device_taints;
 mod failover;
 pub(crate) mod garbage;
+pub(crate) mod migration;
 pub(crate) mod namespace;
 pub(crate) mod node_lifecycle;
 pub(crate) mod pod_cidr;
@@ -11,3 +13,4 @@ pub(crate) mod pod_removal;
 pub(crate) mod policy_status;
 pub(crate) mod quota;
 pub(crate) mod service_cidr;
+pub(crate) mod trust_bundle;

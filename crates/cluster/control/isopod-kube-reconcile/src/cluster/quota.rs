@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use isopod_kube_admission::quota_usage;
 use isopod_kube_types::core::{PersistentVolumeClaim, ResourceQuota, ResourceQuotaStatus, Service};
 use isopod_kube_types::lean::Pod;
-use isopod_kube_types::{Json, Map, Meta, Quantity};
+use isopod_kube_types::meta::ObjectMeta;
+use isopod_kube_types::{Json, Map, Meta, Quantity, message};
 use serde_json::{Value, json};
 
 use crate::change::keys;
@@ -22,6 +23,14 @@ pub(crate) const QUOTA: Controller<ResourceQuota, Option<Sighting>> =
 /// Admission charges a quota before the object is stored. Until a charge has stood for this long,
 /// the object may still be on its way to the cache.
 const CHARGE_DELAY: Millis = SECOND;
+
+message! {
+    /// A claim of devices. Only admission's rules read its spec.
+    pub(crate) struct ResourceClaim is "resource.k8s.io/v1" "ResourceClaim" {
+        metadata: ObjectMeta = always("metadata"),
+        spec: Value = always("spec"),
+    }
+}
 
 /// The time at which a version of the quota was first seen.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -93,6 +102,8 @@ fn charged_part(object: &dyn Object) -> Value {
         json!({"spec": pod.spec.to_json(), "status": {"qosClass": pod.status.qos_class.to_json()}})
     } else if let Some(service) = object.downcast::<Service>() {
         service.to_json()
+    } else if let Some(claim) = object.downcast::<ResourceClaim>() {
+        claim.to_json()
     } else {
         object.downcast::<PersistentVolumeClaim>().map_or(Value::Null, Json::to_json)
     }

@@ -1,9 +1,12 @@
-//! Keeps claims and volumes while they are in use, and creates the claims of ephemeral volumes.
+//! Keeps claims and volumes while they are in use, marks unused claims, and creates the claims of
+//! ephemeral volumes.
 
-use isopod_kube_types::core::{PersistentVolume, PersistentVolumeClaim as Claim, VolumePhase};
+use isopod_kube_types::core::{
+    ClaimPhase, PersistentVolume, PersistentVolumeClaim as Claim, VolumePhase,
+};
 use isopod_kube_types::lean::Pod;
 use isopod_kube_types::meta::ObjectMeta;
-use isopod_kube_types::{Kind, Meta, message};
+use isopod_kube_types::{Condition, Kind, Meta, message};
 
 use crate::action::Query;
 use crate::change::{Change, keys};
@@ -15,10 +18,12 @@ use crate::{Cache, Key, SECOND, pods};
 pub(crate) const CLAIM_PROTECTION: Controller<Claim> =
     Controller::new("pvc-protection-controller", release_claim)
         .only(|_, claim| claim.is_terminating() && claim.has_finalizer(CLAIM_FINALIZER))
-        .triggered_by(|_, change| {
-            let claims = change.versions_of::<Pod>().flat_map(Pod::claims);
-            claims.map(|claim| Claim::key_of(change.namespace(), &claim.name)).collect()
-        });
+        .triggered_by(claims_of_pod);
+
+pub(crate) const CLAIM_USAGE: Controller<Claim> =
+    Controller::new("pvc-protection-controller", report_usage)
+        .only(|_, claim| !claim.is_terminating() && claim.status.phase == Some(ClaimPhase::Bound))
+        .triggered_by(claims_of_pod);
 
 pub(crate) const VOLUME_PROTECTION: Controller<PersistentVolume> =
     Controller::new("pv-protection-controller", release_volume).only(|_, volume| {
@@ -37,6 +42,11 @@ message! {
     struct PodList {
         items: Vec<Pod> = always("items"),
     }
+}
+
+fn claims_of_pod(_: &Cache, change: &Change<'_>) -> Vec<Key> {
+    let claims = change.versions_of::<Pod>().flat_map(Pod::claims);
+    claims.map(|claim| Claim::key_of(change.namespace(), &claim.name)).collect()
 }
 
 fn pods_of_deleted_claim(cache: &Cache, change: &Change<'_>) -> Vec<Key> {
@@ -68,6 +78,24 @@ fn release_claim<'a>(plan: &mut Plan<'a>, claim: &'a Claim) {
         }
         _ => plan.wake(plan.now + 5 * SECOND),
     }
+}
+
+/// Keeps the condition `Unused`. A pod counts from its creation, even without a node, to its end.
+fn report_usage<'a>(plan: &mut Plan<'a>, claim: &'a Claim) {
+    let uses = |pod: &Pod| {
+        let is_owner = claim.controller().is_some_and(|owner| owner.uid == pod.uid());
+        !pod.is_terminal()
+            && pod.claims().any(|own| own.name == claim.name() && (is_owner || !own.is_ephemeral))
+    };
+    let is_used = plan.cache.pods_using(claim.namespace(), claim.name()).into_iter().any(uses);
+    let (reason, message) = match is_used {
+        true => ("PodUsingPVC", "A pod is currently referencing this PVC"),
+        false => ("NoPodsUsingPVC", "No pods are currently referencing this PVC"),
+    };
+
+    let mut status = claim.status.clone();
+    status.conditions.set(Condition::new("Unused".into(), !is_used, reason, message), plan.time());
+    plan.set_status(claim, &status);
 }
 
 fn release_volume<'a>(plan: &mut Plan<'a>, volume: &'a PersistentVolume) {

@@ -1,9 +1,13 @@
 //! Scenarios that must converge, and keep their invariants, under every seed.
 
 mod attachment;
+mod autoscaler;
+mod certificates;
 mod failover;
 mod helm;
+mod migration;
 mod server;
+mod status;
 mod typed;
 mod upstream;
 mod world;
@@ -165,6 +169,26 @@ fn a_stateful_set_keeps_its_order_and_its_claims() {
                 .collect::<Vec<_>>(),
             ["data-x-0"]
         );
+    });
+}
+
+#[test]
+fn a_stateful_set_takes_down_max_unavailable_pods_and_recovers_by_a_rollback() {
+    simulate(|world| {
+        let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "50%"}});
+        let spec =
+            json!({"replicas": 5, "podManagementPolicy": "Parallel", "updateStrategy": strategy});
+        let key = world.create(workload("StatefulSet", spec));
+        world.settle(60);
+
+        world.invariant = |server| assert!(ready(server) >= 3, "three pods are down");
+        world.patch(&key, upgrade("broken"));
+        world.settle(60);
+        assert_eq!(images(&world.server), ["v1", "v1", "v1", "broken", "broken"]);
+
+        world.patch(&key, upgrade("v1"));
+        world.settle(60);
+        assert_eq!(images(&world.server), ["v1"; 5]);
     });
 }
 

@@ -10,7 +10,7 @@ use crate::world::simulate;
 use crate::{object, workload};
 
 /// The time of the tests that drive a manager by hand.
-const NOW_S: i64 = 1_800_000_000;
+pub(crate) const NOW_S: i64 = 1_800_000_000;
 
 pub(crate) fn manager_with(objects: impl IntoIterator<Item = Value>) -> Manager {
     let mut manager = Manager::new(Settings::default());
@@ -38,13 +38,13 @@ pub(crate) fn writes(manager: &mut Manager, answer: impl Fn(&str) -> Value) -> V
     all
 }
 
-fn named(name: &str, mut object: Value) -> Value {
+pub(crate) fn named(name: &str, mut object: Value) -> Value {
     object["metadata"]["name"] = name.into();
     object["metadata"]["uid"] = name.into();
     object
 }
 
-fn ago(seconds: i64) -> Value {
+pub(crate) fn ago(seconds: i64) -> Value {
     format_time(NOW_S - seconds).into()
 }
 
