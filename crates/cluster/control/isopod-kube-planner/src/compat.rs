@@ -112,7 +112,8 @@ pub fn claim_names(pod: &Value) -> impl Iterator<Item = (String, bool)> {
 
 /// Drops the large parts that the planner does not read, for callers that hold many objects.
 pub fn trim(object: &mut Value) {
-    const CONTAINER_FIELDS: [&str; 5] = ["image", "name", "ports", "resources", "restartPolicy"];
+    const CONTAINER_FIELDS: [&str; 6] =
+        ["image", "name", "ports", "resources", "restartPolicy", "restartPolicyRules"];
 
     if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("managedFields");
