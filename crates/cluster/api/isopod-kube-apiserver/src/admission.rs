@@ -21,7 +21,7 @@ use crate::objects::Objects;
 use crate::policies::Policies;
 use crate::request::RequestInfo;
 use crate::store::Store;
-use crate::webhooks::{Webhooks, Write, warn_of_excluded};
+use crate::webhooks::{Webhooks, Write};
 use crate::{ApiError, Result};
 
 /// Runs the admission plugins in their order.
@@ -93,7 +93,6 @@ impl Admission {
         let scope = Scope { admission: self, call };
         let write = Write { call, operation, old };
         self.check_field_permissions(write, object)?;
-        warn_of_excluded(call, object);
 
         let verdict = self.chain.validate(&scope.request(operation, old), object);
         verdict.map_err(|refusal| report(call, object, refusal))?;

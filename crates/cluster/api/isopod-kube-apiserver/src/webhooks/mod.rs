@@ -1,6 +1,5 @@
 //! Admission webhooks: the order of the calls, and the effect of each answer.
 
-mod exclusions;
 mod matching;
 mod review;
 
@@ -12,7 +11,6 @@ use isopod_kube_storage::Object;
 use isopod_yaml::lenient::{items, text};
 use serde_json::Value;
 
-pub(crate) use self::exclusions::warn_of_excluded;
 pub(crate) use self::matching::Matcher;
 pub(crate) use self::review::admission_request;
 use self::review::{Answer, InvalidAnswer};
