@@ -2,6 +2,8 @@
 //!
 //! The Node authorizer lets a node read only the objects of its own pods, so there is no list.
 
+mod collections;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, Weak};
 
@@ -12,6 +14,8 @@ use isopod_kube_types::Meta;
 use isopod_kube_types::core::{ConfigMap, Secret};
 use serde_json::Value;
 
+use self::collections::PerCollection;
+pub(crate) use self::collections::{Collection, NotSynced, follow};
 use crate::agent::Agent;
 use crate::api;
 use crate::worker::Worker;
@@ -31,15 +35,22 @@ struct Content {
 
 /// The watches of all pods.
 #[derive(Default)]
-pub(crate) struct Sources(Mutex<HashMap<Name, Weak<Informer>>>);
+pub(crate) struct Sources {
+    objects: Mutex<HashMap<Name, Weak<Informer>>>,
+    collections: Mutex<PerCollection<Weak<isopod_kube_client::Informer>>>,
+}
 
 /// The watches that one pod keeps alive.
 #[derive(Default)]
-pub(crate) struct Subscriptions(Mutex<HashMap<Name, Arc<Informer>>>);
+pub(crate) struct Subscriptions {
+    objects: Mutex<HashMap<Name, Arc<Informer>>>,
+    collections: Mutex<PerCollection<Option<Arc<isopod_kube_client::Informer>>>>,
+}
 
 impl Subscriptions {
     pub(crate) fn clear(&self) {
-        lock(&self.0).clear();
+        lock(&self.objects).clear();
+        lock(&self.collections).fill(None);
     }
 }
 
@@ -103,7 +114,7 @@ async fn read_content(
 }
 
 fn subscribe(worker: &Worker, name: Name) -> Arc<Informer> {
-    let mut shared = lock(&worker.agent.sources.0);
+    let mut shared = lock(&worker.agent.sources.objects);
     let informer = shared.get(&name).and_then(Weak::upgrade).unwrap_or_else(|| {
         let informer = Arc::new(watch(&worker.agent, name.clone()));
         shared.retain(|_, informer| informer.strong_count() > 0);
@@ -111,7 +122,7 @@ fn subscribe(worker: &Worker, name: Name) -> Arc<Informer> {
         informer
     });
 
-    lock(&worker.subscriptions.0).insert(name, informer.clone());
+    lock(&worker.subscriptions.objects).insert(name, informer.clone());
     informer
 }
 
@@ -124,7 +135,7 @@ fn watch(agent: &Arc<Agent>, name: Name) -> Informer {
     let agent = Arc::downgrade(agent);
     informer.on_change(move |_| {
         for worker in agent.upgrade().into_iter().flat_map(|agent| agent.all_workers()) {
-            if lock(&worker.subscriptions.0).contains_key(&name) {
+            if lock(&worker.subscriptions.objects).contains_key(&name) {
                 worker.refresh_inputs();
             }
         }

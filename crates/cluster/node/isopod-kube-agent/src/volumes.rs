@@ -1,14 +1,18 @@
 //! Sets up the volumes of a pod, and keeps their content current.
 
+mod certificates;
 mod csi;
 mod drivers;
 mod error;
 mod expansion;
+mod keys;
 mod local;
 mod locks;
+mod pem;
 mod persistent;
 mod projection;
 mod tokens;
+mod trust_bundles;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -19,7 +23,7 @@ pub(crate) use error::Error;
 pub(crate) use expansion::{PublishedClaim, expand_volumes};
 use isopod_base::{Backoff, lock};
 use isopod_kube_client::Key;
-use isopod_kube_pods::typed::Pod;
+use isopod_kube_pods::typed::{Pod, Reason};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{
     self, EmptyDirVolumeSource, FsGroupChangePolicy, HostPathVolumeSource,
@@ -40,6 +44,10 @@ const RETRY_MAX: Duration = Duration::from_secs(16);
 /// A replicated volume appears some seconds after a failover, while its application is down.
 const QUICK_RETRY_MAX: Duration = Duration::from_secs(2);
 const QUICK_RETRIES: u32 = 20;
+/// The attempts during which a wait for a signer or for a first list is not worth an Event.
+const QUIET_RETRIES: u32 = 4;
+/// The time for which a pod waits for a free attachment, as long as the kubelet waits for volumes.
+const ATTACH_LIMIT_PATIENCE: Duration = Duration::from_secs(120);
 /// The interval of the kubelet's sync of a pod, at which a CSI volume is published again.
 const REPUBLISH_INTERVAL: Duration = Duration::from_secs(60);
 /// Pods of one namespace with the same value here share their `emptyDir` named [`GROUP_VOLUME`].
@@ -51,11 +59,14 @@ pub(crate) const GROUP_VOLUME: &str = "group";
 pub(crate) struct Volumes {
     /// Each volume that a container uses is set up.
     pub(crate) are_ready: bool,
-    /// The time at which to call [`Self::set_up`] again, for a retry or a new token.
+    /// The time at which to call [`Self::set_up`] again, for a retry or a new credential.
     pub(crate) refresh_at: Option<Instant>,
     ready: HashMap<String, Volume>,
     tokens: tokens::Tokens,
+    certificates: certificates::Certificates,
     failures: u32,
+    /// The time since which a driver says that the node can attach no further volume.
+    at_attach_limit_since: Option<Instant>,
 }
 
 /// A volume that can be mounted into containers.
@@ -117,10 +128,17 @@ impl Volumes {
             worker.warning("", "FailedMount", &describe(&error));
         }
         let mut awaits_path = false;
+        let mut beyond_limit = Vec::new();
         for volume in &used {
             if let Err(error) = self.set_up_one(&consumer, volume).await {
                 awaits_path |= matches!(error, Error::NoPath(_) | Error::OnAnotherNode(_));
                 has_failed = true;
+                if matches!(error, Error::AttachLimit(_)) && !is_running {
+                    beyond_limit.push(volume.name.as_str());
+                }
+                if error.is_wait() && self.failures < QUIET_RETRIES {
+                    continue;
+                }
                 let message = format!(
                     "MountVolume.SetUp failed for volume {:?} : {}",
                     volume.name,
@@ -129,6 +147,7 @@ impl Volumes {
                 worker.warning("", "FailedMount", &message);
             }
         }
+        self.check_attach_limit(&consumer, &beyond_limit);
 
         self.are_ready = used.iter().all(|volume| self.ready.contains_key(&volume.name));
         if has_failed {
@@ -140,9 +159,33 @@ impl Volumes {
         } else {
             let is_republished = self.ready.values().any(|volume| volume.may_need_republish);
             let republish_at = is_republished.then(|| Instant::now() + REPUBLISH_INTERVAL);
-            self.refresh_at = self.tokens.next_refresh().into_iter().chain(republish_at).min();
+            let times =
+                [self.tokens.next_refresh(), self.certificates.next_refresh(), republish_at];
+            self.refresh_at = times.into_iter().flatten().min();
             self.failures = 0;
         }
+    }
+
+    /// Fails a pod whose volumes stay beyond the node's limit, so that its controller replaces it
+    /// on another node.
+    fn check_attach_limit(&mut self, consumer: &Consumer<'_>, beyond_limit: &[&str]) {
+        if beyond_limit.is_empty() {
+            self.at_attach_limit_since = None;
+            return;
+        }
+        let since = self.at_attach_limit_since.get_or_insert_with(Instant::now);
+        if since.elapsed() < ATTACH_LIMIT_PATIENCE {
+            return;
+        }
+
+        let reason = "VolumeAttachmentLimitExceeded";
+        let message = format!(
+            "Node has reached its volume attachment limit, rejecting pod. unattached volumes=[{}]",
+            beyond_limit.join(" ")
+        );
+        consumer.worker.warning("", reason, &message);
+        let why = Reason::new(reason, format!("Pod was rejected: {message}"));
+        consumer.worker.fail(why, consumer.pod.grace_period_s(), false);
     }
 
     async fn set_up_one(
@@ -152,7 +195,7 @@ impl Volumes {
     ) -> Result<(), Error> {
         let name = &spec.name;
         if let Some(projection) = Projection::of(consumer, spec) {
-            let written = projection.write(&mut self.tokens).await;
+            let written = projection.write(&mut self.tokens, &mut self.certificates).await;
             // Content from before a restart of the agent will do until it can be updated.
             if let Some(volume) = projection.volume() {
                 measure_volume(consumer.worker, name, None, Gauge::Path(volume.path.clone()));

@@ -101,9 +101,11 @@ fn answer(method: &str, request: &[u8]) -> Result<Vec<u8>> {
             return Ok(Vec::new());
         }
         "NodeGetInfo" => {
-            return Ok(
-                NodeInfo { node_id: "mock-node".into(), ..NodeInfo::default() }.encode_to_vec()
-            );
+            let mut info = NodeInfo { node_id: "mock-node".into(), ..NodeInfo::default() };
+            if let Ok(limit) = fs::read_to_string("/run/csi-limit") {
+                info.max_volumes_per_node = limit.trim().parse()?;
+            }
+            return Ok(info.encode_to_vec());
         }
         "NodeGetCapabilities" => {
             // It stages, measures and expands.
@@ -133,6 +135,10 @@ fn answer(method: &str, request: &[u8]) -> Result<Vec<u8>> {
                 format!("{}/pod", request.target_path),
                 &request.volume_context["csi.storage.k8s.io/pod.name"],
             )?;
+            for (file, map) in [("context", &request.volume_context), ("secrets", &request.secrets)]
+            {
+                fs::write(format!("{}/{file}", request.target_path), format!("{map:?}\n"))?;
+            }
             for (key, value) in &request.publish_context {
                 fs::write(format!("{}/{key}", request.target_path), format!("{value}\n"))?;
             }

@@ -18,7 +18,7 @@ use isopod_kube_volumes::csi::messages::{
 use isopod_kube_volumes::csi::{Capabilities, Plugin, Record};
 use isopod_kube_volumes::is_mount_point;
 
-use super::drivers::records;
+use super::drivers::{limit_update_period, records, update_limit};
 use super::{Consumer, Error, Occasion, Volume, tokens};
 use crate::agent::Agent;
 use crate::api;
@@ -30,9 +30,10 @@ type Strings = BTreeMap<String, String>;
 const IN_USE_PATIENCE: Duration = Duration::from_secs(5);
 /// The annotation that the controller sets on a VolumeAttachment before it checks `volumesInUse`.
 const DETACHING: &str = "isopod.io/detaching";
+const TOKENS_KEY: &str = "csi.storage.k8s.io/serviceAccount.tokens";
 
 message! {
-    /// An entry of the volume attribute `csi.storage.k8s.io/serviceAccount.tokens`.
+    /// An entry of the volume attribute or secret [`TOKENS_KEY`].
     struct DriverToken {
         token: String = always("token"),
         expiration_timestamp: Option<Time> = always("expirationTimestamp"),
@@ -153,7 +154,7 @@ impl Request<'_> {
 
         let mut publish_context = Strings::new();
         if record.is_persistent() && driver.attach_required != Some(false) {
-            publish_context = attachment(agent, record).await?;
+            publish_context = attachment(agent, record, &driver).await?;
         }
         let group = consumer.fs_group().filter(|_| capabilities.applies_group);
         let mut request = NodePublishVolume {
@@ -169,8 +170,9 @@ impl Request<'_> {
             )),
             readonly: self.is_read_only,
             secrets: secrets(agent, self.publish_secret.clone()).await?,
-            volume_context: self.volume_context(consumer, &driver).await?,
+            volume_context: self.volume_context(consumer, &driver),
         };
+        add_tokens(&mut request, consumer, &driver).await?;
 
         if record.is_persistent() && capabilities.stages {
             let staging = record.staging(&agent.options.root_directory);
@@ -242,11 +244,7 @@ impl Request<'_> {
         Ok(outcome?)
     }
 
-    async fn volume_context(
-        &self,
-        consumer: &Consumer<'_>,
-        driver: &CSIDriverSpec,
-    ) -> Result<Strings, Error> {
+    fn volume_context(&self, consumer: &Consumer<'_>, driver: &CSIDriverSpec) -> Strings {
         let pod = consumer.pod;
         let mut context: Strings = self.attributes.clone().into_iter().collect();
         let mut add = |key, value: &str| {
@@ -259,21 +257,7 @@ impl Request<'_> {
             add("serviceAccount.name", &pod.spec().service_account_name);
             add("ephemeral", &self.persistent.is_none().to_string());
         }
-
-        let mut tokens = Map::<DriverToken>::new();
-        for wanted in &driver.token_requests {
-            let (issued, _) =
-                tokens::issue(consumer, &wanted.audience, wanted.expiration_seconds).await?;
-            let expiration_timestamp = issued.expiration_timestamp;
-            tokens.insert(
-                &wanted.audience,
-                DriverToken { token: issued.token, expiration_timestamp },
-            );
-        }
-        if !tokens.is_empty() {
-            add("serviceAccount.tokens", &tokens.to_json().to_string());
-        }
-        Ok(context)
+        context
     }
 
     fn takes_fs_group(&self, driver: &CSIDriverSpec) -> bool {
@@ -288,6 +272,28 @@ impl Request<'_> {
             _ => !self.fs_type.is_empty() && (modes.is_empty() || modes.iter().any(has_one_node)),
         }
     }
+}
+
+/// Adds the service account tokens that a driver asks for, in the place where it wants them.
+async fn add_tokens(
+    request: &mut NodePublishVolume,
+    consumer: &Consumer<'_>,
+    driver: &CSIDriverSpec,
+) -> Result<(), Error> {
+    let mut tokens = Map::<DriverToken>::new();
+    for wanted in &driver.token_requests {
+        let (issued, _) =
+            tokens::issue(consumer, &wanted.audience, wanted.expiration_seconds).await?;
+        let expiration_timestamp = issued.expiration_timestamp;
+        tokens.insert(&wanted.audience, DriverToken { token: issued.token, expiration_timestamp });
+    }
+
+    if !tokens.is_empty() {
+        let is_secret = driver.service_account_token_in_secrets()? == Some(true);
+        let place = if is_secret { &mut request.secrets } else { &mut request.volume_context };
+        place.insert(TOKENS_KEY.to_owned(), tokens.to_json().to_string());
+    }
+    Ok(())
 }
 
 /// Returns the way in which a PersistentVolume is used.
@@ -337,7 +343,11 @@ async fn driver_spec(worker: &Worker, record: &Record) -> Result<CSIDriverSpec, 
 }
 
 /// Returns the attachment's metadata, once the Node's status protects the volume from a detach.
-async fn attachment(agent: &Agent, record: &Record) -> Result<Strings, Error> {
+async fn attachment(
+    agent: &Agent,
+    record: &Record,
+    driver: &CSIDriverSpec,
+) -> Result<Strings, Error> {
     agent.node_changed.notify_one();
     let is_listed = || {
         agent.node().is_some_and(|node| node.status.volumes_in_use.contains(&record.unique_name()))
@@ -365,6 +375,14 @@ async fn attachment(agent: &Agent, record: &Record) -> Result<Strings, Error> {
         return Ok(found.status.attachment_metadata.into_iter().collect());
     }
     match found.status.attach_error {
+        Some(error)
+            if error.error_code == Some(tonic::Code::ResourceExhausted as i64)
+                && limit_update_period(driver).is_some() =>
+        {
+            // The scheduler has gone by a limit that is out of date.
+            Box::pin(update_limit(agent, &record.driver_name)).await;
+            Err(Error::AttachLimit(error.message))
+        }
         Some(error) => Err(Error::AttachFailed { attachment: key.name, message: error.message }),
         None => Err(Error::NotAttached(key.name)),
     }

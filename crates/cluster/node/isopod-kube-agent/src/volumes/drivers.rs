@@ -7,12 +7,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use isopod_base::{Backoff, lock};
-use isopod_kube_client::{Patch, Resource};
-use isopod_kube_types::storage::{CSINode, CSINodeDriver, VolumeNodeResources};
+use isopod_kube_client::{Informer, Key, Patch, Query, Resource};
+use isopod_kube_types::storage::{
+    CSIDriver, CSIDriverSpec, CSINode, CSINodeDriver, VolumeNodeResources,
+};
 use isopod_kube_types::{Json, Map, Meta, message};
 use isopod_kube_volumes::PodDirectory;
 use isopod_kube_volumes::csi::messages::{NodeInfo, PluginInfo};
 use isopod_kube_volumes::csi::{Plugin, Record};
+use tokio::time::Instant;
 
 use super::Error;
 use crate::agent::Agent;
@@ -25,6 +28,8 @@ const RESCAN_INTERVAL: Duration = Duration::from_secs(300);
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_FIRST: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(30);
+/// The least `nodeAllocatableUpdatePeriodSeconds`, and the interval at which that field is read.
+const UPDATE_PERIOD_MIN: Duration = Duration::from_secs(10);
 
 /// A registration socket's path, inode and modification time. A restarted plugin has a new one.
 type Socket = (PathBuf, u64, i64);
@@ -32,6 +37,8 @@ type Socket = (PathBuf, u64, i64);
 #[derive(Default)]
 pub(crate) struct Drivers {
     registered: Mutex<HashMap<Socket, Driver>>,
+    /// Held while the CSINode is written, so that an older list cannot replace a newer one.
+    publishing: tokio::sync::Mutex<()>,
 }
 
 #[derive(Clone)]
@@ -116,9 +123,10 @@ pub(crate) async fn register_plugins(agent: Arc<Agent>) {
         }
 
         let present = sockets(&directory);
-        let mut known = lock(&agent.drivers.registered).clone();
-        is_published &= known.extract_if(|socket, _| !present.contains(socket)).count() == 0;
-        lock(&agent.drivers.registered).clone_from(&known);
+        let registered = &agent.drivers.registered;
+        let removed = lock(registered).extract_if(|socket, _| !present.contains(socket)).count();
+        is_published &= removed == 0;
+        let known = lock(registered).clone();
 
         let mut is_settled = true;
         for socket in present.into_iter().filter(|socket| !known.contains_key(socket)) {
@@ -128,6 +136,10 @@ pub(crate) async fn register_plugins(agent: Arc<Agent>) {
                 let error = describe(&error);
                 tracing::debug!(socket = %socket.0.display(), "cannot register a plugin: {error}");
                 is_settled = false;
+            }
+            // A registration that has timed out may still have added the driver.
+            if let Some(driver) = lock(registered).get(&socket) {
+                tokio::spawn(follow_limit(agent.clone(), driver.name.clone(), socket));
             }
         }
         is_published = is_published || publish(&agent).await.is_ok();
@@ -187,8 +199,50 @@ async fn connect(
     Ok(Driver { name: info.name, node: plugin.node_info().await?, plugin })
 }
 
+/// Returns the interval at which a driver wants to be asked for the node's attachment limit.
+pub(super) fn limit_update_period(driver: &CSIDriverSpec) -> Option<Duration> {
+    let period_s = driver.node_allocatable_update_period_seconds.filter(|it| *it > 0)?;
+    Some(Duration::from_secs(period_s.unsigned_abs()))
+}
+
+/// Updates a driver's attachment limit as often as its CSIDriver says, until its socket is gone.
+async fn follow_limit(agent: Arc<Agent>, name: String, socket: Socket) {
+    let key = Key::new("", &name);
+    let informer = Informer::start(&agent.client, &Resource::CSI_DRIVERS, Query::named(&key));
+    let mut updated = Instant::now();
+    while lock(&agent.drivers.registered).contains_key(&socket) {
+        let driver = informer.get(&key).map(Arc::unwrap_or_clone).map(api::decode::<CSIDriver>);
+        let period = driver.and_then(|driver| limit_update_period(&driver.spec));
+
+        let left = period.unwrap_or(Duration::MAX).saturating_sub(updated.elapsed());
+        if left.is_zero() {
+            update_limit(&agent, &name).await;
+            updated = Instant::now();
+        }
+        tokio::time::sleep(left.min(UPDATE_PERIOD_MIN)).await;
+    }
+}
+
+/// Asks a driver for the node's attachment limit, and writes it to the CSINode. A failure is only
+/// logged, since the next period repeats this.
+pub(super) async fn update_limit(agent: &Agent, name: &str) {
+    // A driver that is away reports its limit when it registers.
+    let Ok(plugin) = agent.drivers.get(name) else { return };
+    let update = async {
+        let limit = plugin.node_info().await?.max_volumes_per_node;
+        for driver in lock(&agent.drivers.registered).values_mut().filter(|it| it.name == name) {
+            driver.node.max_volumes_per_node = limit;
+        }
+        publish(agent).await
+    };
+    if let Err(error) = update.await {
+        tracing::warn!(driver = name, "cannot update the attachment limit: {}", describe(&error));
+    }
+}
+
 /// Writes the drivers to the CSINode, and their topology and node IDs to the Node.
 async fn publish(agent: &Agent) -> Result<(), RegistrationError> {
+    let _in_order = agent.drivers.publishing.lock().await;
     let node = agent.node().ok_or(RegistrationError::NoNode)?;
     let drivers: BTreeMap<_, _> = lock(&agent.drivers.registered)
         .values()

@@ -5,6 +5,9 @@ use std::path::PathBuf;
 use isopod_kube_client::Key;
 use isopod_kube_pods::typed::EnvironmentError;
 
+use super::certificates::Refusal;
+use super::keys::KeyError;
+use crate::sources::NotSynced;
 use crate::{FileWorkError, api};
 
 #[derive(Debug, thiserror::Error)]
@@ -23,6 +26,23 @@ pub(crate) enum Error {
     NoSecretKey(String),
     #[error("failed to fetch token")]
     Token(#[source] api::Error),
+
+    #[error(transparent)]
+    NotSynced(#[from] NotSynced),
+    #[error(
+        "while getting ClusterTrustBundle: clustertrustbundle.certificates.k8s.io {0:?} not found"
+    )]
+    NoTrustBundle(String),
+    #[error("combination of signerName and labelSelector matched zero ClusterTrustBundles")]
+    NoMatchingTrustBundle,
+    #[error("while generating keypair")]
+    Key(#[from] KeyError),
+    #[error("while creating PodCertificateRequest")]
+    CertificateRequest(#[source] isopod_kube_client::Error),
+    #[error("credential bundle is not issued yet")]
+    NotIssued,
+    #[error(transparent)]
+    Refused(#[from] Refusal),
 
     #[error("PVC {claim} was not created for pod {pod} (pod is not owner)")]
     ForeignClaim { claim: Key, pod: Key },
@@ -49,13 +69,24 @@ pub(crate) enum Error {
     NotAttached(String),
     #[error("waiting for VolumeAttachment {attachment} to be attached: {message}")]
     AttachFailed { attachment: String, message: String },
+    #[error("the node has reached its volume attachment limit: {0}")]
+    AttachLimit(String),
 
     #[error(transparent)]
     Api(#[from] api::Error),
+    #[error(transparent)]
+    Decode(#[from] isopod_kube_types::DecodeError),
     #[error(transparent)]
     Io(#[from] std::io::Error),
     #[error(transparent)]
     Node(#[from] isopod_kube_volumes::Error),
     #[error(transparent)]
     FileWork(#[from] FileWorkError),
+}
+
+impl Error {
+    /// Returns whether this is a wait that a healthy pod also goes through.
+    pub(super) fn is_wait(&self) -> bool {
+        matches!(self, Self::NotSynced(_) | Self::NotIssued)
+    }
 }

@@ -4,14 +4,16 @@ use std::path::PathBuf;
 
 use isopod_kube_pods::typed::{Downward, EnvironmentError, SourceKind};
 use isopod_kube_types::core::{
-    self, ConfigMapProjection, ConfigMapVolumeSource, DownwardAPIVolumeFile,
-    DownwardAPIVolumeSource, KeyToPath, ProjectedVolumeSource, SecretProjection,
-    SecretVolumeSource, ServiceAccountTokenProjection, VolumeProjection,
+    self, ClusterTrustBundleProjection, ConfigMapProjection, ConfigMapVolumeSource,
+    DownwardAPIVolumeFile, DownwardAPIVolumeSource, KeyToPath, PodCertificateProjection,
+    ProjectedVolumeSource, SecretProjection, SecretVolumeSource, ServiceAccountTokenProjection,
+    VolumeProjection,
 };
 use isopod_kube_volumes::{File, Medium, Payload, create_volume, write_payload};
 
+use super::certificates::{Certificates, Credential};
 use super::tokens::Tokens;
-use super::{Consumer, Error, Volume};
+use super::{Consumer, Error, Volume, trust_bundles};
 use crate::config::docker;
 use crate::{api, blocking, sources};
 
@@ -28,6 +30,8 @@ enum Source<'a> {
     },
     Downward(&'a [DownwardAPIVolumeFile]),
     Token(&'a ServiceAccountTokenProjection),
+    TrustBundle(&'a ClusterTrustBundleProjection),
+    Certificate(&'a PodCertificateProjection),
     Unsupported(&'a str),
 }
 
@@ -61,8 +65,8 @@ impl<'a> Source<'a> {
             }),
             downward_api.as_ref().map(|it| Self::Downward(&it.items)),
             service_account_token.as_deref().map(Self::Token),
-            cluster_trust_bundle.as_ref().map(|_| Self::Unsupported("clusterTrustBundle")),
-            pod_certificate.as_ref().map(|_| Self::Unsupported("podCertificate")),
+            cluster_trust_bundle.as_deref().map(Self::TrustBundle),
+            pod_certificate.as_deref().map(Self::Certificate),
         ];
         known.into_iter().flatten().chain(other.iter().map(|(name, _)| Self::Unsupported(name)))
     }
@@ -112,15 +116,28 @@ impl<'a> Projection<'a> {
         self.path.join("..data").exists().then_some(volume)
     }
 
-    pub(super) async fn write(&self, tokens: &mut Tokens) -> Result<(), Error> {
+    pub(super) async fn write(
+        &self,
+        tokens: &mut Tokens,
+        certificates: &mut Certificates,
+    ) -> Result<(), Error> {
         let mut payload = Payload::new();
-        for source in &self.sources {
+        for (index, source) in self.sources.iter().enumerate() {
             match *source {
                 Source::Object { kind, name, items, is_optional } => {
                     self.add_object(&mut payload, kind, name, items, is_optional).await?;
                 }
                 Source::Downward(items) => self.add_downward(&mut payload, items)?,
                 Source::Token(request) => self.add_token(&mut payload, request, tokens).await?,
+                Source::TrustBundle(source) => {
+                    let anchors = trust_bundles::read(self.consumer.worker, source)?;
+                    payload.insert(source.path.as_str().into(), self.credential_file(anchors));
+                }
+                Source::Certificate(source) => {
+                    let credential =
+                        certificates.get(self.consumer, &self.path, index, source).await?;
+                    self.add_certificate(&mut payload, source, credential);
+                }
                 Source::Unsupported(kind) => {
                     return Err(Error::Unsupported(format!("projection {kind}")));
                 }
@@ -205,13 +222,35 @@ impl<'a> Projection<'a> {
         let ServiceAccountTokenProjection { audience, expiration_seconds, path, other: _ } =
             request;
         let token = tokens.get(self.consumer, audience, *expiration_seconds).await?;
+        payload.insert(path.into(), self.credential_file(token));
+        Ok(())
+    }
 
-        let mut file = File { user: self.common_user(), ..self.file(None, token.into_bytes()) };
+    fn add_certificate(
+        &self,
+        payload: &mut Payload,
+        source: &PodCertificateProjection,
+        credential: &Credential,
+    ) {
+        let Credential { key, chain, .. } = credential;
+        for (path, text) in [
+            (&source.credential_bundle_path, format!("{key}{chain}")),
+            (&source.key_path, key.clone()),
+            (&source.certificate_chain_path, chain.clone()),
+        ] {
+            if !path.is_empty() {
+                payload.insert(path.into(), self.credential_file(text));
+            }
+        }
+    }
+
+    /// Returns a file that only the pod's user and `fsGroup` can read, if the spec names either.
+    fn credential_file(&self, text: String) -> File {
+        let mut file = File { user: self.common_user(), ..self.file(None, text.into_bytes()) };
         if file.user.is_some() || self.consumer.fs_group().is_some() {
             file.mode = 0o600;
         }
-        payload.insert(path.into(), file);
-        Ok(())
+        file
     }
 
     fn file(&self, mode: Option<i64>, bytes: Vec<u8>) -> File {
