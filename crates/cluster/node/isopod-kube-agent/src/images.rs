@@ -222,7 +222,10 @@ impl Search<'_> {
             return Ok(None);
         }
         markers.touch(&image.id);
-        let message = format!("Container image {:?} already present on machine", self.text);
+        let message = format!(
+            "Container image {:?} already present on machine and can be accessed by the pod",
+            self.text
+        );
         self.worker.normal(self.container, "Pulled", &message);
         Ok(Some(image))
     }
