@@ -213,10 +213,12 @@ impl Encoder {
             }
             View::Object => {}
             View::Table => {
-                return self.value(
-                    200,
-                    &self.table(objects.iter().map(|object| &**object), metadata, true),
-                );
+                let mut table = self.table(objects.iter().map(|object| &**object), metadata, true);
+                if self.served.is("StorageClass") {
+                    let classes: Vec<_> = objects.iter().map(|class| class.parse()).collect();
+                    isopod_kube_kinds::mark_default_storage_class(&mut table, &classes);
+                }
+                return self.value(200, &table);
             }
             View::Metadata => {
                 list["kind"] = "PartialObjectMetadataList".into();

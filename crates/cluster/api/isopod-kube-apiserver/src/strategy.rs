@@ -1,6 +1,7 @@
 //! The behaviour that differs between resources. Built-in kinds implement it here, and custom
 //! resources from their CRD.
 
+use isopod_base::times::Timestamp;
 use isopod_kube_crd::{definition_warnings, record_stored_version, validate_definition};
 use isopod_kube_kinds::{Resource, scale_of};
 use isopod_kube_patch::Schema;
@@ -114,6 +115,7 @@ impl Strategy for Builtin {
     }
 
     fn prepare_update(&self, subresource: &str, new: &mut Value, old: &Value) {
+        self.0.stamp_taints(new, Some(old), Timestamp::now().seconds());
         self.0.prepare_update(subresource, new, old);
         if self.0.kind == DEFINITION && subresource.is_empty() {
             record_stored_version(new);
@@ -136,6 +138,9 @@ impl Strategy for Builtin {
         }
 
         let mut errors = self.0.validate(subresource, new, old);
+        if errors.is_empty() {
+            errors.extend(self.0.validate_issue_time(new, old, Timestamp::now().seconds()));
+        }
         if self.0.kind == DEFINITION {
             errors.extend(validate_definition(new, old));
         }

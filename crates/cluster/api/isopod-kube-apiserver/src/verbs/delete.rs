@@ -115,10 +115,13 @@ impl DeleteOptions {
         ] {
             let found = metadata_text(object, name);
             if let Some(expected) = expected.as_ref().filter(|expected| *expected != found) {
+                let mismatch =
+                    format!("{label} in precondition: {expected}, {label} in object meta: {found}");
                 if call.served.is("Namespace") {
-                    return Err(call.conflict(&format!(
-"Precondition failed: {label} in precondition: {expected}, {label} in object meta: {found}"
-)));
+                    return Err(call.conflict(&format!("Precondition failed: {mismatch}")));
+                }
+                if call.served.is(crate::custom::DEFINITION) {
+                    return Err(call.conflict(&format!("precondition failed: {mismatch}")));
                 }
 
                 let cause = format!(
