@@ -64,6 +64,9 @@ fn configure(plugin: Plugin, file: &Path, hardening: &mut Hardening) -> Result<(
             let EventRateLimit { limits, .. } = serde_json::from_value(configuration)?;
             hardening.event_limits = limits;
         }
+        _ if configuration.get("staticManifestsDir").is_some() => {
+            bail!("staticManifestsDir is not supported; create these objects through the API")
+        }
         _ => bail!("only PodSecurity and EventRateLimit can be configured"),
     }
     Ok(())

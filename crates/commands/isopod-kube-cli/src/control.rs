@@ -9,7 +9,7 @@ use anyhow::Result;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
 use isopod_kube_client::{Client, Config, Resource, SharedReflector};
 use isopod_kube_controllers::{Extensions, HelmOptions, Limits};
-use isopod_kube_types::lean::Pod;
+use isopod_kube_scheduler::WatchedPod;
 use isopod_tls::Followed;
 
 use self::endpoint::PortOptions;
@@ -129,7 +129,7 @@ fn await_other_cas(config: &Config, flags: &Parsed) -> impl Future<Output = ()> 
 fn run_controllers(
     client: Client,
     options: isopod_kube_controllers::Options,
-    pods: Arc<SharedReflector<Pod>>,
+    pods: Arc<SharedReflector<WatchedPod>>,
     flags: &Parsed,
 ) -> Result<impl Future<Output = Outcome> + use<>> {
     let mut extensions = Extensions::default();
@@ -159,7 +159,7 @@ fn run_controllers(
 fn run_scheduler(
     client: Client,
     options: isopod_kube_scheduler::Options,
-    pods: Arc<SharedReflector<Pod>>,
+    pods: Arc<SharedReflector<WatchedPod>>,
     flags: &Parsed,
 ) -> Result<impl Future<Output = Outcome> + use<>> {
     let mut port = PortOptions::default();

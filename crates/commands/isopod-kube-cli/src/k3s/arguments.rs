@@ -38,14 +38,23 @@ const FEATURE_GATES: Rule = Rule::new(
     "features cannot be switched; docs/reference/differences/k3s.md lists the gates that are always on or off",
 );
 /// Gates of Kubernetes, past and present, whose features isopod always has.
-const FEATURES_ON: &str = "CSIStorageCapacity EphemeralContainers InPlacePodVerticalScaling \
-    IPv6DualStack MixedProtocolLBService PodLevelResources PodSecurity RecursiveReadOnlyMounts \
-    RotateKubeletServerCertificate ServerSideApply SidecarContainers TTLAfterFinished \
-    ImageVolume UserNamespacesSupport ValidatingAdmissionPolicy WatchList";
-/// Gates whose features it never has. Earlier releases lacked `ImageVolume`, and a server that
-/// names it here must still start.
-const FEATURES_OFF: &str =
-    "AllAlpha ClusterTrustBundle ImageVolume MutatingAdmissionPolicy NodeSwap";
+const FEATURES_ON: &str = "\
+    AuthorizePodWebsocketUpgradeCreatePermission ClusterTrustBundle ClusterTrustBundleProjection \
+    ConstrainedImpersonation ContainerRestartRules CSIStorageCapacity \
+    DeploymentReplicaSetTerminatingReplicas EnvFiles EphemeralContainers HostnameOverride \
+    HPAConfigurableTolerance HPAScaleToZero ImageVolume InPlacePodLevelResourcesVerticalScaling \
+    InPlacePodVerticalScaling InPlacePodVerticalScalingInitContainers IPv6DualStack \
+    KubeletFineGrainedAuthz MaxUnavailableStatefulSet MixedProtocolLBService \
+    MutableCSINodeAllocatableCount MutatingAdmissionPolicy NodeDeclaredFeatures \
+    PodCertificateRequest PodLevelResources PodObservedGenerationTracking PodSecurity \
+    PodTopologyLabelsAdmission RecursiveReadOnlyMounts RelaxedServiceNameValidation \
+    ResourceHealthStatus RestartAllContainersOnContainerExits RotateKubeletServerCertificate \
+    ServerSideApply SidecarContainers StorageVersionMigrator StrictIPCIDRValidation \
+    TTLAfterFinished UserNamespacesSupport ValidatingAdmissionPolicy WatchList";
+/// Gates whose features it never has.
+const FEATURES_OFF: &str = "\
+    AllAlpha ManifestBasedAdmissionControlConfig MemoryQoS NodeLogQuery NodeSwap PodsAPI \
+    SELinuxMount WatchListCompression";
 const TLS_VERSION: Rule = Rule::new(
     "tls-min-version",
     Only(&["VersionTLS10", "VersionTLS11", "VersionTLS12"]),
@@ -99,13 +108,14 @@ pub(crate) const KUBELET: &[Rule] = &[
     Rule::new("authorization-mode", Any, "the API server always authorizes requests to the node"),
     Rule::new("event-burst", Any, "Events are sent as they come, and repeated ones are counted"),
     Rule::new("event-qps", Any, "Events are sent as they come, and repeated ones are counted"),
+    Rule::new("fail-cgroupv1", Only(&["false"]), "the node runs on cgroup v1 and v2"),
     Rule::new("fail-swap-on", Any, "the node may have swap, which pods with a memory limit do not use"),
     Rule::new("make-iptables-util-chains", Any, "the node needs no iptables chains"),
     Rule::new("read-only-port", Any, "there is no read-only port"),
     Rule::new("rotate-certificates", Any, "`isopod server` and a joined agent always renew certificates"),
     Rule::new("rotate-server-certificates", Any, "`isopod server` and a joined agent always renew certificates"),
     Rule::new("serialize-image-pulls", Any, "four images are pulled at a time"),
-    Rule::new("streaming-connection-idle-timeout", Any, "the kubelet of Kubernetes 1.34 ignores it too"),
+    Rule::new("streaming-connection-idle-timeout", Any, "the kubelet ignores it too"),
 ];
 
 #[rustfmt::skip]

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 
 use crate::fixture::{Api, CONFIG_MAPS, Cluster, MERGE, NAMESPACE};
 
-const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
-const WHO_AM_I: &str = "POST /apis/authentication.k8s.io/v1/selfsubjectreviews";
+pub(crate) const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
+pub(crate) const WHO_AM_I: &str = "POST /apis/authentication.k8s.io/v1/selfsubjectreviews";
 
 /// Returns the status code, and the warnings followed by the error's message or the object.
 pub(crate) fn exchange(
@@ -104,15 +104,30 @@ fn cel_rules_policies_and_conditions_are_enforced() -> Result<()> {
     run_script(include_str!("cel.txt"))
 }
 
+#[test]
+fn mutating_policies_patch_objects() -> Result<()> {
+    run_script(include_str!("mutations.txt"))
+}
+
+#[test]
+fn parameters_and_device_status_need_permissions() -> Result<()> {
+    run_script(include_str!("permissions.txt"))
+}
+
+#[test]
+fn nothing_is_left_to_an_older_server_in_silence() -> Result<()> {
+    run_script(include_str!("skew.txt"))
+}
+
 /// Returns a token of the service account `app`.
-fn token(api: &Api, spec: Value) -> Result<String> {
+pub(crate) fn token(api: &Api, spec: Value) -> Result<String> {
     let answer =
         api.ok(&format!("POST {NAMESPACE}/serviceaccounts/app/token"), json!({"spec": spec}))?;
     Ok(answer["status"]["token"].as_str().context("no token")?.into())
 }
 
 /// Creates the service account `app`, and binds it to a ClusterRole.
-fn create_account(api: &Api, role: &str) -> Result<()> {
+pub(crate) fn create_account(api: &Api, role: &str) -> Result<()> {
     api.ok(&format!("POST {NAMESPACE}/serviceaccounts"), json!({"metadata": {"name": "app"}}))?;
     let binding = json!({"metadata": {"name": "app"}, "roleRef": {"kind": "ClusterRole", "name": role},
         "subjects": [{"kind": "ServiceAccount", "namespace": "default", "name": "app"}]});
@@ -174,8 +189,12 @@ fn impersonation_takes_a_permission_for_each_part() -> Result<()> {
     let ann = ("impersonate-user", "ann");
     for (headers, code, part) in [
         (&[ann, ("impersonate-group", "staff")][..], 201, r#"["staff","system:authenticated"]"#),
-        (&[("impersonate-user", "bob")], 403, r#"cannot impersonate resource "users""#),
-        (&[("impersonate-user", "system:serviceaccount:default:ann")], 403, "serviceaccounts"),
+        (&[("impersonate-user", "bob")], 403, "cannot impersonate-on:user-info:create"),
+        (
+            &[("impersonate-user", "system:serviceaccount:default:ann")],
+            403,
+            "impersonate-on:serviceaccount",
+        ),
         (&[ann, ("impersonate-group", "system:masters")], 403, "groups"),
         (&[ann, ("impersonate-uid", "1")], 403, "uids"),
         (&[ann, ("impersonate-extra-scope", "x")], 403, "userextras/scope"),

@@ -154,6 +154,13 @@ fn a_guard_that_is_not_understood_stops_the_start() -> Result<()> {
         fs::write(&file, ADMISSION.replace(from, to))?;
         server.is_refused(&["--kube-apiserver-arg", &admission], expected)?;
     }
+    let plugin =
+        json!({"name": "ValidatingAdmissionPolicy", "configuration": {"staticManifestsDir": "m"}});
+    let manifests = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration", "plugins": [plugin]});
+    fs::write(&file, manifests.to_string())?;
+    server
+        .is_refused(&["--kube-apiserver-arg", &admission], "staticManifestsDir is not supported")?;
+
     server.is_refused(&["--kube-apiserver-arg", "anonymous-auth=no"], "neither true nor false")?;
     let unlimited = ["--kube-apiserver-arg", "enable-admission-plugins=EventRateLimit"];
     server.is_refused(&unlimited, "EventRateLimit needs limits")?;

@@ -12,6 +12,7 @@ mod group;
 mod hardening;
 mod history;
 mod identities;
+mod impersonation;
 mod joining;
 mod machines;
 mod mock;

@@ -1,10 +1,13 @@
 //! Lists, watches, encodings and discovery.
 
-use anyhow::Result;
+use std::io::Read;
+
+use anyhow::{Context, Result};
 use isopod_kube_schema::protobuf;
+use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
-use crate::fixture::{CONFIG_MAPS, Cluster, metadata, names};
+use crate::fixture::{Api, CONFIG_MAPS, Cluster, metadata, names};
 
 #[test]
 fn pages_come_from_one_snapshot() -> Result<()> {
@@ -125,9 +128,81 @@ fn every_encoding_carries_the_same_object() -> Result<()> {
             .as_array()
             .unwrap()
             .len(),
-        20
+        21
     );
     let metrics = String::from_utf8(fetch("/metrics", "")?)?;
     assert!(metrics.contains("apiserver_storage_objects{resource=\"namespaces\"} 4"), "{metrics}");
+    Ok(())
+}
+
+/// Returns the path of each collection that can be watched.
+fn watchable_paths(api: &Api) -> Result<Vec<String>> {
+    let index = api.get("/")?;
+    let versions = items(&index["paths"]).iter().map(text).filter(|path| path.starts_with("/api"));
+
+    let mut paths = Vec::new();
+    for version in versions {
+        for resource in items(&api.get(version)?["resources"]) {
+            if items(&resource["verbs"]).iter().any(|verb| verb == "watch") {
+                paths.push(format!("{version}/{}", text(&resource["name"])));
+            }
+        }
+    }
+    assert!(paths.len() > 50, "{paths:?}");
+    Ok(paths)
+}
+
+/// client-go's informers wait for this bookmark, with no time limit.
+#[test]
+fn a_streaming_list_of_any_resource_marks_its_end_in_every_encoding() -> Result<()> {
+    let cluster = Cluster::start(&[])?;
+    let api = cluster.admin()?;
+    let first_event = |path: &str, accept: &str| {
+        let query = "watch=true&labelSelector=none&allowWatchBookmarks=true&timeoutSeconds=30\
+            &sendInitialEvents=true&resourceVersionMatch=NotOlderThan";
+        let mut response = api.raw(&format!("GET {path}?{query}"), &[("accept", accept)], "")?;
+        if accept != protobuf::MEDIA_TYPE {
+            let mut events = serde_json::Deserializer::from_reader(response).into_iter::<Value>();
+            return anyhow::Ok(events.next().context("no event")??.to_string());
+        }
+
+        let mut length = [0; 4];
+        response.read_exact(&mut length)?;
+        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+        response.read_exact(&mut frame)?;
+        Ok(String::from_utf8_lossy(&frame).into_owned())
+    };
+
+    for path in watchable_paths(&api)? {
+        for accept in [
+            "application/json",
+            protobuf::MEDIA_TYPE,
+            "application/json;as=Table;g=meta.k8s.io;v=v1",
+            "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1",
+        ] {
+            let event = first_event(&path, accept).context(path.clone())?;
+            assert!(event.contains("k8s.io/initial-events-end"), "{path} as {accept}: {event}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn statusz_and_flagz_are_text_unless_a_version_is_named() -> Result<()> {
+    let cluster = Cluster::start(&[])?;
+    let api = cluster.admin()?;
+    for (path, accept, code, part) in [
+        ("/statusz", "application/json, */*", 200, "Up: 0 hr"),
+        ("/statusz", "application/json;v=v1beta1;g=config.k8s.io;as=Statusz", 200, "uptimeSeconds"),
+        ("/statusz", "application/json", 406, "text/plain"),
+        ("/flagz", "text/plain", 200, "authorization-mode=Node,RBAC"),
+        ("/flagz", "application/yaml;v=v1beta1;g=config.k8s.io;as=Flagz", 200, "kind: Flagz"),
+    ] {
+        let response = api.raw(&format!("GET {path}"), &[("accept", accept)], "")?;
+        assert_eq!(response.status().as_u16(), code, "{path} as {accept}");
+        let body = String::from_utf8(response.bytes(usize::MAX)?)?;
+        assert!(body.contains(part), "{body}");
+    }
+    assert_eq!(cluster.client(None)?.code("GET /flagz")?, 401);
     Ok(())
 }
