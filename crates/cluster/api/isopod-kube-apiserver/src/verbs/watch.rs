@@ -110,9 +110,7 @@ impl Reader {
             cursor: self.objects.storage.watch(&call.served.collection, revision),
             initial: initial.into_iter(),
             events: Vec::new().into_iter(),
-            // kube-apiserver also sends it to a watch without a resource version, but the first
-            // bookmark ends `kubectl get --watch` of isopod 0.2.
-            owes_initial_bookmark: streams_list == Some(true) && allows_bookmarks,
+            owes_initial_bookmark: sends_initial && allows_bookmarks,
             allows_bookmarks,
             next_bookmark: Instant::now() + BOOKMARK_INTERVAL,
             deadline: Instant::now() + Duration::from_secs(timeout_s),
