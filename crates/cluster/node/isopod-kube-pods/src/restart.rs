@@ -81,11 +81,12 @@ impl Container {
         }
     }
 
-    /// Returns whether its exit restarts all containers. A stop by the agent, as for a resize,
-    /// does not.
+    /// Returns whether its exit restarts all containers. A stop for a failed probe can do so, but
+    /// not one that the container did not cause, as for a resize.
     pub(crate) fn restarts_all(&self, pod: &Pod) -> bool {
+        let is_own_exit = !self.health.replace || self.health.failed.is_some();
         self.state == State::Exited
-            && !self.health.replace
+            && is_own_exit
             && self.action(pod) == Some(Action::RestartAllContainers)
     }
 

@@ -292,6 +292,7 @@ fn plans_with_restart_rules() {
         ("Restart", "i:exit=1", "Finish"),
         (ALL, "i:exit=0 a:exit=1 b:running", ""),
         (ALL, "i:exit=0 a:exit=143,replace b:running", "start a#1"),
+        (ALL, "i:exit=0 a:exit=143,replace,dead b:running", "stop b2 SpecChanged"),
         (ALL, "i:exit=0 a:exit=2 b:running", "stop b2 SpecChanged"),
         (ALL, "i:exit=0 a:exit=2 b:exit=137", "start i#1"),
         (ALL, "i:running,epoch=1 a:exit=2 b:exit=137", ""),
