@@ -59,8 +59,8 @@ pub(super) struct Reporter {
     written_at: Option<Instant>,
     runtime_down_since: Option<Instant>,
     images_listed_at: Option<Instant>,
-    /// The last write lost the fields that are newer than Kubernetes 1.34.
-    has_older_server: bool,
+    /// The last write lost some of the fields that are newer than Kubernetes 1.34.
+    server_drops_fields: bool,
     /// The pod CIDRs and the MTU that the runtime has been given.
     configured: (String, Option<u32>),
 }
@@ -127,7 +127,8 @@ impl Reporter {
             let written =
                 api::patch_status(&agent.client, &Resource::NODES, node, &updated).await?;
             let (stored, _) = decode_lossy::<Node>(&written);
-            self.has_older_server = stored.status.node_info.running_in_user_namespace() == Ok(None);
+            self.server_drops_fields = stored.status.other != updated.status.other
+                || stored.status.node_info.other != updated.status.node_info.other;
             agent.nodes.observe(written);
             self.written_at = Some(Instant::now());
         }
@@ -146,7 +147,7 @@ impl Reporter {
     /// Returns whether a status must be written. Fields that the server drops would cause a write
     /// in each round, so they only go along with other changes and with the heartbeat.
     fn differs(&self, ours: &NodeStatus, stored: &NodeStatus) -> bool {
-        if !self.has_older_server {
+        if !self.server_drops_fields {
             return ours != stored;
         }
         let mut expected = ours.clone();
