@@ -227,6 +227,11 @@ fn a_field_that_is_not_carried_out_is_refused_if_it_guards_and_else_reported() {
         (json!({"initContainers": [{"name": "c", "restartPolicy": "Always"}]}), "", ""),
         (mount("recursiveReadOnly", "IfPossible".into()), "", ""),
         (json!({"hostnameOverride": "a", "later": 1}), "", "spec.later"),
+        (
+            json!({"volumes": [{"name": "v", "secret": {"items": [{"user": 1}]}}]}),
+            "",
+            "the `user` of files in spec.volumes{v}",
+        ),
         (json!({"schedulingGroup": {}}), "", ""),
         (
             json!({"resourceClaims": [{"name": "gpu"}]}),
