@@ -8,6 +8,7 @@
 import json
 import re
 import sys
+from fractions import Fraction
 
 import generate
 
@@ -17,6 +18,8 @@ REWORDED = {
     "a subPath leaves its volume": r"must not contain '\.\.'|must not be an absolute path|is outside of the volume",
     "an image's name has capitals": r"repository name .*must be lowercase",
 }
+SUFFIXES = {"m": Fraction(1, 1000), "": 1, "k": 10**3, "M": 10**6, "G": 10**9, "T": 10**12}
+SUFFIXES |= {"Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40}
 
 
 def harmonise_request(request):
@@ -69,13 +72,26 @@ def harmonise_process(process):
     files["/"] = [head, sorted(options.split())]
 
 
+def amount(quantity):
+    number, suffix = re.fullmatch(r"([\d.]+)(\D*)", quantity).groups()
+    return Fraction(number) * SUFFIXES[suffix]
+
+
 def harmonise_status(status, spec):
-    # The kubelet shows the pod's limits as those of a running container that has another limit.
+    # The kubelet reads these back from the cgroup, rounded. The cgroups themselves are compared.
+    status.pop("resources", None)
+    # The kubelet's sum has the format of its first term.
+    allocated = status.get("allocatedResources", {})
+    status["allocatedResources"] = {name: amount(quantity) for name, quantity in allocated.items()}
+
+    # isopod shows the pod's limits as a running container's; the kubelet only beside another limit.
     own = {it["name"]: it["resources"] for it in spec["initContainers"] + spec["containers"]}
     for container in status.get("initContainerStatuses", []) + status.get("containerStatuses", []):
         for name in spec.get("resources", {}).get("limits", {}):
             if name not in own[container["name"]].get("limits", {}):
                 container.get("resources", {}).get("limits", {}).pop(name, None)
+        if container.get("resources", {}).get("limits") == {}:
+            del container["resources"]["limits"]
 
         waiting = container["state"].get("waiting", {})
         for topic, pattern in REWORDED.items():

@@ -7,6 +7,7 @@ status after its deletion. For each running container it holds the process, the 
 files, and the cgroups. Only IDs, times, addresses and credentials are replaced here.
 """
 
+import base64
 import glob
 import json
 import os
@@ -261,6 +262,9 @@ def read_requests():
         else:
             pod = request["sandboxConfig"]["metadata"]["name"]
             request = request["config"]
+            # CRI's values are bytes, and `anonymise` cannot find a UID or an address in base64.
+            for variable in request.get("envs", []):
+                variable["value"] = base64.b64decode(variable.get("value", "")).decode(errors="backslashreplace")
             key = f"{request['metadata']['name']} {request['metadata'].get('attempt', 0)}"
         requests.setdefault(pod, {}).setdefault(key, request)
     return requests
