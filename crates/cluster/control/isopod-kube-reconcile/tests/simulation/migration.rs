@@ -1,11 +1,11 @@
-//! StorageVersionMigrations of a custom resource whose list has two pages.
+//! StorageVersionMigrations of a custom resource whose list has two pages, and of Secrets.
 
 use isopod_kube_reconcile::{Answer, Failure, Key, Observed, Query, Work};
 use isopod_kube_schema::Object;
 use serde_json::{Value, json};
 
 use crate::server::Server;
-use crate::typed::{NOW_S, manager_with};
+use crate::typed::{NOW_S, manager_with, writes};
 
 const DEFINITION: &str = "CustomResourceDefinition";
 
@@ -98,4 +98,14 @@ fn a_definition_that_changes_meanwhile_keeps_its_stored_versions() {
     });
     assert!(outcome.migration.is_condition_true("Succeeded"), "{}", outcome.migration);
     assert_eq!(outcome.stored_versions, json!(["v1", "v2"]));
+}
+
+#[test]
+fn a_migration_of_secrets_fails_and_names_the_command_that_encrypts_them() {
+    let migration = json!({"apiVersion": "storagemigration.k8s.io/v1", "kind": "StorageVersionMigration",
+        "metadata": {"name": "m"}, "spec": {"resource": {"resource": "secrets"}}});
+    let patch = writes(&mut manager_with([migration]), |_| Value::Null).remove(0).body;
+
+    assert!(patch.is_condition_true("Failed"), "{patch}");
+    assert!(patch.to_string().contains("isopod cluster secrets-encrypt rotate-keys"), "{patch}");
 }

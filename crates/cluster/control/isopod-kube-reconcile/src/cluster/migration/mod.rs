@@ -29,6 +29,8 @@ const PAGE_SIZE: usize = 100;
 const RETRY: Millis = 5 * SECOND;
 /// The time that a resource gets to appear, since its definition may be as new as the migration.
 const DISCOVERY_TIMEOUT: Millis = 60 * SECOND;
+const SECRETS_REFUSAL: &str = "a migration does not re-encrypt Secrets; run \
+    `isopod cluster secrets-encrypt rotate-keys` on a server";
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Progress {
@@ -84,6 +86,12 @@ fn reconcile<'a>(plan: &mut Plan<'a>, migration: &'a Migration, progress: &mut P
         }
         return plan.wake(plan.now + SECOND);
     };
+
+    // The server does not write an unchanged built-in object. Its version is always current, but a
+    // Secret's key may not be, and success would tell the user that the old key can go.
+    if collection.qualified_plural() == "secrets" {
+        return finish(plan, migration, Err(SECRETS_REFUSAL));
+    }
     if !is_running(migration) {
         definition::begin(plan, migration);
         return report_running(plan, migration, "");
