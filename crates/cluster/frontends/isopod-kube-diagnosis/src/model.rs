@@ -202,7 +202,9 @@ views! {
     struct ClaimSpec { storage_class_name: String, volume_name: String, }
     struct ClaimStatus { phase: String, }
 
-    struct Node { status: NodeStatus, }
+    struct Node { spec: NodeSpec, status: NodeStatus, }
+    struct NodeSpec { taints: Vec<Taint>, }
+    struct Taint { key: String, value: String, effect: String, }
     struct NodeStatus { addresses: Vec<NodeAddress>, }
     struct NodeAddress { address: String, }
 

@@ -1,9 +1,11 @@
 //! The diagnosis of a pod that is pending or not ready.
 
+use std::collections::BTreeSet;
+
 use isopod_diagnosis::Problem;
 
 use crate::Cluster;
-use crate::model::{Object, Pod, Typed};
+use crate::model::{Object, Pod, Taint, Typed};
 
 /// The annotation with which the scheduler chooses the node for a claim's volume.
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
@@ -14,7 +16,7 @@ const NODE_AFFINITY: &str = "node affinity";
 
 /// Advice by phrase. The scheduler reports its reasons only as text, in the `PodScheduled`
 /// condition.
-const SCHEDULING: [(&str, &str); 10] = [
+const SCHEDULING: [(&str, &str); 13] = [
     ("Insufficient", "Lower the pod's resources.requests, remove other pods, or add a node."),
     ("Too many pods", "Remove pods or add a node."),
     (TAINT, "Add a toleration, or remove the node's taint."),
@@ -26,6 +28,9 @@ const SCHEDULING: [(&str, &str); 10] = [
     // The message may spell it `persistentvolumeclaim` or `PersistentVolumeClaims`.
     ("ersistent", "Create the claim, or a volume or storage class for it."),
     ("pod group", "Create the group's other pods, or make room for all of them."),
+    ("required features", "Upgrade a node, or remove the pod's RestartAllContainers rule."),
+    ("CSI driver is not installed", "Run that driver's node plugin on a node."),
+    ("does not allocate", "Remove the pod's request for the device."),
 ];
 
 impl Cluster {
@@ -108,10 +113,29 @@ impl Cluster {
         let remedies = SCHEDULING.iter().filter(|(phrase, _)| message.contains(phrase));
         let mut advice = String::from_iter(remedies.map(|(phrase, advice)| match lost_node {
             Some(node) if *phrase == TAINT => format!("{} ", lost_node_advice(node.name())),
+            None if *phrase == TAINT => format!("{advice} {}", self.taint_summary()),
             _ => format!("{advice} "),
         }));
         advice += &format!("{} shows the nodes.", self.kubectl(pod.object, "describe nodes"));
         Some(pod.object.problem(format!("the pod cannot be scheduled: {message}"), advice))
+    }
+
+    /// Returns a sentence with the taints that keep pods out, which the scheduler does not name.
+    fn taint_summary(&self) -> String {
+        let mut taints = BTreeSet::new();
+        for node in self.all("Node").filter_map(Object::node) {
+            for Taint { key, value, effect } in &node.spec.taints {
+                if effect != "PreferNoSchedule" {
+                    let separator = if value.is_empty() { "" } else { "=" };
+                    taints.insert(format!("{key}{separator}{value}:{effect}"));
+                }
+            }
+        }
+
+        if taints.is_empty() {
+            return String::new();
+        }
+        format!("Nodes are tainted with {}. ", Vec::from_iter(taints).join(", "))
     }
 
     /// Reports a claim whose volume was made on a node that is down or has been deleted.

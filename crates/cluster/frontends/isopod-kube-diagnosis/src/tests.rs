@@ -454,12 +454,26 @@ fn status_reports_a_service_that_leads_nowhere() {
 }
 
 #[test]
+fn the_advice_names_the_taints_that_keep_pods_out() {
+    let taints = json!([{"key": "gpu", "value": "yes", "effect": "NoSchedule"},
+        {"key": "slow", "effect": "PreferNoSchedule"}]);
+    let node = json!({"kind": "Node", "metadata": {"name": "a"}, "spec": {"taints": taints},
+        "status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+    let message = "1 node(s) had untolerated taint(s)";
+    let pod = json!({"kind": "Pod", "metadata": {"name": "p"},
+        "status": {"conditions": [{"type": "PodScheduled", "status": "False", "message": message}]}});
+
+    let advice = &Snapshot(vec![node]).diagnose(&pod)[0].advice;
+    assert!(advice.contains("tainted with gpu=yes:NoSchedule. "), "{advice}");
+}
+
+#[test]
 fn the_advice_for_a_lost_node_keeps_its_taint_and_its_claims() {
     let node = json!({"kind": "Node", "metadata": {"name": "a"},
         "status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}});
     let claim = json!({"kind": "PersistentVolumeClaim", "status": {"phase": "Bound"},
         "metadata": {"name": "c", "namespace": "shop", "annotations": {"volume.kubernetes.io/selected-node": "a"}}});
-    let tainted = "1 node(s) had untolerated taint {node.kubernetes.io/unreachable: }";
+    let tainted = "1 node(s) had untolerated taint(s)";
 
     for (others, expected) in [
         (
