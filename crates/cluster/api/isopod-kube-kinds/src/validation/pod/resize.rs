@@ -13,8 +13,9 @@ pub(super) fn validate(pod: &Cursor<'_>, old: &Value) {
     let spec = pod.get("spec");
     let before = &old["spec"];
     // `Resource::validate` forgives every fault that a write without a change would have too.
+    // Those must be the faults of the stored content, and none of the rules for resizing.
     if spec.value == before {
-        return;
+        return super::content(pod);
     }
     if let Some(kind) = fixed_size_kind(old) {
         return pod.entry("").forbidden(&format!("{kind} pods cannot be resized"));
@@ -132,5 +133,29 @@ fn nothing_removed(resources: &Cursor<'_>, old: &Value, noun: &str) {
         if names.any(|name| amounts.value.get(name).is_none()) {
             amounts.forbidden(&format!("{noun} {list} cannot be removed"));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::Resource;
+
+    #[test]
+    fn a_pod_from_before_a_rule_can_be_resized() {
+        let resource = Resource::of_kind("v1", "Pod").expect("built in");
+        let pod = |cpu: &str| {
+            let mut pod = json!({"metadata": {"name": "p", "namespace": "n"}, "spec": {
+                "hostAliases": [{"ip": "192.0.2.01", "hostnames": ["a"]}],
+                "containers": [{"name": "c", "image": "i", "resources": {"requests": {"cpu": cpu}}}],
+            }});
+            resource.renormalize(&mut pod);
+            resource.set_defaults(&mut pod);
+            pod
+        };
+
+        assert_eq!(resource.validate("", &pod("1"), None).len(), 1);
+        assert_eq!(resource.validate("resize", &pod("2"), Some(&pod("1"))), []);
     }
 }
