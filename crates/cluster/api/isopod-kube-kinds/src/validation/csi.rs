@@ -1,6 +1,5 @@
 //! The kinds that CSI drivers use.
 
-use isopod_kube_schema::Reason;
 use serde_json::Value;
 
 use super::cursor::Cursor;
@@ -83,10 +82,9 @@ pub(super) fn capacity(capacity: &Cursor<'_>, old: Option<&Value>) {
 
 pub(super) fn attachment(attachment: &Cursor<'_>, old: Option<&Value>) {
     let spec = attachment.get("spec");
-    match old {
-        None => new_attacher(&spec.get("attacher")),
-        Some(_) => driver_name(&spec.get("attacher")),
-    }
+    // Kubernetes' declarative rule, which has its own wording, skips an update.
+    let check = if old.is_none() { super::devices::declared_driver_name } else { driver_name };
+    spec.get("attacher").required().inspect(check);
     let source = spec.get("source");
     let detail = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
     match source.set_fields(&[]).len() {
@@ -101,23 +99,6 @@ pub(super) fn attachment(attachment: &Cursor<'_>, old: Option<&Value>) {
     }
     spec.get("nodeName").check(names::dns_subdomain);
     old.inspect(|old| attachment.frozen(old, &["spec"]));
-}
-
-/// Checks a driver's name in the words of Kubernetes' declarative rules, which skip an update.
-fn new_attacher(name: &Cursor<'_>) {
-    if !name.need("") {
-        return;
-    }
-    for message in names::dns_subdomain(&name.text().to_lowercase()) {
-        let caseless = (message.replace("a lowercase RFC", "an RFC"))
-            .replace("lower case ", "")
-            .replace("example.com", "Example.com")
-            .replace("253 characters", "253 bytes");
-        name.invalid(&caseless);
-    }
-    if name.text().chars().count() > 63 {
-        name.report([name.path.error(Reason::TooLong, "may not be more than 63 characters")]);
-    }
 }
 
 pub(super) fn attachment_status(status: &Cursor<'_>) {

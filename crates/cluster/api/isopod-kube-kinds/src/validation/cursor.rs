@@ -40,6 +40,11 @@ impl<'a> Cursor<'a> {
         self.value.get(first).map(|_| self.get(path)).filter(Self::is_set)
     }
 
+    /// Moves to a field that is a pointer in Go if it is present, even as an empty text.
+    pub(super) fn present(&self, name: &str) -> Option<Self> {
+        (!self.value[name].is_null()).then(|| self.get(name))
+    }
+
     /// Moves to a map's entry.
     pub(super) fn entry(&self, key: &str) -> Self {
         Self { value: &self.value[key], path: self.path.at(key), errors: self.errors }

@@ -130,7 +130,7 @@ pub(super) fn network_policy(spec: &Cursor<'_>, old: Option<&Value>) {
 
 fn policy_port(port: &Cursor<'_>) {
     port.get("protocol").required_one_of("TCP UDP SCTP");
-    port.find("port").inspect(port_or_name);
+    port.present("port").inspect(port_or_name);
     let Some(end) = port.find("endPort") else { return };
     match &port.value["port"] {
         Value::Null => end.invalid("may not be specified when `port` is not specified"),

@@ -80,7 +80,7 @@ fn ports(ports: &Cursor<'_>) {
         port.get("name").name(names::dns_label);
         port.get("port").port();
         port.get("protocol").one_of(PROTOCOLS);
-        port.get("appProtocol").name(names::qualified_name);
+        port.present("appProtocol").inspect(|own| own.check(names::qualified_name));
     }
 }
 
@@ -205,7 +205,7 @@ pub(super) fn endpoint_slice(slice: &Cursor<'_>, old: Option<&Value>) {
             name.report([name.path.duplicate(name.text())]);
         }
         port.get("protocol").one_of(PROTOCOLS);
-        port.get("appProtocol").name(names::qualified_name);
+        port.present("appProtocol").inspect(|own| own.check(names::qualified_name));
     }
     old.inspect(|old| slice.frozen(old, &["addressType"]));
 }

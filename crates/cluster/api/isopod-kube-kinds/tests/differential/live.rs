@@ -14,7 +14,8 @@ use crate::script::{Request, Server, Written};
 /// The plugins that would change the answers, or call the webhooks that the cases name.
 const DISABLED: &str = "disable-admission-plugins=ServiceAccount,Priority,DefaultTolerationSeconds,\
     StorageObjectInUseProtection,TaintNodesByCondition,LimitRanger,ResourceQuota,RuntimeClass,DefaultStorageClass,\
-    DefaultIngressClass,PersistentVolumeClaimResize,MutatingAdmissionWebhook,ValidatingAdmissionWebhook";
+    DefaultIngressClass,PersistentVolumeClaimResize,MutatingAdmissionWebhook,ValidatingAdmissionWebhook,\
+    MutatingAdmissionPolicy,NodeDeclaredFeatureValidator,PodResizeValidator";
 
 pub(crate) struct Live {
     processes: Vec<ProcessGuard>,

@@ -73,7 +73,8 @@ fn ports(service: &Service, pod: &Pod) -> Vec<EndpointPort> {
             name: port.name.clone(),
             port: number,
             protocol: port.protocol.clone(),
-            app_protocol: port.app_protocol.clone(),
+            // A stored Service may have an empty one, which a new EndpointSlice may not.
+            app_protocol: port.app_protocol.clone().filter(|name| !name.is_empty()),
             ..EndpointPort::default()
         })
     };

@@ -30,7 +30,7 @@ pub(super) fn counter_names(counters: &Cursor<'_>) {
     }
 }
 
-pub(super) fn driver(name: &Cursor<'_>) {
+pub(in crate::validation) fn driver(name: &Cursor<'_>) {
     for message in long_name(&name.text().to_lowercase()) {
         let caseless = message.replace("a lowercase", "an").replace("lower case ", "");
         name.invalid(&caseless.replace("example.com", "Example.com"));

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 pub(super) use claim::{claim, template};
 pub(super) use declared::declared;
-pub(super) use formats::long_name;
+pub(super) use formats::{driver as declared_driver_name, long_name};
 pub(super) use slice::slice;
 pub(super) use status::claim_status;
 pub(crate) use status::{allocated_devices, device_id};

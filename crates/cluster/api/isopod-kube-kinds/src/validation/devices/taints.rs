@@ -9,10 +9,9 @@ use crate::validation::cursor::Cursor;
 pub(in crate::validation) fn rule(spec: &Cursor<'_>) {
     // An absent field selects everything, and an empty one is a fault.
     let selector = spec.get("deviceSelector");
-    let present = |name: &str| selector.value.get(name).map(|_| selector.get(name));
-    present("driver").inspect(driver_name);
-    present("pool").inspect(pool_name);
-    present("device").inspect(|device| device.check(names::dns_label));
+    selector.present("driver").inspect(driver_name);
+    selector.present("pool").inspect(pool_name);
+    selector.present("device").inspect(|device| device.check(names::dns_label));
     taint(&spec.get("taint"));
 }
 
