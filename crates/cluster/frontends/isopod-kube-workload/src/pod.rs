@@ -175,12 +175,17 @@ fn pod_hostname(workload: &Workload, hostname: &str, omissions: &mut Vec<Omissio
     String::new()
 }
 
+/// Formats an address for the API, which refuses the IPv4-mapped form that Docker accepts.
+fn api_address(address: &IpAddr) -> String {
+    address.to_canonical().to_string()
+}
+
 fn host_aliases(hosts: &[(String, IpAddr)], omissions: &mut Vec<Omission>) -> Vec<HostAlias> {
     let mut by_address = BTreeMap::<_, Vec<String>>::new();
     for (name, address) in hosts {
         let lower = name.to_ascii_lowercase();
         if lower.split('.').all(is_dns_label) {
-            by_address.entry(address.to_string()).or_default().push(lower);
+            by_address.entry(api_address(address)).or_default().push(lower);
         } else {
             omissions.push(Omission::new(Field::Hosts, format!("{name:?} is not a DNS name")));
         }
@@ -208,7 +213,7 @@ fn dns_config(workload: &Workload, dns: &Dns, omissions: &mut Vec<Omission>) -> 
         }
     };
     PodDNSConfig {
-        nameservers: servers.iter().take(DNS_SERVERS_MAX).map(ToString::to_string).collect(),
+        nameservers: servers.iter().take(DNS_SERVERS_MAX).map(api_address).collect(),
         searches: own.chain(domains.filter(|it| is_resolvable(it))).collect(),
         options: options.iter().map(option).collect(),
         ..Default::default()

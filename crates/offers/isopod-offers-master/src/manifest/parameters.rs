@@ -207,7 +207,9 @@ fn bytes(value: &str) -> Checked<String> {
 
 fn ip_address(text: &str) -> Checked<String> {
     let address = text.trim_matches(['[', ']']).parse::<IpAddr>();
-    address.map(|address| address.to_string()).map_err(|_| invalid("expected an IP address"))
+    let address = address.map_err(|_| invalid("expected an IP address"))?;
+    // The API refuses the IPv4-mapped form.
+    Ok(address.to_canonical().to_string())
 }
 
 /// Splits text into a name, and the value after the separator if there is one.
