@@ -55,6 +55,9 @@ const FEATURES_ON: &str = "\
 const FEATURES_OFF: &str = "\
     AllAlpha ManifestBasedAdmissionControlConfig MemoryQoS NodeLogQuery NodeSwap PodsAPI \
     SELinuxMount WatchListCompression";
+/// Gates that isopod 0.2 accepted as `false`. They are on now, but guard nothing, and an upgraded
+/// server must still start.
+const FEATURES_ONCE_OFF: &str = "ClusterTrustBundle ImageVolume MutatingAdmissionPolicy";
 const TLS_VERSION: Rule = Rule::new(
     "tls-min-version",
     Only(&["VersionTLS10", "VersionTLS11", "VersionTLS12"]),
@@ -134,16 +137,16 @@ pub(crate) fn split_argument(argument: &str) -> (&str, &str) {
     argument.split_once('=').unwrap_or((argument, "true"))
 }
 
-/// Returns whether each gate of a list such as `A=true,B=false` has the value that isopod implements.
+/// Returns whether each gate of a list such as `A=true,B=false` has a value that isopod accepts.
 fn agrees_with_features(list: &str) -> bool {
     list.split(',').map(str::trim).filter(|gate| !gate.is_empty()).all(|gate| {
         let (name, value) = gate.split_once('=').unwrap_or((gate, ""));
-        let known = match value.to_ascii_lowercase().as_str() {
-            "true" => FEATURES_ON,
-            "false" => FEATURES_OFF,
-            _ => "",
-        };
-        known.split_whitespace().any(|own| own == name)
+        let is_in = |gates: &str| gates.split_whitespace().any(|own| own == name);
+        match value.to_ascii_lowercase().as_str() {
+            "true" => is_in(FEATURES_ON),
+            "false" => is_in(FEATURES_OFF) || is_in(FEATURES_ONCE_OFF),
+            _ => false,
+        }
     })
 }
 
