@@ -28,8 +28,8 @@ mod versions;
 pub use field_manager::FieldManager;
 pub use json::{json_patch, merge_patch};
 #[doc(hidden)]
-#[doc(hidden)]
 pub use mutation::{MergeError, merge_configuration};
+#[doc(hidden)]
 pub use scale::ScaleOwnership;
 pub use schema::Schema;
 pub use strategic::strategic_patch;
