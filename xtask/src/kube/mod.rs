@@ -56,6 +56,7 @@ const CUSTOM: &[(&str, &str)] = &[
     ("FieldsV1", "fields"),
     ("JSON", "json"),
     ("ExtraValue", "strings"),
+    ("AttestationValue", "strings"),
     ("Verbs", "strings"),
     ("UID", "string"),
     ("NodeName", "string"),
@@ -283,7 +284,11 @@ fn resolve(
     let map = go_type.strip_prefix("map[").and_then(|rest| Some(("{}", rest.split_once(']')?.1)));
     let wrapped = ["*", "[]"].into_iter().find_map(|p| Some((p, go_type.strip_prefix(p)?)));
     if let Some((prefix, inner)) = map.or(wrapped) {
-        return Ok(format!("{prefix}{}", resolve(packages, path, inner, options)?));
+        let element = resolve(packages, path, inner, options)?;
+        if element.starts_with(['*', '[', '{']) {
+            bail!("the table has no nested collections; add {inner} to CUSTOM");
+        }
+        return Ok(format!("{prefix}{element}"));
     }
     let (path, name) = locate(packages, path, go_type).context("unknown import")?;
     if let Some((_, word)) = CUSTOM.iter().find(|(custom, _)| *custom == name) {

@@ -1,4 +1,4 @@
-//! The types of the Kubernetes 1.34 API as a table, and the codecs that the table drives.
+//! The types of the Kubernetes API as a table, and the codecs that the table drives.
 //!
 //! Objects are `serde_json::Value`s. This crate knows their fields, types, protobuf numbers and
 //! merge rules. It knows nothing of defaults, validation, storage or HTTP.
