@@ -32,6 +32,7 @@ fn parse(text: &str, minor: u32) -> Result<Gates> {
     let mut gates = Gates::new();
     let mut name = "";
     let mut gate = Gate::default();
+    let mut earlier = None;
     for line in text.lines() {
         match line.trim_start_matches([' ', '-']).split_once(": ") {
             Some(("name", value)) => name = value,
@@ -41,8 +42,12 @@ fn parse(text: &str, minor: u32) -> Result<Gates> {
                 let since = value.trim_matches('"').strip_prefix("1.");
                 let since = since.and_then(|since| since.parse::<u32>().ok());
                 if since.with_context(|| format!("{name} has the version {value}"))? <= minor {
-                    gates.insert(name.to_owned(), gate.clone());
+                    earlier = gates.insert(name.to_owned(), gate.clone());
                 }
+            }
+            // By default a server stays compatible with the previous release, and skips such a stage.
+            Some(("minCompatibilityVersion", value)) if value == format!("\"1.{minor}\"") => {
+                gates.insert(name.to_owned(), earlier.take().unwrap_or_default());
             }
             _ => {}
         }
@@ -69,6 +74,10 @@ mod tests {
 "#;
         assert_eq!(parse(text, 10).unwrap()["Wings"], Gate { is_on: false, stage: "Alpha".into() });
         assert_eq!(parse(text, 11).unwrap()["Wings"], Gate { is_on: true, stage: "Beta".into() });
+
+        let delayed = format!("{text}    minCompatibilityVersion: \"1.11\"");
+        assert!(!parse(&delayed, 11).unwrap()["Wings"].is_on);
+        assert!(parse(&delayed, 12).unwrap()["Wings"].is_on);
         assert!(parse("gates: []", 11).is_err());
     }
 }

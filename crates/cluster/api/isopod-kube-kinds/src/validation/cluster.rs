@@ -41,6 +41,11 @@ pub(super) fn node(node: &Cursor<'_>, old: Option<&Value>) {
     }
     spec.get("podCIDRs").items().for_each(|range| range.check(addresses::cidr));
     declared_features(&node.get("status"));
+    for list in ["status.capacity", "status.allocatable"].map(|path| node.get(path)) {
+        for (name, amount) in list.entries() {
+            amount.moved(list.path.child(name)).non_negative();
+        }
+    }
 
     let is_changed = |name: &str| {
         old.and_then(|old| old["spec"].get(name)).is_some_and(|old| *old != spec.value[name])

@@ -161,7 +161,7 @@ pub(super) fn claims(container: &Cursor<'_>, pod: &Cursor<'_>) {
                 format!(": {}", known.join(", "))
             };
             let detail = format!("must be one of the names in pod.spec.resourceClaims{list}");
-            return claim.report([claim.path.error(Reason::NotFound, detail).with_value(name)]);
+            claim.report([claim.path.error(Reason::NotFound, detail).with_value(name)]);
         }
     }
 }

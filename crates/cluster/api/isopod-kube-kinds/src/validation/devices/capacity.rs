@@ -1,4 +1,6 @@
 //! Request policies: the amounts in which claims may consume a shared device's capacity.
+//!
+//! Amounts are rounded up to whole units, since `DRAFractionalCapacityRange` is off by default.
 
 use std::collections::HashSet;
 
@@ -6,9 +8,6 @@ use isopod_kube_schema::Quantity;
 
 use super::bounded;
 use crate::validation::cursor::Cursor;
-
-const NANOS_PER_UNIT: i128 = 1_000_000_000;
-const NANOS_PER_MILLI: i128 = 1_000_000;
 
 pub(super) fn request_policy(policy: &Cursor<'_>, capacity: Quantity) {
     let default = policy.get("default");
@@ -47,23 +46,15 @@ fn valid_values(policy: &Cursor<'_>, default: Quantity, capacity: Quantity) {
     }
     let mut seen = HashSet::new();
     for option in &options {
-        let amount = option.quantity().unwrap_or_default();
+        let amount = option.quantity().unwrap_or_default().units();
         if !seen.insert(amount) {
-            option.report([option.path.duplicate(decimal(amount))]);
+            option.report([option.path.duplicate(amount.to_string())]);
         }
     }
-    if !seen.contains(&default) {
+    if options.iter().all(|option| option.quantity() != Some(default)) {
         let rule = "default value is not valid according to the requestPolicy";
         list.invalid_as(default.to_string(), rule);
     }
-}
-
-/// Writes a quantity without a suffix: `1024`, `0.500`.
-fn decimal(amount: Quantity) -> String {
-    let sign = if amount.nanos() < 0 { "-" } else { "" };
-    let nanos = amount.nanos().saturating_abs();
-    let text = format!("{sign}{}.{:09}", nanos / NANOS_PER_UNIT, nanos % NANOS_PER_UNIT);
-    text.trim_end_matches("000").trim_end_matches('.').to_owned()
 }
 
 /// A `validRange`, with its policy's default, which Kubernetes reports below the range.
@@ -94,12 +85,8 @@ impl Range<'_> {
         at_most("default", default, max, "default is more than max");
     }
 
-    /// Checks the steps. A scheduler counts them in an `i64`, of thousandths if any amount has a fraction.
+    /// Checks the steps. A scheduler counts them in an `i64`.
     fn check_steps(&self, capacity: Quantity) {
-        let has_fraction = self.amounts().any(|(_, own)| own.nanos() % NANOS_PER_UNIT != 0);
-        if has_fraction && !self.all_pass(milli_fault) {
-            return;
-        }
         let Some(step) = self.step else { return };
         if step.nanos() <= 0 {
             return self.invalid("step", step, "must be greater than zero");
@@ -111,12 +98,12 @@ impl Range<'_> {
             let rule = format!("one step {first} is larger than capacity value: {capacity}");
             self.invalid("step", step, &rule);
         }
-        if !has_fraction && !self.all_pass(integer_fault) {
+        if !self.all_pass(integer_fault) {
             return;
         }
 
         for amount in [Some(self.default), self.max].into_iter().flatten() {
-            if (amount - min).nanos() % step.nanos() != 0 {
+            if (amount.units() - min.units()) % step.units() != 0 {
                 let rule = format!("value is not a multiple of a given step ({step}) from ({min})");
                 self.invalid("step", amount, &rule);
             }
@@ -144,11 +131,6 @@ impl Range<'_> {
     fn invalid(&self, field: &str, amount: Quantity, rule: &str) {
         self.place.get(field).invalid_as(amount.to_string(), rule);
     }
-}
-
-fn milli_fault(amount: Quantity) -> Option<&'static str> {
-    let fits = amount.nanos() % NANOS_PER_MILLI == 0 && i64::try_from(amount.millis()).is_ok();
-    (!fits).then_some("value cannot be represented as a milli value")
 }
 
 fn integer_fault(amount: Quantity) -> Option<&'static str> {
