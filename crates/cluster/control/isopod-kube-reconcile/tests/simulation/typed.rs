@@ -57,7 +57,8 @@ fn an_undecodable_object_stops_no_other_and_keeps_its_dependents() {
 
     let writes = writes(&mut manager_with([broken, dependent, sound]), |path| panic!("{path}"));
     let paths: Vec<&str> = writes.iter().map(|write| write.path.as_str()).collect();
-    assert_eq!(paths, ["/api/v1/namespaces/n/pods"]);
+    let status = "/apis/apps/v1/namespaces/n/replicasets/sound/status";
+    assert_eq!(paths, ["/api/v1/namespaces/n/pods", status]);
     assert_eq!(writes[0].body["metadata"]["generateName"], "sound-");
 }
 

@@ -192,8 +192,11 @@ fn a_suspended_job_changes_only_where_its_pods_go() -> Result<()> {
             json!({"metadata": {"labels": {"a": "b"}}, "spec": {"nodeSelector": {"a": "b"}}}),
             &[][..],
         ),
-        (json!({"spec": {"containers": [{"name": "c", "image": "other"}]}}), &["spec.template"]),
-        (json!({"spec": {"serviceAccountName": "other"}}), &["spec.template"]),
+        (
+            json!({"spec": {"containers": [{"name": "c", "image": "other"}]}}),
+            &["spec.template.spec"],
+        ),
+        (json!({"spec": {"serviceAccountName": "other"}}), &["spec.template.spec"]),
         (
             json!({"metadata": {"labels": {"job-name": null}}}),
             &["spec.template.metadata.labels[job-name]"],
@@ -226,7 +229,7 @@ fn a_changed_claim_template_is_one_fault() -> Result<()> {
     let claim = json!({"metadata": {"name": "d"}});
     let patch = json!({"spec": {"volumeClaimTemplates": [claim, claim]}});
     let (_, answer) = api.send(&format!("PATCH {SETS}/s"), MERGE, patch)?;
-    assert_eq!(faults(&answer), ["spec"]);
+    assert_eq!(faults(&answer), ["spec.volumeClaimTemplates"]);
     Ok(())
 }
 
