@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::units::human_size;
+use isopod_client::ServiceManager;
 use isopod_command::output::stdout;
 use isopod_command::{Command, Flag, Operands, Parsed, boolean, list, text};
 
@@ -192,6 +193,12 @@ fn print_remarks(installation: &Installation, with_users: bool, removed_program:
     }
     if installation.is_rootless && installation.is_default && Path::new(SYSTEM_SOCKET).exists() {
         say("Root's installation was not touched: that needs sudo.");
+    }
+    let is_system = installation.is_default && !installation.is_rootless;
+    if is_system && ServiceManager::detect() == Some(ServiceManager::HostOs) {
+        say(
+            "The program is part of this OS, and stays. To use it again: systemctl enable --now isopod",
+        );
     }
     if units::starts_at_login(installation) {
         say("The engine starts again at login, unless: systemctl --user mask isopod-autostart");

@@ -71,10 +71,6 @@ impl Installation {
         let moved_data = selection.data_root.clone().or_else(|| variable("ISOPOD_DATA_ROOT"));
         let moved_exec = selection.exec_root.clone().or_else(|| variable("ISOPOD_EXEC_ROOT"));
         let is_default = moved_data.is_none() && moved_exec.is_none();
-        ensure!(
-            !is_default || !is_container_host(),
-            "this is isopod's own operating system, which is nothing without it"
-        );
         let socket = socket(usual.rootless, is_default, moved_data.is_some())?;
 
         let base =
@@ -151,11 +147,6 @@ impl Installation {
 
 fn variable(name: &str) -> Option<PathBuf> {
     std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
-}
-
-fn is_container_host() -> bool {
-    let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
-    release.lines().any(|line| line.replace('"', "") == "ID=isopod")
 }
 
 /// Returns the engine's socket. Refuses a user whose commands go to another engine than the one
