@@ -59,7 +59,7 @@ async fn unready(client: &Client, applied: &[(Resource, Value)]) -> Vec<Value> {
 
 /// Returns the command that explains an object, and its problems on further lines.
 async fn advice(client: &Client, object: &Value) -> String {
-    let findings = causes::diagnose(client, &[object]).await;
+    let findings = causes::diagnose(client, &[object]).await.findings;
     let problems =
         findings.iter().map(|it| format!("\n  {}: {}", it.object, sanitize(&it.problem)));
     let command = format!("isopod explain -n {} {}", object.namespace(), label(object));

@@ -53,16 +53,19 @@ pub(super) async fn prepare(
             .try_for_each(|service| require_on_a_node(&project.image_of(service), nodes))?;
     } else if !built.is_empty() {
         let ids = build(engine, request, project, &built)?;
+        let mut reported = std::collections::HashSet::new();
         for service in built {
             let image = project.image_of(service);
             let id = ids.get(&image).unwrap_or(&image);
             let equivalent = find_equivalent(engine, connection, &query, service, id).await?;
             let pinned = match equivalent.filter(|_| registry.is_none()) {
                 Some((running, config)) => {
-                    writeln!(
-                        stderr(),
-                        "Image {image}  Kept: the one that runs has the same inputs"
-                    )?;
+                    if reported.insert(image.clone()) {
+                        writeln!(
+                            stderr(),
+                            "Image {image}  Kept: the one that runs has the same inputs"
+                        )?;
+                    }
                     target.image_configs.insert(service.name.clone(), config);
                     running
                 }
