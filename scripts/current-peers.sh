@@ -1,13 +1,11 @@
 # Sourced by peers.sh and bench: puts current releases of the originals on PATH, ahead of Debian's.
 # Each is installed below $target once.
 
-# use_conda_peers: Kubernetes, OpenTofu, and the clients that the tests run.
+# use_conda_peers: OpenTofu, and the clients that the tests run.
 use_conda_peers() {
-    command -v micromamba >/dev/null || fail "installing Kubernetes and OpenTofu needs micromamba on PATH"
+    command -v micromamba >/dev/null || fail "installing OpenTofu needs micromamba on PATH"
     prefix=$target/peers
-    kubernetes=$(kubernetes_version)
-    packages="docker-buildx docker-compose kubernetes-client=$kubernetes kubernetes-helm
-        kubernetes-node=$kubernetes kubernetes-server=$kubernetes opentofu=1.11 prometheus restic seaweedfs"
+    packages="docker-buildx docker-compose kubernetes-helm opentofu=1.11 prometheus restic seaweedfs"
     if [ "$(cat "$prefix/.packages" 2>/dev/null)" != "$packages" ]; then
         note "installing: $packages"
         # shellcheck disable=SC2086
@@ -15,6 +13,53 @@ use_conda_peers() {
         echo "$packages" >"$prefix/.packages"
     fi
     export PATH="$prefix/bin:$PATH"
+}
+
+# use_go: the machine's Go, or else conda-forge's.
+use_go() {
+    ! command -v go >/dev/null || return 0
+    command -v micromamba >/dev/null || fail "building the peers needs Go or micromamba on PATH"
+    [ -x "$target/go/bin/go" ] || micromamba create --yes --quiet --prefix "$target/go" --channel conda-forge go-nocgo
+    export PATH="$target/go/bin:$PATH"
+}
+
+# kubernetes_go build|test ARGUMENT...: runs Go in a module that requires the release of Kubernetes
+# that isopod implements. All callers get the same flags, so that they share compiled packages.
+kubernetes_go() (
+    set -e
+    use_go
+    version=$(kubernetes_version)
+    mkdir -p "$target/kubernetes-$version/source"
+    cd "$target/kubernetes-$version/source"
+    [ -f go.mod ] || go mod init peers
+
+    # Kubernetes finds its staging modules by `replace`, which Go honours only in the main module.
+    module=$(go list -mod=mod -m -f '{{.GoMod}}' "k8s.io/kubernetes@v$version")
+    sed -n 's|.*=> ./staging/src/||p' "$module" | while read -r staged; do
+        go mod edit -replace "$staged=$staged@v0.${version#1.}"
+    done
+    go mod edit -require "k8s.io/kubernetes@v$version"
+
+    # Without these, the programs report v0.0.0.
+    minor=$(echo "$version" | cut -d. -f2)
+    linker_flags=-s
+    for package in k8s.io/component-base/version k8s.io/client-go/pkg/version; do
+        linker_flags="$linker_flags -X $package.gitVersion=v$version -X $package.gitMajor=1 -X $package.gitMinor=$minor"
+    done
+    verb=$1
+    shift
+    CGO_ENABLED=0 go "$verb" -mod=mod -gcflags=all=-dwarf=false -ldflags="$linker_flags" "$@"
+)
+
+# use_kubernetes: its programs, optimised. No distribution follows upstream closely enough.
+use_kubernetes() {
+    programs=$target/kubernetes-$(kubernetes_version)/bin
+    for program in kubectl kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubelet; do
+        [ ! -x "$programs/$program" ] || continue
+        note "building: $program $(kubernetes_version)"
+        kubernetes_go build -o "$programs/" "k8s.io/kubernetes/cmd/$program"
+    done
+    export PATH="$programs:$PATH"
 }
 
 # use_current_dockerd: unpacked from Debian's suite forky. It runs on the host's C library and runc.
@@ -49,9 +94,8 @@ use_current_etcd() {
     etcd_version=v3.7.4
     etcd_prefix=$target/etcd-$etcd_version
     if [ ! -x "$etcd_prefix/bin/etcd" ]; then
-        command -v micromamba >/dev/null || fail "building etcd $etcd_version needs micromamba on PATH"
+        use_go
         note "building: etcd $etcd_version"
-        micromamba create --yes --quiet --prefix "$target/go" --channel conda-forge go-nocgo
         rm -rf "$etcd_prefix"
         mkdir -p "$etcd_prefix"
         cat >"$etcd_prefix/main.go" <<'END'
@@ -67,7 +111,7 @@ func main() { etcdmain.Main(os.Args) }
 END
         (
             cd "$etcd_prefix" || exit
-            export PATH="$target/go/bin:$PATH" CGO_ENABLED=0
+            export CGO_ENABLED=0
             go mod init etcd && go get "go.etcd.io/etcd/server/v3@$etcd_version" &&
                 go build -mod=mod -o bin/etcd .
         ) >"$etcd_prefix/build.log" 2>&1 || fail "etcd did not build: see $etcd_prefix/build.log"

@@ -5,6 +5,7 @@ need containernetworking-plugins haproxy knot tcpdump vagrant wireguard-go wireg
 as_root env VAGRANT_HOME="$target/vagrant-home" VAGRANT_CHECKPOINT_DISABLE=1 vagrant plugin list >/dev/null
 . scripts/current-peers.sh
 use_conda_peers
+use_kubernetes
 use_current_dockerd
 
 # Providers for the tests of `isopod infra`, as a filesystem mirror under both registries' names.
@@ -72,10 +73,9 @@ if [ ! -e "$VELERO/.complete" ]; then
     mkdir -p "$VELERO/source"
     go -C "$VELERO/source" mod init velero
     # `go install` refuses a module that replaces another, so this one repeats Velero's replacement.
-    # The Kubernetes libraries are those of the cluster's version.
-    kubernetes=$(kubernetes_version)
+    # The Kubernetes libraries are those that this Velero compiles with.
     go -C "$VELERO/source" mod edit -require $module@v1.18.3 -require $module-plugin-for-aws@v1.14.3 \
-        -require "k8s.io/cli-runtime@v0.${kubernetes#1.}" -require sigs.k8s.io/controller-runtime@v0.22.4 \
+        -require k8s.io/cli-runtime@v0.34.3 -require sigs.k8s.io/controller-runtime@v0.22.4 \
         -replace github.com/kopia/kopia=github.com/project-velero/kopia@v0.0.0-20251230033609-d946b1e75197
     CGO_ENABLED=0 go -C "$VELERO/source" build -mod=mod -gcflags='all=-N -l' -ldflags='-s -w' -o "$VELERO/" \
         $module/cmd/velero $module/cmd/velero-restore-helper \

@@ -3,7 +3,7 @@
 # shellcheck disable=SC2086,SC2154 # Commands are kept in variables, some of them by scripts/bench.
 
 need iproute2 curl
-use_conda_peers
+use_kubernetes
 use_current_etcd
 say "Cluster: isopod beside $(kube-apiserver --version) with $(etcd --version | head -n 1)"
 

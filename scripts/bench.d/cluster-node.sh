@@ -2,7 +2,7 @@
 # on containerd. Memory is the proportional set size.
 
 need containerd runc containernetworking-plugins busybox-static iproute2 curl procps
-use_conda_peers
+use_kubernetes
 use_current_etcd
 say "One node: isopod beside $(kubelet --version) on $(containerd --version | cut -d' ' -f1,3)"
 

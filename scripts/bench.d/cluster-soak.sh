@@ -3,7 +3,7 @@
 # shellcheck disable=SC2154 # scripts/bench sets $isopod.
 
 need busybox-static iproute2 nftables openssl python3 util-linux
-use_conda_peers
+use_kubernetes
 use_current_etcd
 say "A soak: isopod beside $(kube-apiserver --version)"
 for cluster in 'isopod 1' 'isopod 3' 'kubernetes 3'; do

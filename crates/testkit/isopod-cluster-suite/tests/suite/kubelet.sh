@@ -32,6 +32,7 @@ protectKernelDefaults: true
 oomScoreAdj: 0
 cgroupDriver: cgroupfs
 failSwapOn: false
+failCgroupV1: false
 resolvConf: /run/resolv.conf
 clusterDNS: [10.43.0.10]
 clusterDomain: cluster.local
