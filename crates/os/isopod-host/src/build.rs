@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use isopod_assemble::{Cache, Format, KernelImage, OutputOptions, Outputs, System, canonical_name};
+use isopod_base::version::Version;
 use isopod_boot_image::{Node, Uki, squashfs};
 use isopod_command::{Operands, Parsed, boolean, list, text};
 use isopod_linuxkit::Config;
@@ -212,7 +214,13 @@ impl Prepared {
         preload::add_images(&mut root, &recipe.images, &cache)?;
         // In the root, the release's signature covers it.
         root.insert(format!("usr/share/isopod/{SBOM}"), Node::file(system.sbom.as_str(), 0o644))?;
-        let release = write_release(&system, &squashfs(&root)?, version, directory, &mut apt)?;
+        let mut release = write_release(&system, &squashfs(&root)?, version, directory, &mut apt)?;
+        match isopod_version(&recipe) {
+            Ok(version) => release.set_isopod_version(&version)?,
+            Err(error) => {
+                warn(format_args!("hosts cannot check that a fallback is safe: {error:#}"))
+            }
+        }
         release.set_bios_loader(bios_loader.as_deref())?;
 
         let mut outputs = Outputs::default();
@@ -248,6 +256,18 @@ impl Prepared {
         recipe.write(directory)?;
         Ok(recipe)
     }
+}
+
+/// Returns the version of the isopod that goes into the release.
+fn isopod_version(recipe: &Recipe) -> Result<String> {
+    let Some(program) = &recipe.program else { return Ok(isopod_base::version::current().into()) };
+
+    // A bare file name would be looked up in PATH.
+    let output = Command::new(std::path::absolute(program)?).arg("--version").output();
+    let output = output.with_context(|| format!("cannot run {program}"))?;
+    let line = String::from_utf8_lossy(&output.stdout);
+    let version = line.split([' ', ',', '\n']).find(|word| Version::parse(word).is_some());
+    version.map(String::from).with_context(|| format!("{program} prints no version"))
 }
 
 /// Stores the kernel image that `--kernel` asks for, or checks that an earlier build has.

@@ -25,7 +25,7 @@ pub(crate) enum Accept {
     Newer,
     /// Newer ones, even if they were rolled back.
     Rejected,
-    /// Older ones too.
+    /// Older ones too, and those from which a fallback may fail.
     Any,
 }
 
@@ -156,6 +156,9 @@ pub(crate) fn stage(host: &Host, image: &str, accept: Accept) -> Result<Option<S
             bail!("version {version} was rolled back: use --force to try it again")
         }
         _ => {}
+    }
+    if accept != Accept::Any {
+        release.check_fallback_to(isopod_base::version::current())?;
     }
 
     reserve::release_if_full(host)?;

@@ -5,6 +5,7 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use isopod_base::files::FileError;
+use isopod_base::version::Version;
 use isopod_base::{Digest, Hasher};
 use isopod_block::uuid;
 use isopod_boot_image::Verity;
@@ -39,6 +40,9 @@ pub struct Release {
     /// Whether the release keeps GRUB's files on the ESP in step with the boot entries.
     #[serde(default)]
     pub(crate) supports_bios: bool,
+    /// The version of the isopod in the root. Releases that 0.2.0 or earlier has built lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    isopod_version: Option<String>,
 }
 
 /// One file of a release.
@@ -99,6 +103,30 @@ impl Release {
         numbers(&self.version) > numbers(version)
     }
 
+    /// Refuses this release if the `running` isopod might not open the data after a fallback.
+    ///
+    /// Both slots share `/var`. An isopod leaves the data that it finds readable for the minor
+    /// release before it, and promises nothing to older ones.
+    pub fn check_fallback_to(&self, running: &str) -> Result<()> {
+        let Some(next) = &self.isopod_version else { return Ok(()) };
+        let parse = |text: &str| {
+            Version::parse(text).ok_or_else(|| refuse(format!("{text:?} is no version of isopod")))
+        };
+        let [major, minor, _] = parse(running)?.release;
+        let [next_major, next_minor, _] = parse(next)?.release;
+
+        let following_minor = minor.saturating_add(1);
+        if (next_major, next_minor) <= (major, following_minor) {
+            return Ok(());
+        }
+        Err(refuse(format!(
+            "version {} has isopod {next}, whose data isopod {running} may not open after a fallback: \
+             update to a release with isopod {major}.{following_minor} first, or back up and run \
+             `isopod host update --force`",
+            self.version
+        )))
+    }
+
     /// Returns the size in bytes of the files that an update downloads.
     pub fn files_size(&self) -> u64 {
         self.files().iter().fold(0, |sum, (_, blob)| sum.saturating_add(blob.size))
@@ -146,6 +174,7 @@ impl Directory {
             verity: blob(&verity.hash_image),
             kernel: blob(kernel),
             supports_bios: true,
+            isopod_version: None,
         };
         let description = serde_json::to_vec_pretty(&release).map_err(refuse)?;
         Release::parse(&description)?;
@@ -166,6 +195,13 @@ impl Directory {
         let file = path.join(DESCRIPTION);
         let description = fs::read(&file).map_err(FileError::at("read", &file))?;
         Ok(Self { path: path.into(), release: Release::parse(&description)?, description })
+    }
+
+    /// Records the version of the isopod in the root, for [`Release::check_fallback_to`].
+    pub fn set_isopod_version(&mut self, version: &str) -> Result<()> {
+        self.release.isopod_version = Some(version.to_owned());
+        self.description = serde_json::to_vec_pretty(&self.release).map_err(refuse)?;
+        Ok(isopod_base::files::replace(&self.path.join(DESCRIPTION), &self.description, 0o644)?)
     }
 
     /// Adds the loader with which installations also boot without UEFI, or removes an earlier one.

@@ -156,6 +156,30 @@ fn signed_updates_are_confirmed_or_rolled_back() -> Result<()> {
 }
 
 #[test]
+fn an_update_that_skips_a_minor_release_of_isopod_needs_force() -> Result<()> {
+    let scratch = installed()?;
+    let (_registry, address) = scratch.registry()?;
+    scratch.run("host keygen good")?;
+    scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)?;
+    let minor: u64 = env!("CARGO_PKG_VERSION_MINOR").parse()?;
+    for (version, ahead) in [(2, 1), (3, 2)] {
+        let isopod = format!("{}.{}.7", env!("CARGO_PKG_VERSION_MAJOR"), minor + ahead);
+        release(&scratch, version)?.set_isopod_version(&isopod)?;
+        scratch.run(&format!("host publish --key good.key v{version} {address}/os:{version}"))?;
+    }
+
+    let refusal = "may not open after a fallback";
+    scratch.refuses(&format!("host update {HOST} {address}/os:3"), refusal)?;
+    scratch.refuses(&format!("host cluster-step {HOST} stage {address}/os:3"), refusal)?;
+    assert_eq!(boot(&scratch)?, "1");
+
+    scratch.run(&format!("host update {HOST} {address}/os:2"))?;
+    scratch.run(&format!("host update --force {HOST} {address}/os:3"))?;
+    assert_eq!(boot(&scratch)?, "3");
+    Ok(())
+}
+
+#[test]
 fn an_update_that_loses_an_address_falls_back() -> Result<()> {
     let scratch = installed()?;
     let (_registry, address) = scratch.registry()?;
