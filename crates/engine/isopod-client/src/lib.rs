@@ -480,6 +480,21 @@ mod tests {
         assert!(request.starts_with("POST /x") && request.ends_with("\"body\""), "{request}");
     }
 
+    #[tokio::test]
+    async fn a_connection_that_was_idle_for_long_is_not_reused() {
+        let client = Client::new(Endpoint::Unix("/unused".into()), false, None);
+        for (idle_time, is_reused) in [(Duration::ZERO, true), (IDLE_TIME_MAX, false)] {
+            let (ours, _engine) = tokio::io::duplex(64);
+            let handshake = hyper::client::conn::http1::handshake(TokioIo::new(ours));
+            let (sender, connection) = handshake.await.expect("a connection");
+            tokio::spawn(connection);
+
+            let since = Instant::now().checked_sub(idle_time).expect("a moment in the past");
+            lock(&client.idle).push((sender, since));
+            assert_eq!(client.reusable().await.is_some(), is_reused);
+        }
+    }
+
     #[test]
     fn queries_and_paths() {
         assert_eq!(query(&[("a", "x y"), ("b", ""), ("c", "é&")]), "?a=x%20y&c=%C3%A9%26");

@@ -392,6 +392,7 @@ mod tests {
                 "volumes": [claim("data"), claim("cache"), host("logs", "/var"), host("run", "/run"), host("usr", "/usr")],
                 "containers": [{
                     "ports": [{"containerPort": 1, "hostPort": 1}],
+                    "lifecycle": {"preStop": {"sleep": {"seconds": 30}}},
                     "securityContext": {"privileged": true, "capabilities": {"add": ["SYS_ADMIN", "CHOWN"]}},
                     "volumeMounts": [{"name": "logs"}, {"name": "run", "readOnly": true}, {"name": "usr", "readOnly": true}],
                 }],
@@ -415,7 +416,7 @@ mod tests {
             host("usr", "/usr"),
         ];
         assert_eq!(pod["spec"]["volumes"], json!(volumes));
-        for word in ["shop", "hostNetwork", "hostPort", "privileged", "SYS_ADMIN"] {
+        for word in ["shop", "hostNetwork", "hostPort", "preStop", "privileged", "SYS_ADMIN"] {
             assert!(!pod.to_string().contains(word), "{word}: {pod}");
         }
 
