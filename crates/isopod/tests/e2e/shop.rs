@@ -40,6 +40,14 @@ pub(super) mod long {
     }
 
     #[test]
+    fn three_servers_upgrade_from_the_last_release_and_fall_back() {
+        let Ok(released) = std::env::var("ISOPOD_RELEASED_APPS") else {
+            return skip("shop", "needs the release that scripts/test --long builds");
+        };
+        run("upgrade.sh", &released, &[]);
+    }
+
+    #[test]
     fn the_task_guides_lose_no_order() {
         let Some(mut script) = guides("guides.sh") else { return };
         let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/shop");
