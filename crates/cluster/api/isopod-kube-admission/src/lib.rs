@@ -68,7 +68,8 @@ pub trait Context {
     /// Returns a label of a node. A server can answer without parsing the node.
     fn node_label(&self, node: &str, key: &str) -> Option<String> {
         let node = self.get("Node", "", node)?;
-        node["metadata"]["labels"][key].as_str().map(String::from)
+        // A stored object's metadata always fits its type.
+        object::metadata(&node).ok()?.labels.get(key).cloned()
     }
 
     /// Returns the resource of some API object that a pod refers to.

@@ -1,7 +1,9 @@
 //! PodTopologyLabels: a pod gets the zone and the region of its node, for the downward API.
 
+use isopod_kube_types::PartialObject;
+
 use crate::kinds::Binding;
-use crate::object::{Draft, decode};
+use crate::object::{Draft, decode, edit};
 use crate::{Operation, Request, Verdict};
 
 const LABELS: [&str; 2] = ["topology.kubernetes.io/zone", "topology.kubernetes.io/region"];
@@ -21,9 +23,12 @@ pub(crate) fn copy_labels(request: &Request<'_>, draft: &mut Draft<'_>) -> Verdi
             if target.kind != "Node" {
                 return Ok(());
             }
-            for (key, value) in labels_of(request, &target.name) {
-                binding["metadata"]["labels"][key] = value.into();
-            }
+            edit(binding, |binding: &mut PartialObject| {
+                for (key, value) in labels_of(request, &target.name) {
+                    binding.metadata.labels.insert(key, value);
+                }
+                Ok(())
+            })?;
         }
         _ => {}
     }
