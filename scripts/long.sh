@@ -76,6 +76,8 @@ build_released() (
     git archive "$1" | tar -C "$tree" -x || exit
     cd "$tree" || exit
     export CARGO_TARGET_DIR="$tree/target" CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_STRIP=true CARGO_INCREMENTAL=0
+    # As in the shipped program. One assertion fails on any field that a later release has stored.
+    export CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false
     cargo build --locked --package isopod --package isobox || exit
     cp target/*/debug/isopod target/*/debug/isobox out/ || exit
     scripts/package --fast --format deb --binaries out out || exit

@@ -13,7 +13,11 @@ servers=(a b c)
 
 k() { isopod kubectl "$@"; }
 nothing_is_lost() { (client check); }
-all_are_ready() { [ "$(k get nodes | grep -c " Ready .* $1")" = 3 ]; }
+
+# A node has written its status once it reports the server's version.
+all_are_ready() {
+    version=$(k get --raw /version | jq -er .gitVersion) && [ "$(k get nodes | grep -c " Ready .* $version")" = 3 ]
+}
 
 # start_unit HOST COMMAND...: restarts the command whenever it ends, as systemd would.
 start_unit() { hosts service "$1" sh -c 'while :; do "$@"; sleep 0.5; done' sh $program "${@:2}"; }
@@ -37,7 +41,7 @@ form_cluster() {
     start_unit a server --token secret
     hosts kubeconfig a
     for host in b c; do start_unit $host server --token secret --server "https://$(address a):6443"; done
-    patiently all_are_ready v1
+    patiently all_are_ready
 }
 
 deploy() {
@@ -53,7 +57,7 @@ deploy() {
 upgrade_servers() {
     isopod cluster upgrade --settle 2s
     for host in "${servers[@]}"; do on "$host" cmp "$ISOPOD_BIN" $program; done
-    patiently all_are_ready "$(k get --raw /version | jq -r .gitVersion)"
+    patiently all_are_ready
 
     # The new controllers have acted on every workload once they have reported on a new one.
     k create deployment later --image unused --replicas 0
@@ -72,6 +76,7 @@ boot_released() {
     hosts power-off "${servers[@]}"
     hosts power-on "${servers[@]}"
     patiently curl -fsm 10 --cacert root.crt --connect-to "::$site:" "https://$domain/"
+    patiently all_are_ready
     patiently on a $program cluster status --check
 }
 
