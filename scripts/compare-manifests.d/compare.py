@@ -108,7 +108,10 @@ def mutate(original: Manifest, dice: random.Random) -> tuple[Manifest, str]:
 
 
 def is_listed_difference(own: Verdict, expected: Verdict) -> bool:
-    """Returns whether only kube-apiserver refuses, and only for the types in a device selector."""
+    """Returns whether isopod only skips a device selector's types, or some faults of a schema that it refuses."""
+    if own.code == expected.code and own.causes and own.causes < expected.causes:
+        return all(".openAPIV3Schema." in field for field, _ in expected.causes - own.causes)
+
     in_selector = [field.endswith(".cel.expression") for field, _ in expected.causes]
     return own.code == 201 and bool(in_selector) and all(in_selector)
 

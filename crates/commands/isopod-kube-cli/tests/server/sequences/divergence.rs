@@ -10,8 +10,9 @@ use serde_json::{Value, json};
 use super::generator::{APPLY, Step};
 
 /// Names the known difference, if the outcomes of a step differ in nothing else. `stored` is the
-/// object before the step.
+/// object before the step, and `history` the text of the requests so far.
 pub(super) fn explain(
+    history: &str,
     step: &Step,
     stored: &Value,
     mut ours: Value,
@@ -21,9 +22,14 @@ pub(super) fn explain(
     // Where there is no list to patch, an element with a directive is left out.
     let may_send_no_rules = request.contains("[]")
         || (request.contains(r#""rules":[{"$patch""#) && stored["rules"].is_null());
+    // `stored` may be in `autoscaling/v1`, which shows only one.
+    let has_inserted_metric = history.contains(r#""value":{"resource":{"name":"cpu""#);
     let (forget, reason): (fn(&mut Value), _) = match () {
         () if ours["isWritten"] == false && is_same_but_for_times(&ours, &theirs) => {
             return Some("a sequence ended at a write that changed only a manager's time");
+        }
+        () if step.url.contains("/autoscaling/v1/") && has_inserted_metric => {
+            (forget_generation, "a sequence ended at the loss of a second CPU target")
         }
         () if step.media_type == APPLY => return None,
         () if step.method == "DELETE" && stored["kind"] == "Namespace" => {
@@ -93,6 +99,14 @@ pub(super) fn repeats_key(value: &Value) -> bool {
 
     items(&value["finalizers"]).iter().chain(uids).any(|key| !seen.insert(key))
         || items(value).iter().chain(members(value).map(|(_, member)| member)).any(repeats_key)
+}
+
+fn forget_generation(outcome: &mut Value) {
+    for pointer in ["/answer/metadata/generation", "/object/metadata/generation"] {
+        if let Some(generation) = outcome.pointer_mut(pointer) {
+            generation.take();
+        }
+    }
 }
 
 /// Removes every `managedFields` within a value.

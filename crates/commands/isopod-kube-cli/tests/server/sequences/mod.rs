@@ -115,7 +115,7 @@ mod peers {
                 stored = expected["object"].take();
                 continue;
             }
-            match divergence::explain(step, &stored, found, expected) {
+            match divergence::explain(&history, step, &stored, found, expected) {
                 Some(reason) => count(reason),
                 None => bail!("{history}\n    {}", differences.join("\n    ")),
             }

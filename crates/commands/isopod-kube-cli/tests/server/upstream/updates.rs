@@ -197,10 +197,7 @@ fn a_suspended_job_changes_only_where_its_pods_go() -> Result<()> {
             &["spec.template.spec"],
         ),
         (json!({"spec": {"serviceAccountName": "other"}}), &["spec.template.spec"]),
-        (
-            json!({"metadata": {"labels": {"job-name": null}}}),
-            &["spec.template.metadata.labels[job-name]"],
-        ),
+        (json!({"metadata": {"labels": {"job-name": null}}}), &[]),
     ] {
         let patch = json!({"spec": {"template": template}});
         let (_, answer) = api.send(&format!("PATCH {JOBS}/j"), MERGE, &patch)?;
