@@ -29,7 +29,7 @@ containers() {
 
 form_cluster() {
     mkdir "$work"
-    cd "$work"
+    cd "$work" || return
     hosts create "${servers[@]}"
     for host in "${servers[@]}"; do
         on "$host" install -D "$released" $program
