@@ -48,7 +48,7 @@ pub(crate) static UPDATE: Action = Action {
         ROOT_FLAGS,
         DISK_FLAGS,
         REBOOT_FLAGS,
-        &[boolean("force", 'f', "Accept an older or rejected release")],
+        &[boolean("force", 'f', "Accept an older, rejected or much newer release")],
     ],
     operands: Operands::AtMost(1),
     run: |(), flags| update(&flags),
