@@ -145,7 +145,7 @@ rows() {
 
 # lose HOST...: powers hosts off for good, and deletes their disks.
 lose() {
-    for host; do hosts power-off "$host" && rm -rf "${HOSTS_DIR:?}/$host/lib"; done
+    for host; do hosts power-off "$host" && rm -rf "${HOSTS_DIR:?}/$host/lib" || return; done
 }
 
 # shop RELEASE [SERVICE]: deploys, from host a, two services on the nodes a and b. `web` writes the

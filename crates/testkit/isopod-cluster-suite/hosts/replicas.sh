@@ -10,7 +10,7 @@ eventually() {
     until output=$(eval "$*" 2>&1); do
         if [ "$(date +%s)" -ge "$deadline" ]; then
             echo "not within 600 s: $*: $output" >&2
-            describe_nodes >&2
+            describe_nodes >&2 || :
             return 1
         fi
         sleep 2
@@ -105,7 +105,7 @@ machine_signal() {
 
 # machine_off N...: cuts the power of these machines at one moment.
 machine_off() {
-    for each; do vm_signal STOP "$each" && ip link set "port$each" down; done
+    for each; do vm_signal STOP "$each" && ip link set "port$each" down || return; done
     for each; do
         vm_off "$each" || return
         hosts power-off "$(host_of "$each")" || return
@@ -223,8 +223,8 @@ pretend_to_replicate() {
     while sleep 1; do
         kubectl get secrets -n isopod-replicas -o json | jq -e '.items[0]' >secret || continue
         jq -r '.metadata.name as $id | .data.record | @base64d | fromjson | .volumes | keys[] |
-            "/run/isopod-replicas/\($id)/volumes/\(.)"' secret | xargs -r on a mkdir -p
+            "/run/isopod-replicas/\($id)/volumes/\(.)"' secret | xargs -r on a mkdir -p || continue
         jq '.data.record |= (@base64d | fromjson | .roles.state = "Current" | .sizeBytes = .desiredBytes |
-            .volumes[] |= sub("Requested"; "Created") | tojson | @base64)' secret | kubectl replace -f -
+            .volumes[] |= sub("Requested"; "Created") | tojson | @base64)' secret | kubectl replace -f - || continue
     done
 }
