@@ -15,6 +15,9 @@
 //! Commands run one after the other, each in a shell of its own, with variables and tools that the
 //! suite gives them; `${NAME}` in what is expected stands for a variable, too. What a case needs
 //! beyond that are words that the suite knows.
+//!
+//! The shell has `set -e`, so `A; B` ends with the status of a failed `A`. It still ignores a failure
+//! of `A` in `A && B; C`, in `! A; B` and in `A | B`: give such a command a step of its own.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -136,8 +139,8 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<Case>> {
 /// It gives up before [`COMMAND_SECONDS`] pass, so that it can say what it waited for. The pauses
 /// grow, because each attempt takes the processors from what it waits for.
 ///
-/// A step such as `await A; B` has only the status of `B`. So a wait that gives up also notes that
-/// in the file [`FAILED_WAITS`], which fails the case.
+/// The shell drops the status of a wait in a pipeline or in the background. So a wait that gives up
+/// also notes that in the file [`FAILED_WAITS`], which fails the case.
 const AWAIT: &str = r#"#!/bin/sh
 seconds=${AWAIT_SECONDS:-240}
 deadline=$(($(date +%s) + seconds))
@@ -223,7 +226,7 @@ impl Case {
                 continue;
             }
             let mut command = Command::new("sh");
-            command.arg("-c").arg(&step.command).current_dir(directory);
+            command.arg("-ec").arg(&step.command).current_dir(directory);
             command.envs(environment.iter().map(|(key, value)| (*key, value)));
             command.env(FAILED_WAITS, failed_waits.path());
             let limit_s =
@@ -332,6 +335,22 @@ mod tests {
     fn a_name_is_there_once() {
         assert_eq!(all(&[("a", "== n\n$ x"), ("b", "== n\n$ x")]).expect("two names").len(), 2);
         assert!(all(&[("a", "== n\n$ x\n== n\n$ y")]).is_err());
+    }
+
+    #[test]
+    fn a_failing_command_fails_its_step() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let run = |step: &str| {
+            let cases = parse("f", &format!("== n\n$ {step}"))?;
+            cases[0].carry_out(directory.path(), &[], |_| None)
+        };
+
+        run("false || echo $?\n| 1")?;
+        for step in ["false; true", "false\n> true", "x=$(false); true", "(false; true)"] {
+            let error = run(step).expect_err(step).to_string();
+            assert!(error.contains("the status is not 0"), "{error}");
+        }
+        Ok(())
     }
 
     #[test]
