@@ -9,9 +9,11 @@ import os
 import shlex
 import sys
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from places import JOBS, Failure, Site, patiently, run, shell
 from project import Project
@@ -20,11 +22,59 @@ from project import Project
 SETTLING_S = int(os.environ.get("TEAM_SETTLING_S", "120"))
 # The commands that affect the other histories on the same servers.
 DISTURBING = ("back_up", "cut_off_up")
+# The commands whose operands are a version and a `Sender`.
+DEPLOYING = ("up", "broken_up", "cut_off_up")
+
+
+class SetupError(Exception):
+    """A failure around the command under test. Unlike a `Failure`, it is no refusal that a step may expect."""
+
+
+class SiteAnswer(NamedTuple):
+    """The lines of `SITE` in project.py."""
+
+    replica: str
+    page: str
+    stage: str
+
+
+class DatabaseAnswer(NamedTuple):
+    """The lines of `DATABASE` in project.py, which follow the site's if the request has a query."""
+
+    run: str
+    rows: str
+
+
+@contextmanager
+def setting_up() -> Iterator[None]:
+    try:
+        yield
+    except Failure as failure:
+        raise SetupError(f"the set-up has failed: {failure}") from failure
+
+
+def set_up(host: str, script: str, stdin: str = "") -> str:
+    """Runs a script that is not under test."""
+    with setting_up():
+        return shell(host, script, stdin)
 
 
 def expect(subject: str, actual: object, wanted: object) -> None:
-    if wanted is not None and actual != wanted:
+    if actual != wanted:
         raise Failure(f"{subject}: got {actual!r}, wanted {wanted!r}")
+
+
+def operands_of(command: dict[str, Any]) -> list[Any]:
+    """Returns a `Command`'s fields. Serde writes a single one without a list."""
+    values = command.get("values", [])
+    return values if isinstance(values, list) else [values]
+
+
+def is_push(command: dict[str, Any]) -> bool:
+    if command["kind"] not in DEPLOYING:
+        return False
+    _version, sender = operands_of(command)
+    return sender == "Push"
 
 
 class Team:
@@ -51,11 +101,11 @@ class Team:
             # The data is placed on the first server.
             may_choose = self.is_on_cluster and number > 1
             self.server = self.site.servers[step["server"] % 3] if may_choose else self.home
-            values = command.get("values", [])
+            values = operands_of(command)
             print(f"  {self.name} {number}: {self.actor} on {self.server}: {command['kind']} {values}", flush=True)
 
             with self.site.turn(is_alone=command["kind"] in DISTURBING):
-                self._step(command["kind"], values if isinstance(values, list) else [values], expected)
+                self._step(command["kind"], values, expected)
 
     def _step(self, kind: str, values: list[Any], expected: dict[str, Any]) -> None:
         passes = True
@@ -70,7 +120,7 @@ class Team:
 
     def _prepare_pushes(self) -> None:
         """Sets up only the first server. The others must get the keys and the repositories by themselves."""
-        pushes = [step for step in self.steps if "Push" in str(step["command"])]
+        pushes = [step for step in self.steps if is_push(step["command"])]
         is_first = self.is_on_cluster and self.steps[0] in pushes
         for user in {"root" if step["actor"] == "Root" else "me" for step in pushes}:
             flags = self.project.flags + " --cluster" * is_first
@@ -95,12 +145,12 @@ class Team:
         )
 
     def _await_file(self, pattern: str, file: str) -> None:
-        """A server gets keys and repositories within seconds. Their absence is no refusal that a step may expect."""
+        """A server gets keys and repositories within seconds."""
         home = "/var/lib" if self.actor == "Root" else "/var/lib/me"
         try:
             patiently(lambda: shell(self.server, f"grep -w {pattern} {home}/{file}"), SETTLING_S)
         except Failure as failure:
-            raise TimeoutError(f"{self.server} lacks {pattern} in {file}") from failure
+            raise SetupError(f"{self.server} lacks {pattern} in {file}") from failure
 
     def _await_access(self, sender: str = "") -> None:
         if self.actor == "LimitedKey":
@@ -115,7 +165,15 @@ class Team:
 
     def _write(self, version: str, mode: str, host: str = "laptop") -> None:
         files = self.project.files(version, mode).items()
-        self._in_checkout("\n".join(f"printf %s {shlex.quote(text)} >{name}" for name, text in files), host=host)
+        with setting_up():
+            self._in_checkout("\n".join(f"printf %s {shlex.quote(text)} >{name}" for name, text in files), host=host)
+
+    def _commit(self, version: int) -> None:
+        with setting_up():
+            self._in_checkout(
+                f"""git init -q -b main; git add -A
+                git -c user.name=test -c user.email=test@shop.test commit -q --allow-empty -m {version}"""
+            )
 
     def _ask(self, command: str, *operands: str, flag: str = "", stdin: str = "") -> None:
         """Runs a command that needs no files, in the laptop's checkout all the same."""
@@ -135,15 +193,15 @@ class Team:
         self._await_access(sender)
         if self.project.has_private_image:
             image = self.project.image
-            shell("laptop", f"isopod build -t {image} -; isopod push {image}", f"FROM box\nENV VERSION={version}\n")
+            set_up("laptop", f"isopod build -t {image} -; isopod push {image}", f"FROM box\nENV VERSION={version}\n")
+        if sender == "Push":
+            self._commit(version)
 
         # Only the first `up` names the cluster, and all other commands must follow.
         flags = self.project.flags + " --cluster" * (self.is_on_cluster and version == 1)
         scripts = {
             "Archive": f"tar --exclude=.git -c . | {self._ssh} {self._login} isopod up -p {self.name} {flags} -",
-            "Push": f"""git init -q -b main; git add -A
-                git -c user.name=test -c user.email=test@shop.test commit -q --allow-empty -m {version}
-                GIT_SSH_COMMAND='{self._ssh}' git push {self._login}:{self.name} main""",
+            "Push": f"GIT_SSH_COMMAND='{self._ssh}' git push {self._login}:{self.name} main",
         }
         try:
             self._in_checkout(scripts.get(sender, f"isopod up --host ssh://{self._login} {flags}"), host=host)
@@ -158,16 +216,16 @@ class Team:
         if not self.is_on_cluster:
             # One server has no quorum to lose, but may be unable to read its record.
             record = f"/var/lib/isopod/apps/{self.name}/record.json"
-            shell(self.server, f"cp {record} /run/record; echo '{{' >{record}")
+            set_up(self.server, f"cp {record} /run/record; echo '{{' >{record}")
             try:
                 return self.up(version, sender)
             finally:
-                shell(self.server, f"cp /run/record {record}")
+                set_up(self.server, f"cp /run/record {record}")
 
         self.server = "c"
         self._await_access(sender)
         peers = f"{{{self.site.addresses['a']}, {self.site.addresses['b']}}}"
-        shell(
+        set_up(
             "c",
             "nft -f -",
             f"""table ip cut {{
@@ -177,8 +235,9 @@ class Team:
         try:
             return self.up(version, sender)
         finally:
-            shell("c", "nft delete table ip cut")
-            self.site.await_cluster()
+            with setting_up():
+                shell("c", "nft delete table ip cut")
+                self.site.await_cluster()
 
     def up_and_greet(self, version: int, greeting: str) -> None:
         with ThreadPoolExecutor() as pool:
@@ -214,12 +273,13 @@ class Team:
     def _on_data_server(self, words: str) -> None:
         self.server = self.home
         if self.is_on_cluster:
-            pods = json.loads(shell("a", f"isopod kubectl get pods -n {self.name} -o json"))["items"]
+            pods = json.loads(set_up("a", f"isopod kubectl get pods -n {self.name} -o json"))["items"]
             self.server = next(it["spec"]["nodeName"] for it in pods if it["metadata"]["name"].startswith("db"))
         shell("laptop", f"ssh {self._login} isopod {words} --repo $PWD/backups-{self.name}")
 
     def back_up(self) -> None:
-        run("cp", "-r", "backups", f"backups-{self.name}")
+        with setting_up():
+            run("cp", "-r", "backups", f"backups-{self.name}")
         self._on_data_server("backup")
 
     def restore(self) -> None:
@@ -240,18 +300,35 @@ class Team:
         url = f"https://{self.name}.test/cgi-bin/page?{query}"
         return run("curl", "-fksSm", "20", "--connect-to", f"::{address}:", url).splitlines()
 
+    def _visit_site(self) -> SiteAnswer:
+        lines = self._visit("")
+        expect("the site's lines", len(lines), len(SiteAnswer._fields))
+        return SiteAnswer(*lines)
+
+    def _visit_database(self, query: str) -> DatabaseAnswer:
+        lines = self._visit(query)[len(SiteAnswer._fields) :]
+        expect("the database's lines", len(lines), len(DatabaseAnswer._fields))
+        return DatabaseAnswer(*lines)
+
     def _check_services(self, expected: dict[str, Any]) -> None:
         lines = shell(self.home, f"isopod compose -p {self.name} ps --format json").splitlines()
         running = [it["Service"] for it in map(json.loads, lines) if it["State"] == "running"]
         if expected["page"] is None:
-            return expect("services", running, [])
-        expect("replicas", running.count("web"), expected["replicas"])
-        expect("worker", "worker" in running, expected["has_worker"])
+            expect("services", running, [])
+            return
 
-        answers = {tuple(self._visit("")) for _ in range(running.count("web") ** 3)}
-        expect("pages", {answer[1:] for answer in answers}, {(expected["page"], "production")})
-        expect("replicas that answer", len(answers), expected["replicas"])
-        return expect("lines with the database's", len(self._visit("look")), 5)
+        # The model leaves these open after some commands.
+        replicas, has_worker = expected["replicas"], expected["has_worker"]
+        if replicas is not None:
+            expect("replicas", running.count("web"), replicas)
+        if has_worker is not None:
+            expect("worker", "worker" in running, has_worker)
+
+        answers = {self._visit_site() for _ in range(running.count("web") ** 3)}
+        expect("pages", {(it.page, it.stage) for it in answers}, {(expected["page"], "production")})
+        if replicas is not None:
+            expect("replicas that answer", len(answers), replicas)
+        self._visit_database("look")
 
     def _check(self, expected: dict[str, Any]) -> None:
         patiently(lambda: self._check_services(expected), SETTLING_S)
@@ -262,10 +339,11 @@ class Team:
             return
 
         self.version = expected["page"].split(",")[0]
-        database_run, rows = self._visit("add")[3:]
-        expect("rows", int(rows), expected["rows"])
-        expect("the database's process", database_run, None if expected["may_restart"] else self.database_run)
-        self.database_run = database_run
+        database = self._visit_database("add")
+        expect("rows", int(database.rows), expected["rows"])
+        if not expected["may_restart"]:
+            expect("the database's process", database.run, self.database_run)
+        self.database_run = database.run
 
 
 def play(site: Site, history: dict[str, Any]) -> bool:
@@ -276,7 +354,7 @@ def play(site: Site, history: dict[str, Any]) -> bool:
         team.play()
         print(f"ok {team.name} in {time.monotonic() - began:.0f} s", flush=True)
         return True
-    except (Failure, TimeoutError) as failure:
+    except (Failure, SetupError) as failure:
         print(f"FAILED {team.project}: {failure}", flush=True)
         return False
     finally:
