@@ -344,7 +344,10 @@ async fn wait(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     if flags.on("down-project") {
         let console = Console::new(&flags);
         let executor = console.executor(&session, &project, &flags)?;
+        let lock = application::lock(&session, &project.name, "compose wait").await?;
         executor.execute(&plan_down(&executor, &[], false, true).await?).await?;
+        drop(lock);
+        application::record_down(&session, &project.name, false).await?;
     }
     Ok(failure.unwrap_or(0))
 }
