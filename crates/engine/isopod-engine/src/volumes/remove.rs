@@ -97,34 +97,37 @@ impl VolumeService {
 
     /// Removes volumes, and in the same commit what else is in the batch.
     pub(crate) async fn discard_volumes(&self, names: Vec<String>, mut batch: Batch) -> Result<()> {
-        // Move the files aside first, so that a failed commit can be undone.
+        // Move the files aside first, so that a failure of any later step can be undone.
         let mut moved = Vec::with_capacity(names.len());
         let mut drivers = Vec::with_capacity(names.len());
-        for name in &names {
-            let volume = match self.get(name) {
-                Some(volume) => Some(volume),
-                None => self.find_in_plugins(name).await,
-            };
-            drivers.push(volume.as_ref().map_or("local".to_owned(), |one| one.driver.clone()));
-            batch = batch.delete(key(name));
-            match volume {
-                Some(volume) if volume.is_of_plugin() => {
-                    self.remove_from_plugin(&volume).await?;
-                    continue;
+        let committed = async {
+            for name in &names {
+                let volume = match self.get(name) {
+                    Some(volume) => Some(volume),
+                    None => self.find_in_plugins(name).await,
+                };
+                drivers.push(volume.as_ref().map_or("local".to_owned(), |one| one.driver.clone()));
+                batch = batch.delete(key(name));
+                match volume {
+                    Some(volume) if volume.is_of_plugin() => {
+                        self.remove_from_plugin(&volume).await?;
+                        continue;
+                    }
+                    Some(volume) => {
+                        self.forget_device(&volume).await;
+                        files::unmount_if_mounted(&volume);
+                    }
+                    None => {}
                 }
-                Some(volume) => {
-                    self.forget_device(&volume).await;
-                    files::unmount_if_mounted(&volume);
-                }
-                None => {}
+                moved.push((name, self.move_aside(name)?));
             }
-            moved.push((name, self.move_aside(name)?));
-        }
-        if !names.is_empty() {
-            crate::failpoint::reach("volume.moved");
-        }
+            if !names.is_empty() {
+                crate::failpoint::reach("volume.moved");
+            }
+            journal::commit(&self.journal, batch).await
+        };
 
-        if let Err(error) = journal::commit(&self.journal, batch).await {
+        if let Err(error) = committed.await {
             for (name, moved) in moved {
                 self.move_into_place(&moved, name);
             }

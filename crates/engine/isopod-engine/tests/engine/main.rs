@@ -10,6 +10,7 @@ mod images;
 mod lifecycle;
 #[path = "../../../../images/isopod-registry/tests/registry/peer.rs"]
 mod peer;
+mod plugins;
 mod pull_crashes;
 mod removal;
 mod shutdown;

@@ -200,3 +200,38 @@ async fn a_container_that_removes_itself_takes_its_anonymous_volume() {
     left.retain(|volume| !volume.is_of_plugin());
     assert_eq!(Vec::from_iter(left.iter().map(|volume| &volume.name)), ["named"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_takes_only_the_snapshots_of_unrecorded_containers() {
+    skip_unless_possible!("a_start_takes_only_the_snapshots_of_unrecorded_containers");
+    let bench = Bench::new().await;
+    let [view, committed] = ["1", "2"].map(|digit| digit.repeat(64));
+    let snapshots = bench.engine.images_store().snapshots();
+    snapshots.view(&view, None).unwrap();
+    snapshots.prepare("layer", None).unwrap();
+    snapshots.commit(&committed, "layer").unwrap();
+    snapshots.prepare("of-another-user", None).unwrap();
+    let dir = bench.dir.clone();
+    bench.engine.shutdown().await;
+    drop(bench);
+
+    let engine = reopen(dir.path()).await;
+    let exists = |key: &str| engine.images_store().snapshots().stat(key).unwrap().is_some();
+    assert_eq!([&view, &committed, "of-another-user"].map(exists), [false, true, true]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pruning_keeps_the_digest_by_which_a_container_names_its_image() {
+    skip_unless_possible!("pruning_keeps_the_digest_by_which_a_container_names_its_image");
+    let bench = Bench::new().await;
+    let store = bench.engine.images_store();
+    let image = store.list().unwrap().remove(0);
+    let pinned = format!("docker.io/library/box@{}", image.target.digest);
+    store.tag(image.id.hex(), &pinned).unwrap();
+    bench.engine.tag_image("box", "other").await.unwrap();
+    bench.create(&["true"], |it| it.config.image = pinned.clone()).await;
+    bench.create(&["true"], |it| it.config.image = "other".into()).await;
+
+    bench.engine.prune_images(&filters(&[("dangling", "false")])).await.unwrap();
+    assert!(store.list().unwrap()[0].names.contains(&pinned));
+}
