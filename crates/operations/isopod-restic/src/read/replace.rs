@@ -210,12 +210,17 @@ fn move_tree(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Replaces the entries of a mount point with those of the stage inside it. The old entries move to
-/// `previous`, or are deleted.
+/// `previous`, or are deleted. The previous trees that earlier restores have kept stay where they are.
 fn move_contents(stage: &Path, target: &Path, previous: Option<&Path>) -> io::Result<()> {
     let (mount, stage_name) = local::open_parent(stage)?;
     let staged = local::open_directory(mount.as_fd(), &stage_name)?;
 
-    let old_names = list(&mount)?;
+    let new_names = list(&staged)?;
+    let mut old_names = list(&mount)?;
+    // A later backup of the mount point has such a tree too, and then needs its name.
+    old_names.retain(|name| {
+        !name.to_bytes().starts_with(PREVIOUS_PREFIX.as_bytes()) || new_names.contains(name)
+    });
     previous.map_or(Ok(()), |it| DirBuilder::new().mode(0o700).create(it))?;
     for name in old_names.iter().filter(|name| **name != stage_name).map(|it| local::os_str(it)) {
         match previous {
@@ -224,7 +229,7 @@ fn move_contents(stage: &Path, target: &Path, previous: Option<&Path>) -> io::Re
         }
     }
 
-    for name in list(&staged)? {
+    for name in new_names {
         renameat(&staged, &name, &mount, &name)?;
     }
     fs::remove_dir(stage)
