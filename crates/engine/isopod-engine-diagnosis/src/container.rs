@@ -11,6 +11,7 @@ use isopod_diagnosis::{
 };
 use isopod_docker_types::{ContainerInspect, MountPoint};
 
+use crate::secrets::Secrets;
 use crate::{
     DOMAIN_LABEL, ONE_OFF_LABEL, PROJECT_LABEL, SERVICE_LABEL, addresses, connections,
     dependencies, errors, fronts, logins, state,
@@ -31,6 +32,8 @@ pub(crate) struct Container {
     pub(crate) site_log: Vec<String>,
     /// The path and the first line of its command, if the kernel did not find a program for it.
     pub(crate) script: Option<(String, String)>,
+    /// The values that a report on it must not show.
+    pub(crate) secrets: Secrets,
 }
 
 /// The problems of one container.
@@ -136,7 +139,7 @@ impl Container {
                 program_cause(&self.recent_log).filter(|_| has_failed && causes.is_empty());
             let logged = match self.is_running() {
                 true => errors::while_serving(self),
-                false => errors::known(&self.seen.log).filter(|_| gave_up),
+                false => errors::known(&self.seen.log, &self.secrets).filter(|_| gave_up),
             };
             causes.extend(program.or(storage).or(startup.filter(|_| gave_up)).or(logged));
             causes.extend(self.connection_causes(all, has_failed));

@@ -6,6 +6,7 @@
 use isopod_diagnosis::{Cause, program_cause, storage_cause};
 
 use crate::container::Container;
+use crate::secrets::Secrets;
 
 const QUOTE_CHARACTERS_MAX: usize = 200;
 /// PostgreSQL's own log repeats the mistakes of its clients, after one of these.
@@ -115,12 +116,12 @@ const RULES: &[Rule] = &[
 ];
 
 /// Explains the latest known error in a log.
-pub(crate) fn known(log: &[String]) -> Option<Cause> {
+pub(crate) fn known(log: &[String], secrets: &Secrets) -> Option<Cause> {
     own_lines(log).rev().find_map(|line| {
         let lower = line.to_lowercase();
         let has_all = |phrases: &&[&str]| phrases.iter().all(|phrase| lower.contains(phrase));
         let rule = RULES.iter().find(|rule| rule.wordings.iter().any(has_all))?;
-        Some(Cause::new(format!("{} ({})", rule.problem, quote(line)), rule.advice))
+        Some(Cause::new(format!("{} ({})", rule.problem, quote(line, secrets)), rule.advice))
     })
 }
 
@@ -134,7 +135,7 @@ pub(crate) fn while_serving(container: &Container) -> Option<Cause> {
     // The other rules for a program that has ended would blame any stranger's request for a missing
     // file or an unknown host.
     let disk_errors = with(&["permission denied", "eacces", "no space left", "enospc"]);
-    known(&container.site_log)
+    known(&container.site_log, &container.secrets)
         .or_else(|| program_cause(&with(&["pg_hba.conf"])))
         .or_else(|| storage_cause(&disk_errors, &container.mounts(), true))
 }
@@ -146,7 +147,7 @@ pub(crate) fn unknown(container: &Container) -> Option<Cause> {
     let line = lines.rfind(|line| ERROR_WORDS.iter().any(|it| line.to_lowercase().contains(it)))?;
 
     Some(Cause::new(
-        format!("while the site fails, it logs: {}", quote(line)),
+        format!("while the site fails, it logs: {}", quote(line, &container.secrets)),
         format!("`isopod logs {}` shows more.", container.name()),
     ))
 }
@@ -161,10 +162,13 @@ fn own_lines(log: &[String]) -> impl DoubleEndedIterator<Item = &String> {
     })
 }
 
-/// Shortens a line to its message.
-fn quote(line: &str) -> String {
+/// Shortens a line to its message, without stored values.
+fn quote(line: &str, secrets: &Secrets) -> String {
+    // A value that has been cut would no longer be found.
+    let line = secrets.conceal_in_line(line);
+
     // nginx appends the request.
-    let message = line.split(", client: ").next().unwrap_or(line).trim();
+    let message = line.split(", client: ").next().unwrap_or(&line).trim();
     match message.char_indices().nth(QUOTE_CHARACTERS_MAX) {
         Some((end, _)) => format!("{}…", &message[..end]),
         None => message.to_owned(),

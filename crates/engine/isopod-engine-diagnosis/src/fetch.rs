@@ -66,12 +66,13 @@ async fn examine_each(
         }
         look_into(client, &mut all[index]).await;
         let secrets = Secrets::read(client, &all[index]).await;
-        secrets.conceal_in_check(&mut all[index]);
+        secrets.conceal_in_check(&mut all[index].inspect);
+        all[index].secrets = secrets;
 
         let container = &all[index];
         let diagnosis = container.diagnose(all, Timestamp::now());
         for problem in diagnosis.problems {
-            report.add(secrets.conceal_in_problem(problem));
+            report.add(container.secrets.conceal_in_problem(problem));
         }
         queue.extend(diagnosis.culprits.iter().map(|culprit| culprit.inspect.id.clone()));
         note_coverage(&mut report, container);

@@ -3,6 +3,7 @@
 use isopod_client::Client;
 use isopod_client::api::apps::{StoredVariables, conceal_values};
 use isopod_diagnosis::Problem;
+use isopod_docker_types::ContainerInspect;
 
 use crate::container::Container;
 
@@ -11,7 +12,7 @@ const DISTINCT_BYTES_MIN: usize = 8;
 const WITHHELD: &str = "<withheld: the stored variables cannot be read>";
 
 /// The stored variables of one container's project.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Secrets {
     stored: StoredVariables,
     /// Whether they could not be read, so that any text of the container may hold one.
@@ -29,8 +30,7 @@ impl Secrets {
     }
 
     /// Conceals them in the health check, before its words are quoted for a shell.
-    pub(crate) fn conceal_in_check(&self, container: &mut Container) {
-        let inspect = &mut container.inspect;
+    pub(crate) fn conceal_in_check(&self, inspect: &mut ContainerInspect) {
         // The first word is the kind of the check, such as `CMD`.
         let words =
             inspect.config.healthcheck.iter_mut().flat_map(|check| check.test.iter_mut().skip(1));
@@ -44,19 +44,56 @@ impl Secrets {
         }
     }
 
+    /// Conceals the distinctive ones in a line of the log that a problem is to quote.
+    pub(crate) fn conceal_in_line(&self, line: &str) -> String {
+        if self.are_unknown { WITHHELD.to_owned() } else { conceal_values(line, &self.distinct()) }
+    }
+
     /// Conceals the distinctive ones in a problem's sentences and in the lines of its log.
     pub(crate) fn conceal_in_problem(&self, mut problem: Problem) -> Problem {
         if self.are_unknown && !problem.log.is_empty() {
             problem.log = vec![WITHHELD.to_owned()];
         }
 
-        let mut distinct = self.stored.clone();
-        distinct.retain(|_, variable| variable.value.len() >= DISTINCT_BYTES_MIN);
-
+        let distinct = self.distinct();
         for text in [&mut problem.problem, &mut problem.advice].into_iter().chain(&mut problem.log)
         {
             *text = conceal_values(text, &distinct);
         }
         problem
+    }
+
+    fn distinct(&self) -> StoredVariables {
+        let mut distinct = self.stored.clone();
+        distinct.retain(|_, variable| variable.value.len() >= DISTINCT_BYTES_MIN);
+        distinct
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_client::api::apps::Variable;
+
+    use super::*;
+    use crate::errors;
+
+    #[test]
+    fn a_quoted_line_shows_no_part_of_a_stored_value() {
+        let known = || {
+            let key = Variable { value: "hunter2-hunter2".to_owned(), ..Variable::default() };
+            Secrets { stored: [("KEY".to_owned(), key)].into(), are_unknown: false }
+        };
+        let unknown = || Secrets { are_unknown: true, ..Secrets::default() };
+
+        // With the longer padding, the end of the quotation falls inside the value.
+        for (secrets, padding) in [(known(), 0), (known(), 168), (unknown(), 0)] {
+            let line = format!("error: no such table: {}hunter2-hunter2", " ".repeat(padding));
+            let container = Container { site_log: vec![line], secrets, ..Container::default() };
+
+            for cause in [errors::while_serving(&container), errors::unknown(&container)] {
+                let problem = cause.expect("a cause").problem;
+                assert!(!problem.contains("hunter2"), "{problem}");
+            }
+        }
     }
 }
