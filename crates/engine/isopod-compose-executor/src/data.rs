@@ -4,6 +4,7 @@
 //! An application's path gets its location once, and every later checkout is led there.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use isopod_client::api::apps::{Bind, DataPaths, Volume};
@@ -100,21 +101,23 @@ fn is_same(one: &Path, other: &Path) -> bool {
             && matches!((std::fs::read(one), std::fs::read(other)), (Ok(a), Ok(b)) if a == b)
 }
 
-/// Reports whether a path of this machine holds data. A directory that cannot be read does: a
-/// database takes its own away from other users.
+/// Reports whether a path of this machine holds data. One that cannot be examined does: a
+/// database takes its directory away from other users, and a failing disk is not empty.
 #[must_use]
 pub fn has_data(path: &Path) -> bool {
     let metadata = match path.metadata() {
         Ok(metadata) => metadata,
-        Err(error) => return error.kind() == std::io::ErrorKind::PermissionDenied,
+        Err(error) => {
+            return !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory);
+        }
     };
     if !metadata.is_dir() {
         return metadata.is_file() && metadata.len() > 0;
     }
 
     let Ok(mut entries) = path.read_dir() else { return true };
-    entries
-        .any(|entry| entry.is_ok_and(|it| !PLACEHOLDERS.iter().any(|name| it.file_name() == *name)))
+    !entries
+        .all(|entry| entry.is_ok_and(|it| PLACEHOLDERS.iter().any(|name| it.file_name() == *name)))
 }
 
 /// Rewrites the paths of bind mounts, and of volumes that are bind mounts, to their locations.
@@ -266,5 +269,18 @@ mod tests {
 
         let placed = place_data(&mut project, &recorded, Checkout::Local { is_running: true });
         assert_eq!(placed.unwrap()[Path::new("data")], root.path().join("bob/shop/data"));
+    }
+
+    #[test]
+    fn data_that_cannot_be_examined_is_not_given_up() {
+        let root = tempfile::tempdir().unwrap();
+        // A link to itself fails as a broken disk does: neither as missing nor as forbidden.
+        let known = root.path().join("broken");
+        std::os::unix::fs::symlink("broken", &known).unwrap();
+        let recorded = [("data".into(), known)].into();
+        let mut project = checkout(root.path(), "bob", Some("rows"));
+
+        let placed = place_data(&mut project, &recorded, Checkout::Local { is_running: true });
+        assert!(placed.is_err(), "{placed:?}");
     }
 }
