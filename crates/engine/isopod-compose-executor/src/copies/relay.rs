@@ -44,12 +44,16 @@ pub async fn relay_copy(
     let receive = async {
         let receiver = create_uploader(to, service, image, volume).await?;
         let relayed = relay((from.client, &sender), (to.client, &receiver)).await;
-        to.client.containers().remove(&receiver, DISCARD).await?;
-        relayed
+        relayed.and(discard(to.client, &receiver).await)
     };
     let received = receive.await;
-    from.client.containers().remove(&sender, DISCARD).await?;
-    received
+    // Both containers are removed in any case. A failed transfer is the more telling error.
+    received.and(discard(from.client, &sender).await)
+}
+
+async fn discard(client: &Client, container: &str) -> Result<()> {
+    client.containers().remove(container, DISCARD).await?;
+    Ok(())
 }
 
 async fn relay((from, sender): (&Client, &str), (to, receiver): (&Client, &str)) -> Result<()> {
