@@ -10,7 +10,7 @@ use std::fs::File;
 use std::time::Duration;
 
 use isopod_app::{
-    Application, Author, Message, Operation, Options, Origin, Place, Request, Submission,
+    Application, Author, Bind, Message, Operation, Options, Origin, Place, Request, Submission,
     VariableUpdate,
 };
 use isopod_app_service::{self as service, Deployment, Requester, RollbackRequest, StandIn};
@@ -288,8 +288,7 @@ impl Worker<'_> {
         }
 
         let unused = history::expire_all(&mut application);
-        let mut binds = application.inventory.binds.iter();
-        let has_data = binds.any(|bind| bind.is_writable && bind.source.exists());
+        let has_data = application.inventory.binds.iter().any(may_hold_data);
         if has_deleted_volumes && !has_data && application.place == Place::Engine {
             self.store.forget()?;
         } else {
@@ -307,6 +306,30 @@ impl Worker<'_> {
     }
 }
 
+/// Reports whether a bind mount may have data, whose location only the record knows. A rootless
+/// engine may not examine every path.
+fn may_hold_data(bind: &Bind) -> bool {
+    bind.is_writable && !matches!(bind.source.try_exists(), Ok(false))
+}
+
 fn model_of(submission: &Submission) -> Result<Model> {
     serde::Deserialize::deserialize(&submission.model).map_err(Error::Request)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_path_is_known_to_have_no_data() {
+        let root = tempfile::tempdir().expect("a directory");
+        // Even root cannot examine a link to itself.
+        std::os::unix::fs::symlink("closed", root.path().join("closed")).expect("a link");
+
+        for (name, expected) in [(".", true), ("closed", true), ("missing", false)] {
+            let source = root.path().join(name);
+            let bind = Bind { source, service: "db".to_owned(), is_writable: true };
+            assert_eq!(may_hold_data(&bind), expected, "{name}");
+        }
+    }
 }
