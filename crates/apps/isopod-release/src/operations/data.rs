@@ -6,7 +6,7 @@ use std::process::Stdio;
 use isopod_app::{Application, ReleaseBackup};
 use isopod_app_service::StepResult;
 use isopod_app_service::data::{self, Failure, NOT_BEGUN};
-use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::process::Command;
 
 use super::Worker;
@@ -32,7 +32,13 @@ impl Worker<'_> {
             Ok(output) => output,
             Err(Failure { cause, .. }) => {
                 // A bind mount that was never used must not make later backups incomplete.
-                earlier.map_or_else(|| self.store.forget(), |record| self.store.save(&record))?;
+                let undone = match earlier {
+                    Some(record) => self.store.save(&record),
+                    None => self.store.forget(),
+                };
+                if let Err(error) = undone {
+                    self.peer.warn(isopod_base::chain(&error).to_string());
+                }
                 return Err(Error::Failed(format!("{cause}\n{NOT_BEGUN}")));
             }
         };
@@ -90,18 +96,14 @@ impl Worker<'_> {
         // The child ends when this closes, so it never outlives the application's lock.
         let _lifeline = child.stdin.take();
 
-        let mut lines = BufReader::new(child.stderr.take().expect("it is piped")).lines();
         let mut failure = Failure::default();
-        let follow = async {
-            while let Ok(Some(line)) = lines.next_line().await {
-                let Some(line) = failure.take_line(&line) else { continue };
-                if let Some(warning) = line.strip_prefix("warning: ") {
-                    self.peer.warn(warning);
-                } else {
-                    self.peer.note(line);
-                }
+        let follow = for_each_line(child.stderr.take().expect("it is piped"), |line| {
+            let Some(line) = failure.take_line(line) else { return };
+            match line.strip_prefix("warning: ") {
+                Some(warning) => self.peer.warn(warning),
+                None => self.peer.note(line),
             }
-        };
+        });
         let (output, ()) = tokio::join!(child.wait_with_output(), follow);
 
         let output = output.map_err(failed)?;
@@ -109,5 +111,27 @@ impl Worker<'_> {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
         Err(failure.with_code(output.status.code()))
+    }
+}
+
+/// Reads a pipe to its end, also past a line that is not UTF-8: its writer would otherwise fail.
+async fn for_each_line(pipe: impl AsyncRead + Unpin, mut take: impl FnMut(&str)) {
+    let mut lines = BufReader::new(pipe).split(b'\n');
+    // The child's exit status decides, so a pipe that fails loses only messages.
+    while let Ok(Some(line)) = lines.next_segment().await {
+        take(String::from_utf8_lossy(&line).trim_end_matches('\r'));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_cause_is_read_after_a_line_that_is_no_text() {
+        let mut lines = Vec::new();
+        let output = b"caf\xe9\nisopod: the disk is full\n";
+        for_each_line(&output[..], |line| lines.push(line.to_owned())).await;
+        assert_eq!(lines, ["caf\u{fffd}", "isopod: the disk is full"]);
     }
 }
