@@ -73,7 +73,7 @@ pub(crate) fn conclude(cluster: Option<&Cluster>) -> Result<()> {
     })?;
 
     // A restored cluster has a record of its own, which can be changed only once it runs.
-    let has_server = isopod_kube_client::default_data_directory().join("server").exists();
+    let has_server = isopod_kube_client::default_data_directory().join("server").try_exists()?;
     if cluster.is_some() || !has_server {
         discard()?;
     }

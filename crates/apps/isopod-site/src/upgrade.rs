@@ -112,7 +112,7 @@ fn change_companions(request: Upgrade) -> Result<()> {
     if !request.is_rollback {
         save_installed(is_companion)?;
         install(&stage()?, is_companion)?;
-    } else if previous().exists() {
+    } else if previous().try_exists()? {
         install(&previous(), is_companion)?;
         fs::remove_dir_all(previous())?;
     }
@@ -125,7 +125,7 @@ fn change_companions(request: Upgrade) -> Result<()> {
 
 fn change_single_server(request: Upgrade) -> Result<()> {
     if request.is_rollback {
-        ensure!(previous().join("bin/isopod").exists(), "there is no upgrade to take back");
+        ensure!(previous().join("bin/isopod").try_exists()?, "there is no upgrade to take back");
         note("Plan: return to the release before the last upgrade");
         return if request.is_dry_run { Ok(()) } else { roll_back() };
     }
@@ -256,14 +256,16 @@ fn save_installed(is_wanted: fn(&Item) -> bool) -> Result<()> {
         return Ok(());
     }
 
-    if previous().exists() {
+    if previous().try_exists()? {
         fs::remove_dir_all(previous())?;
     }
     for (folder, ..) in FOLDERS {
         fs::create_dir_all(previous().join(folder))?;
     }
-    for item in items(stage)?.iter().filter(|item| is_wanted(item) && item.installed.exists()) {
-        copy(&item.installed, &previous().join(&item.name), item.mode)?;
+    for item in items(stage)?.into_iter().filter(is_wanted) {
+        if item.installed.try_exists()? {
+            copy(&item.installed, &previous().join(&item.name), item.mode)?;
+        }
     }
     document::write_text(&previous().join(SUCCESSOR), &successor)
 }
@@ -278,7 +280,7 @@ fn install(release: &Path, is_wanted: fn(&Item) -> bool) -> Result<()> {
 
 fn is_installed(release: &Path) -> Result<bool> {
     for item in items(release)? {
-        if !item.installed.exists()
+        if !item.installed.try_exists()?
             || fs::read(item.installed)? != fs::read(release.join(item.name))?
         {
             return Ok(false);
@@ -315,8 +317,22 @@ fn execute(command: &mut Command) -> Result<()> {
     // The command holds its ends of the pipe until they are replaced.
     command.stdout(Stdio::null()).stderr(Stdio::null());
 
-    BufReader::new(output).lines().map_while(Result::ok).for_each(note);
+    // A line that is not UTF-8 must not close the pipe, since SIGPIPE would end the step halfway.
+    for line in BufReader::new(output).split(b'\n').map_while(Result::ok) {
+        note(String::from_utf8_lossy(&line).trim_end_matches('\r'));
+    }
     let status = child.wait()?;
     ensure!(status.success(), "{command:?} has ended with {status}");
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_outlives_output_that_is_no_text() -> Result<()> {
+        // The pause lets a reader that gives up close the pipe.
+        execute(Command::new("sh").args(["-c", r"printf 'caf\351\n'; sleep 0.3; echo"]))
+    }
 }
