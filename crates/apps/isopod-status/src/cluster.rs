@@ -7,9 +7,10 @@ use anyhow::{Context, Result, ensure};
 use isopod_app_cluster::{Address, BlockedIngress, Overview, WorkloadVerdict};
 use isopod_client::api::apps::Application;
 use isopod_command::Parsed;
-use isopod_diagnosis::{Cause, Problem};
+use isopod_diagnosis::{Cause, Certificate, Problem};
 use isopod_yaml::lenient::{items, text};
-use serde_json::json;
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::parts::{ask, ask_json, ask_within, daemon};
 use crate::processes::Process;
@@ -22,6 +23,13 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for judging the applications, each of whose sites may take 8 s to fail.
 const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(30);
 const PROBLEM_CHARACTERS_MAX: usize = 200;
+
+/// The pods that are ready, and all that should be.
+#[derive(Serialize)]
+struct PodCount {
+    ready: usize,
+    total: usize,
+}
 
 fn default_directory() -> PathBuf {
     let own = isopod_base::user_places::data_directory()
@@ -123,17 +131,7 @@ fn with_firewall(mut report: Report, all: &[Process]) -> Report {
 
 /// Reports what every server sees alike.
 pub(crate) fn report(all: &[Process]) -> Report {
-    let Some(server) = all.iter().find(|it| it.runs("server")) else {
-        let agent = daemon("cluster", &["agent"], all);
-        // The node of a server that was killed outlives it, and can do nothing without it.
-        let is_orphan = |process: &Process| {
-            process.flag("--pid-file").is_some_and(|file| file.ends_with("/server/agent.pid"))
-        };
-        if all.iter().any(|process| process.runs("agent") && !is_orphan(process)) {
-            return agent;
-        }
-        return crate::pods::unattended().unwrap_or_else(|| Report::stopped("cluster"));
-    };
+    let Some(server) = all.iter().find(|it| it.runs("server")) else { return node_report(all) };
     let flag = kubeconfig_flag(server);
     let mut status = match ask_json(&["cluster", "status", "-o", "json", &flag]) {
         Ok(status) => status,
@@ -147,51 +145,22 @@ pub(crate) fn report(all: &[Process]) -> Report {
         }
     };
 
-    let own = items(&status["problems"]).iter().map(|problem| {
-        let line = text(problem);
-        // The fault of replicated volumes stays the same one while their standby catches up.
-        let key = line.split_once(" have one copy").map_or(line, |(volumes, _)| volumes);
-        Fault::new(key, line.to_owned())
-    });
-    let mut faults = Vec::from_iter(own);
-    let survey = ask(&["kube-report", "--brief", &flag])
-        .and_then(|json| Ok(serde_json::from_str::<isopod_diagnosis::Report>(&json)?));
-    let survey = survey.and_then(|mut survey| {
-        let overview = in_time(Overview::read(&address(server)));
-        // The diagnosis is worth reporting even without the verdicts.
-        for verdict in overview.iter().flat_map(|it| &it.verdicts) {
-            apply_verdict(&mut survey.problems, verdict);
-        }
-        faults.extend(workload_faults(&survey, &advised_flag(&kubeconfig(server))));
+    let mut faults = Vec::from_iter(items(&status["problems"]).iter().map(own_fault));
+    let certificates = examine_workloads(server, &mut faults);
+    let pods = count_pods(&flag);
 
-        let Overview { records, jobs, gaps, .. } = overview?;
-        faults.extend(crate::jobs::missed_on_cluster(&jobs));
-        faults.extend(failed_releases(records));
-        ensure!(gaps.is_empty(), "{}", gaps.join("; "));
-        Ok(survey)
-    });
+    let summary = summarize(&status, &pods);
+    status["pods"] = json!(pods.ok());
+    let mut advice = Vec::from_iter(items(&status["advice"]).iter().map(|it| text(it).to_owned()));
+    if items(&status["servers"]).len() == 2 {
+        advice.push("two servers stop when either fails: isopod cluster add".to_owned());
+    }
 
-    let (ready, pods) = count_pods(&flag);
-    let nodes = items(&status["nodes"]);
-    let servers = items(&status["servers"]).len();
-    let summary = format!(
-        "{}, {} of {} ready, {ready} of {} ready",
-        count(servers, "server"),
-        nodes.iter().filter(|node| node["ready"] == true).count(),
-        count(nodes.len(), "node"),
-        count(pods, "pod"),
-    );
-    status["pods"] = json!({"ready": ready, "total": pods});
-
-    let advice = Vec::from_iter(items(&status["advice"]).iter().map(|it| text(it).to_owned()));
     let mut report = Report::running("cluster", summary, faults, status);
     report.notes.extend(advice);
     report.directories.push(data_directory(server));
-    if servers == 2 {
-        report.notes.push("two servers stop when either fails: isopod cluster add".to_owned());
-    }
-    match survey {
-        Ok(survey) => report.certificates = survey.certificates,
+    match certificates {
+        Ok(certificates) => report.certificates = certificates,
         Err(error) => {
             report.notes.push(format!("its workloads cannot be examined: {error}"));
             report.is_partial = true;
@@ -201,6 +170,58 @@ pub(crate) fn report(all: &[Process]) -> Report {
         }
     }
     report
+}
+
+/// Reports a machine on which no server runs.
+fn node_report(all: &[Process]) -> Report {
+    // The node of a server that was killed outlives it, and can do nothing without it.
+    let is_orphan = |process: &Process| {
+        process.flag("--pid-file").is_some_and(|file| file.ends_with("/server/agent.pid"))
+    };
+    if all.iter().any(|process| process.runs("agent") && !is_orphan(process)) {
+        return daemon("cluster", &["agent"], all);
+    }
+    crate::pods::unattended().unwrap_or_else(|| Report::stopped("cluster"))
+}
+
+/// Translates a problem of `cluster status`.
+fn own_fault(problem: &Value) -> Fault {
+    let line = text(problem);
+    // The fault of replicated volumes stays the same one while their standby catches up.
+    let key = line.split_once(" have one copy").map_or(line, |(volumes, _)| volumes);
+    Fault::new(key, line.to_owned())
+}
+
+/// Adds the faults of workloads, jobs and releases, and returns the certificates of Ingresses.
+/// The faults that were found before a failure stay.
+fn examine_workloads(server: &Process, faults: &mut Vec<Fault>) -> Result<Vec<Certificate>> {
+    let json = ask(&["kube-report", "--brief", &kubeconfig_flag(server)])?;
+    let mut survey: isopod_diagnosis::Report = serde_json::from_str(&json)?;
+
+    let overview = in_time(Overview::read(&address(server)));
+    // The diagnosis is worth reporting even without the verdicts.
+    for verdict in overview.iter().flat_map(|it| &it.verdicts) {
+        apply_verdict(&mut survey.problems, verdict);
+    }
+    faults.extend(workload_faults(&survey, &advised_flag(&kubeconfig(server))));
+
+    let Overview { records, jobs, gaps, .. } = overview?;
+    faults.extend(crate::jobs::missed_on_cluster(&jobs));
+    faults.extend(failed_releases(records));
+    ensure!(gaps.is_empty(), "{}", gaps.join("; "));
+    Ok(survey.certificates)
+}
+
+/// Returns the line about servers, nodes and pods. `status` is the output of `cluster status`.
+fn summarize(status: &Value, pods: &Result<PodCount>) -> String {
+    let servers = count(items(&status["servers"]).len(), "server");
+    let nodes = items(&status["nodes"]);
+    let ready_nodes = nodes.iter().filter(|node| node["ready"] == true).count();
+    let pods = match pods {
+        Ok(PodCount { ready, total }) => format!("{ready} of {} ready", count(*total, "pod")),
+        Err(error) => format!("its pods cannot be counted: {error}"),
+    };
+    format!("{servers}, {ready_nodes} of {} ready, {pods}", count(nodes.len(), "node"))
 }
 
 fn address(server: &Process) -> Address {
@@ -271,16 +292,32 @@ fn workload_faults(survey: &isopod_diagnosis::Report, flag: &str) -> Vec<Fault> 
     faults
 }
 
-/// Returns the number of ready pods, and of those that should be.
-fn count_pods(flag: &str) -> (usize, usize) {
+fn count_pods(flag: &str) -> Result<PodCount> {
     let active = "--field-selector=status.phase!=Succeeded,status.phase!=Failed";
     // The column READY shows the last report of a lost node, and only the condition is corrected.
     let format = r#"--output=jsonpath={range .items[*]}{.status.conditions[?(@.type=="Ready")].status},{.metadata.deletionTimestamp}{"\n"}{end}"#;
-    let lines = ask(&["kubectl", "get", "pods", "-A", format, active, flag]).unwrap_or_default();
+    let lines = ask(&["kubectl", "get", "pods", "-A", format, active, flag])?;
     let is_ready = |line: &str| {
         let (ready, deleted_at) = line.split_once(',')?;
         deleted_at.is_empty().then_some(ready == "True")
     };
     let pods = Vec::from_iter(lines.lines().filter_map(is_ready));
-    (pods.iter().filter(|is_ready| **is_ready).count(), pods.len())
+    Ok(PodCount { ready: pods.iter().filter(|is_ready| **is_ready).count(), total: pods.len() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pods_that_cannot_be_counted_are_not_zero() {
+        let status = json!({"servers": [{}], "nodes": [{"ready": true}, {"ready": false}]});
+        for (pods, expected) in [
+            (Ok(PodCount { ready: 2, total: 3 }), "2 of 3 pods ready"),
+            (Err(anyhow::anyhow!("no answer")), "its pods cannot be counted: no answer"),
+        ] {
+            let expected = format!("1 server, 1 of 2 nodes ready, {expected}");
+            assert_eq!(summarize(&status, &pods), expected);
+        }
+    }
 }
