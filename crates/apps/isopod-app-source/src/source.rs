@@ -163,7 +163,7 @@ impl Sources {
 
     /// Like [`Self::open`], for a project that was pushed.
     pub fn open_existing(&self, name: &str) -> Result<Option<Source>> {
-        self.has(name).then(|| self.open(name)).transpose()
+        self.has(name)?.then(|| self.open(name)).transpose()
     }
 
     fn create(&self, name: &str) -> Result<Source> {
@@ -179,8 +179,15 @@ impl Sources {
         Ok(self.0.join(name))
     }
 
-    fn has(&self, name: &str) -> bool {
-        self.home(name).is_ok_and(|home| home.join("state.json").exists())
+    /// Reports whether a project was pushed. An invalid name never was.
+    fn has(&self, name: &str) -> Result<bool> {
+        let Ok(home) = self.home(name) else { return Ok(false) };
+        // After `sudo -u`, the home directory may be another account's, and `up` must still work.
+        let absent = [ErrorKind::NotADirectory, ErrorKind::PermissionDenied];
+        match home.join("state.json").try_exists() {
+            Err(error) if absent.contains(&error.kind()) => Ok(false),
+            found => found.with_context(|| format!("examine {}", home.display())),
+        }
     }
 
     /// Returns the names of the projects that were pushed.
@@ -193,7 +200,8 @@ impl Sources {
         for entry in entries {
             names.extend(entry?.file_name().into_string());
         }
-        names.retain(|name| self.has(name));
+        // One project that cannot be examined must not hold up the pushes of all others.
+        names.retain(|name| self.has(name).unwrap_or(false));
         Ok(names)
     }
 
@@ -204,7 +212,7 @@ impl Sources {
 
     /// Returns the directory with the files of a project's last deployment, if they are here.
     pub fn files(&self, name: &str) -> Result<Option<PathBuf>> {
-        if !self.has(name) {
+        if !self.has(name)? {
             return Ok(None);
         }
         let home = self.home(name)?;
@@ -403,5 +411,16 @@ mod tests {
             b"one"
         );
         assert_ne!(copy.pushes().unwrap().time_s, 0);
+    }
+
+    #[test]
+    fn a_project_that_cannot_be_examined_is_not_absent() {
+        let root = tempfile::tempdir().unwrap();
+        let sources = Sources(root.path().to_owned());
+        // A link to itself fails as a broken disk does: neither as missing nor as forbidden.
+        std::os::unix::fs::symlink("shop", root.path().join("shop")).unwrap();
+
+        assert!(sources.open_existing("shop").is_err());
+        assert!(sources.open_existing("blog").unwrap().is_none());
     }
 }

@@ -140,16 +140,18 @@ pub(crate) fn manifest(directory: &Path) -> Result<Manifest> {
     Ok(manifest)
 }
 
+/// Returns the metadata of a path, without following a link, or `None` if there is nothing.
+fn examine(path: &Path) -> Result<Option<fs::Metadata>> {
+    let absent = [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory];
+    match path.symlink_metadata() {
+        Err(error) if absent.contains(&error.kind()) => Ok(None),
+        found => found.map(Some).with_context(|| format!("examine {}", path.display())),
+    }
+}
+
 /// Returns a text that is equal for equal files, or `None` if there is nothing at the path.
 fn describe(path: &Path) -> Result<Option<String>> {
-    let metadata = match path.symlink_metadata() {
-        Err(error)
-            if [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory].contains(&error.kind()) =>
-        {
-            return Ok(None);
-        }
-        found => found.with_context(|| format!("examine {}", path.display()))?,
-    };
+    let Some(metadata) = examine(path)? else { return Ok(None) };
     if metadata.is_symlink() {
         return Ok(Some(format!("link {:?}", fs::read_link(path)?)));
     }
@@ -223,7 +225,7 @@ fn find_obstacle(tree: &Path, path: &Path, doomed: &BTreeSet<PathBuf>) -> Result
     let mut walked = PathBuf::new();
     for name in path {
         walked.push(name);
-        let Ok(metadata) = tree.join(&walked).symlink_metadata() else { return Ok(None) };
+        let Some(metadata) = examine(&tree.join(&walked))? else { return Ok(None) };
         if !metadata.is_dir() {
             return Ok((!doomed.contains(&walked)).then_some(walked));
         }
