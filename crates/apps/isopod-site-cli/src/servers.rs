@@ -109,9 +109,10 @@ fn find_doubt(words: &[String], scope: Scope) -> Option<String> {
     let files = take_values(&mut operands, "--file", "-f");
     let directories = take_values(&mut operands, "--project-directory", "--project-directory");
     operands.retain(|word| FILE_NAMES.iter().any(|name| Path::new(word).join(name).is_file()));
-    let here = Path::new(".").canonicalize().unwrap_or_default();
-    let is_outside =
-        |path: &String| Path::new(path).canonicalize().is_ok_and(|it| !it.starts_with(&here));
+    // A path that does not exist is left to the command. Any other must be known to lie here.
+    let here = Path::new(".").canonicalize();
+    let is_here = |path: &Path| here.as_ref().is_ok_and(|here| path.starts_with(here));
+    let is_outside = |path: &String| Path::new(path).canonicalize().is_ok_and(|it| !is_here(&it));
     let outside = [files, directories, operands].into_iter().flatten().find(is_outside);
     outside.map(|path| format!("{path} lies outside it"))
 }
