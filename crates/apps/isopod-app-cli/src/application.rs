@@ -142,13 +142,8 @@ pub(super) async fn record_stop(session: &Session, name: &str, services: BTreeSe
 }
 
 /// Records that `down` has run. Drop the lock first.
-pub(super) async fn record_down(
-    session: &Session,
-    name: &str,
-    has_deleted_volumes: bool,
-) -> Result<()> {
+pub(super) async fn record_down(session: &Session, name: &str, has_deleted_volumes: bool) {
     record(session, name, "down", Operation::Down { has_deleted_volumes }).await;
-    Ok(())
 }
 
 /// Lets the engine run an operation, and prints its progress.

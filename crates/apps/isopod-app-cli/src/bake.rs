@@ -64,20 +64,6 @@ fn target(project: &Project, service: &Service, flags: &Parsed) -> Result<Target
     let is_on =
         |field: &str| service.at(&format!("build.{field}")).and_then(Node::as_bool) == Some(true);
 
-    let mut contexts = service.labels("build.additional_contexts");
-    for value in contexts.values_mut() {
-        if let Some(other) = value.strip_prefix("service:") {
-            *value = format!("target:{}", target_name(other));
-        }
-    }
-
-    let mut args = service.pairs("build.args");
-    args.extend(flags.list("build-arg").iter().filter_map(|argument| {
-        let inherited = || Some((argument.as_str(), project.environment.get(argument)?.as_str()));
-        let (name, value) = argument.split_once('=').or_else(inherited)?;
-        Some((name.to_owned(), value.to_owned()))
-    }));
-
     let mut image_labels = service.labels("build.labels");
     image_labels.insert(labels::PROJECT.to_owned(), project.name.clone());
     image_labels.insert(labels::SERVICE.to_owned(), service.name.clone());
@@ -90,30 +76,18 @@ fn target(project: &Project, service: &Service, flags: &Parsed) -> Result<Target
     let agents = service.labels("build.ssh").into_iter();
     let agents =
         agents.map(|(id, socket)| if socket.is_empty() { id } else { format!("{id}={socket}") });
-    let limits = service.at("build.ulimits").map(Node::entries).unwrap_or_default();
-    let ulimits = limits.iter().map(|(name, limit)| {
-        let number = |field| limit.get(field).and_then(Node::as_int).unwrap_or_default();
-        format!("{name}={}:{}", number("soft"), number("hard"))
-    });
     let hosts = words("extra_hosts");
     let hosts = hosts.iter().filter_map(|host| host.split_once(['=', ':']));
-    let attest = ["provenance", "sbom"].into_iter().filter_map(|kind| {
-        Some(match flags.get(kind).map(str::to_owned).or_else(|| text(kind))?.as_str() {
-            "true" => format!("type={kind}"),
-            "false" => format!("type={kind},disabled=true"),
-            options => format!("type={kind},{options}"),
-        })
-    });
     let insecure = is_on("privileged").then(|| "security.insecure".to_owned());
     let is_pushed = flags.on("push") && service.text("image").is_some();
 
     Ok(Target {
         context: text("context").unwrap_or_else(|| ".".to_owned()),
-        contexts,
+        contexts: contexts(service),
         dockerfile: text("dockerfile"),
         // Bake would interpolate these.
         dockerfile_inline: text("dockerfile_inline").map(|file| file.replace("${", "$${")),
-        args,
+        args: arguments(project, service, flags),
         labels: image_labels,
         tags: [vec![project.image_of(service)], words("tags")].concat(),
         cache_from: words("cache_from"),
@@ -127,12 +101,54 @@ fn target(project: &Project, service: &Service, flags: &Parsed) -> Result<Target
         no_cache_filter: words("no_cache_filter"),
         network: text("network"),
         shm_size: service.at("build.shm_size").and_then(Node::as_int).map(|size| size.to_string()),
-        ulimits: ulimits.collect(),
+        ulimits: ulimits(service),
         entitlements: words("entitlements").into_iter().chain(insecure).collect(),
         extra_hosts: hosts.map(|(name, address)| (name.to_owned(), address.to_owned())).collect(),
-        attest: attest.collect(),
+        attest: attestations(service, flags),
         output: [if is_pushed { "type=registry" } else { "type=docker" }],
     })
+}
+
+/// Returns the additional contexts, in which another service is a target.
+fn contexts(service: &Service) -> BTreeMap<String, String> {
+    let mut contexts = service.labels("build.additional_contexts");
+    for value in contexts.values_mut() {
+        if let Some(other) = value.strip_prefix("service:") {
+            *value = format!("target:{}", target_name(other));
+        }
+    }
+    contexts
+}
+
+/// Returns the build arguments. A `--build-arg` without a value takes the environment's, if any.
+fn arguments(project: &Project, service: &Service, flags: &Parsed) -> BTreeMap<String, String> {
+    let mut args = service.pairs("build.args");
+    args.extend(flags.list("build-arg").iter().filter_map(|argument| {
+        let inherited = || Some((argument.as_str(), project.environment.get(argument)?.as_str()));
+        let (name, value) = argument.split_once('=').or_else(inherited)?;
+        Some((name.to_owned(), value.to_owned()))
+    }));
+    args
+}
+
+fn ulimits(service: &Service) -> Vec<String> {
+    let spell = |(name, limit): &(String, Node)| {
+        let number = |field| limit.get(field).and_then(Node::as_int).unwrap_or_default();
+        format!("{name}={}:{}", number("soft"), number("hard"))
+    };
+    service.at("build.ulimits").map(Node::entries).unwrap_or_default().iter().map(spell).collect()
+}
+
+/// Returns the attestations. A flag wins over the service's field of the same name.
+fn attestations(service: &Service, flags: &Parsed) -> Vec<String> {
+    let spell = |kind: &str| {
+        Some(match flags.get(kind).or_else(|| service.text(&format!("build.{kind}")))? {
+            "true" => format!("type={kind}"),
+            "false" => format!("type={kind},disabled=true"),
+            options => format!("type={kind},{options}"),
+        })
+    };
+    ["provenance", "sbom"].into_iter().filter_map(spell).collect()
 }
 
 /// Names the source of each secret. No value is printed.

@@ -1,11 +1,12 @@
 //! `compose config` and `compose ls`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
 use isopod_compose::{Project, config_hash, find_variables, labels};
+use isopod_compose_executor::ProjectLookup;
 use isopod_docker_cli::args::{Flag, Parsed, boolean, text, typed};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::identity::{compose_tag, compose_version, compose_version_line};
@@ -97,19 +98,30 @@ fn version(flags: &Parsed) -> Result<i32> {
 }
 
 async fn config(session: &Session, flags: &Parsed) -> Result<i32> {
-    let mut lookup = lookup(flags, &flags.operands);
-    let lists_names = ["services", "volumes", "networks", "models", "profiles", "images"]
-        .iter()
-        .any(|flag| flags.on(flag));
-    // Only the services that are hashed need their environment files.
-    let hashed = flags.get("hash").filter(|names| *names != "*");
-    lookup
-        .operands
-        .extend(hashed.into_iter().flat_map(|names| names.split(',')).map(str::to_owned));
-    lookup.no_interpolate = flags.on("no-interpolate") || flags.on("variables");
-    lookup.skip.consistency = flags.on("no-consistency");
-    lookup.skip.env_files = flags.on("no-env-resolution") || lists_names;
-    lookup.skip.path_resolution = flags.on("no-path-resolution");
+    let project = load(session, flags).await?;
+    if flags.on("quiet") {
+        return Ok(0);
+    }
+
+    let text = match (listed_lines(&project, flags), flags.get("format").unwrap_or("yaml")) {
+        (Some(lines), _) => lines.iter().map(|line| format!("{line}\n")).collect(),
+        (None, format) if flags.on("variables") => {
+            variables(&project, Some(format).filter(|_| flags.given("format")))?
+        }
+        (None, "yaml") => project.to_yaml(),
+        (None, "json") => format!("{:#}\n", project.to_json()),
+        (None, other) => bail!("invalid --format {other:?}: expected yaml or json"),
+    };
+    match flags.get("output") {
+        Some(path) => std::fs::write(path, text).with_context(|| format!("write {path}"))?,
+        None => stdout().write_all(text.as_bytes()).context("write to standard output")?,
+    }
+    Ok(0)
+}
+
+/// Loads and validates the project, from its files or else from its containers.
+async fn load(session: &Session, flags: &Parsed) -> Result<Project> {
+    let lookup = config_lookup(flags);
     let (mut project, services) = match find(&lookup) {
         Ok(found) => found,
         Err(error) => {
@@ -128,59 +140,59 @@ async fn config(session: &Session, flags: &Parsed) -> Result<i32> {
     if flags.on("resolve-image-digests") {
         super::digests::pin_images(session, &mut project).await?;
     }
-    let project = &project;
     if !lookup.no_interpolate {
-        isopod_compose_executor::routes::check(project)?;
+        isopod_compose_executor::routes::check(&project)?;
     }
+    Ok(project)
+}
 
-    let all = project.services.values().chain(project.disabled.values());
-    let lines: Option<Vec<String>> = if flags.on("quiet") {
-        return Ok(0);
-    } else if flags.on("services") {
-        Some(project.services.keys().cloned().collect())
+/// Translates the flags that turn steps of loading off.
+fn config_lookup(flags: &Parsed) -> ProjectLookup {
+    let lists_names = ["services", "volumes", "networks", "models", "profiles", "images"]
+        .iter()
+        .any(|flag| flags.on(flag));
+
+    let mut lookup = lookup(flags, &flags.operands);
+    // Only the services that are hashed need their environment files.
+    if let Some(names) = flags.get("hash").filter(|names| *names != "*") {
+        lookup.operands.extend(names.split(',').map(str::to_owned));
+    }
+    lookup.no_interpolate = flags.on("no-interpolate") || flags.on("variables");
+    lookup.skip.consistency = flags.on("no-consistency");
+    lookup.skip.env_files = flags.on("no-env-resolution") || lists_names;
+    lookup.skip.path_resolution = flags.on("no-path-resolution");
+    lookup
+}
+
+/// Returns the list that a flag such as `--services` asks for in place of the project.
+fn listed_lines(project: &Project, flags: &Parsed) -> Option<Vec<String>> {
+    let lines = if flags.on("services") {
+        project.services.keys().cloned().collect()
     } else if flags.on("volumes") {
-        Some(project.volumes.keys().cloned().collect())
+        project.volumes.keys().cloned().collect()
     } else if flags.on("networks") {
-        Some(project.networks.keys().cloned().collect())
+        project.networks.keys().cloned().collect()
     } else if flags.on("models") {
-        Some(project.model_references().map(str::to_owned).collect())
+        project.model_references().map(str::to_owned).collect()
     } else if flags.on("images") {
         let images = project.services.values().flat_map(|service| {
             let own = project.image_of(service);
             let hooks = service.hook_images().filter(|image| *image != own).map(str::to_owned);
             [vec![own.clone()], hooks.collect()].concat()
         });
-        Some(images.collect())
+        images.collect()
     } else if flags.on("environment") {
-        let variables = project.environment.iter();
-        Some(variables.map(|(name, value)| format!("{name}={value}")).collect())
+        project.environment.iter().map(|(name, value)| format!("{name}={value}")).collect()
     } else if flags.on("profiles") {
-        let mut profiles: Vec<String> = all.flat_map(|service| service.words("profiles")).collect();
-        profiles.sort();
-        profiles.dedup();
-        Some(profiles)
-    } else if let Some(names) = flags.get("hash") {
-        let names: Vec<&str> = names.split(',').collect();
-        let services = project.services.values();
-        let services = services.filter(|s| names == ["*"] || names.contains(&s.name.as_str()));
-        Some(services.map(|s| format!("{} {}", s.name, config_hash(project, s))).collect())
+        let all = project.services.values().chain(project.disabled.values());
+        BTreeSet::from_iter(all.flat_map(|service| service.words("profiles"))).into_iter().collect()
     } else {
-        None
+        let names = Vec::from_iter(flags.get("hash")?.split(','));
+        let services = project.services.values();
+        let services = services.filter(|it| names == ["*"] || names.contains(&it.name.as_str()));
+        services.map(|it| format!("{} {}", it.name, config_hash(project, it))).collect()
     };
-    let text = match (lines, flags.get("format").unwrap_or("yaml")) {
-        (Some(lines), _) => lines.iter().map(|line| format!("{line}\n")).collect(),
-        (None, format) if flags.on("variables") => {
-            variables(project, Some(format).filter(|_| flags.given("format")))?
-        }
-        (None, "yaml") => project.to_yaml(),
-        (None, "json") => format!("{:#}\n", project.to_json()),
-        (None, other) => bail!("invalid --format {other:?}: expected yaml or json"),
-    };
-    match flags.get("output") {
-        Some(path) => std::fs::write(path, text).with_context(|| format!("write {path}"))?,
-        None => stdout().write_all(text.as_bytes()).context("write to standard output")?,
-    }
-    Ok(0)
+    Some(lines)
 }
 
 /// An entry of `config --variables --format json`.
@@ -253,32 +265,45 @@ impl VariableDocument<'_> {
     }
 }
 
+/// A row of `compose ls`.
+#[derive(Default)]
+struct Listed {
+    /// The number of containers in each state.
+    states: BTreeMap<String, usize>,
+    config_files: String,
+}
+
+impl Listed {
+    fn is_up(&self) -> bool {
+        ["running", "paused", "restarting"].iter().any(|state| self.states.contains_key(*state))
+    }
+
+    fn status(&self) -> String {
+        let counts = self.states.iter().map(|(state, count)| format!("{state}({count})"));
+        Vec::from_iter(counts).join(", ")
+    }
+}
+
 async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let mut filters = Filters::default();
     filters.add("label", labels::PROJECT);
-    let containers = session.client.containers().list(true, &filters).await?;
-    let mut projects: BTreeMap<String, (BTreeMap<String, usize>, String)> = BTreeMap::new();
-    for container in containers {
+    let mut projects = BTreeMap::<String, Listed>::new();
+    for container in session.client.containers().list(true, &filters).await? {
         let label = |name: &str| container.labels.get(name).cloned().unwrap_or_default();
-        let (states, files) = projects.entry(label(labels::PROJECT)).or_default();
-        *states.entry(container.state.clone()).or_default() += 1;
-        *files = label(labels::CONFIG_FILES);
+        let project = projects.entry(label(labels::PROJECT)).or_default();
+        *project.states.entry(container.state.clone()).or_default() += 1;
+        project.config_files = label(labels::CONFIG_FILES);
     }
-    projects.retain(|_, (states, _)| {
-        flags.on("all")
-            || ["running", "paused", "restarting"].iter().any(|state| states.contains_key(*state))
-    });
+
+    projects.retain(|_, project| flags.on("all") || project.is_up());
     for filter in flags.list("filter") {
         match filter.split_once('=') {
             Some(("name", text)) => projects.retain(|name, _| name.contains(text)),
             _ => bail!("invalid filter {filter:?}: expected name=TEXT"),
         }
     }
-    let rows = projects.iter().map(|(name, (states, files))| {
-        let states: Vec<String> =
-            states.iter().map(|(state, count)| format!("{state}({count})")).collect();
-        (name, states.join(", "), files)
-    });
+
+    let rows = projects.iter().map(|(name, it)| (name, it.status(), &it.config_files));
     let text = match flags.get("format").or(flags.get("output")) {
         _ if flags.on("quiet") => projects.keys().map(|name| format!("{name}\n")).collect(),
         Some("json") => {

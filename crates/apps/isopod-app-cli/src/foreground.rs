@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -27,6 +28,9 @@ use super::{lifecycle, logs, ps};
 const RESTART_POLL: Duration = Duration::from_millis(200);
 /// The timeout for the last lines of stopped containers to arrive.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
+/// The exit codes after SIGINT and SIGTERM, as a shell reports them.
+const INTERRUPTED: i32 = 130;
+const TERMINATED: i32 = 143;
 
 /// SIGINT and SIGTERM.
 pub(super) struct Interrupts(Signal, Signal);
@@ -40,8 +44,8 @@ impl Interrupts {
     /// Waits for a signal, and returns the exit code that stands for it.
     pub(super) async fn next(&mut self) -> i32 {
         tokio::select! {
-            _ = self.0.recv() => 130,
-            _ = self.1.recv() => 143,
+            _ = self.0.recv() => INTERRUPTED,
+            _ = self.1.recv() => TERMINATED,
         }
     }
 }
@@ -103,31 +107,11 @@ impl<'a> Foreground<'a> {
         watch: Option<(Watcher<'_>, &Images<'_>)>,
     ) -> Result<i32> {
         let mut interrupts = Interrupts::new()?;
-        let mut interrupted = false;
-        let mut execution = std::pin::pin!(executor.execute(plan));
-        let result = loop {
-            tokio::select! {
-                result = &mut execution => break result,
-                Some(name) = started.recv() => self.follow(Some(&name)).await?,
-                _ = interrupts.next() => {
-                    if std::mem::replace(&mut interrupted, true) {
-                        return Ok(130);
-                    }
-                    executor.cancel();
-                }
-            }
-        };
-        match result {
-            Ok(()) | Err(Error::Canceled) if interrupted => {
-                return self.stop(executor, &mut interrupts).await.map(|()| 130);
-            }
-            Err(error) => {
-                // The last lines of a failed job explain the error. The logs of others never end.
-                let _ = tokio::time::timeout(RESTART_POLL, self.drain()).await;
-                return Err(error.into());
-            }
-            Ok(()) => {}
+        let executed = self.execute(executor, plan, &mut started, &mut interrupts).await?;
+        if let ControlFlow::Break(code) = executed {
+            return Ok(code);
         }
+
         let table = ps::table(self.session, &self.project.name, self.named).await?;
         stderr().write_all(table.as_bytes()).context("write to standard error")?;
         self.follow(None).await?;
@@ -155,11 +139,49 @@ impl<'a> Foreground<'a> {
                 }
                 Some(name) = started.recv(), if watching => self.follow(Some(&name)).await?,
                 Err(error) = &mut watch => return Err(error.into()),
-                _ = interrupts.next() => break 130,
+                _ = interrupts.next() => break INTERRUPTED,
             }
         };
         self.stop(executor, &mut interrupts).await?;
         self.exit_code(code).await
+    }
+
+    /// Executes the plan, and follows each container from its start. Breaks with the exit code
+    /// if the user interrupts: the first signal stops the services, and the second leaves them.
+    async fn execute(
+        &mut self,
+        executor: &Executor<'_>,
+        plan: &Plan,
+        started: &mut UnboundedReceiver<String>,
+        interrupts: &mut Interrupts,
+    ) -> Result<ControlFlow<i32>> {
+        let mut interrupted = false;
+        let mut execution = std::pin::pin!(executor.execute(plan));
+        let result = loop {
+            tokio::select! {
+                result = &mut execution => break result,
+                Some(name) = started.recv() => self.follow(Some(&name)).await?,
+                _ = interrupts.next() => {
+                    if std::mem::replace(&mut interrupted, true) {
+                        return Ok(ControlFlow::Break(INTERRUPTED));
+                    }
+                    executor.cancel();
+                }
+            }
+        };
+
+        match result {
+            Ok(()) | Err(Error::Canceled) if interrupted => {
+                self.stop(executor, interrupts).await?;
+                Ok(ControlFlow::Break(INTERRUPTED))
+            }
+            Ok(()) => Ok(ControlFlow::Continue(())),
+            Err(error) => {
+                // The last lines of a failed job explain the error. The logs of others never end.
+                let _ = tokio::time::timeout(RESTART_POLL, self.drain()).await;
+                Err(error.into())
+            }
+        }
     }
 
     /// Prints the line by which programs that run `up` know that the containers have started.

@@ -1,11 +1,12 @@
 //! Images of services: pulled, pushed, listed.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
 use isopod_client::api::optional;
-use isopod_compose::ordered;
+use isopod_compose::{Service, ordered};
 use isopod_compose_executor::{Event, Labeled, Object, Reporter, Status, containers};
 use isopod_docker_cli::args::{Flag, Parsed, boolean, text};
 use isopod_docker_cli::commands::{Command, Operands};
@@ -72,14 +73,39 @@ pub(super) static IMAGES: Command = Command {
     ..Command::DEFAULT
 };
 
+/// The cases in which `compose pull` pulls an image.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Policy {
+    Always,
+    Missing,
+    Never,
+}
+
+impl Policy {
+    /// Returns the policy for one of a service's images, unless that of `--policy` applies.
+    fn of(service: &Service, image: &str, is_buildable: bool, flags: &Parsed) -> Option<Self> {
+        if is_buildable && flags.on("ignore-buildable") {
+            return Some(Self::Never);
+        }
+        match service.text("pull_policy").filter(|_| !flags.given("policy"))? {
+            "never" => Some(Self::Never),
+            "build" if is_buildable => Some(Self::Never),
+            // `latest` is pulled even under the policy `missing`, as in docker compose.
+            "missing" | "if_not_present" if !with_tag(image).ends_with(":latest") => {
+                Some(Self::Missing)
+            }
+            _ => None,
+        }
+    }
+}
+
 async fn pull(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let (project, services) = load_without_env(&session, &flags, &flags.operands).await?;
-    let missing = match flags.get("policy") {
-        Some("missing") => true,
-        None | Some("always") => false,
+    let default_policy = match flags.get("policy") {
+        Some("missing") => Policy::Missing,
+        None | Some("always") => Policy::Always,
         Some(other) => bail!("invalid --policy {other:?}: expected missing or always"),
     };
-    let mut pulled = std::collections::BTreeSet::new();
     let services = ordered(&project, &services, !flags.on("include-deps"));
     let mut console = Console::new(&flags);
     console.quiet |= flags.on("quiet");
@@ -88,28 +114,24 @@ async fn pull(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         console.report(Event::Watch(&format!("Image {image} Skipped No image to be pulled")));
     }
 
+    let mut pulled = BTreeSet::new();
     let mut to_build = Vec::new();
     let images = services.into_iter().flat_map(|service| {
         let images = service.text("image").into_iter().chain(service.hook_images());
         images.map(move |image| (service, image))
     });
     for (service, image) in images {
-        let buildable = project
+        let is_buildable = project
             .services
             .values()
             .any(|other| other.at("build").is_some() && project.image_of(other) == image);
-        let policy =
-            service.text("pull_policy").filter(|_| !flags.given("policy")).unwrap_or_default();
-        let skipped =
-            policy == "never" || (buildable && (policy == "build" || flags.on("ignore-buildable")));
-        // `latest` is pulled even under the policy `missing`, as in docker compose.
-        let only_missing = missing
-            || (matches!(policy, "missing" | "if_not_present")
-                && !with_tag(image).ends_with(":latest"));
-        if skipped || !pulled.insert(image) {
+        let policy = Policy::of(service, image, is_buildable, &flags).unwrap_or(default_policy);
+        if policy == Policy::Never || !pulled.insert(image) {
             continue;
         }
-        if only_missing && optional(session.client.images().inspect(image).await)?.is_some() {
+        if policy == Policy::Missing
+            && optional(session.client.images().inspect(image).await)?.is_some()
+        {
             let note = format!("Image {image} Skipped Image is already present locally");
             console.report(Event::Watch(&note));
             continue;
@@ -119,7 +141,7 @@ async fn pull(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         let platform = project.platform_of(service).unwrap_or_default();
         let result = pull_image(&session, &with_tag(image), platform, !console.quiet).await;
         match result.with_context(|| format!("service {}: pull {image}", service.name)) {
-            Err(error) if flags.on("ignore-pull-failures") || buildable => {
+            Err(error) if flags.on("ignore-pull-failures") || is_buildable => {
                 warn(isopod_base::chain(error.as_ref()));
                 to_build.extend(service.at("build").map(|_| service.name.as_str()));
             }
@@ -169,9 +191,10 @@ async fn images(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     all.retain(|container| {
         services.is_empty() || services.iter().any(|name| name == container.service())
     });
+
     let text = match flags.get("format").or(flags.get("output")) {
         _ if flags.on("quiet") => {
-            let ids: std::collections::BTreeSet<String> =
+            let ids: BTreeSet<String> =
                 all.iter().map(|container| short_id(&container.image_id)).collect();
             ids.iter().map(|id| format!("{id}\n")).collect()
         }

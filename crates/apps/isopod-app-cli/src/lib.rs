@@ -51,7 +51,7 @@ pub use project::rewrite;
 #[doc(hidden)]
 pub use shorthand::run_or_find_service;
 
-/// All of them.
+/// The commands of this crate.
 #[doc(hidden)]
 pub const COMMANDS: &[&Command] = &[
     &init::INIT,

@@ -271,8 +271,7 @@ async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         return cluster::run(isopod_app_cluster::down(&address, &flags)).await;
     }
 
-    let rmi = flags.get("rmi");
-    if let Some(other) = rmi.filter(|rmi| !matches!(*rmi, "all" | "local")) {
+    if let Some(other) = flags.get("rmi").filter(|rmi| !matches!(*rmi, "all" | "local")) {
         bail!("invalid --rmi {other:?}: expected all or local");
     }
 
@@ -289,42 +288,51 @@ async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         return cluster::run(found.deployed.remove(&found.services, flags.on("dry-run"))).await;
     }
 
+    down_on_engine(&session, &flags, &existing).await?;
+    Ok(0)
+}
+
+async fn down_on_engine(session: &Session, flags: &Parsed, existing: &Existing) -> Result<()> {
     let is_dry_run = flags.on("dry-run");
     let name = &existing.project.name;
-    let lock = if is_dry_run { None } else { application::lock(&session, name, "down").await? };
+    let lock = if is_dry_run { None } else { application::lock(session, name, "down").await? };
 
-    let console = Console::new(&flags);
-    let (project, services) = existing.adopt(&session).await?;
+    let console = Console::new(flags);
+    let (project, services) = existing.adopt(session).await?;
     let executor = Executor::new(&session.client, &project, &console);
     let plan =
-        plan_down(&executor, &services, flags.on("volumes"), removes_orphans(&project, &flags))
+        plan_down(&executor, &services, flags.on("volumes"), removes_orphans(&project, flags))
             .await?;
+    let rmi = flags.get("rmi");
     if plan.is_empty() && rmi.is_none() {
         warn(format!(
             "project {:?} has nothing to remove here; for another machine's cluster, use `down --cluster`",
             project.name
         ));
     }
-    apply(&session, &project, &flags, &plan).await?;
+
+    apply(session, &project, flags, &plan).await?;
     drop(lock);
     if is_dry_run {
-        return Ok(0);
+        return Ok(());
     }
-    application::record_down(&session, name, flags.on("volumes") && services.is_empty()).await?;
+    application::record_down(session, name, flags.on("volumes") && services.is_empty()).await;
 
     for service in ordered(&project, &services, true) {
         if rmi == Some("all") || (rmi == Some("local") && service.text("image").is_none()) {
-            let image = project.image_of(service);
-            match optional(session.client.images().remove(&image, false).await) {
-                Ok(None) => {}
-                Ok(Some(_)) => {
-                    console.report(Event::Status(Object::Image, &image, Status::Removed))
-                }
-                Err(error) => warn(format!("image {image}: {}", isopod_base::chain(&error))),
-            }
+            remove_image(session, &console, &project.image_of(service)).await;
         }
     }
-    Ok(0)
+    Ok(())
+}
+
+/// Removes an image for `--rmi`. Another project may still use it, so a failure is a warning.
+async fn remove_image(session: &Session, console: &Console, image: &str) {
+    match optional(session.client.images().remove(image, false).await) {
+        Ok(None) => {}
+        Ok(Some(_)) => console.report(Event::Status(Object::Image, image, Status::Removed)),
+        Err(error) => warn(format!("image {image}: {}", isopod_base::chain(&error))),
+    }
 }
 
 async fn wait(session: Rc<Session>, flags: Parsed) -> Result<i32> {
@@ -335,19 +343,21 @@ async fn wait(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     if all.is_empty() {
         bail!("no containers for project {:?}", project.name);
     }
+
     let mut failure = None;
     for container in all {
         let code = session.client.containers().wait(&container.id).await?.status_code;
         writeln!(stdout(), "{code}").context("write to standard output")?;
         failure = failure.or((code != 0).then(|| i32::try_from(code).unwrap_or(1)));
     }
+
     if flags.on("down-project") {
         let console = Console::new(&flags);
         let executor = console.executor(&session, &project, &flags)?;
         let lock = application::lock(&session, &project.name, "compose wait").await?;
         executor.execute(&plan_down(&executor, &[], false, true).await?).await?;
         drop(lock);
-        application::record_down(&session, &project.name, false).await?;
+        application::record_down(&session, &project.name, false).await;
     }
     Ok(failure.unwrap_or(0))
 }

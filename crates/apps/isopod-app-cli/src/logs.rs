@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail};
 use isopod_app_cluster::{LogRequest, print_logs};
 use isopod_base::times::Timestamp;
 use isopod_client::api::{LogOptions, OutputStream};
+use isopod_compose::Project;
 use isopod_compose_executor::{Labeled, containers, label_filter};
 use isopod_docker_cli::args::{Flag, Parsed, boolean, text, typed};
 use isopod_docker_cli::commands::{Command, Operands};
@@ -65,16 +66,18 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         until: timestamp_query(flags.get("until"), "until")?,
         tail: flags.get("tail").unwrap_or("all").to_owned(),
     };
-    if flags.on("history") && flags.int("index").is_some_and(|index| index > 0) {
+    let index = flags.int("index").filter(|index| *index > 0);
+    if flags.on("history") && index.is_some() {
         bail!("--history and --index cannot be combined: a replica's number is used again");
     }
+
     let (project, services) = match cluster::locate(&session, &flags, &flags.operands).await? {
         Location::Engine(project, services) => (project, services),
         Location::Cluster(found) => {
             cluster::refuse(&flags, &["until"])?;
             let request = LogRequest {
                 services: &found.services,
-                index: flags.int("index").filter(|index| *index > 0),
+                index,
                 options: &options,
                 has_history: flags.on("history"),
                 has_prefix: !flags.on("no-log-prefix"),
@@ -83,87 +86,132 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
     };
 
-    let index = flags.int("index").filter(|index| *index > 0);
-    // Without `--file`, the name stands for services that have no container yet too.
-    let is_by_name = project.files.is_empty()
-        || flags.get("project-name").is_some() && flags.list("file").is_empty();
-    let select = async || {
-        let mut all = containers(&session.client, &project.name).await?;
-        all.retain(|container| {
-            (is_by_name && services.is_empty() || is_selected(&project, &services, container))
-                && index.is_none_or(|index| i64::from(container.number()) == index)
-        });
-        anyhow::Ok(all)
-    };
-    let starts = match options.follow {
-        true => Starts::watch(&session, &project.name).await,
-        false => Starts::default(),
-    };
-    let all = select().await?;
-    let width = all.iter().map(|container| short_name(container).len()).max().unwrap_or(0);
-    if flags.on("history") {
-        print_stored(&session, &project.name, &services, &options, &flags).await?;
-    }
-    let show = |container: ContainerSummary, options: LogOptions| {
-        let (session, prefix) = (session.clone(), prefix(&container, width, &flags));
-        async move {
-            match print(&session, &container.id, &options, &prefix).await {
-                // The log driver cannot be read back.
-                Err(error) if answered(&error, 501) => {
-                    warn(format!("{}: {error}", container.name()))
-                }
-                Err(error) if answered(&error, 404) => {}
-                result => return result.map(|()| Some(container.id)),
-            }
-            Ok(None)
-        }
-    };
-    if !options.follow {
-        for container in all {
-            show(container, options.clone()).await?;
-        }
-        return Ok(0);
-    }
-
-    // The time at which each container's log ended, or `None` while it is being followed.
-    let mut ends: BTreeMap<String, Option<Timestamp>> =
-        all.iter().map(|container| (container.id.clone(), None)).collect();
-    let mut started: BTreeSet<String> =
-        all.iter().filter(|it| it.state != "created").map(|it| it.id.clone()).collect();
-    let mut tasks = JoinSet::new();
-    for container in all {
-        tasks.spawn_local(show(container, options.clone()));
-    }
-    while !tasks.is_empty() {
-        if let Ok(Some(ended)) = tokio::time::timeout(NEW_CONTAINER_POLL, tasks.join_next()).await {
-            ends.extend(ended.context("follow a log")??.map(|id| (id, Some(Timestamp::now()))));
-        }
-        if !options.until.is_empty() {
-            continue;
-        }
-        if tasks.is_empty() {
-            tokio::time::sleep(RETURN_GRACE).await;
-        }
-        for container in select().await? {
-            let is_first_run = container.state != "created" && started.insert(container.id.clone());
-            if ends.get(&container.id) == Some(&None) {
-                continue;
-            }
-            // A run may begin and end between two polls.
-            let has_run = starts.take(&container.id) || is_first_run;
-            if !has_run && !matches!(container.state.as_str(), "running" | "restarting") {
-                continue;
-            }
-
-            let end = ends.insert(container.id.clone(), None).flatten();
-            let since = end.map(unix_time).unwrap_or_default();
-            tasks.spawn_local(show(
-                container,
-                LogOptions { since, tail: String::new(), ..options.clone() },
-            ));
-        }
-    }
+    let selected = Selected { session, flags, project, services, index };
+    selected.print(&options).await?;
     Ok(0)
+}
+
+/// The containers on an engine whose logs the command line asks for.
+struct Selected {
+    session: Rc<Session>,
+    flags: Parsed,
+    project: Project,
+    services: Vec<String>,
+    /// The replica number of `--index`.
+    index: Option<i64>,
+}
+
+impl Selected {
+    async fn print(&self, options: &LogOptions) -> Result<()> {
+        let Self { session, flags, project, services, index: _ } = self;
+        // The events come first, so that no start falls between them and the list.
+        let starts = match options.follow {
+            true => Starts::watch(session, &project.name).await,
+            false => Starts::default(),
+        };
+        let all = self.containers().await?;
+        let width = all.iter().map(|container| short_name(container).len()).max().unwrap_or(0);
+
+        if flags.on("history") {
+            print_stored(session, &project.name, services, options, flags).await?;
+        }
+        if options.follow {
+            return self.follow(all, &starts, options, width).await;
+        }
+        for container in all {
+            let prefix = prefix(&container, width, flags);
+            show(session.clone(), container, options.clone(), prefix).await?;
+        }
+        Ok(())
+    }
+
+    async fn containers(&self) -> Result<Vec<ContainerSummary>> {
+        let Self { session, flags, project, services, index } = self;
+        // Without `--file`, the name stands for services that have no container yet too.
+        let is_by_name = project.files.is_empty()
+            || flags.get("project-name").is_some() && flags.list("file").is_empty();
+        let wants_all = is_by_name && services.is_empty();
+
+        let mut all = containers(&session.client, &project.name).await?;
+        all.retain(|container| wants_all || is_selected(project, services, container));
+        all.retain(|container| index.is_none_or(|index| i64::from(container.number()) == index));
+        Ok(all)
+    }
+
+    /// Follows the logs of `all`, and of the containers that start later, until none is left.
+    async fn follow(
+        &self,
+        all: Vec<ContainerSummary>,
+        starts: &Starts,
+        options: &LogOptions,
+        width: usize,
+    ) -> Result<()> {
+        let show = |container: ContainerSummary, options| {
+            let prefix = prefix(&container, width, &self.flags);
+            show(self.session.clone(), container, options, prefix)
+        };
+
+        // The time at which each container's log ended, or `None` while it is being followed.
+        let mut ends: BTreeMap<String, Option<Timestamp>> =
+            all.iter().map(|container| (container.id.clone(), None)).collect();
+        let mut started: BTreeSet<String> =
+            all.iter().filter(|it| it.state != "created").map(|it| it.id.clone()).collect();
+        let mut tasks = JoinSet::new();
+        for container in all {
+            tasks.spawn_local(show(container, options.clone()));
+        }
+
+        while !tasks.is_empty() {
+            if let Ok(Some(ended)) =
+                tokio::time::timeout(NEW_CONTAINER_POLL, tasks.join_next()).await
+            {
+                ends.extend(ended.context("follow a log")??.map(|id| (id, Some(Timestamp::now()))));
+            }
+            if !options.until.is_empty() {
+                continue;
+            }
+            if tasks.is_empty() {
+                tokio::time::sleep(RETURN_GRACE).await;
+            }
+
+            for container in self.containers().await? {
+                let is_first_run =
+                    container.state != "created" && started.insert(container.id.clone());
+                if ends.get(&container.id) == Some(&None) {
+                    continue;
+                }
+                // A run may begin and end between two polls.
+                let has_run = starts.take(&container.id) || is_first_run;
+                if !has_run && !matches!(container.state.as_str(), "running" | "restarting") {
+                    continue;
+                }
+
+                let end = ends.insert(container.id.clone(), None).flatten();
+                let since = end.map(unix_time).unwrap_or_default();
+                tasks.spawn_local(show(
+                    container,
+                    LogOptions { since, tail: String::new(), ..options.clone() },
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Prints a container's log. Returns its ID, unless it is gone or its log cannot be read.
+async fn show(
+    session: Rc<Session>,
+    container: ContainerSummary,
+    options: LogOptions,
+    prefix: String,
+) -> Result<Option<String>> {
+    match print(&session, &container.id, &options, &prefix).await {
+        // The log driver cannot be read back.
+        Err(error) if answered(&error, 501) => warn(format!("{}: {error}", container.name())),
+        Err(error) if answered(&error, 404) => {}
+        result => return result.map(|()| Some(container.id)),
+    }
+    Ok(None)
 }
 
 /// The containers of a project that the engine has reported as started.

@@ -63,15 +63,25 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     };
     let (to, operands) = take_release(&flags);
     let location = cluster::locate(&session, &flags, &operands).await?;
+    check_flags(&flags, to, &location)?;
+
+    match location {
+        Location::Engine(project, named) => on_engine(&session, &flags, &project, &named, to).await,
+        Location::Cluster(found) => on_cluster(&flags, &found, to).await,
+    }
+}
+
+/// Fails if the flags contradict the operands or the project's place.
+fn check_flags(flags: &Parsed, to: Option<u64>, location: &Location) -> Result<()> {
     let (Location::Engine(_, named) | Location::Cluster(ClusterProject { services: named, .. })) =
-        &location;
+        location;
     let is_alone = to.is_none() && named.is_empty() && !flags.on("dry-run");
     ensure!(
         is_alone || !flags.on("cancel"),
         "--cancel takes no release, no service and no --dry-run"
     );
 
-    data::check_rollback(&flags, named)?;
+    data::check_rollback(flags, named)?;
     if flags.on("passwords") {
         ensure!(
             to.is_some() && named.is_empty(),
@@ -82,50 +92,57 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             "--passwords is for a cluster: on an engine, --data returns them with the data"
         );
     }
+    Ok(())
+}
 
-    let (present, named) = match location {
-        Location::Engine(project, named) => (project, named),
-        Location::Cluster(found) => {
-            cluster::refuse(&flags, &["timeout"])?;
-            if flags.on("data") {
-                return cluster::run(data::roll_back_on_cluster(&found, &flags, to)).await;
-            }
-            if flags.on("cancel") {
-                return cluster::run(found.deployed.cancel()).await;
-            }
-            let Selection { services, is_dry_run, timeout } = found.selection(&flags);
-            let has_restored_data = flags.on("passwords");
-            let rollback = Rollback { number: to, services, is_dry_run, has_restored_data };
-            return cluster::run(found.deployed.roll_back(rollback, timeout)).await;
-        }
-    };
+async fn on_cluster(flags: &Parsed, found: &ClusterProject, to: Option<u64>) -> Result<i32> {
+    cluster::refuse(flags, &["timeout"])?;
+    if flags.on("data") {
+        return cluster::run(data::roll_back_on_cluster(found, flags, to)).await;
+    }
+    if flags.on("cancel") {
+        return cluster::run(found.deployed.cancel()).await;
+    }
 
-    let console = Console::new(&flags);
+    let Selection { services, is_dry_run, timeout } = found.selection(flags);
+    let has_restored_data = flags.on("passwords");
+    let rollback = Rollback { number: to, services, is_dry_run, has_restored_data };
+    cluster::run(found.deployed.roll_back(rollback, timeout)).await
+}
+
+async fn on_engine(
+    session: &Session,
+    flags: &Parsed,
+    present: &Project,
+    named: &[String],
+    to: Option<u64>,
+) -> Result<i32> {
+    let console = Console::new(flags);
     let name = &present.name;
-    if application::place(&session, name).await?.is_none() {
+    if application::place(session, name).await?.is_none() {
         let lacks = "this engine or socket keeps no history";
         let is_plain = to.is_none() && !flags.on("cancel") && !flags.on("data");
         ensure!(is_plain, "{lacks}: it can only undo the last `up`");
-        undo_last_up(&session, &flags, &present, &named).await?;
+        undo_last_up(session, flags, present, named).await?;
     } else if flags.on("cancel") {
-        application::operate(&session, &console, name, "rollback", Operation::Cancel).await?;
+        application::operate(session, &console, name, "rollback", Operation::Cancel).await?;
     } else {
-        let mut options = release::waiting_options(&flags);
-        options.services.clone_from(&named);
+        let mut options = release::waiting_options(flags);
+        options.services = named.to_vec();
         // As for `up`, a rollback on a server is checked unless the user says otherwise.
         options.wait |= flags.given("host") && !flags.given("wait");
-        let variables = secret_variables(&session, &present).await?;
+        let variables = secret_variables(session, present).await?;
         if flags.on("data") {
-            data::roll_back(&session, &flags, name, to, options, variables).await?;
+            data::roll_back(session, flags, name, to, options, variables).await?;
         } else {
             let is_dry_run = flags.on("dry-run");
             let operation = Operation::Rollback { to, options, variables, is_dry_run };
-            application::operate(&session, &console, name, "rollback", operation).await?;
+            application::operate(session, &console, name, "rollback", operation).await?;
         }
     }
 
     if !flags.on("dry-run") && !console.quiet {
-        let table = ps::table(&session, name, &named).await?;
+        let table = ps::table(session, name, named).await?;
         stdout().write_all(table.as_bytes()).context("write to standard output")?;
         if !flags.on("data") {
             warn(

@@ -25,7 +25,7 @@ use super::foreground::Foreground;
 use super::git::{self, Checkout};
 use super::lifecycle::{ORPHANS, TIMEOUT, WAITING};
 use super::project::{
-    DRY_RUN, DataRule, PROJECT, PROJECT_WITH_SHORT_FORMS, load, lookup, named, prepare,
+    DRY_RUN, DataRule, Loaded, PROJECT, PROJECT_WITH_SHORT_FORMS, load, lookup, named, prepare,
     removes_orphans,
 };
 use super::release::Draft;
@@ -277,10 +277,13 @@ pub(super) fn is_attached(flags: &Parsed) -> bool {
         "no-attach",
         "watch",
     ];
-    ATTACHING.iter().any(|flag| flags.given(flag) && !flags.off(flag))
-        || (flags.off("detach") || flags.off("wait")) && !flags.on("detach") && !flags.on("wait")
+    let asks_to_attach = ATTACHING.iter().any(|flag| flags.given(flag) && !flags.off(flag));
+    let asks_to_detach = flags.on("detach") || flags.on("wait");
+    let declines_to_detach = flags.off("detach") || flags.off("wait");
+    asks_to_attach || (declines_to_detach && !asks_to_detach)
 }
 
+/// Loads the project, and brings it up where it belongs.
 async fn run(
     session: Rc<Session>,
     flags: Parsed,
@@ -296,10 +299,10 @@ async fn run(
     }
 
     // On a cluster the project may need variables that this engine lacks, so its name decides.
-    let no_start = mode == Mode::Create;
+    let is_create = mode == Mode::Create;
     if let Some(name) = name.filter(|_| read.is_ok() || !flags.off("cluster")) {
         let followed =
-            cluster::follow_up(&session, &flags, &named(name), no_start, &provenance).await;
+            cluster::follow_up(&session, &flags, &named(name), is_create, &provenance).await;
         match followed {
             Ok(Some(request)) => return cluster::run(isopod_app_cluster::deploy(&request)).await,
             // A fault of the files is the better message.
@@ -308,35 +311,37 @@ async fn run(
         }
     }
 
-    if flags.on("existing")
-        && let Ok(read) = &read
-    {
+    let read = read?;
+    if flags.on("existing") {
         application::check_deployed(&session, &read.found.project.name).await?;
     }
 
     let rule = if mode == Mode::Release { DataRule::Application } else { DataRule::Checkout };
-    let loaded = prepare(&session, &flags, read?, checkout, rule).await?;
+    let loaded = prepare(&session, &flags, read, checkout, rule).await?;
+    run_on_engine(session, flags, mode, &loaded, checkout, provenance).await
+}
+
+/// Checks a project, provides its images, and changes its containers or lets the engine do that.
+async fn run_on_engine(
+    session: Rc<Session>,
+    flags: Parsed,
+    mode: Mode,
+    loaded: &Loaded,
+    checkout: Option<&Path>,
+    provenance: Provenance,
+) -> Result<i32> {
     let project = &loaded.project;
-    let options = UpOptions {
-        services: loaded.services.clone(),
-        scale: scale(project, flags.list("scale"))?,
-        force_recreate: flags.on("force-recreate") || flags.on("renew-anon-volumes"),
-        no_recreate: flags.on("no-recreate"),
-        remove_orphans: removes_orphans(project, &flags),
-        no_deps: flags.on("no-deps"),
-        no_start: no_start || flags.on("no-start"),
-        wait: flags.on("wait") && !flags.on("no-start"),
-        prepare: false,
-    };
+    let options = up_options(loaded, &flags, mode)?;
     let (sender, started) = tokio::sync::mpsc::unbounded_channel();
     let console = Console { started: Some(sender), ..Console::new(&flags) };
     let mut executor = console.executor(&session, project, &flags)?;
+
     let is_attached = !options.no_start && !flags.on("detach") && !options.wait;
     let place = application::place(&session, &project.name).await?;
     let is_owned = place.is_some();
     let commit = (mode == Mode::Release).then(|| provenance.commit(&project.directory)).flatten();
     let draft = is_owned
-        .then(|| Draft::new(&session, &loaded, commit.as_ref(), &executor, &options, &flags));
+        .then(|| Draft::new(&session, loaded, commit.as_ref(), &executor, &options, &flags));
     let is_release = mode == Mode::Release && !options.no_start;
 
     // Everything that can be checked is, before the first build.
@@ -356,7 +361,7 @@ async fn run(
         flags.on("watch").then(|| Watcher::new(project, &options.services)).transpose()?;
 
     let mut services = to_run(project, &options);
-    if !no_start {
+    if mode != Mode::Create {
         https::prepare_project(&session, project, &services, &flags).await?;
     }
     let images = if is_release && is_owned {
@@ -396,20 +401,46 @@ async fn run(
             let plan = make_plan(&executor).await?;
             let executed = executor.execute(&plan).await;
             drop(lock);
-            draft.record().await?;
+            // A plan that has failed halfway has changed containers too.
+            let recorded = draft.record().await;
             executed?;
+            recorded?;
         }
         None => executor.execute(&make_plan(&executor).await?).await?,
     }
 
-    if !options.no_start && !console.quiet {
-        let table = ps::table(&session, &project.name, &options.services).await?;
-        stdout().write_all(table.as_bytes()).context("write to standard output")?;
-    }
     if !options.no_start {
-        https::report(&session, project, console.quiet).await?;
+        report(&session, project, &options.services, &console).await?;
     }
     Ok(0)
+}
+
+fn up_options(loaded: &Loaded, flags: &Parsed, mode: Mode) -> Result<UpOptions> {
+    Ok(UpOptions {
+        services: loaded.services.clone(),
+        scale: scale(&loaded.project, flags.list("scale"))?,
+        force_recreate: flags.on("force-recreate") || flags.on("renew-anon-volumes"),
+        no_recreate: flags.on("no-recreate"),
+        remove_orphans: removes_orphans(&loaded.project, flags),
+        no_deps: flags.on("no-deps"),
+        no_start: mode == Mode::Create || flags.on("no-start"),
+        wait: flags.on("wait") && !flags.on("no-start"),
+        prepare: false,
+    })
+}
+
+/// Prints the services that run, and the project's URLs.
+async fn report(
+    session: &Session,
+    project: &Project,
+    services: &[String],
+    console: &Console,
+) -> Result<()> {
+    if !console.quiet {
+        let table = ps::table(session, &project.name, services).await?;
+        stdout().write_all(table.as_bytes()).context("write to standard output")?;
+    }
+    https::report(session, project, console.quiet).await
 }
 
 /// Plans the changes that this client makes.

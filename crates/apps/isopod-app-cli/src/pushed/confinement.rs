@@ -150,6 +150,20 @@ fn check_service(
         allow_only(attachment, &place("networks"), ATTACHMENT_FIELDS)?;
     }
 
+    check_mounts(project, service, data)?;
+
+    for field in ["labels", "build.labels", "deploy.labels"] {
+        refuse_prefixes(service, field, service.at(field), &RESERVED_LABELS)?;
+    }
+    let routes = entries(service.at("x-isopod.routes")).iter().map(|(_, route)| route);
+    for route in routes.chain(service.at("x-isopod")) {
+        refuse_prefixes(service, "x-isopod", Some(route), &RESERVED_ROUTE_KEYS)?;
+    }
+    service.at("build").map_or(Ok(()), |build| check_build(project, service, build, tree))
+}
+
+/// Allows only bind mounts of `data`, and read-only copies of the project's files.
+fn check_mounts(project: &Project, service: &Service, data: &[PathBuf]) -> Result<()> {
     let is_data = |mount: &Node| data.iter().any(|it| it == Path::new(text(mount, "source")));
     let mounts = || service.items("volumes").iter().filter(|mount| !is_data(mount));
 
@@ -177,15 +191,7 @@ fn check_service(
         let reason = "a limited key mounts only copies of files that the project has";
         return refuse_field(service, "volumes", mount, reason);
     }
-
-    for field in ["labels", "build.labels", "deploy.labels"] {
-        refuse_prefixes(service, field, service.at(field), &RESERVED_LABELS)?;
-    }
-    let routes = entries(service.at("x-isopod.routes")).iter().map(|(_, route)| route);
-    for route in routes.chain(service.at("x-isopod")) {
-        refuse_prefixes(service, "x-isopod", Some(route), &RESERVED_ROUTE_KEYS)?;
-    }
-    service.at("build").map_or(Ok(()), |build| check_build(project, service, build, tree))
+    Ok(())
 }
 
 /// Judges the fields that are harmless only with some values.
@@ -239,10 +245,9 @@ fn check_build(project: &Project, service: &Service, build: &Node, tree: &Path) 
 
     // The build would otherwise take the name of another application's image.
     let image = project.image_of(service);
-    if !image
-        .strip_prefix(&project.name)
-        .is_some_and(|it| it.is_empty() || it.starts_with(['-', ':']))
-    {
+    let suffix = image.strip_prefix(&project.name);
+    let is_own_image = suffix.is_some_and(|it| it.is_empty() || it.starts_with(['-', ':']));
+    if !is_own_image {
         let reason =
             format!("a limited key builds only images whose name starts with {}-", project.name);
         return refuse_field(service, "image", build, &reason);

@@ -13,16 +13,13 @@ use anyhow::{Context, Result, bail, ensure};
 use isopod_app_source::{
     AcceptedPush, Account, Deployment, Repository, Source, Sources, Version, check_name, git,
 };
-
 use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{stderr, stdout};
 use isopod_docker_cli::session::Session;
 
 use super::settings::{self, Settings, USUAL_BRANCHES};
-
 use super::{deploy, preview, previews, read_commit, share, warn_about_missing_objects};
-
 use crate::console::warn;
 
 /// The time for Git to move a branch after its hook has accepted the push.
@@ -85,16 +82,7 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
     let is_forced = is_forced()?;
     let updates = read_updates(std::io::stdin().lock())?;
-    let mut branches = Vec::new();
-    for update @ Update { reference, .. } in &updates {
-        match reference.strip_prefix("refs/heads/") {
-            Some(branch) => branches.push((branch, update)),
-            None => writeln!(stderr(), "{reference} is no branch, so it is only stored.")?,
-        }
-    }
-    // Git accepts all of a push or nothing, and a release cannot be taken back with it.
-    ensure!(branches.len() <= 1, "each branch is a release of its own: push one at a time");
-    let Some(&(branch, update)) = branches.first() else { return Ok(0) };
+    let Some((branch, update)) = only_branch(&updates)? else { return Ok(0) };
 
     let has_moved = previews::is_on_cluster(&session, name).await?;
     let is_on_cluster = has_moved || settings.is_on_cluster;
@@ -146,6 +134,21 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
     }
     outcome
+}
+
+/// Returns the one branch that a push changes, if any, with its name.
+fn only_branch(updates: &[Update]) -> Result<Option<(&str, &Update)>> {
+    let mut branches = Vec::new();
+    for update @ Update { reference, .. } in updates {
+        match reference.strip_prefix("refs/heads/") {
+            Some(branch) => branches.push((branch, update)),
+            None => writeln!(stderr(), "{reference} is no branch, so it is only stored.")?,
+        }
+    }
+
+    // Git accepts all of a push or nothing, and a release cannot be taken back with it.
+    ensure!(branches.len() <= 1, "each branch is a release of its own: push one at a time");
+    Ok(branches.pop())
 }
 
 /// Fails if a push to one of production's usual branches lacks commits of the other. A forgotten

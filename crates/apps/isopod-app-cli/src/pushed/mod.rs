@@ -20,6 +20,9 @@ use isopod_app_source::{Deployment, Source, Sources, Version};
 use isopod_client::api::apps::Application;
 use isopod_compose::FILE_NAMES;
 use isopod_compose_executor::{Error, ProjectLookup, find_project, find_project_on};
+use isopod_docker_cli::args::{Parsed, reparse, spell};
+use isopod_docker_cli::session::Session;
+use isopod_docker_cli::terminal::stdin_is_terminal;
 
 pub(super) use self::commit::{read_commit, warn_about_missing_objects};
 pub(super) use self::git::{INIT, RECEIVE};
@@ -28,9 +31,6 @@ pub(super) use self::keys::{ALLOW, KEYS, REVOKE, SHELL, is_limited};
 use super::console::warn;
 use super::project::lookup;
 use super::{cluster, releases, up};
-use isopod_docker_cli::args::{Parsed, reparse, spell};
-use isopod_docker_cli::session::Session;
-use isopod_docker_cli::terminal::stdin_is_terminal;
 
 /// The flags of `up` that describe the project, and so hold for a later release of its version too.
 const LASTING_FLAGS: [&str; 9] = [
@@ -52,32 +52,45 @@ pub(super) async fn up(session: &Rc<Session>, flags: &Parsed) -> Result<Option<i
     words.retain(|word| !word.starts_with("--project-name="));
 
     if flags.operands.first().is_some_and(|operand| operand == "-") {
-        ensure!(flags.operands.len() == 1, "an archive is deployed as a whole, so name no service");
-        ensure!(!stdin_is_terminal(), "`up -` reads a tar archive: pipe `tar -c .` to it");
-        for flag in ["dry-run", "project-directory"] {
-            ensure!(!flags.given(flag), "`up -` does not support --{flag}");
-        }
-        ensure!(!up::is_attached(flags), "`up -` does not stay attached to the services");
-
-        let version = Version::unpack(&Sources::own()?, std::io::stdin().lock())?;
-        let name =
-            flags.get("project-name").map_or_else(|| name_in(&version), |it| Ok(it.into()))?;
-        share(session, &name).await;
-        let source = Sources::own()?.open(&name)?;
-        let version = source.add(version)?;
-        let deployment = Deployment { version, words, preview: None, commit: None };
-        return deploy_and_share(session, source, &deployment).await.map(Some);
+        return deploy_archive(session, flags, words).await.map(Some);
     }
+    let was_pushed = tree_without_file(&lookup(flags, &flags.operands))?.is_some();
+    match flags.get("project-name").filter(|_| was_pushed) {
+        Some(name) => deploy_again(session, flags, name, words).await.map(Some),
+        None => Ok(None),
+    }
+}
 
-    let (Some(name), Some(_)) =
-        (flags.get("project-name"), tree_without_file(&lookup(flags, &flags.operands))?)
-    else {
-        return Ok(None);
-    };
+/// Deploys the tar archive on standard input. `words` are the flags, without the project's name.
+async fn deploy_archive(session: &Rc<Session>, flags: &Parsed, words: Vec<String>) -> Result<i32> {
+    ensure!(flags.operands.len() == 1, "an archive is deployed as a whole, so name no service");
+    ensure!(!stdin_is_terminal(), "`up -` reads a tar archive: pipe `tar -c .` to it");
+    for flag in ["dry-run", "project-directory"] {
+        ensure!(!flags.given(flag), "`up -` does not support --{flag}");
+    }
+    ensure!(!up::is_attached(flags), "`up -` does not stay attached to the services");
+
+    let version = Version::unpack(&Sources::own()?, std::io::stdin().lock())?;
+    let name = flags.get("project-name").map_or_else(|| name_in(&version), |it| Ok(it.into()))?;
+    share(session, &name).await;
+    let source = Sources::own()?.open(&name)?;
+    let version = source.add(version)?;
+    let deployment = Deployment { version, words, preview: None, commit: None };
+    deploy_and_share(session, source, &deployment).await
+}
+
+/// Deploys the pushed version that runs, or else the last one, with `words` added to its flags.
+async fn deploy_again(
+    session: &Rc<Session>,
+    flags: &Parsed,
+    name: &str,
+    words: Vec<String>,
+) -> Result<i32> {
     ensure!(
         flags.operands.is_empty() && !flags.on("dry-run") && !up::is_attached(flags),
         "without its files, {name} is deployed as a whole and in the background"
     );
+
     share(session, name).await;
     let source = Sources::own()?.open(name)?;
     let record = releases::find_record(session, name).await?.unwrap_or_default();
@@ -87,7 +100,7 @@ pub(super) async fn up(session: &Rc<Session>, flags: &Parsed) -> Result<Option<i
         .filter(|it| source.version(&it.version).exists())
         .with_context(|| format!("the release of {name} was not pushed here: push it again"))?;
     deployment.words.extend(words);
-    deploy_and_share(session, source, &deployment).await.map(Some)
+    deploy_and_share(session, source, &deployment).await
 }
 
 async fn deploy_and_share(
