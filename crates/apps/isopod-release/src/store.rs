@@ -114,12 +114,20 @@ impl Store {
             &Application { place, ..application.clone() },
         )?;
 
+        self.delete_unneeded(application);
+        Ok(())
+    }
+
+    /// Deletes the files that a record does not name. The next save tries again for those that
+    /// stay, and for a directory that cannot be listed.
+    fn delete_unneeded(&self, application: &Application) {
+        let kept = || application.releases.iter().filter(|release| release.is_kept);
         let mut needed = Vec::from_iter(kept().map(|release| self.model_path(release.number)));
         let services = kept().flat_map(|release| release.services.values());
         needed.extend(services.map(|service| self.source_path(&service.source_id)));
-        let directories = [MODELS, SOURCES].map(|name| self.directory.join(name).read_dir());
-        let entries = directories.into_iter().flatten().flatten().flatten();
-        let stale = entries.map(|entry| entry.path()).filter(|path| !needed.contains(path));
+
+        let listings = [MODELS, SOURCES].map(|name| list(&self.directory.join(name)));
+        let stale = listings.into_iter().flatten().flatten().filter(|path| !needed.contains(path));
         let task = application.transaction.is_none().then(|| self.directory.join(TASK_FILE));
         for path in stale.chain(task) {
             match std::fs::remove_file(&path) {
@@ -129,7 +137,6 @@ impl Store {
                 _ => {}
             }
         }
-        Ok(())
     }
 
     pub(crate) fn set_place(&self, place: Place) -> Result<()> {
@@ -141,8 +148,7 @@ impl Store {
     /// of a key.
     pub(crate) fn forget(&self) -> Result<()> {
         let _lock = self.lock()?;
-        let entries = self.directory.read_dir().map_err(FileError::at("list", &self.directory))?;
-        let mut paths = Vec::from_iter(entries.flatten().map(|entry| entry.path()));
+        let mut paths = list(&self.directory).map_err(FileError::at("list", &self.directory))?;
         paths.retain(|path| !path.ends_with(VARIABLES_FILE));
         // The record goes first, so that it never names a missing file.
         paths.sort_by_key(|path| !path.ends_with(RECORD_FILE));
@@ -256,6 +262,10 @@ impl Store {
         }
         Ok(files::replace(path, &bytes, 0o600)?)
     }
+}
+
+fn list(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
+    directory.read_dir()?.map(|entry| Ok(entry?.path())).collect()
 }
 
 fn read_versioned<T: DeserializeOwned>(path: &Path) -> Result<T> {

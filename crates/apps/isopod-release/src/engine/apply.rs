@@ -19,7 +19,6 @@ impl Engine<'_> {
     pub(crate) async fn apply(
         &self,
         goal: &Goal,
-
         guidance: &Guidance,
         is_canceled: &dyn Fn() -> bool,
     ) -> Result<()> {

@@ -52,6 +52,7 @@ impl Engine<'_> {
 
     /// systemd ends a user's processes some seconds after her last session, unless she lingers.
     async fn check_lingering(&self) -> Result<()> {
+        // This is only advice, so a machine whose cgroups cannot be read passes.
         let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
         if !cgroups.contains("/user.slice/") {
             return Ok(());
@@ -203,6 +204,7 @@ fn publications(service: &Service) -> impl Iterator<Item = Publication<'_>> {
 }
 
 impl Publication<'_> {
+    /// Reports whether it collides with another port of the host.
     fn meets(&self, address: Option<IpAddr>, port: u16, protocol: &str) -> bool {
         let shares_address = self.address.zip(address).is_none_or(|(own, other)| {
             own.is_ipv4() == other.is_ipv4()
@@ -211,13 +213,14 @@ impl Publication<'_> {
         shares_address && self.port == port && self.protocol == protocol
     }
 
+    /// Reports whether some program of this machine listens there.
     fn is_bound(&self) -> bool {
+        let address = self.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
         // A socket on [::] would also meet the IPv4 sockets, which the engine's does not.
-        let Some(address) = self.address.map_or(Some(Ipv4Addr::UNSPECIFIED.into()), |own| {
-            (own.is_ipv4() || !own.is_unspecified()).then_some(own)
-        }) else {
+        if address.is_ipv6() && address.is_unspecified() {
             return false;
-        };
+        }
+
         let failure = match self.protocol {
             "tcp" => TcpListener::bind((address, self.port)).err(),
             "udp" => UdpSocket::bind((address, self.port)).err(),
