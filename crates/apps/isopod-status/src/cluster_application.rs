@@ -33,6 +33,7 @@ impl ClusterApplication {
         let mut words = vec!["kubectl", "get", KINDS, "-A", "--output=json", selector.as_str()];
         words.extend(connection.iter().map(String::as_str));
 
+        // The name is only a guess, so a cluster that cannot be asked leaves the engine's answer.
         let objects = items(&ask_json(&words).ok()?["items"]).to_vec();
         (!objects.is_empty()).then_some(Self(objects))
     }

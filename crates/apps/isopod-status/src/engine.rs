@@ -67,6 +67,7 @@ async fn engine(client: &Client, info: &Value, evidence: &Evidence) -> Report {
     report
 }
 
+/// Reports this node's swarm. `info` is the field `Swarm` of `/info`.
 async fn swarm(client: &Client, info: &Value, program: &str) -> Report {
     match text(&info["LocalNodeState"]) {
         "" | "inactive" => return Report::stopped("swarm"),
@@ -83,6 +84,7 @@ async fn swarm(client: &Client, info: &Value, program: &str) -> Report {
         let summary = format!("worker at {}", text(&info["NodeAddr"]));
         return Report::running("swarm", summary, Vec::new(), json!({"role": "worker"}));
     }
+
     let services: Value = match client.get("/services?status=true").await {
         Ok(services) => services,
         Err(error) => {
@@ -97,14 +99,12 @@ async fn swarm(client: &Client, info: &Value, program: &str) -> Report {
         let line = format!("{name} has {running} of {desired} tasks: {program} service ps {name}");
         (running.as_u64() < desired.as_u64()).then(|| Fault::new(name, line))
     };
-    let (nodes, total) = (info["Nodes"].as_u64().unwrap_or(0) as usize, items(&services).len());
+    let faults = items(&services).iter().filter_map(shortfall).collect();
+
+    let nodes = info["Nodes"].as_u64().unwrap_or(0) as usize;
+    let total = items(&services).len();
     let summary = format!("manager, {}, {}", count(nodes, "node"), count(total, "service"));
     let details =
         json!({"role": "manager", "nodes": nodes, "managers": info["Managers"], "services": total});
-    Report::running(
-        "swarm",
-        summary,
-        items(&services).iter().filter_map(shortfall).collect(),
-        details,
-    )
+    Report::running("swarm", summary, faults, details)
 }

@@ -6,8 +6,10 @@ use std::io::Write;
 use anyhow::{Context, Result, bail, ensure};
 use isopod_cli_extension::engine::TLS_FLAGS;
 use isopod_client::Client;
+use isopod_client::api::apps::Application;
 use isopod_command::output::{print_json, sanitize, stderr, stdout};
 use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, text};
+use isopod_compose::jobs::Job;
 use isopod_diagnosis::{Cause, Report};
 use isopod_engine_diagnosis::{PROJECT_LABEL, Subject, examine};
 use serde_json::Value;
@@ -54,6 +56,7 @@ pub fn names_containers(words: &[OsString]) -> bool {
     );
     let is_help = |word: &OsString| word == "--help" || word == "-h";
     let Some(flags) = parsed.ok().filter(|_| !words.iter().any(is_help)) else { return false };
+
     // This machine's cluster is not the one that is meant beside another machine's engine.
     let is_remote = !flags.given("kubeconfig")
         && !flags.given("context")
@@ -61,21 +64,28 @@ pub fn names_containers(words: &[OsString]) -> bool {
     if is_remote || flags.operands.iter().any(|operand| is_url(operand)) {
         return true;
     }
+
     match flags.operands.first().map(|first| Subject::parse(first)) {
         _ if names_cluster(&flags) => false,
         Some(Subject::Name(name)) if name.contains('/') => false,
         // A bare word may also be a Kubernetes kind, as in `explain pods`.
         Some(subject @ Subject::Name(_)) if !flags.given("host") && cluster::has_kubeconfig() => {
-            // The engine's command reports flags that are wrong.
-            let Ok(connection) = Connection::from_flags(&flags) else { return true };
-            let list =
-                async { Ok(connection.client()?.get::<Vec<Value>>(engine::CONTAINERS).await?) };
-            let is_on_engine = block_on(list).map_or(connection.is_named, |all| {
-                !subject.select(&all).is_empty() || missing::find(&subject, &all).is_some()
-            });
-            is_on_engine || ClusterApplication::find(&flags, &flags.operands[0]).is_some()
+            is_on_engine(&flags, &subject)
+                || ClusterApplication::find(&flags, &flags.operands[0]).is_some()
         }
         _ => true,
+    }
+}
+
+/// Returns whether the engine has a subject. One that was named and does not answer counts too.
+fn is_on_engine(flags: &Parsed, subject: &Subject) -> bool {
+    // The engine's command reports flags that are wrong.
+    let Ok(connection) = Connection::from_flags(flags) else { return true };
+
+    let list = async { Ok(connection.client()?.get::<Vec<Value>>(engine::CONTAINERS).await?) };
+    match block_on(list) {
+        Ok(all) => !subject.select(&all).is_empty() || missing::find(subject, &all).is_some(),
+        Err(_) => connection.is_named,
     }
 }
 
@@ -95,18 +105,7 @@ async fn run(flags: &Parsed) -> Result<()> {
         let (name, report) = url::trace(flags, &connection, operand).await?;
         return if is_json { Ok(print_json(&report)?) } else { print(&name, &report) };
     }
-    let is_object =
-        |operand: &String| matches!(Subject::parse(operand), Subject::Name(it) if it.contains('/'));
-    ensure!(
-        !connection.is_named_remote()
-            || !flags.given("namespace") && !flags.operands.iter().any(is_object),
-        "an engine was named, and not a cluster: run isopod explain on that machine, or give \
-         --kubeconfig or --context in place of -H"
-    );
-    ensure!(
-        !names_cluster(flags),
-        "--context, --kubeconfig and --namespace apply only to a URL here"
-    );
+    check_no_cluster_is_meant(flags, &connection)?;
 
     let mut reports = Vec::new();
     if flags.operands.is_empty() {
@@ -125,6 +124,7 @@ async fn run(flags: &Parsed) -> Result<()> {
         };
         reports.push((operand.as_str(), report));
     }
+
     if is_json {
         let problems = reports.iter().flat_map(|(_, report)| &report.problems);
         return Ok(print_json(&Vec::from_iter(problems))?);
@@ -139,6 +139,23 @@ async fn run(flags: &Parsed) -> Result<()> {
             print_last_changes(client, &Subject::parse(name)).await?;
         }
     }
+    Ok(())
+}
+
+/// Fails if flags or operands name Kubernetes objects, which this command does not examine.
+fn check_no_cluster_is_meant(flags: &Parsed, connection: &Connection) -> Result<()> {
+    let is_object =
+        |operand: &String| matches!(Subject::parse(operand), Subject::Name(it) if it.contains('/'));
+    ensure!(
+        !connection.is_named_remote()
+            || !flags.given("namespace") && !flags.operands.iter().any(is_object),
+        "an engine was named, and not a cluster: run isopod explain on that machine, or give \
+         --kubeconfig or --context in place of -H"
+    );
+    ensure!(
+        !names_cluster(flags),
+        "--context, --kubeconfig and --namespace apply only to a URL here"
+    );
     Ok(())
 }
 
@@ -199,33 +216,45 @@ async fn examine_all_sides(client: &Client, subject: &Subject) -> Result<Option<
     let failed_backup = outlook::failed_backup(client, &info);
 
     for application in listing.records.iter().filter(|it| applications::is_deployed(it, &all)) {
-        let name = &application.name;
         let is_whole = match subject {
             Subject::All => true,
-            Subject::Compose(project, None) | Subject::Name(project) => project == name,
+            Subject::Compose(project, None) | Subject::Name(project) => {
+                *project == application.name
+            }
             Subject::Compose(..) | Subject::Container(_) => false,
         };
         if is_whole {
             let report = report.get_or_insert_default();
-            report.check("releases");
-            for flaw in applications::flaws(application, &all) {
-                report.add(flaw.cause.of(format!("compose/{name}")));
-            }
-            for job in jobs.iter().filter(|job| job.project == *name) {
-                let Some(problem) = &job.problem else { continue };
-                let advice =
-                    format!("`isopod jobs runs -p {name} {}` lists its runs.", job.service);
-                report
-                    .add(Cause::new(problem, advice).of(format!("compose/{name}/{}", job.service)));
-            }
-            if let Some(failure) = &failed_backup {
-                let advice =
-                    "Correct the cause, and run the backup again. Keep the earlier backups.";
-                report.add(Cause::new(failure, advice).of("backup"));
-            }
+            add_application(report, application, &all, &jobs, failed_backup.as_ref());
         }
     }
     Ok(report)
+}
+
+/// Adds the problems of an application as a whole: of its releases, its jobs and its backup.
+fn add_application(
+    report: &mut Report,
+    application: &Application,
+    all: &[Value],
+    jobs: &[Job],
+    failed_backup: Option<&String>,
+) {
+    let name = &application.name;
+    report.check("releases");
+    for flaw in applications::flaws(application, all) {
+        report.add(flaw.cause.of(format!("compose/{name}")));
+    }
+
+    for job in jobs.iter().filter(|job| job.project == *name) {
+        let Some(problem) = &job.problem else { continue };
+        let advice = format!("`isopod jobs runs -p {name} {}` lists its runs.", job.service);
+        report.add(Cause::new(problem, advice).of(format!("compose/{name}/{}", job.service)));
+    }
+
+    if let Some(failure) = failed_backup {
+        let advice = "Correct the cause, and run the backup again. Keep the earlier backups.";
+        report.add(Cause::new(failure, advice).of("backup"));
+    }
 }
 
 /// Examines the engine and the cluster, whichever of them is there. Those with problems come first.

@@ -44,7 +44,7 @@ pub struct Problem {
 pub struct Findings(Vec<Report>);
 
 impl Problem {
-    /// Creates one.
+    /// Creates a problem from its identity and its description.
     pub fn new(key: impl Into<String>, line: impl Into<String>) -> Self {
         Self { key: key.into(), line: line.into() }
     }
@@ -100,7 +100,7 @@ impl Findings {
         self.0.iter().any(|it| it.part == "backup" && it.state == State::Running)
     }
 
-    /// Notes them in a ledger, and returns the changes that have lasted for `hold_s`.
+    /// Notes the findings in a ledger, and returns the changes that have lasted for `hold_s`.
     pub fn due(&self, ledger: &mut Ledger, now_s: i64, hold_s: i64) -> Vec<Alert> {
         ledger.observe(&self.0, now_s, hold_s)
     }

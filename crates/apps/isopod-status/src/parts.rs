@@ -39,11 +39,14 @@ pub(crate) fn ask_within(words: &[&str], timeout: Duration) -> Result<String> {
     command.arg0("isopod");
     command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let (mut child, began) = (command.spawn()?, Instant::now());
+
+    // Threads empty the pipes, so that a long answer cannot block the child.
     let read = |mut pipe: Box<dyn Read + Send>| {
         std::thread::spawn(move || std::io::read_to_string(&mut pipe).unwrap_or_default())
     };
     let output = read(Box::new(child.stdout.take().context("no pipe")?));
     let errors = read(Box::new(child.stderr.take().context("no pipe")?));
+
     while child.try_wait()?.is_none() {
         if began.elapsed() > timeout {
             child.kill().and_then(|()| child.wait())?;
@@ -51,6 +54,7 @@ pub(crate) fn ask_within(words: &[&str], timeout: Duration) -> Result<String> {
         }
         std::thread::sleep(Duration::from_millis(5));
     }
+
     let [output, errors] = [output, errors].map(|thread| thread.join().unwrap_or_default());
     if output.is_empty() && !child.wait()?.success() {
         let line = errors.lines().next().unwrap_or_default();
@@ -97,6 +101,7 @@ fn offers(all: &[Process]) -> Report {
     report
 }
 
+/// Reports the container host OS. Returns `None` on any other system.
 fn host() -> Option<Report> {
     let release = std::fs::read_to_string("/etc/os-release").ok()?;
     release.lines().find(|line| line.replace('"', "") == "ID=isopod")?;
@@ -138,6 +143,7 @@ fn host_report(slots: Value) -> Report {
 }
 
 fn devbox() -> Report {
+    // The command fails in a build without devbox, which runs no such machine either.
     let table = ask(&["devbox", "global-status"]).unwrap_or_default();
     let machine = |line: &str| {
         let mut cells = line.split_whitespace();

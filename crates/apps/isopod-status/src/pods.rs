@@ -14,6 +14,7 @@ use crate::status::{Fault, Report, State, count};
 /// Reports the pods in the local engine, if there are any.
 pub(crate) fn unattended() -> Option<Report> {
     let mut pods = BTreeMap::<String, Vec<String>>::new();
+    // Without an engine that answers there are no pods to find, and the part `engine` says why.
     for container in block_on(running_containers()).ok()? {
         let label = |key: &str| container.labels.get(key).cloned().unwrap_or_default();
         let namespace = label("io.kubernetes.pod.namespace");

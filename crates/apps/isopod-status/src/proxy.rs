@@ -80,6 +80,7 @@ pub(crate) async fn failed_orders(client: &Client) -> Vec<(String, Fault)> {
 
 /// Returns the reason why the proxy does not serve a port that its routes need.
 pub(crate) async fn failure(client: &Client) -> Option<String> {
+    // `route_faults` reports a proxy that does not answer.
     status(client).await.ok()?.failure
 }
 

@@ -199,17 +199,8 @@ pub(crate) fn count(number: usize, noun: &str) -> String {
 fn run(flags: &Parsed, site: SiteProbe) -> Result<i32> {
     let is_json = wants_json(flags)?;
     let required = flags.list("require");
-    if let Some(name) = required.iter().find(|name| !PARTS.contains(&name.as_str())) {
-        bail!("invalid --require {name:?}: expected one of {}", PARTS.join(", "));
-    }
     let machine = Machine::from_flags(flags);
-    if let Machine::Remote(address) = &machine
-        && let Some(name) = required.iter().find(|name| !ENGINE_PARTS.contains(&name.as_str()))
-    {
-        bail!(
-            "the engine at {address} does not report the part {name}: run isopod status on that machine"
-        );
-    }
+    check_required(required, &machine)?;
 
     let is_check = flags.on("check") || !required.is_empty();
     if let Some(alerter) = alerts::Alerter::from_flags(flags, &machine)? {
@@ -247,6 +238,21 @@ fn run(flags: &Parsed, site: SiteProbe) -> Result<i32> {
         )?,
     }
     Ok(code)
+}
+
+/// Fails if `--require` names a part that this machine can never report.
+fn check_required(required: &[String], machine: &Machine) -> Result<()> {
+    if let Some(name) = required.iter().find(|name| !PARTS.contains(&name.as_str())) {
+        bail!("invalid --require {name:?}: expected one of {}", PARTS.join(", "));
+    }
+    if let Machine::Remote(address) = machine
+        && let Some(name) = required.iter().find(|name| !ENGINE_PARTS.contains(&name.as_str()))
+    {
+        bail!(
+            "the engine at {address} does not report the part {name}: run isopod status on that machine"
+        );
+    }
+    Ok(())
 }
 
 /// Returns whether there are applications, and no sign of a backup. The part `site` speaks for itself.

@@ -83,9 +83,8 @@ pub(crate) async fn trace(
         outcome,
         Outcome::Status(500..) | Outcome::Forbidden | Outcome::Slow(_) | Outcome::Broken(_)
     );
-    if let Some(entrance) =
-        route.entrance.as_ref().filter(|_| is_server_error && report.problems.is_empty())
-    {
+    let is_unexplained = is_server_error && report.problems.is_empty();
+    if let Some(entrance) = route.entrance.as_ref().filter(|_| is_unexplained) {
         let behind =
             isopod_engine_diagnosis::examine_behind(connection.client()?, entrance, sent_at)
                 .await?;
@@ -95,18 +94,25 @@ pub(crate) async fn trace(
         }
     }
 
-    match outcome.cause(&url, &route) {
+    judge_request(&mut report, &url, &route, &outcome, detail);
+    Ok((name, report))
+}
+
+/// Adds the last hop: the request itself, which `detail` describes.
+fn judge_request(report: &mut Report, url: &Url, route: &Route, outcome: &Outcome, detail: String) {
+    let name = url.without_query();
+    match outcome.cause(url, route) {
         // An earlier hop has given the reason.
         Some(_) if !report.problems.is_empty() => report.hop("request", HopState::Failed, detail),
-        Some(cause) if outcome.blames_firewall(&route) => {
+        Some(cause) if outcome.blames_firewall(route) => {
             _ = report.judge("firewall", detail, [cause.of(&name)])
         }
         cause => _ = report.judge("request", detail, cause.map(|cause| cause.of(&name))),
     }
+
     if !route.is_known {
         report.skip("the server behind it, which is no container or pod that isopod knows here");
     }
-    Ok((name, report))
 }
 
 /// Returns the hops in the engine or, if the request leads to no container, in the cluster.

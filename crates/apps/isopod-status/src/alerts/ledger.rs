@@ -157,28 +157,25 @@ fn is_blind(reports: &[Report], part: &str, has_had_engine: bool) -> bool {
     let is_out = |name: &str, states: &[State]| {
         reports.iter().any(|it| it.part == name && states.contains(&it.state))
     };
-    let is_absent = reports.iter().all(|report| report.part != part);
-    let down = [State::Unknown, State::Stopped];
+    let is_down = |name: &str| is_out(name, &[State::Unknown, State::Stopped]);
+    let is_unknown = |name: &str| is_out(name, &[State::Unknown]);
+    let is_partial = |name: &str| reports.iter().any(|it| it.part == name && it.is_partial);
+
     let is_unattended =
         reports.iter().any(|it| it.part == "cluster" && it.details.get("unattendedPods").is_some());
-    let is_partial = reports.iter().any(|it| it.part == "cluster" && it.is_partial);
-    let hides_objects = is_unattended || is_partial;
+    let hides_objects = is_unattended || is_partial("cluster");
+    // The proxy's certificates come through the engine.
+    let hides_proxy = has_had_engine && is_down("engine");
+
     match part {
-        "containers" | "projects" => {
-            is_out("engine", &down) || reports.iter().any(|it| it.part == part && it.is_partial)
-        }
-        "swarm" => is_out("engine", &down) || is_out(part, &[State::Unknown]),
-        "cluster" => is_out(part, &down) || hides_objects,
-        "certificates" => {
-            // The proxy's certificates come through the engine.
-            let hides_proxy = has_had_engine && is_out("engine", &down);
-            is_out(part, &down)
-                || is_out("cluster", &[State::Unknown])
-                || hides_objects
-                || hides_proxy
-        }
-        "store" => is_out(part, &down) || reports.iter().any(|it| it.part == part && it.is_partial),
-        _ => is_out(part, &down) || part == "disk" && is_absent,
+        "containers" | "projects" => is_down("engine") || is_partial(part),
+        "swarm" => is_down("engine") || is_unknown(part),
+        "cluster" => is_down(part) || hides_objects,
+        "certificates" => is_down(part) || is_unknown("cluster") || hides_objects || hides_proxy,
+        "store" => is_down(part) || is_partial(part),
+        // Only the disks of running parts are reported.
+        "disk" => is_down(part) || reports.iter().all(|report| report.part != part),
+        _ => is_down(part),
     }
 }
 
