@@ -11,7 +11,8 @@ use crate::check_name;
 use crate::keys::{self, AuthorizedKeys, PublicKey};
 use crate::repository::{Repository, Settings};
 
-/// Those ways, apart from the repository's commits, which the next push brings.
+/// An account's limited keys for one application, and the settings of its repository. The
+/// commits are left out, since the next push brings them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Access {
@@ -21,7 +22,7 @@ pub struct Access {
 }
 
 impl Access {
-    /// Returns the applications for which an account may have any.
+    /// Returns the applications for which an account may have keys or a repository.
     pub fn applications(account: &Account) -> Result<BTreeSet<String>> {
         let keys = AuthorizedKeys::read(account)?.limited();
         let mut names = BTreeSet::from_iter(keys.into_iter().flat_map(|key| key.applications));
@@ -35,14 +36,14 @@ impl Access {
         Ok(names)
     }
 
-    /// Returns the times of the files from which it is read.
+    /// Returns the modification times of the files that [`Self::read`] reads, where they are known.
     #[must_use]
     pub fn times(account: &Account, application: &str) -> [Option<SystemTime>; 2] {
         let files = [keys::FILE.to_owned(), format!("{application}.git/config")];
         files.map(|file| account.home.join(file).metadata().and_then(|it| it.modified()).ok())
     }
 
-    /// Reads it.
+    /// Reads an account's access to an application.
     pub fn read(account: &Account, application: &str) -> Result<Self> {
         let repository = Repository::find(account, application)?;
         Ok(Self {
@@ -51,8 +52,8 @@ impl Access {
         })
     }
 
-    /// Gives an account the difference between this and `wanted`. Afterwards, also after a failure,
-    /// this describes what it has got. No repository is deleted.
+    /// Changes an account's files from `self` to `wanted`, and deletes no repository. Afterwards
+    /// `self` describes the files, also after a failure.
     pub fn change_to(&mut self, wanted: &Self, account: &Account, application: &str) -> Result<()> {
         let mut refused = BTreeSet::new();
         AuthorizedKeys::edit(account, |file| {

@@ -7,18 +7,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Access, Account, Snapshot, Sources};
 
-/// That luggage.
+/// An application's keys, settings and pushed files, as a move sends them.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Bundle {
     snapshot: Snapshot,
     /// The files of the last deployment, in base64, unless they are too large.
     archive: Option<String>,
-    /// The things that stay behind.
+    /// Notes for the user about the things that stay behind.
     notes: Vec<String>,
 }
 
 impl Bundle {
-    /// Reads it, as root.
+    /// Collects an application's bundle from all accounts. The caller is root.
     pub fn export(application: &str) -> Result<Self> {
         let mut bundle = Self::default();
         let accounts = Account::all()?;
@@ -53,8 +53,8 @@ impl Bundle {
         Ok(bundle)
     }
 
-    /// Installs it, as root, and returns notes for the user. `user` stands in for an account that this
-    /// machine lacks.
+    /// Installs the bundle, and returns notes for the user. `user` stands in for an account that
+    /// this machine lacks. The caller is root.
     pub fn import(self, application: &str, user: &str) -> Result<Vec<String>> {
         let Self { snapshot, archive, mut notes } = self;
         let accounts = Account::all()?;

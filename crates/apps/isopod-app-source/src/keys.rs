@@ -105,7 +105,7 @@ impl LimitedKey {
 }
 
 impl AuthorizedKeys {
-    /// Reads them. A missing file has none.
+    /// Reads an account's `authorized_keys`. A missing file counts as empty.
     pub fn read(account: &Account) -> Result<Self> {
         let text = read_text(&path(account))?.unwrap_or_default();
         Ok(Self(text.lines().map(String::from).collect()))
@@ -130,7 +130,7 @@ impl AuthorizedKeys {
         Ok(result)
     }
 
-    /// Returns the limited ones.
+    /// Returns the limited keys.
     #[must_use]
     pub fn limited(&self) -> Vec<LimitedKey> {
         self.0.iter().filter_map(|line| LimitedKey::parse(line)).collect()

@@ -24,7 +24,7 @@ pub struct Repository {
 }
 
 impl Repository {
-    /// Returns it, if it has isopod's hook.
+    /// Returns an application's repository, if that exists and has isopod's hook.
     pub(crate) fn find(account: &Account, name: &str) -> Result<Option<Self>> {
         let repository = Self::at(account, name);
         let hook = read_text(&repository.path.join(HOOK))?;
@@ -35,7 +35,7 @@ impl Repository {
         Self { path: account.home.join(format!("{name}.git")), account: account.clone() }
     }
 
-    /// Creates it with its hook, unless it is there.
+    /// Creates an application's repository with its hook, unless that exists.
     pub fn create(account: &Account, name: &str) -> Result<Self> {
         check_name(name)?;
         // Git tries `NAME` before `NAME.git`.

@@ -41,7 +41,7 @@ pub enum Kind {
 }
 
 impl Channel {
-    /// Checks it, and describes it without its secrets.
+    /// Checks the channel, and describes it without its secrets.
     pub fn describe(&self) -> Result<String> {
         let host = |format| Webhook::parse(&self.url, format).map(|webhook| webhook.authority());
         Ok(match &self.kind {

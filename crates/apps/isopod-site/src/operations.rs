@@ -1,7 +1,6 @@
 //! The server's side of the commands that read and change the record.
 
 use std::path::Path;
-
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -33,6 +32,7 @@ pub(crate) fn survey() -> Result<Survey> {
     Ok(Survey { record, manual_backups, remotes })
 }
 
+/// Reports whether the cluster serves the domains: this is a server, and its engine has no route.
 pub(crate) fn uses_ingress() -> Result<bool> {
     if Cluster::of_this_machine()?.is_none() {
         return Ok(false);
@@ -40,17 +40,10 @@ pub(crate) fn uses_ingress() -> Result<bool> {
     Ok(block_on(engine(true).proxy().status())?.routes.is_empty())
 }
 
+/// Tests and stores the settings of backups, unless they have changed since the revision `base`.
+/// Returns the failures that came after they were stored.
 pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<Vec<String>> {
-    // A timer has times of its own, which the ages in force were chosen for.
-    let timetable = backups.timetable()?;
-    if crate::agent::rival_note().is_none() {
-        let pause_hours = timetable
-            .map_or(DEFAULT_PAUSE_HOURS, |it| schedule::longest_pause_hours(&it, crate::now_s()));
-        // One missed run is not late yet, and another node's backup may be that of the last run.
-        for (key, hours) in [("max-age", 2 * pause_hours), ("max-node-age", pause_hours + 2)] {
-            backups.options.insert(key.to_owned(), format!("{hours}h").into());
-        }
-    }
+    derive_age_limits(&mut backups)?;
     if backups.verifies && Cluster::of_this_machine()?.is_some() {
         note(
             "warning: a cluster's trial has production's secrets, and reaches programs that listen on its node itself",
@@ -77,6 +70,21 @@ pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<
     let failures = launcher::await_agent().and_then(|()| await_servers(&revision));
     crate::agent::rival_note().into_iter().for_each(note);
     Ok(failures.unwrap_or_else(|error| vec![format!("{error:#}")]))
+}
+
+/// Sets the ages from which a backup counts as late, from the schedule.
+fn derive_age_limits(backups: &mut Backups) -> Result<()> {
+    // A timer has times of its own, which the ages in force were chosen for.
+    let timetable = backups.timetable()?;
+    if crate::agent::rival_note().is_none() {
+        let pause_hours = timetable
+            .map_or(DEFAULT_PAUSE_HOURS, |it| schedule::longest_pause_hours(&it, crate::now_s()));
+        // One missed run is not late yet, and another node's backup may be that of the last run.
+        for (key, hours) in [("max-age", 2 * pause_hours), ("max-node-age", pause_hours + 2)] {
+            backups.options.insert(key.to_owned(), format!("{hours}h").into());
+        }
+    }
+    Ok(())
 }
 
 /// Waits for the other servers' tests of a revision, and returns their failures.

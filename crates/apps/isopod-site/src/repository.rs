@@ -17,7 +17,7 @@ use crate::{CONFIG_DIRECTORY, backup_files, own_command, store};
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The things that a test asks of a repository.
+/// The access to a repository that a test requires.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub enum Need {
     /// It opens.
