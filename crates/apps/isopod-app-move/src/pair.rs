@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use isopod_base::files::sync_directory;
+use isopod_base::files::{FileError, sync_directory};
 use serde::{Deserialize, Serialize};
 
 use crate::mirror::{Mirror, Pass, ensure_room, used_bytes};
@@ -47,7 +47,7 @@ impl Pair {
         };
 
         create()?;
-        if !self.aside().exists() {
+        if !exists(&self.aside())? {
             rename(destination, &self.aside())?;
         }
         create()?;
@@ -56,8 +56,14 @@ impl Pair {
 
     /// Undoes [`Self::set_aside`], and deletes the copy.
     pub fn put_back(&self) -> Result<()> {
-        if !self.aside().exists() {
-            return Ok(());
+        match exists(&self.aside()) {
+            Ok(true) => {}
+            Ok(false) => return Ok(()),
+            // This disk may be why the move has failed, and must not keep it from ending.
+            Err(error) => {
+                tracing::warn!("a copy is left in place: {}", isopod_base::chain(&error));
+                return Ok(());
+            }
         }
         remove(&self.destination)?;
         rename(&self.aside(), &self.destination)
@@ -66,13 +72,13 @@ impl Pair {
     /// Puts the copy in the place of the source, whose content is renamed and not changed.
     fn take_back(&self) -> Result<()> {
         let staged = self.staged();
-        if !self.original().exists() {
-            if !staged.exists() {
+        if !exists(&self.original())? {
+            if !exists(&staged)? {
                 self.stage(&staged)?;
             }
             rename(&self.source, &self.original())?;
         }
-        if staged.exists() {
+        if exists(&staged)? {
             rename(&staged, &self.source)?;
         }
         Ok(())
@@ -92,7 +98,7 @@ impl Pair {
                 original.display()
             ),
             // The source is untouched, and a full disk must not keep the project down.
-            Err(error) if !original.exists() => {
+            Err(error) if !exists(&original)? => {
                 *verdict = Verdict::KeepOld;
                 format!("The writes to {name} cannot be brought back: {error:#}")
             }
@@ -104,17 +110,17 @@ impl Pair {
     pub fn drop_empty_aside(&self) -> Option<String> {
         let aside = self.aside();
         // Only an empty directory can be removed this way.
-        let stays = std::fs::remove_dir(&aside).is_err() && aside.exists();
+        let stays = std::fs::remove_dir(&aside).is_err() && !matches!(exists(&aside), Ok(false));
         stays.then(|| format!("The data that was in its place is in {}.", aside.display()))
     }
 
     /// Saves the copy from [`Self::put_back`], and returns its place.
     pub fn keep_copy(&self) -> Result<PathBuf> {
         let kept = self.beside(&self.destination, "failed-move");
-        if self.staged().exists() {
+        if exists(&self.staged())? {
             return Ok(self.staged());
         }
-        if !kept.exists() {
+        if !exists(&kept)? {
             rename(&self.destination, &kept)?;
         }
         Ok(kept)
@@ -165,11 +171,25 @@ pub fn check_space<'a>(copies: impl IntoIterator<Item = (&'a Path, u64)>) -> Res
     Ok(())
 }
 
+/// Like [`Path::exists`], but fails if the answer is unknown, as after `EIO` or `ESTALE`.
+pub(crate) fn exists(path: &Path) -> Result<bool, FileError> {
+    match path.metadata() {
+        Ok(_) => Ok(true),
+        Err(error) => match error.kind() {
+            ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::InvalidFilename => {
+                Ok(false)
+            }
+            _ => Err(FileError::at("read", path)(error)),
+        },
+    }
+}
+
 pub(crate) fn rename(from: &Path, to: &Path) -> Result<()> {
     std::fs::rename(from, to).with_context(|| format!("cannot rename {}", from.display()))?;
     Ok(sync_directory(&to.join(".."))?)
 }
 
+/// Deletes a directory with its content, if it exists.
 pub fn remove(directory: &Path) -> Result<()> {
     match std::fs::remove_dir_all(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -227,5 +247,17 @@ mod tests {
             let found = [&pair.source, &kept, &pair.destination].map(|it| read(it));
             assert_eq!(found, ["old", "new", "earlier"]);
         }
+    }
+
+    #[test]
+    fn a_source_that_may_be_renamed_does_not_count_as_untouched() {
+        let root = tempfile::tempdir().unwrap();
+        let pair = after_a_failed_start(root.path(), root.path());
+        // A link to itself cannot be read, even by root.
+        std::os::unix::fs::symlink(pair.original(), pair.original()).unwrap();
+
+        let mut verdict = Verdict::TakeBack;
+        assert!(pair.follow("data", &mut verdict).is_err());
+        assert_eq!(verdict, Verdict::TakeBack);
     }
 }

@@ -14,6 +14,7 @@ use super::pipe::{self, Reader};
 use super::record::{Transfer, Volume};
 use super::{Error, Result};
 use crate::mirror::{self, Pass, ensure_room, stream};
+use crate::pair::exists;
 
 /// The annotation of a volume whose class keeps it outside the usual directory.
 const NODE_PATH: &str = "isopod.io/node-path";
@@ -41,7 +42,7 @@ pub(super) async fn prepare(
         let directory = parent.join(name);
 
         let aside = directory.with_extension(format!("before-{id}"));
-        if directory.exists() && !aside.exists() {
+        if exists(&directory)? && !exists(&aside)? {
             if let Some(source) = source
                 && is_shared(source, &directory, id).await?
             {
@@ -49,7 +50,7 @@ pub(super) async fn prepare(
             }
             std::fs::rename(&directory, &aside).map_err(FileError::at("rename", &directory))?;
         }
-        if aside.exists() {
+        if exists(&aside)? {
             progress
                 .notes
                 .insert(format!("An older copy on {target} is now in {}.", aside.display()));
@@ -80,7 +81,7 @@ async fn create(directory: &Path, bytes: Option<u64>) -> Result<()> {
 async fn open(volume: &Volume) -> Result<PathBuf> {
     let directory = volume.directory.as_deref();
     let directory = directory.ok_or_else(|| Error::Refused("a volume has no directory".into()))?;
-    if directory.join(GIVEN).exists() {
+    if exists(&directory.join(GIVEN))? {
         let shown = directory.display();
         return Err(Error::Refused(format!("pods have used {shown}, so it is kept as it is")));
     }
@@ -90,9 +91,11 @@ async fn open(volume: &Volume) -> Result<PathBuf> {
 
 /// Marks the copies that exist as given to their claims.
 pub(super) fn mark_given(volumes: &[Volume]) -> Result<()> {
-    let directories = volumes.iter().filter_map(|volume| volume.directory.as_deref());
-    for directory in directories.filter(|it| it.exists() && !it.join(GIVEN).exists()) {
-        isopod_base::files::replace(&directory.join(GIVEN), b"", 0o600)?;
+    for directory in volumes.iter().filter_map(|volume| volume.directory.as_deref()) {
+        let mark = directory.join(GIVEN);
+        if exists(directory)? && !exists(&mark)? {
+            isopod_base::files::replace(&mark, b"", 0o600)?;
+        }
     }
     Ok(())
 }
@@ -141,7 +144,8 @@ pub(super) async fn restore(volumes: &[Volume]) -> Result<()> {
 /// Restores a path of a backup as `data`, after deleting everything else in its parent.
 pub(super) fn extract(backup: &str, path: &str, bytes: u64, data: &Path) -> Result<()> {
     let parent = data.parent().unwrap_or(data);
-    for entry in std::fs::read_dir(parent).map_err(FileError::at("list", parent))?.flatten() {
+    for entry in std::fs::read_dir(parent).map_err(FileError::at("list", parent))? {
+        let entry = entry.map_err(FileError::at("list", parent))?;
         if entry.file_name() != "lost+found" {
             let path = entry.path();
             std::fs::remove_dir_all(&path).map_err(FileError::at("remove", &path))?;
@@ -170,7 +174,13 @@ pub fn backup_command() -> Command {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("isopod").arg("backup").stdin(Stdio::null());
 
-    let text = std::fs::read_to_string(BACKUP_ENVIRONMENT).unwrap_or_default();
+    // Most repositories need no variables, and the command fails by itself for one that does.
+    let text = std::fs::read_to_string(BACKUP_ENVIRONMENT).unwrap_or_else(|error| {
+        if error.kind() != std::io::ErrorKind::NotFound {
+            tracing::warn!("cannot read {BACKUP_ENVIRONMENT}: {error}");
+        }
+        String::new()
+    });
     let lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
     for (name, value) in lines.filter_map(|line| line.split_once('=')) {
         let value = value.trim();
@@ -183,7 +193,11 @@ pub fn backup_command() -> Command {
 /// Deletes the directories that [`prepare`] has created, unless pods may have used them.
 pub(super) async fn discard(volumes: &[Volume]) -> Result<()> {
     for directory in volumes.iter().filter_map(|volume| volume.directory.as_deref()) {
-        if directory.join(GIVEN).exists() {
+        let may_be_given = exists(&directory.join(GIVEN)).unwrap_or_else(|error| {
+            tracing::warn!("a copy is left in place: {}", isopod_base::chain(&error));
+            true
+        });
+        if may_be_given {
             continue;
         }
         let path = directory.to_owned();
@@ -192,4 +206,29 @@ pub(super) async fn discard(volumes: &[Volume]) -> Result<()> {
             .map_err(FileError::at("remove", directory))?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_copy_whose_mark_cannot_be_read_is_kept() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = root.path().join("pvc-1");
+        std::fs::create_dir(&directory).unwrap();
+        // A link to itself cannot be read, even by root.
+        std::os::unix::fs::symlink(GIVEN, directory.join(GIVEN)).unwrap();
+        let volume = Volume {
+            object: Default::default(),
+            size_bytes: None,
+            backup: None,
+            backup_bytes: 0,
+            directory: Some(directory.clone()),
+        };
+
+        discard(std::slice::from_ref(&volume)).await.unwrap();
+        assert!(directory.exists());
+        assert!(open(&volume).await.is_err());
+    }
 }

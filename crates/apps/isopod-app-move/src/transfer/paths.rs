@@ -17,7 +17,7 @@ use tokio::task::spawn_blocking;
 
 use super::{Error, Transfer, copies, pipe};
 use crate::mirror::Pass;
-use crate::pair::{self, Pair};
+use crate::pair::{self, Pair, exists};
 
 const FENCE_TAINT: &str = "isopod.io/moving-data";
 const PROJECT_LABEL: &str = "isopod.io/project";
@@ -77,13 +77,15 @@ pub(super) async fn prepare(source: Option<&Client>, transfer: &mut Transfer) ->
     for Directory { path, copy, .. } in transfer.paths.iter_mut().flat_map(|it| &mut it.directories)
     {
         let refusal = || Error::Refused(format!("{} is no directory", path.display()));
-        ensure!(path.is_dir() || !path.exists(), refusal());
+        let is_here = exists(path)?;
+        ensure!(!is_here || path.is_dir(), refusal());
         if let Some(source) = source {
             if !pipe::exists(source, path).await? {
                 continue;
             }
+            // Only a directory has the entry `.`.
             ensure!(pipe::exists(source, &path.join(".")).await?, refusal());
-            if path.exists() && copies::is_shared(source, path, &transfer.id).await? {
+            if is_here && copies::is_shared(source, path, &transfer.id).await? {
                 transfer.progress.notes.insert(format!("Both nodes share {}.", path.display()));
                 continue;
             }
@@ -147,10 +149,10 @@ pub(super) fn mark_given(transfer: &Transfer) -> Result<Vec<String>> {
     let mut notes = Vec::new();
     for (_, pair) in copied(transfer) {
         let kept = beside(&pair.destination, "before", transfer);
-        if pair.drop_empty_aside().is_some() && !kept.exists() {
+        if pair.drop_empty_aside().is_some() && !exists(&kept)? {
             pair::rename(&pair.aside(), &kept)?;
         }
-        if kept.exists() {
+        if exists(&kept)? {
             notes.push(format!(
                 "An older copy on {} is now in {}.",
                 transfer.target,

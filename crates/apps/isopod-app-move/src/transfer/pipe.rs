@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::io::{self, BufWriter, Read, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -70,7 +70,7 @@ impl Source {
         }
 
         Some(match request.path {
-            EXISTS => decode(request.body).and_then(|path: PathBuf| encode(&path.exists())),
+            EXISTS => decode(request.body).and_then(|path: PathBuf| answer_exists(&path)),
             _ => match decode(request.body) {
                 Ok(read) => self.read(read).await,
                 Err(refusal) => Err(refusal),
@@ -98,6 +98,12 @@ impl Source {
             Err(_) => Ok(Bytes::new()),
         }
     }
+}
+
+/// The target copies no directory that is reported missing, so an error must not read as `false`.
+fn answer_exists(path: &Path) -> std::result::Result<Bytes, Refusal> {
+    let exists = crate::pair::exists(path);
+    encode(&exists.map_err(|error| refusal(500, format!("cannot {}", chain(&error))))?)
 }
 
 /// Starts the thread of a pass, and returns its output.
@@ -154,7 +160,7 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(source: &Client, session: &str, path: &std::path::Path, pass: Pass) -> Self {
+    pub(super) fn new(source: &Client, session: &str, path: &Path, pass: Pass) -> Self {
         Self {
             runtime: Handle::current(),
             source: source.clone(),
@@ -180,7 +186,7 @@ impl Read for Reader {
 }
 
 /// Reports whether a path exists on another server.
-pub(super) async fn exists(source: &Client, path: &std::path::Path) -> Result<bool> {
+pub(super) async fn exists(source: &Client, path: &Path) -> Result<bool> {
     let body = serde_json::to_vec(path).map_err(isopod_kube_client::Error::from)?;
     Ok(post(source, EXISTS, body).await? != b"false")
 }
@@ -189,4 +195,26 @@ async fn post(source: &Client, route: &str, body: Vec<u8>) -> Result<Vec<u8>> {
     let path = format!("{PREFIX}{route}");
     let response = source.request(Method::POST, &path, Default::default(), body.into()).await?;
     Ok(response.into_body().bytes().await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_path_is_not_reported_as_missing() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::write(root.path().join("file"), "").unwrap();
+        std::os::unix::fs::symlink("loop", root.path().join("loop")).unwrap();
+
+        for (name, expected) in [
+            ("file", Ok("true")),
+            ("file/.", Ok("false")),
+            ("missing", Ok("false")),
+            ("loop", Err(500)),
+        ] {
+            let answer = answer_exists(&root.path().join(name)).map_err(|refusal| refusal.code);
+            assert_eq!(answer, expected.map(Bytes::from), "{name}");
+        }
+    }
 }
