@@ -9,6 +9,8 @@ use isopod_base::times::Timestamp;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+/// The file that names the repository for `isopod backup`.
+pub(super) const SETTINGS: &str = "/etc/isopod/backup.yaml";
 /// The backups that are opened in search of a claim.
 const SEARCHED_MAX: usize = 200;
 
@@ -52,16 +54,17 @@ impl Backup {
 }
 
 impl Repository {
-    /// Lists the backups, or only the one whose ID begins with `prefix`. A machine without any
-    /// settings has none, if that `is_optional`.
-    pub(super) fn open(prefix: Option<&str>, is_optional: bool) -> Result<Self> {
-        let has_settings = Path::new("/etc/isopod/backup.yaml").exists();
+    /// Lists the backups, or only the one whose ID begins with `prefix`. If it `is_optional`, a
+    /// machine without the file `settings` has none.
+    pub(super) fn open(settings: &Path, prefix: Option<&str>, is_optional: bool) -> Result<Self> {
+        let shown = settings.display();
+        let has_settings = settings.try_exists().with_context(|| format!("cannot read {shown}"))?;
         let rows: Vec<BackupRow> = match has_settings {
             true => run(&["list"])?,
             false if is_optional => Vec::new(),
             false => bail!(
-                "this server has no /etc/isopod/backup.yaml; name the repository and its password \
-                 there, or pass --allow-empty to begin with empty volumes"
+                "this server has no {shown}; name the repository and its password there, or pass \
+                 --allow-empty to begin with empty volumes"
             ),
         };
 
@@ -164,4 +167,20 @@ fn run<T: DeserializeOwned>(words: &[&str]) -> Result<T> {
     let output = command.output().context("cannot run `isopod backup`")?;
     ensure!(output.status.success(), "cannot read the backups");
     serde_json::from_slice(&output.stdout).context("unexpected output of `isopod backup`")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_settings_do_not_mean_that_there_is_no_backup() {
+        let root = tempfile::tempdir().unwrap();
+        let settings = root.path().join("backup.yaml");
+        assert!(Repository::open(&settings, None, true).unwrap().backups.is_empty());
+
+        // A link to itself cannot be read, even by root.
+        std::os::unix::fs::symlink(&settings, &settings).unwrap();
+        assert!(Repository::open(&settings, None, true).is_err());
+    }
 }

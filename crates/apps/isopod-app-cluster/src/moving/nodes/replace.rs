@@ -16,7 +16,7 @@ use isopod_kube_types::core::{Node, NodeAddressType};
 use isopod_kube_types::lean::Pod;
 use isopod_kube_workload::extension::SINGLETON;
 
-use super::backups::{Backup, Repository};
+use super::backups::{Backup, Repository, SETTINGS};
 use super::{
     Last, Request, ask, await_successors, await_users, follow, last_transfer, movable_paths,
     other_rows, preflight, print_plan, report_volumes, say,
@@ -152,7 +152,7 @@ fn choose_backups(
         return Ok(chosen);
     }
 
-    let mut repository = Repository::open(choice.id, choice.allows_empty)?;
+    let mut repository = Repository::open(SETTINGS.as_ref(), choice.id, choice.allows_empty)?;
     let mut note =
         |kind: &str, name: String, backup: Option<&Backup>, is_user: &dyn Fn(&Pod) -> bool| {
             let Some(backup) = backup else {
