@@ -22,9 +22,14 @@ use super::volumes::{Deployed, claims_of};
 use super::{rollout, warn};
 use crate::{Address, UpRequest};
 
-/// Prints each path of its input that has files, until an empty line.
-const FIND_FILES: &str = "while read -r path && [ -n \"$path\" ]; do \
-    [ -z \"$(ls -A \"$path\" 2>/dev/null | head -n 1)\" ] || echo \"$path\"; done";
+/// Reads paths until an empty line, prints each that has files, and then prints `end`.
+///
+/// The complaint of `ls` counts as a file: a database's directory is closed to other accounts.
+const FIND_FILES: &str = concat!(
+    r#"while read -r path && [ -n "$path" ]; do "#,
+    r#"[ -e "$path" ] && [ -n "$(ls -A "$path" 2>&1 | head -n 1)" ] && printf "%s\n" "$path"; "#,
+    "done; echo end"
+);
 const ANSWER_MAX_BYTES: u64 = 1 << 20;
 
 /// Names the engine's data that the services would start without, and asks on a terminal.
@@ -80,12 +85,18 @@ pub(super) async fn check(
             left.push(format!("the volume {volume}"));
         }
     }
-    if let Some(host) = connection.host.as_ref().filter(|_| deployed.controllers.is_empty()) {
-        let binds = unmounted_binds(project, application, &is_new);
-        left.extend(with_files(host, &binds).await?);
-    }
 
     let mut problems = Vec::new();
+    if let Some(host) = connection.host.as_ref().filter(|_| deployed.controllers.is_empty()) {
+        let binds = unmounted_binds(project, application, &is_new);
+        match with_files(host, &binds).await? {
+            Some(paths) => left.extend(paths),
+            None => {
+                let paths = binds.join(", ");
+                problems.push(format!("cannot tell whether {host} has data in {paths}"));
+            }
+        }
+    }
     if is_running && deployed.controllers.is_empty() {
         problems.push(format!("{name} runs on the engine, and this starts a second copy"));
     }
@@ -142,10 +153,10 @@ fn unmounted_binds<'a>(
     sources
 }
 
-/// Returns the paths that have files on a server.
-async fn with_files(host: &Endpoint, paths: &[&str]) -> Result<Vec<String>> {
+/// Returns the paths that have files on a server, or `None` if it has not answered in full.
+async fn with_files(host: &Endpoint, paths: &[&str]) -> Result<Option<Vec<String>>> {
     if paths.is_empty() {
-        return Ok(Vec::new());
+        return Ok(Some(Vec::new()));
     }
 
     let mut stream = host.run_over_ssh(FIND_FILES)?;
@@ -154,5 +165,37 @@ async fn with_files(host: &Endpoint, paths: &[&str]) -> Result<Vec<String>> {
     let mut answer = Vec::new();
     // The end of `ssh` may arrive as a reset.
     stream.take(ANSWER_MAX_BYTES).read_to_end(&mut answer).await.ok();
-    Ok(String::from_utf8_lossy(&answer).lines().map(str::to_owned).collect())
+    Ok(parse_answer(&String::from_utf8_lossy(&answer), paths))
+}
+
+/// Reads the output of [`FIND_FILES`], to which a login script may have added lines.
+fn parse_answer(answer: &str, paths: &[&str]) -> Option<Vec<String>> {
+    let is_whole = answer.lines().any(|line| line == "end");
+    is_whole
+        .then(|| answer.lines().filter(|line| paths.contains(line)).map(str::to_owned).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neither_a_closed_directory_nor_a_failed_login_counts_as_empty() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(root.path().join("full/file")).unwrap();
+        std::fs::create_dir(root.path().join("empty")).unwrap();
+        let paths = ["empty", "full", "missing"];
+
+        for (login, expected) in [
+            ("echo Welcome", Some("full")),
+            ("ls() { echo denied >&2; }", Some("empty full")),
+            ("exit 255", None),
+        ] {
+            let script = format!("{login}\n{{ {FIND_FILES}; }} <<EOF\n{}\n\nEOF", paths.join("\n"));
+            let mut shell = std::process::Command::new("sh");
+            let output = shell.args(["-c", &script]).current_dir(&root).output().unwrap();
+            let found = parse_answer(&String::from_utf8_lossy(&output.stdout), &paths);
+            assert_eq!(found.map(|it| it.join(" ")).as_deref(), expected, "{login}");
+        }
+    }
 }
