@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use isopod_command::output::stdout;
 use isopod_kube_client::{Client, Query};
 use isopod_kube_compose::Application;
@@ -83,9 +83,9 @@ pub(super) async fn list_if_allowed<K: Kind>(client: &Client, query: &Query) -> 
     }
 }
 
-/// Lists the nodes, and none if that fails. No data may be placed by this answer.
-pub(crate) async fn nodes(client: &Client) -> Vec<Node> {
-    objects::list(client, &Query::default()).await.unwrap_or_default()
+/// Lists the nodes, and none if the user may not.
+pub(crate) async fn nodes(client: &Client) -> Result<Vec<Node>> {
+    list_if_allowed(client, &Query::default()).await.context("cannot list the nodes")
 }
 
 /// Fails if a service must run only once, and a server's controllers would not wait for its end.
@@ -181,8 +181,14 @@ pub(crate) fn admits(pod: &PodSpec, node: &Node) -> bool {
 
 /// Says which services depend on which node, if the cluster has several.
 pub(crate) async fn report(client: &Client, query: &Query) -> Result<()> {
-    if nodes(client).await.len() < 2 {
-        return Ok(());
+    match nodes(client).await {
+        Ok(nodes) if nodes.len() < 2 => return Ok(()),
+        Ok(_) => {}
+        // The release has succeeded by now.
+        Err(error) => {
+            warn(format!("{error:#}"));
+            return Ok(());
+        }
     }
 
     let mut replicated: Vec<PersistentVolumeClaim> = objects::list(client, query).await?;
@@ -214,10 +220,16 @@ pub(super) async fn copy_images(client: &Client, query: &Query, change: &Change)
         return;
     }
 
-    let nodes = nodes(client).await;
+    let nodes = match nodes(client).await {
+        Ok(nodes) => nodes,
+        Err(error) => {
+            return warn(format!("only node {source} may have the built images: {error:#}"));
+        }
+    };
     let is_other = |node: &&Node| is_usable(node) && node.label(HOSTNAME_LABEL) != Some(source);
     let others = Vec::from_iter(nodes.iter().filter(is_other));
     let Some(node) = others.first() else { return };
+    // The pods only save fetches, so without them every image is fetched.
     let pods: Vec<Pod> = objects::list(client, query).await.unwrap_or_default();
 
     for image in &change.built_images {

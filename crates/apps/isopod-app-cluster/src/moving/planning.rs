@@ -81,7 +81,7 @@ impl<'a> Planner<'a> {
         let hostname =
             hostname.context("the machine is no node of the cluster: name one with --host")?;
         let is_own = |node: &Node| node.label("kubernetes.io/hostname") == Some(hostname);
-        let node = placement::nodes(&connection.client).await.into_iter().find(is_own);
+        let node = placement::nodes(&connection.client).await?.into_iter().find(is_own);
 
         let engine = Engine::from_flags(flags)?;
         let record = match engine.client.apps().find(&project.name).await? {

@@ -22,7 +22,7 @@ use isopod_kube_workload::{MANAGER_LABEL, WORKLOAD_LABEL, object_name};
 use isopod_registry::Reference;
 
 use super::split_tag;
-use crate::compose::{History, rollout, warn};
+use crate::compose::{History, placement, rollout, warn};
 use crate::engine::Engine;
 use crate::lifecycle::{Controller, view};
 use crate::server::Connection;
@@ -176,7 +176,10 @@ pub(super) async fn is_made_on_a_node(connection: &Connection, image: &str) -> b
     let (repository, tag) = split_tag(image);
     let name = isopod_base::percent::encode_query(format!("{repository}:{tag}"));
 
-    let mut nodes = crate::compose::placement::nodes(client).await;
+    let mut nodes = placement::nodes(client).await.unwrap_or_else(|error| {
+        warn(format!("{image} is taken to come from its registry: {error:#}"));
+        Vec::new()
+    });
     let is_own = |node: &Node| node.label("kubernetes.io/hostname") == connection.node.as_deref();
     nodes.retain(|node| is_own(node) || is_up(node) && node.label(MANAGER_LABEL).is_some());
     nodes.sort_by_key(|node| !is_own(node));
