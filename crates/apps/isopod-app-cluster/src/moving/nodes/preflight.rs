@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use isopod_app_move::transfer::plan::{Inventory, Survey};
-use isopod_kube_client::Client;
+use isopod_kube_client::{Client, Key};
 use isopod_kube_operations::relocation::ImageCheck;
 use isopod_kube_operations::relocation::room::Room;
 use isopod_kube_types::Meta;
@@ -10,6 +10,14 @@ use isopod_kube_types::core::PodPhase;
 use isopod_kube_types::lean::Pod;
 
 use super::{Request, print_plan, say};
+
+/// The reason why a pod could not start on another node.
+struct Obstacle {
+    pod: Key,
+    reason: String,
+    /// Whether a node has failed to get its image.
+    may_need_login: bool,
+}
 
 /// Fails if a pod would lack room or an image. With `--force`, such a pod counts as stuck instead.
 /// `target` is the server that gets the volumes.
@@ -36,33 +44,55 @@ pub(super) async fn check(
         nodes.retain(|node| only_node(pod).is_none_or(|name| name == node.name()));
         let Some(first) = nodes.first() else {
             let place = only_node(pod).unwrap_or("every other node");
-            obstacles.push((
-                pod.key(),
-                format!("{place} lacks the processors or memory, or has a pod that excludes it"),
-            ));
+            let reason =
+                format!("{place} lacks the processors or memory, or has a pod that excludes it");
+            obstacles.push(Obstacle { pod: pod.key(), reason, may_need_login: false });
             continue;
         };
         room.reserve(first.name(), pod);
-        // A webhook that admits pods may have run on the lost node, so `--force` covers errors too.
-        let checked = images.obstacle(pod, &nodes).await;
-        let obstacle =
-            checked.unwrap_or_else(|error| Some(format!("its images cannot be checked: {error}")));
-        obstacles.extend(obstacle.map(|reason| (pod.key(), reason)));
+        let (reason, may_need_login) = match images.obstacle(pod, &nodes).await {
+            Ok(None) => continue,
+            Ok(Some(reason)) => (reason, true),
+            // A webhook that admits pods may have run on the lost node, so `--force` covers this.
+            Err(error) => (format!("its images cannot be checked: {error}"), false),
+        };
+        obstacles.push(Obstacle { pod: pod.key(), reason, may_need_login });
     }
     images.warnings.iter().try_for_each(|warning| say(&format!("Warning: {warning}")))?;
     if obstacles.is_empty() {
         return Ok(());
     }
 
-    let rows = obstacles.iter().map(|(pod, reason)| format!("STOP\tpod {pod}\t{reason}"));
+    let rows = obstacles.iter().map(|it| format!("STOP\tpod {}\t{}", it.pod, it.reason));
     print_plan("These could not start elsewhere:", &Vec::from_iter(rows))?;
-    ensure!(
-        request.is_forced,
-        "nothing was changed, since the pods that are marked STOP would stay down; --force accepts \
-         that\nA compose project gets a registry's login from `isopod login` and `isopod up`."
-    );
-    let stuck =
-        inventory.pods.extract_if(.., |pod| obstacles.iter().any(|(key, _)| *key == pod.key()));
+    ensure!(request.is_forced, refusal(&obstacles));
+    let stuck = inventory.pods.extract_if(.., |pod| obstacles.iter().any(|it| it.pod == pod.key()));
     inventory.stuck_pods.extend(stuck.map(|pod| (pod, "it cannot start elsewhere")));
     Ok(())
+}
+
+fn refusal(obstacles: &[Obstacle]) -> String {
+    let mut text = "nothing was changed, since the pods that are marked STOP would stay down; \
+                    --force accepts that"
+        .to_owned();
+    if obstacles.iter().any(|it| it.may_need_login) {
+        text += "\nA compose project gets a registry's login from `isopod login` and `isopod up`.";
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_login_is_advised_only_for_a_missing_image() {
+        let obstacle = |may_need_login| Obstacle {
+            pod: Key::new("shop", "web"),
+            reason: String::new(),
+            may_need_login,
+        };
+        assert!(!refusal(&[obstacle(false)]).contains("isopod login"));
+        assert!(refusal(&[obstacle(false), obstacle(true)]).contains("isopod login"));
+    }
 }
