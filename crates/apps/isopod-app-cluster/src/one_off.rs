@@ -20,7 +20,7 @@ use isopod_kube_workload::extension::USER;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::compose::lock;
+use super::compose::{lock, warn};
 use super::engine::Engine;
 use super::lifecycle::{Controller, Controllers};
 use super::{DEFAULT_WAIT_TIMEOUT, Deployed, Exec};
@@ -53,9 +53,14 @@ pub async fn run(deployed: &Deployed, exec: Exec<'_>, overrides: &Overrides<'_>)
     let controller = controllers.get(service)?;
     let container =
         controller.container().with_context(|| format!("{service} has no container"))?;
+    // The user of a remote cluster may have no engine, and only some commands need the image.
     let image = Engine::of(address)?.client.images().inspect(&container.image).await.ok();
     let config = image.map(|image| image.config.unwrap_or_default());
     let command = command_line(overrides, container, config.as_ref(), command)?;
+
+    if let Some(group) = overrides.user.and_then(ignored_group) {
+        warn(format!("the group {group:?} of --user is ignored: on a cluster it must be a number"));
+    }
 
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -188,6 +193,14 @@ fn apply_overrides(
     }
 }
 
+/// Returns the group of `USER:GROUP` if a pod cannot get it. As in the conversion of `user`, a
+/// group with the user's name is taken to be the primary one.
+fn ignored_group(text: &str) -> Option<&str> {
+    let (user, group) = text.split_once(':')?;
+    let is_honored = group.is_empty() || group == user || group.parse::<u32>().is_ok();
+    (!is_honored).then_some(group)
+}
+
 fn owner(api_version: &str, kind: &str, object: &impl Meta) -> OwnerReference {
     OwnerReference {
         api_version: api_version.to_owned(),
@@ -237,5 +250,18 @@ async fn await_start(client: &Client, key: &Key, timeout: Duration) -> Result<()
             if waiting.reason.is_empty() { "no node can take it" } else { &waiting.reason }
         );
         tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_that_a_pod_cannot_get_is_named() {
+        for text in ["www", "www:", "www:www", "www:33", "33:33"] {
+            assert_eq!(ignored_group(text), None, "{text}");
+        }
+        assert_eq!(ignored_group("www:staff"), Some("staff"));
     }
 }
