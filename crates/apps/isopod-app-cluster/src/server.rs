@@ -1,6 +1,6 @@
 //! Finds the cluster for `up` and `down`, and starts the local one.
 
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::net::UdpSocket;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -122,8 +122,13 @@ pub(super) async fn connect_here(address: &Address, policy: Policy) -> Result<Op
 /// loaded, since its credential plugin may ask the user to log in.
 async fn probe(address: &Address) -> Result<Option<Connection>> {
     let path = address.kubeconfig_path();
-    if !std::fs::read_to_string(path).is_ok_and(|text| text.contains(SERVERS_EXTENSION)) {
-        return Ok(None);
+    match is_of_isopod(&path) {
+        Ok(true) => {}
+        // The caller would take a project of this cluster for a new one, and start an empty copy.
+        Err(error) if address.is_local() => {
+            return Err(error).with_context(|| format!("cannot read {}", path.display()));
+        }
+        Ok(false) | Err(_) => return Ok(None),
     }
 
     // A merged kubeconfig may choose another kind of cluster, or none. Neither makes this machine
@@ -148,6 +153,19 @@ async fn probe(address: &Address) -> Result<Option<Connection>> {
 
     let answer = tokio::time::timeout(PROBE_TIMEOUT, attempt(address)).await;
     Ok(Some(answer.context("it does not answer")??).filter(|found| found.node.is_some()))
+}
+
+/// Reports whether a kubeconfig is one that an isopod server has written, and that the user may read.
+fn is_of_isopod(kubeconfig: &Path) -> std::io::Result<bool> {
+    match std::fs::read_to_string(kubeconfig) {
+        Ok(text) => Ok(text.contains(SERVERS_EXTENSION)),
+        Err(error) => match error.kind() {
+            ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied => {
+                Ok(false)
+            }
+            _ => Err(error),
+        },
+    }
 }
 
 async fn attempt(address: &Address) -> Result<Connection> {
@@ -203,4 +221,19 @@ fn start(log: &Path) -> Result<std::process::Child> {
         log.display()
     )?;
     Ok(server)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kubeconfig_that_fails_to_read_is_not_a_missing_one() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("kubeconfig");
+        assert!(!is_of_isopod(&path).unwrap());
+
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        assert!(is_of_isopod(&path).is_err());
+    }
 }
