@@ -34,7 +34,7 @@ use isopod_kube_client::Client;
 
 use super::compose::{self, Loaded, lock};
 use super::engine::Engine;
-use super::server::{self, Policy};
+use super::server::{self, Connection, Policy};
 use super::{block_on, confirm};
 use crate::Action;
 use crate::Address;
@@ -190,11 +190,13 @@ async fn follow_last(flags: &Parsed) -> Result<()> {
     }
 
     let connection = server::connect(&Address::from_flags(flags)?, Policy::Running).await;
-    // A move between machines needs no cluster, and the reads below report one that fails.
-    if let Ok(connection) = &connection
-        && let Ok(Some(transfer)) = nodes::transfer_of(&connection.client, &name).await
-    {
-        return nodes::report(&connection.client, &transfer).await;
+    // A move between machines needs no cluster, so a missing connection is no error yet.
+    if let Ok(Connection { client, .. }) = &connection {
+        match nodes::transfer_of(client, &name).await {
+            Ok(Some(transfer)) => return nodes::report(client, &transfer).await,
+            Ok(None) => {}
+            Err(error) => compose::warn(format!("a drain may be moving {name}: {error:#}")),
+        }
     }
 
     let last = match between_machines {
@@ -212,7 +214,7 @@ async fn follow_last(flags: &Parsed) -> Result<()> {
     };
     if !last.is_under_way()
         && let Ok(connection) = connection
-        && let Ok(Some(record)) = Move::read(&connection.client, &name).await
+        && let Some(record) = Move::read(&connection.client, &name).await?
         && record.plan.requested_at_s > last.requested_at_s()
     {
         return follow(&connection.client, &name).await;
