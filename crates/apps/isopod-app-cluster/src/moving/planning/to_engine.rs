@@ -176,8 +176,8 @@ impl Planner<'_> {
             Ok(())
         };
         let outcome = outcome.await;
-        if outcome.is_err() {
-            compose("down", Vec::new())?;
+        if outcome.is_err() && !matches!(compose("down", Vec::new()), Ok(true)) {
+            compose::warn("the new containers stay; `isopod down --cluster=false` removes them");
         }
         outcome
     }

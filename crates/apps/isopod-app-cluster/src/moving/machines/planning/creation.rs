@@ -26,6 +26,7 @@ use super::super::record::{Move, Side};
 use super::mounts::{Fate, fate};
 use super::{Machine, Planner, Proposal, is_running};
 use crate::compose::images::project_words;
+use crate::compose::warn;
 use crate::engine::Engine;
 
 /// The source's and the target's end of each transfer, by its name.
@@ -87,10 +88,16 @@ impl Planner<'_> {
         let created = self.create(target, &proposal, requested_at_s).await;
         if created.is_err() {
             let engine = &target.engine.client;
-            engine_side::remove_containers(engine, &engine_side::describe(engine, name).await?)
-                .await?;
-            releases::store(engine, &mut target.agent, earlier_history).await?;
-            engine.apps().set_place(name, earlier_place).await?;
+            let undo = async {
+                let containers = engine_side::describe(engine, name).await?;
+                engine_side::remove_containers(engine, &containers).await?;
+                releases::store(engine, &mut target.agent, earlier_history).await?;
+                engine.apps().set_place(name, earlier_place).await?;
+                anyhow::Ok(())
+            };
+            if let Err(error) = undo.await {
+                warn(format!("the target keeps a part of {name}: {error:#}"));
+            }
         }
 
         let url = self.target_endpoint.to_string();
