@@ -44,7 +44,9 @@ pub fn copy<E: From<FileError>>(
     Ok(())
 }
 
-/// Returns the space that a directory takes on its disk.
+/// Estimates the space that a directory takes on its disk.
+///
+/// The tree may be in use, so unreadable entries are left out. The copy reports real errors.
 pub fn used_bytes(path: &Path) -> Result<u64, FileError> {
     fn measure(directory: &OwnedFd, depth: usize) -> u64 {
         let mut total = 0;

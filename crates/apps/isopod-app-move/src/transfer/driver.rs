@@ -73,14 +73,31 @@ struct Driver<P> {
     projects: P,
     client: Client,
     options: Options,
-    /// The ID of a transfer, and the session of its copies.
-    session: Option<(String, String)>,
-    /// The transfer and the phase whose steps have been failing, and since when.
-    failing: Option<(String, Phase, Instant)>,
-    /// The transfer whose pods are being evicted, their dependency depth, and since when.
-    stopping: Option<(String, u32, Instant)>,
+    session: Option<Session>,
+    failing: Option<Failing>,
+    stopping: Option<Stopping>,
     /// The time since which the target's server has not answered.
     target_lost: Option<Instant>,
+}
+
+/// The session under which the source remembers what it has sent for a transfer.
+struct Session {
+    transfer_id: String,
+    id: String,
+}
+
+/// A phase whose steps keep failing.
+struct Failing {
+    transfer_id: String,
+    phase: Phase,
+    since: Instant,
+}
+
+/// The eviction of the pods of one [`DEPENDENCY_DEPTH`].
+struct Stopping {
+    transfer_id: String,
+    depth: u32,
+    since: Instant,
 }
 
 /// The objects behind an [`Observation`].
@@ -167,8 +184,10 @@ impl<P: Projects> Sides for Turn<'_, P> {
     fn tries_again(&mut self, error: &anyhow::Error) -> bool {
         let Transfer { id, progress, .. } = &self.transfer;
         let failing = &mut self.driver.failing;
-        failing.take_if(|(last_id, phase, _)| last_id != id || *phase != progress.phase);
-        let (_, _, since) = failing.get_or_insert((id.clone(), progress.phase, Instant::now()));
+        failing.take_if(|it| it.transfer_id != *id || it.phase != progress.phase);
+        let first =
+            Failing { transfer_id: id.clone(), phase: progress.phase, since: Instant::now() };
+        let since = failing.get_or_insert(first).since;
 
         let is_permanent = error.downcast_ref().is_some_and(Error::is_permanent);
         !is_permanent && since.elapsed() <= PATIENCE
@@ -353,8 +372,9 @@ impl<P: Projects> Driver<P> {
         let run = scheduled_run(&self.client, pods).await?;
         // A run comes before all others, which it may need. No new one can mount the volumes.
         let (depth, pods) = if run.is_some() { (u32::MAX, Vec::new()) } else { deepest(pods) };
-        self.stopping.take_if(|(id, last_depth, _)| *id != transfer.id || *last_depth > depth);
-        let since = self.stopping.get_or_insert((transfer.id.clone(), depth, Instant::now())).2;
+        self.stopping.take_if(|it| it.transfer_id != transfer.id || it.depth > depth);
+        let first = Stopping { transfer_id: transfer.id.clone(), depth, since: Instant::now() };
+        let since = self.stopping.get_or_insert(first).since;
         if let Some(run) = run.filter(|_| since.elapsed() > RUN_PATIENCE) {
             return Err(Error::Refused(format!("the scheduled run {run} has not ended")));
         }
@@ -377,12 +397,13 @@ impl<P: Projects> Driver<P> {
         pass: Pass,
     ) -> anyhow::Result<()> {
         let source = self.source_client(transfer, seen)?;
-        let earlier = self.session.take().filter(|(id, _)| *id == transfer.id);
-        let session = earlier.map_or_else(isopod_base::id::full, |(_, session)| session);
+        // Only a success puts the session back, since a failure invalidates the source's baselines.
+        let earlier = self.session.take().filter(|it| it.transfer_id == transfer.id);
+        let session = earlier.map_or_else(isopod_base::id::full, |it| it.id);
 
         copies::pull(&source, &session, &transfer.volumes, pass).await?;
         paths::pull(&source, &session, transfer, pass).await?;
-        self.session = Some((transfer.id.clone(), session));
+        self.session = Some(Session { transfer_id: transfer.id.clone(), id: session });
         Ok(())
     }
 

@@ -15,8 +15,7 @@ mod returned;
 mod simulation;
 
 pub use copies::backup_command;
-pub use driver::DEPENDENCY_DEPTH;
-pub use driver::{Options, Projects, run};
+pub use driver::{DEPENDENCY_DEPTH, Options, Projects, run};
 pub use paths::{Directory, ProjectPaths};
 pub use pipe::Source;
 pub use record::{Transfer, Volume};
