@@ -10,7 +10,7 @@ use isopod_app_service::Provenance;
 use isopod_command::output::stdout;
 use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, boolean, text, typed};
 use isopod_compose_executor::git::GitSource;
-use isopod_kube_client::{Client, Discovery, Object, Query, Resource};
+use isopod_kube_client::{Client, Discovery, Object, Patch, Query, Resource};
 use serde_json::{Value, json};
 
 use crate::engine::Engine;
@@ -131,43 +131,52 @@ pub async fn up(address: &Address, flags: &Parsed, provenance: Provenance) -> Re
         for build in &builds {
             writeln!(stdout(), "build {} from {}", build.image, build.context.display())?;
         }
-        return folder
-            .manifests
-            .iter()
-            .try_for_each(|manifest| Ok(writeln!(stdout(), "apply {}", manifest.label())?));
+        for manifest in &folder.manifests {
+            writeln!(stdout(), "apply {}", manifest.label())?;
+        }
+        return Ok(());
     }
+
     let connection = server::connect(address, Policy::Start).await?;
     let client = connection.client.clone();
     let namespace = default_namespace(flags, &connection);
     let engine = Engine::of(address)?;
     for build in &builds {
         let id = build.run(&engine)?;
-        folder
-            .manifests
-            .iter_mut()
-            .for_each(|manifest| images::pin(&mut manifest.object, &build.image, &id));
+        for manifest in &mut folder.manifests {
+            images::pin(&mut manifest.object, &build.image, &id);
+        }
     }
-    let (mut discovery, mut applied) = (Discovery::fetch(&client).await?, Vec::new());
+
+    let mut discovery = Discovery::fetch(&client).await?;
+    let mut applied = Vec::new();
     for mut manifest in folder.manifests {
-        let context = format!("{}: cannot apply {}", manifest.place, manifest.label());
-        let resource = await_resource(&client, &mut discovery, &manifest.object)
+        let (resource, object) = apply(&client, &mut discovery, &mut manifest, namespace)
             .await
-            .context(context.clone())?;
-        manifest.place_in(&resource, namespace);
-        let path = format!(
-            "{}?fieldManager={MANAGER}&force=true&fieldValidation=Strict",
-            resource.path(&manifest.object.key())
-        );
-        let object = client
-            .patch(&path, isopod_kube_client::Patch::Apply, &manifest.object)
-            .await
-            .context(context)?;
+            .with_context(|| format!("{}: cannot apply {}", manifest.place, manifest.label()))?;
         writeln!(stdout(), "{} applied", manifest.label())?;
         applied.push((resource, object));
     }
+
     let kubectl = causes::Kubectl::of(address);
     readiness::wait(&client, &mut applied, wait_timeout(flags), kubectl).await?;
     readiness::print_urls(&client, &connection.address(), &applied).await
+}
+
+/// Applies a manifest, and returns its resource and the stored object.
+async fn apply(
+    client: &Client,
+    discovery: &mut Discovery,
+    manifest: &mut Manifest,
+    namespace: &str,
+) -> Result<(Resource, Value)> {
+    let resource = await_resource(client, discovery, &manifest.object).await?;
+    manifest.place_in(&resource, namespace);
+
+    let path = resource.path(&manifest.object.key());
+    let path = format!("{path}?fieldManager={MANAGER}&force=true&fieldValidation=Strict");
+    let object = client.patch(&path, Patch::Apply, &manifest.object).await?;
+    Ok((resource, object))
 }
 
 async fn await_resource(
@@ -200,6 +209,7 @@ pub async fn down(address: &Address, flags: &Parsed) -> Result<()> {
     let discovery = Discovery::fetch(&client).await?;
     for mut manifest in folder.manifests.into_iter().rev() {
         let object = &manifest.object;
+        // A kind that the server lacks has no objects, as after the deletion of its CRD.
         let Some(found) = discovery.of_kind(object["apiVersion"].text(), object["kind"].text())
         else {
             continue;

@@ -129,6 +129,7 @@ impl Deployed {
             || !compose::objects(client, &self.query).await?.is_empty();
         if !listing.has_services {
             let everywhere = Query { namespace: String::new(), ..self.query.clone() };
+            // They are only a hint, and the user may not be allowed to list other namespaces.
             let others = client.list(&Resource::PODS, &everywhere).await.unwrap_or_default();
             let namespaces = BTreeSet::from_iter(others.iter().map(|it| it.namespace().to_owned()));
             listing.other_namespaces.extend(namespaces);

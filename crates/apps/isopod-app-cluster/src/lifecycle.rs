@@ -14,13 +14,13 @@ pub(super) use controller::{Controller, ControllerKind, claim_name, host_path, v
 use isopod_command::output::stdout;
 use isopod_compose::MAX_SCALE;
 use isopod_kube_client::{Client, Patch, Query, Resource};
-use isopod_kube_types::{ConditionType, Meta, merge_patch};
-use isopod_kube_workload::extension::RUN_ONCE;
-use isopod_kube_workload::extension::SINGLETON;
+use isopod_kube_types::{Meta, merge_patch};
+use isopod_kube_workload::extension::{RUN_ONCE, SINGLETON};
 use isopod_kube_workload::object_name;
 use serde_json::Value;
 
 use super::causes::Kubectl;
+use super::compose::inputs::parse_scale;
 use super::compose::rollout::Options;
 use super::compose::{self, History, lock, removal, volumes};
 use super::{DEFAULT_WAIT_TIMEOUT, Deployed, jobs, readiness};
@@ -106,10 +106,7 @@ impl Deployed {
             let controllers = Controllers::read(client, query).await?;
             let mut changes = Vec::new();
             for entry in entries {
-                let parsed =
-                    entry.split_once('=').and_then(|(name, it)| Some((name, it.parse().ok()?)));
-                let parsed = parsed.filter(|(_, count): &(_, u32)| *count <= MAX_SCALE);
-                let (service, count) = parsed.with_context(|| {
+                let (service, count) = parse_scale(entry).with_context(|| {
                     format!("invalid {entry:?}: expected SERVICE=COUNT, at most {MAX_SCALE}")
                 })?;
                 let controller = controllers.get(service)?;
@@ -296,10 +293,6 @@ pub(super) async fn resume(client: &Client, object: &Value) -> Result<Value> {
 
 impl Controller {
     async fn suspend(&self, client: &Client) -> Result<()> {
-        let conditions = &self.status.conditions;
-        let has_ended = conditions.is_true(ConditionType::Complete)
-            || conditions.is_true(ConditionType::Failed);
-
         let mut new = self.clone();
         match self.kind() {
             ControllerKind::Deployment if self.replicas() > 0 => {
@@ -309,7 +302,7 @@ impl Controller {
             ControllerKind::DaemonSet => {
                 new.spec.template.spec.node_selector.insert(STOPPED, "true")
             }
-            ControllerKind::Job if !has_ended => new.spec.suspend = Some(true),
+            ControllerKind::Job if !self.has_ended() => new.spec.suspend = Some(true),
             ControllerKind::CronJob => {
                 new.spec.suspend = Some(true);
                 self.change_to(client, &new).await?;

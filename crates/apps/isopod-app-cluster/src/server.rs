@@ -9,18 +9,22 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use http::Method;
+use isopod_app_move::transfer::plan::HOSTNAME_LABEL;
 use isopod_cli_extension::engine;
 use isopod_client::Endpoint;
 use isopod_command::Parsed;
 use isopod_kube_client::{
-    Client, Config, Object, Query, Resource, SERVERS_EXTENSION, default_data_directory,
+    Client, Config, Query, Resource, SERVERS_EXTENSION, default_data_directory,
 };
 use isopod_kube_join::state;
+use isopod_kube_types::Meta;
+use isopod_kube_types::core::{Node, NodeAddressType};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::tunnel;
 use crate::Address;
+use crate::lifecycle::view;
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for an answer when the user has not asked for the cluster.
@@ -98,8 +102,10 @@ pub(super) async fn connect_here(address: &Address, policy: Policy) -> Result<Op
         return probe(address).await;
     }
     let first = attempt(address).await;
+    // A server without a quorum runs too, and a second one must not be started beside it.
     let is_running = first.as_ref().map_or_else(anyhow::Error::is::<NoStore>, |_| true);
-    if is_running || policy == Policy::Running || !address.is_local() || address.context.is_some() {
+    let may_start = policy != Policy::Running && address.is_local() && address.context.is_none();
+    if is_running || !may_start {
         return first.map(Some);
     }
 
@@ -111,6 +117,7 @@ pub(super) async fn connect_here(address: &Address, policy: Policy) -> Result<Op
         match attempt(address).await {
             Ok(found) if found.node.is_some() || policy == Policy::Start => return Ok(Some(found)),
             Ok(_) => problem = "has no node",
+            // It is still starting.
             Err(_) => {}
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -155,7 +162,7 @@ async fn probe(address: &Address) -> Result<Option<Connection>> {
     Ok(Some(answer.context("it does not answer")??).filter(|found| found.node.is_some()))
 }
 
-/// Reports whether a kubeconfig is one that an isopod server has written, and that the user may read.
+/// Reports whether the user may read a kubeconfig, and an isopod server has written it.
 fn is_of_isopod(kubeconfig: &Path) -> std::io::Result<bool> {
     match std::fs::read_to_string(kubeconfig) {
         Ok(text) => Ok(text.contains(SERVERS_EXTENSION)),
@@ -172,7 +179,8 @@ async fn attempt(address: &Address) -> Result<Connection> {
     let config = address.load_config()?;
     let client = Client::new(&config, super::MANAGER)?;
     client.send(Method::GET, "/version", &Value::Null).await?;
-    let node = own_node(&nodes(&client).await.context(NoStore)?);
+    let nodes: Vec<Node> = nodes(&client).await.context(NoStore)?.iter().map(view).collect();
+    let node = own_node(&nodes).map(|it| it.label(HOSTNAME_LABEL).unwrap_or(it.name()).to_owned());
     Ok(Connection { client, config, node, host: None })
 }
 
@@ -184,18 +192,16 @@ pub(super) async fn nodes(client: &Client) -> Result<Vec<Value>> {
     }
 }
 
-/// Returns the host name label of the node that this machine is.
-fn own_node(nodes: &[Value]) -> Option<String> {
+/// Returns the node that this machine is.
+pub(super) fn own_node(nodes: &[Node]) -> Option<&Node> {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     // Containers share the boot ID, and `ip_nonlocal_bind` lets any address be bound.
-    let is_own = |entry: &Value| {
-        entry["type"] == "InternalIP" && UdpSocket::bind((entry["address"].text(), 0)).is_ok()
-    };
-    let node = nodes.iter().find(|node| {
-        node["status"]["nodeInfo"]["bootID"] == boot.trim()
-            && node["status"]["addresses"].items().iter().any(is_own)
-    })?;
-    Some(node.label("kubernetes.io/hostname").unwrap_or(node.name()).to_owned())
+    nodes.iter().find(|node| {
+        let addresses = node.status.addresses.iter();
+        let mut internal = addresses.filter(|it| it.r#type == Some(NodeAddressType::InternalIp));
+        node.status.node_info.boot_id == boot.trim()
+            && internal.any(|it| UdpSocket::bind((it.address.as_str(), 0)).is_ok())
+    })
 }
 
 fn start(log: &Path) -> Result<std::process::Child> {

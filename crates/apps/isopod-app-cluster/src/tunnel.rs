@@ -83,6 +83,7 @@ pub(super) async fn open(
     let access = match dial(host, &request).await?.0 {
         Some(Reply::Described(access)) => access,
         Some(Reply::Failed(cause)) => bail!("on {host}: {cause}"),
+        // A server with Docker or an older isopod has no cluster, and ssh reports a failed login.
         _ if policy == Policy::OwnOnly => return Ok(None),
         _ => bail!("{host} did not answer: check that ssh logs in, and that its isopod is current"),
     };
@@ -128,8 +129,14 @@ async fn dial(host: &Endpoint, request: &Request) -> Result<(Option<Reply>, Stre
 
 /// Returns a stream to the API server. The client reports a connection that ends without one.
 async fn relay(host: &Endpoint, request: &Request) -> Option<Stream> {
-    let (reply, stream) = dial(host, request).await.ok()?;
-    matches!(reply, Some(Reply::Relaying)).then_some(stream)
+    let cause = match dial(host, request).await {
+        Ok((Some(Reply::Relaying), stream)) => return Some(stream),
+        Ok((Some(Reply::Failed(cause)), _)) => cause,
+        Ok(_) => "it did not answer".to_owned(),
+        Err(error) => format!("{error:#}"),
+    };
+    tracing::debug!(%host, "cannot reach the API server: {cause}");
+    None
 }
 
 /// Gives each connection its own `ssh`. As with `ssh -L`, other users can connect too, and get

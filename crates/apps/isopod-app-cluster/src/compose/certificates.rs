@@ -41,7 +41,7 @@ pub(crate) async fn read_stored(
 
 /// Has the project's hosts ordered at once if their last order has failed.
 pub(super) async fn retry_failed(client: &Client, application: &Application) -> Option<Renewal> {
-    let orders = Orders::read(client).await.ok()??;
+    let orders = read_orders(client).await?;
     let hosts = hosts(application).into_iter().filter(|host| orders.failure(host).is_some());
     let renewal = Renewal::new(hosts.collect(), false);
 
@@ -70,10 +70,11 @@ pub(super) async fn await_orders(
 ) {
     let began = Instant::now();
     for host in hosts(application) {
-        while let Ok(Some(orders)) = Orders::read(client).await {
+        while let Some(orders) = read_orders(client).await {
             let is_retrying = retries.as_ref().is_some_and(|it| it.is_pending(&orders, &host));
             let is_missing = matches!(orders::certificate(client, &host).await, Ok(None));
-            if !is_retrying && (orders.failure(&host).is_some() || !is_missing) {
+            let has_outcome = orders.failure(&host).is_some() || !is_missing;
+            if has_outcome && !is_retrying {
                 break;
             }
 
@@ -84,6 +85,15 @@ pub(super) async fn await_orders(
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+/// Returns the orders, if they can be read. The servers order without the client, so no release
+/// fails for them.
+async fn read_orders(client: &Client) -> Option<Orders> {
+    Orders::read(client).await.unwrap_or_else(|error| {
+        tracing::debug!("cannot read the orders of certificates: {error}");
+        None
+    })
 }
 
 fn ingresses(application: &Application) -> impl Iterator<Item = Ingress> {

@@ -78,9 +78,7 @@ pub(crate) fn narrow(project: &mut Project, named: &[String], scale: &[String]) 
     }
 
     for entry in scale {
-        let parsed =
-            entry.split_once('=').and_then(|(name, count)| Some((name, count.parse().ok()?)));
-        let Some((name, count)) = parsed.filter(|(_, count): &(_, u32)| *count <= MAX_SCALE) else {
+        let Some((name, count)) = parse_scale(entry) else {
             bail!("invalid --scale {entry:?}: expected SERVICE=COUNT, with at most {MAX_SCALE}");
         };
         let service = project.services.get_mut(name).context(format!("no such service: {name}"))?;
@@ -88,4 +86,11 @@ pub(crate) fn narrow(project: &mut Project, named: &[String], scale: &[String]) 
         service.node.set("scale", count);
     }
     Ok(())
+}
+
+/// Parses `SERVICE=COUNT`, with a count of at most [`MAX_SCALE`].
+pub(crate) fn parse_scale(entry: &str) -> Option<(&str, u32)> {
+    let (service, count) = entry.split_once('=')?;
+    let count = count.parse().ok()?;
+    (count <= MAX_SCALE).then_some((service, count))
 }

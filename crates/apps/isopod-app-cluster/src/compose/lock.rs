@@ -115,12 +115,14 @@ async fn poll_until_free(
     interval: Duration,
 ) -> Result<()> {
     let key = key(project, namespace);
-    let mut seen = (String::new(), Instant::now());
+    let mut seen_revision = String::new();
+    let mut seen_at = Instant::now();
     while let Some(lease) = find(client, &key).await? {
         let revision = lease.metadata.resource_version;
-        if seen.0 != revision {
-            seen = (revision, Instant::now());
-        } else if seen.1.elapsed() > EXPIRY {
+        if seen_revision != revision {
+            seen_revision = revision;
+            seen_at = Instant::now();
+        } else if seen_at.elapsed() > EXPIRY {
             let unchanged = json!({"preconditions": {"resourceVersion": revision}});
             tracing::warn!(
                 project,
@@ -179,7 +181,7 @@ async fn keep<T>(
         Err(error) = renew(client, &key, uid, &renewed_at) => Err(error),
     };
 
-    // One that stays expires.
+    // If the deletion fails, the Lease expires.
     client.delete(&Resource::LEASES, &key, &json!({"preconditions": {"uid": uid}})).await.ok();
     outcome
 }

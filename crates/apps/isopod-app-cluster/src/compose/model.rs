@@ -11,13 +11,14 @@ use isopod_client::api::apps::ServiceSummary;
 use isopod_compose::Condition;
 use isopod_kube_client::{Client, Key, Object, Resource};
 use isopod_kube_compose::Component;
-use isopod_kube_types::core::{PodTemplateSpec, RestartPolicy, Volume, VolumeMount};
+use isopod_kube_types::core::{RestartPolicy, Volume, VolumeMount};
 use isopod_kube_workload::object_name;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::super::manifests::label;
 use super::{removal, resource_of};
+use crate::lifecycle::{Controller, view};
+use crate::manifests::label;
 
 const REPLICAS: &str = "/spec/replicas";
 
@@ -43,22 +44,6 @@ pub(crate) struct ServiceRelease {
     pub(super) is_worker: bool,
 }
 
-/// The fields that Deployments, DaemonSets and Jobs have in common.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct ControllerSpec {
-    /// Only a Deployment has it.
-    pub(super) replicas: Option<u32>,
-    pub(super) template: PodTemplateSpec,
-}
-
-impl ControllerSpec {
-    pub(super) fn of(controller: &Value) -> Self {
-        let spec = super::rollout::pod_owner(controller).get("spec").map(Self::deserialize);
-        spec.and_then(Result::ok).unwrap_or_default()
-    }
-}
-
 impl ServiceRelease {
     pub(crate) fn of(component: &Component) -> Self {
         let (stores, objects): (Vec<_>, Vec<_>) =
@@ -81,7 +66,7 @@ impl ServiceRelease {
             .any(|it| it.service == component.name && it.condition == Condition::Completed);
 
         let mut release = Self::of(component);
-        let restarts = ControllerSpec::of(release.controller()).template.spec.restart_policy;
+        let restarts = view::<Controller>(release.controller()).pod().restart_policy.clone();
         release.is_worker = is_of(release.controller(), &Resource::JOBS)
             && restarts == Some(RestartPolicy::OnFailure)
             && !is_awaited;
@@ -116,7 +101,8 @@ impl ServiceRelease {
 
     /// Returns the volumes of the service's `secrets`, without their names, by their paths.
     fn secret_volumes(&self) -> BTreeMap<String, Volume> {
-        let pod = ControllerSpec::of(self.controller()).template.spec;
+        let controller: Controller = view(self.controller());
+        let pod = controller.pod();
         let mounts = pod.containers.iter().flat_map(|container| &container.volume_mounts);
         let with_volume = |mount: &VolumeMount| {
             let mut volume = pod.volumes.iter().find(|volume| volume.name == mount.name)?.clone();
@@ -130,7 +116,7 @@ impl ServiceRelease {
     }
 
     /// Returns it with another number of replicas, if it has such a number.
-    pub(super) fn scaled(&self, replicas: Option<u32>) -> Self {
+    pub(crate) fn scaled(&self, replicas: Option<u32>) -> Self {
         let mut scaled = self.clone();
         let field = scaled.objects.last_mut().and_then(|it| it.pointer_mut(REPLICAS));
         if let (Some(field), Some(replicas)) = (field, replicas) {
@@ -141,10 +127,11 @@ impl ServiceRelease {
 
     /// Returns its entry in the record. The hash leaves the replicas out: scaling is no release.
     pub(super) fn summary(&self) -> ServiceSummary {
-        let ControllerSpec { replicas, template } = ControllerSpec::of(self.controller());
+        let controller: Controller = view(self.controller());
+        let replicas = controller.spec.replicas.and_then(|count| u32::try_from(count).ok());
         let definition = Value::from(self.scaled(Some(0)).objects).to_string();
         ServiceSummary {
-            image: template.spec.containers.first().map(|it| it.image.clone()).unwrap_or_default(),
+            image: controller.image().to_owned(),
             image_id: String::new(),
             config_hash: Digest::sha256(definition.as_bytes()).hex().to_owned(),
             replicas: replicas.unwrap_or(1),

@@ -119,14 +119,14 @@ pub(crate) async fn remove(
 
     let claims = Resource::PERSISTENT_VOLUME_CLAIMS;
     let own_claims = if named.is_empty() { client.list(&claims, whole).await? } else { Vec::new() };
-    let reason_to_keep = |claim: &Value| match volumes {
+    let why_kept = |claim: &Value| match volumes {
         Volumes::Keep { flags } => Some(format!("{flags} deletes it")),
         _ => reason_to_keep(claim, project, volumes == Volumes::DeleteAll).map(str::to_owned),
     };
 
     let doomed = objects(client, &selected).await?;
     if is_dry_run {
-        let data = own_claims.iter().filter(|claim| reason_to_keep(claim).is_none());
+        let data = own_claims.iter().filter(|claim| why_kept(claim).is_none());
         for object in doomed.iter().map(|(_, object)| object).chain(data) {
             writeln!(stdout(), "delete {}", label(object))?;
         }
@@ -143,7 +143,7 @@ pub(crate) async fn remove(
         }
 
         for claim in &own_claims {
-            if let Some(reason) = reason_to_keep(claim) {
+            if let Some(reason) = why_kept(claim) {
                 writeln!(stdout(), "{} kept; {reason}", label(claim))?;
                 continue;
             }

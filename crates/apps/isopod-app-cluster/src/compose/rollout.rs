@@ -20,12 +20,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::watch::Watch;
-use super::super::manifests::label;
-use super::super::{MANAGER, jobs, lifecycle, logs, readiness};
-use super::model::ControllerSpec;
 use super::{removal, resource_of, warn};
-use crate::Address;
 use crate::causes::{self, Kubectl};
+use crate::lifecycle::{self, Controller, view};
+use crate::manifests::label;
+use crate::{Address, MANAGER, jobs, logs, readiness};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time for which a service must stay ready. A program that fails at once is ready for a moment.
@@ -122,7 +121,8 @@ pub(crate) async fn create_missing(client: &Client, object: &Value) -> Result<()
         }
         Ok(Some(_)) => Ok(()),
         Err(error) if error.code() == 403 => Ok(()),
-        _ => {
+        // After a failed read, the creation either works or reports the fault.
+        Ok(None) | Err(_) => {
             let created = client.create(&resource, object).await;
             created.with_context(|| format!("cannot create {}", label(object)))?;
             Ok(writeln!(stdout(), "{} created", label(object))?)
@@ -156,6 +156,27 @@ impl Stage {
     }
 }
 
+/// The state of [`deploy`]. The maps are by the names of the services.
+struct Rollout<'a> {
+    client: &'a Client,
+    application: &'a Application,
+    query: &'a Query,
+    options: &'a Options,
+    guidance: &'a Guidance,
+    watch: Watch<'a>,
+    began: Instant,
+    timeout: Duration,
+    /// A service has none while it waits for its dependencies.
+    stages: BTreeMap<&'a str, Stage>,
+    ready_since: BTreeMap<&'a str, Option<Instant>>,
+    /// The objects that are applied once a service's new pods are ready.
+    withheld: BTreeMap<&'a str, Vec<&'a Value>>,
+    /// The services that are no longer waited for.
+    finished: BTreeSet<&'a str>,
+    /// The first failure to apply a service, if the others go on in spite of it.
+    apply_error: Option<anyhow::Error>,
+}
+
 /// Applies services, and returns when all are ready or have completed.
 pub(super) async fn deploy(
     client: &Client,
@@ -164,113 +185,172 @@ pub(super) async fn deploy(
     options: &Options,
     guidance: &Guidance,
 ) -> Result<()> {
+    let began = Instant::now();
     let timeout = guidance.timeout.unwrap_or(options.timeout);
-    let mut withheld = BTreeMap::new();
-    let mut watch = Watch::new(application, options, guidance);
-    let mut refusal = None;
-    let (began, mut stages) = (Instant::now(), BTreeMap::<&str, Stage>::new());
-    let (mut ready_since, mut finished) = (BTreeMap::new(), BTreeSet::new());
     let mut narrator = causes::Narrator::new(options.kubectl.clone());
-    loop {
-        let pods = client.list(&Resource::PODS, query).await?;
-        let mut waiting = None;
-        for component in &application.services {
-            let (name, goal) = (component.name.as_str(), goal(application, component));
-            if finished.contains(name) {
-                continue;
-            }
-            if !stages.contains_key(name) {
-                let is_met = |it: &Dependency| {
-                    stages.get(it.service.as_str()).is_some_and(|stage| stage.meets(it.condition))
-                };
-                if guidance.finished.contains(name) {
-                    stages.insert(name, Stage::Completed);
-                    finished.insert(name);
-                } else if component.dependencies.iter().all(is_met) {
-                    match apply(client, component, query).await {
-                        Ok(objects) => {
-                            withheld.insert(name, objects);
-                            stages.insert(name, Stage::Applied);
-                        }
-                        Err(error) if guidance.outlasts_failures => {
-                            refusal.get_or_insert(error);
-                            stages.insert(name, Stage::Failed);
-                            finished.insert(name);
-                        }
-                        Err(error) => return Err(error),
-                    }
-                }
-                waiting = waiting.or(Some(component));
-                continue;
-            }
-            // The verdict comes later. Waiting here would let it hold up the repair of the others.
-            let is_needed =
-                dependents(application, component).any(|it| it.condition != Condition::Started);
-            if guidance.broken.contains(name) && !is_needed {
-                for object in withheld.remove(name).unwrap_or_default() {
-                    apply_object(client, object).await?;
-                }
-                stages.insert(name, Stage::Started);
-                finished.insert(name);
-                continue;
-            }
+    let mut rollout = Rollout {
+        client,
+        application,
+        query,
+        options,
+        guidance,
+        watch: Watch::new(application, options, guidance),
+        began,
+        timeout,
+        stages: BTreeMap::new(),
+        ready_since: BTreeMap::new(),
+        withheld: BTreeMap::new(),
+        finished: BTreeSet::new(),
+        apply_error: None,
+    };
 
-            let stage = watch.stage(client, component, &pods).await?;
-            if stages.insert(name, stage) != Some(stage) {
-                tracing::debug!(service = name, ?stage, "a service has reached a stage");
-            }
-            let is_outlasted = stage == Stage::Failed && guidance.outlasts_failures;
-            if matches!(stage, Stage::Ready | Stage::Completed) || is_outlasted {
-                for object in withheld.remove(name).unwrap_or_default() {
-                    apply_object(client, object).await?;
-                }
-            }
-
-            let is_settled = stage.is_settled(ready_since.entry(name).or_default(), Instant::now());
-            if stage == Stage::Failed {
-                let cause = explain(client, component, query, options).await;
-                let message = match began.elapsed() > timeout {
-                    true => format!("{name} is not ready after {} s{cause}", timeout.as_secs()),
-                    false => format!("{name} failed{cause}"),
-                };
-                let is_optional = guidance.policies.get(name).is_some_and(|it| it.is_optional);
-                // Its dependents may start without it, and the verification then judges it.
-                let blocks_nobody =
-                    Dependency::are_optional(dependents(application, component).cloned());
-                ensure!(is_outlasted || is_optional || blocks_nobody, "{message}");
-                warn(message);
-            } else if stage.meets(goal) && is_settled {
-                let state = match stage {
-                    Stage::Completed => "has completed",
-                    _ if is_scheduled(component) => "is scheduled",
-                    _ if ControllerSpec::of(controller(component)).replicas == Some(0) => {
-                        "has no replicas"
-                    }
-                    _ => "is ready",
-                };
-                writeln!(stdout(), "{name} {state}")?;
-            } else {
-                waiting = waiting.or(Some(component));
-                continue;
-            }
-            finished.insert(name);
-        }
-        let Some(first) = waiting else { return refusal.map_or(Ok(()), Err) };
+    while let Some(awaited) = rollout.advance().await? {
         if began.elapsed() > timeout {
-            let cause = explain(client, first, query, options).await;
-            bail!("{} is not ready after {} s{cause}", first.name, timeout.as_secs());
+            let cause = explain(client, awaited, query, options).await;
+            bail!("{} is not ready after {} s{cause}", awaited.name, timeout.as_secs());
         }
         if narrator.is_due() {
-            let mut unready = Vec::new();
-            for component in &application.services {
-                let name = component.name.as_str();
-                if stages.contains_key(name) && !finished.contains(name) {
-                    unready.extend(current(client, component).await);
-                }
-            }
+            let unready = rollout.unready_controllers().await;
             narrator.narrate(client, &Vec::from_iter(&unready)).await;
         }
         tokio::time::sleep((began.elapsed() / 20).clamp(POLL_INTERVAL, SETTLING_TIME / 2)).await;
+    }
+    rollout.apply_error.map_or(Ok(()), Err)
+}
+
+impl<'a> Rollout<'a> {
+    /// Takes one step for each service, and returns the first that is still waited for.
+    async fn advance(&mut self) -> Result<Option<&'a Component>> {
+        let pods = self.client.list(&Resource::PODS, self.query).await?;
+        let mut awaited = None;
+        for component in &self.application.services {
+            let name = component.name.as_str();
+            if self.finished.contains(name) {
+                continue;
+            }
+
+            if !self.stages.contains_key(name) {
+                self.apply_if_due(component).await?;
+                awaited.get_or_insert(component);
+            } else if self.follow(component, &pods).await? {
+                self.finished.insert(name);
+            } else {
+                awaited.get_or_insert(component);
+            }
+        }
+        Ok(awaited)
+    }
+
+    /// Applies a service if its dependencies meet their conditions.
+    async fn apply_if_due(&mut self, component: &'a Component) -> Result<()> {
+        let name = component.name.as_str();
+        if self.guidance.finished.contains(name) {
+            self.stages.insert(name, Stage::Completed);
+            self.finished.insert(name);
+            return Ok(());
+        }
+        let is_met = |it: &Dependency| {
+            self.stages.get(it.service.as_str()).is_some_and(|stage| stage.meets(it.condition))
+        };
+        if !component.dependencies.iter().all(is_met) {
+            return Ok(());
+        }
+
+        match apply(self.client, component, self.query).await {
+            Ok(objects) => {
+                self.withheld.insert(name, objects);
+                self.stages.insert(name, Stage::Applied);
+            }
+            Err(error) if self.guidance.outlasts_failures => {
+                self.apply_error.get_or_insert(error);
+                self.stages.insert(name, Stage::Failed);
+                self.finished.insert(name);
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Updates the stage of an applied service, and returns whether the wait for it has ended.
+    async fn follow(&mut self, component: &'a Component, pods: &[Value]) -> Result<bool> {
+        let name = component.name.as_str();
+        // The verdict comes later. Waiting here would let it hold up the repair of the others.
+        let is_needed =
+            dependents(self.application, component).any(|it| it.condition != Condition::Started);
+        if self.guidance.broken.contains(name) && !is_needed {
+            self.apply_withheld(name).await?;
+            self.stages.insert(name, Stage::Started);
+            return Ok(true);
+        }
+
+        let stage = self.watch.stage(self.client, component, pods).await?;
+        if self.stages.insert(name, stage) != Some(stage) {
+            tracing::debug!(service = name, ?stage, "a service has reached a stage");
+        }
+        let is_outlasted = stage == Stage::Failed && self.guidance.outlasts_failures;
+        if matches!(stage, Stage::Ready | Stage::Completed) || is_outlasted {
+            self.apply_withheld(name).await?;
+        }
+
+        let is_settled =
+            stage.is_settled(self.ready_since.entry(name).or_default(), Instant::now());
+        if stage == Stage::Failed {
+            self.report_failure(component).await?;
+            return Ok(true);
+        }
+        let has_arrived = stage.meets(goal(self.application, component)) && is_settled;
+        if has_arrived {
+            writeln!(stdout(), "{name} {}", describe_success(component, stage))?;
+        }
+        Ok(has_arrived)
+    }
+
+    async fn apply_withheld(&mut self, name: &str) -> Result<()> {
+        for object in self.withheld.remove(name).unwrap_or_default() {
+            apply_object(self.client, object).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails with the cause of a service's failure, or only warns if the others can go on.
+    async fn report_failure(&self, component: &Component) -> Result<()> {
+        let name = component.name.as_str();
+        let cause = explain(self.client, component, self.query, self.options).await;
+        let message = match self.began.elapsed() > self.timeout {
+            true => format!("{name} is not ready after {} s{cause}", self.timeout.as_secs()),
+            false => format!("{name} failed{cause}"),
+        };
+
+        let is_optional = self.guidance.policies.get(name).is_some_and(|it| it.is_optional);
+        // Its dependents may start without it, and the verification then judges it.
+        let blocks_nobody =
+            Dependency::are_optional(dependents(self.application, component).cloned());
+        ensure!(self.guidance.outlasts_failures || is_optional || blocks_nobody, "{message}");
+        warn(message);
+        Ok(())
+    }
+
+    /// Returns the controllers of the services that are applied, and still waited for.
+    async fn unready_controllers(&self) -> Vec<Value> {
+        let mut unready = Vec::new();
+        for component in &self.application.services {
+            let name = component.name.as_str();
+            if self.stages.contains_key(name) && !self.finished.contains(name) {
+                unready.extend(current(self.client, component).await);
+            }
+        }
+        unready
+    }
+}
+
+fn describe_success(component: &Component, stage: Stage) -> &'static str {
+    match stage {
+        Stage::Completed => "has completed",
+        _ if is_scheduled(component) => "is scheduled",
+        _ if view::<Controller>(controller(component)).spec.replicas == Some(0) => {
+            "has no replicas"
+        }
+        _ => "is ready",
     }
 }
 
@@ -319,8 +399,8 @@ async fn apply<'a>(
     // compose starts an exited container again.
     for resource in removal::CONTROLLERS {
         for old in removal::list(client, &resource, &own).await? {
-            let is_finished = old.is_condition_true("Complete") || old.is_condition_true("Failed");
-            if is_finished || old.name() != new.name() || *resource.kind != *new["kind"].text() {
+            let is_other = old.name() != new.name() || *resource.kind != *new["kind"].text();
+            if is_other || view::<Controller>(&old).has_ended() {
                 let options = json!({"propagationPolicy": "Background"});
                 client.delete(&resource, &old.key(), &options).await?;
                 removal::await_absence(client, &Resource::PODS, &own).await?;
@@ -348,6 +428,8 @@ async fn apply<'a>(
         let applied = apply_object(client, object).await;
         applied.with_context(|| format!("cannot apply {} of {}", label(object), component.name))?;
     }
+
+    // A container that runs once and has ended runs again only in a new pod.
     for pod in client.list(&Resource::PODS, &own).await? {
         if final_exit_code(&pod).is_some() && is_current(&pod, new) {
             match client.delete(&Resource::PODS, &pod.key(), &Value::Null).await {
@@ -422,6 +504,7 @@ fn closed_port(pod: &Value) -> Option<(i64, Duration)> {
     (status["started"] != true).then(|| (port, Duration::from_secs(seconds.unsigned_abs())))
 }
 
+/// Returns a service's controller for a diagnosis, which does without one that cannot be read.
 async fn current(client: &Client, component: &Component) -> Option<Value> {
     let applied = controller(component);
     client.get(&resource_of(applied).ok()?, &applied.key()).await.ok()
@@ -520,6 +603,7 @@ pub(super) async fn addresses(
     application: &Application,
     query: &Query,
 ) -> Result<String> {
+    // A user who may not list nodes still gets the other addresses.
     let nodes = client.list(&Resource::NODES, &Query::default()).await.unwrap_or_default();
     let node = nodes.first().map_or("NODE", |it| it["status"]["addresses"][0]["address"].text());
     let pods = client.list(&Resource::PODS, query).await?;
@@ -568,6 +652,7 @@ async fn await_ports(client: &Client, service: &Value) -> Result<()> {
         }
         let about = format!("involvedObject.uid={},reason=SyncLoadBalancerFailed", current.uid());
         let query = Query { fields: about, ..Query::in_namespace(service.namespace()) };
+        // Without the events, the wait ends with a warning in place of their message.
         let events = client.list(&Resource::EVENTS, &query).await.unwrap_or_default();
         // An event may be left from an earlier attempt, which the add-on repeats.
         if let Some(event) = events.last().filter(|_| began.elapsed() > PATIENCE / 10) {
@@ -586,7 +671,6 @@ async fn await_ports(client: &Client, service: &Value) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     #[test]

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 use isopod_app_service::logins;
-use isopod_client::api::apps::StoredVariables;
+use isopod_client::api::apps::{Source, StoredVariables};
 use isopod_command::output::stdout;
 use isopod_compose::Project;
 use isopod_compose_executor::ProjectFiles;
 use isopod_kube_client::Query;
-use isopod_kube_compose::{Application, convert};
+use isopod_kube_compose::{Application, Target, convert};
 use isopod_kube_workload::object_name;
 
 use super::images::logins::Logins;
@@ -62,9 +62,9 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     application.warnings.iter().for_each(warn);
 
     lock::ensure_not_moving(client, &project.name).await?;
-    let converted = (&target, &application);
     let migration =
-        copies::Migration::plan(client, &project, &deployed, converted, &directories).await?;
+        copies::Migration::plan(client, &project, &deployed, &target, &application, &directories)
+            .await?;
     deployed.claims.extend(migration.iter().flat_map(copies::Migration::new_claims));
     deployed.check_no_data_is_left_behind(&application)?;
     data::check(&project, &deployed, &application)?;
@@ -92,29 +92,54 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
         leftovers::record_place(address, &project.name, &query).await;
     }
 
+    let change = describe_change(request, &connection, application, &project, source, target)?;
+    submit(request, &connection, &project.name, &query, &change).await
+}
+
+/// Returns the release of a converted project, with the inputs of its conversion.
+fn describe_change(
+    request: &UpRequest,
+    connection: &Connection,
+    application: Application,
+    project: &Project,
+    mut source: Source,
+    target: Target,
+) -> Result<release::Change> {
+    Inputs::record(&mut source, &target, &request.scale)?;
+
     let mut change = release::Change::new(application);
     change.disabled = project.disabled.keys().map(|name| object_name(name)).collect();
     change.removes_orphans = request.removes_orphans;
     change.backs_up = request.backs_up;
-    Inputs::record(&mut source, &target, scale)?;
     change.commit = request.provenance.commit(&project.directory);
     change.origin = Some((project.clone(), source));
     if request.registry.is_none() {
         change.built_images = target.images.into_values().filter(|it| !it.contains('@')).collect();
         change.image_node.clone_from(&connection.node);
     }
-    let options = rollout::Options::new(address, request.wait_timeout);
+    Ok(change)
+}
+
+/// Makes the release, waits for its certificates, and prints its addresses.
+async fn submit(
+    request: &UpRequest,
+    connection: &Connection,
+    project: &str,
+    query: &Query,
+    change: &release::Change,
+) -> Result<()> {
+    let client = &connection.client;
+    let options = rollout::Options::new(&request.address, request.wait_timeout);
 
     let retries = certificates::retry_failed(client, &change.application).await;
-    release::submit(client, &project.name, &query, &release::Request::Up(&change), &options)
-        .await?;
+    release::submit(client, project, query, &release::Request::Up(change), &options).await?;
     certificates::await_orders(client, &change.application, &retries).await;
 
-    let addresses = rollout::addresses(client, &change.application, &query).await?;
+    let addresses = rollout::addresses(client, &change.application, query).await?;
     let place = format!("in the namespace {} of {}", query.namespace, connection.address());
     write!(stdout(), "\nRunning {place}\n{addresses}")?;
-    warn_about_machine(request, &connection).await;
-    placement::report(client, &query).await
+    warn_about_machine(request, connection).await;
+    placement::report(client, query).await
 }
 
 /// Warns of closed ports, and on a server behind SSH of missing backups too.
@@ -139,6 +164,7 @@ async fn connect_and_load(request: &UpRequest) -> Result<(Connection, Loaded)> {
 
     let connection = match server::connect(&request.address, Policy::Running).await {
         Ok(connection) => connection,
+        // The second attempt starts the local server, or else reports the error.
         Err(_) => {
             check_before_start(request, &files, &query)?;
             server::connect(&request.address, Policy::StartNode).await?
@@ -182,6 +208,7 @@ async fn dry_run(request: &UpRequest, mut project: Project) -> Result<()> {
     let project = &mut project;
     let query = request.address.query(&project.name);
     let mut target = request.new_volumes.target(&query);
+    // A cluster that is down, or that the user may not read, counts as a remote one.
     let look = async {
         let connection = server::connect(&request.address, Policy::Running).await.ok()?;
         let deployed = volumes::Deployed::read(&connection.client, &query).await.ok()?;

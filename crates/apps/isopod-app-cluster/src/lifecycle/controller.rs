@@ -4,7 +4,7 @@ use isopod_kube_client::Resource;
 use isopod_kube_types::batch::JobTemplateSpec;
 use isopod_kube_types::core::{Container, PodSpec, PodTemplateSpec, Volume};
 use isopod_kube_types::meta::ObjectMeta;
-use isopod_kube_types::{Conditions, Json, Meta, decode_lossy, message};
+use isopod_kube_types::{ConditionType, Conditions, Json, Meta, decode_lossy, message};
 use isopod_kube_workload::WORKLOAD_LABEL;
 use serde_json::Value;
 
@@ -95,6 +95,12 @@ impl Controller {
 
     pub(crate) fn replicas(&self) -> i64 {
         self.spec.replicas.unwrap_or(0)
+    }
+
+    /// Reports whether it is a Job that has completed or failed.
+    pub(crate) fn has_ended(&self) -> bool {
+        let conditions = &self.status.conditions;
+        conditions.is_true(ConditionType::Complete) || conditions.is_true(ConditionType::Failed)
     }
 
     pub(crate) fn template(&self) -> &PodTemplateSpec {

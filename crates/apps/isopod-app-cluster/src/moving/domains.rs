@@ -190,8 +190,7 @@ pub(super) async fn await_answers(
         let Some(&old) = before.get(&format!("{host}{path}")) else { continue };
         loop {
             let problem = match request(address, host, path).await {
-                // A proxy without the route answers 404, and one without its password lets all in.
-                Ok(new) if new == old || new < 500 && new != 404 && old != 401 => break,
+                Ok(new) if is_as_good(new, old) => break,
                 Ok(new) => format!("it answers {new}, and answered {old} before"),
                 Err(error) => format!("{error:#}"),
             };
@@ -200,6 +199,12 @@ pub(super) async fn await_answers(
         }
     }
     Ok(())
+}
+
+/// Reports whether an HTTP status after the move shows that a domain works as it did before.
+fn is_as_good(new: u16, old: u16) -> bool {
+    // A proxy without the route answers 404, and one without its password lets all in.
+    new == old || new < 500 && new != 404 && old != 401
 }
 
 async fn request(address: &str, host: &str, path: &str) -> Result<u16> {

@@ -18,6 +18,7 @@ use isopod_command::Parsed;
 use isopod_kube_client::{Client, Informer, Query, Resource};
 use isopod_kube_operations::objects;
 use isopod_kube_workload::label_value;
+use serde_json::Value;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -59,29 +60,7 @@ pub async fn run_moves(client: &Client, node: &str, has_ca: bool) -> Infallible 
     loop {
         let mut has_failed = false;
         for secret in secrets.list() {
-            let work = async {
-                let cached = Move::decode(&objects::decode(&secret)?)?;
-                if cached.progress.phase.is_final() {
-                    return Ok(());
-                }
-                // A step must never run for a phase that is over.
-                let Some(record) = Move::read(client, &cached.plan.project).await? else {
-                    return Ok(());
-                };
-                let engine = Engine::from_flags(&Parsed::default())?.client;
-                Driver {
-                    client,
-                    engine,
-                    has_ca,
-                    record,
-                    mirrors: Vec::new(),
-                    lock: None,
-                    outages: 0,
-                }
-                .run()
-                .await
-            };
-            if let Err(error) = Box::pin(work).await {
+            if let Err(error) = Box::pin(attend(client, &secret, has_ca)).await {
                 tracing::warn!("cannot go on with a move: {error:#}");
                 has_failed = true;
             }
@@ -89,6 +68,21 @@ pub async fn run_moves(client: &Client, node: &str, has_ca: bool) -> Infallible 
 
         if has_failed { sleep(RETRY_DELAY).await } else { changed.notified().await }
     }
+}
+
+/// Takes the move in a Secret of the informer's cache to its end.
+async fn attend(client: &Client, secret: &Value, has_ca: bool) -> Result<()> {
+    let cached = Move::decode(&objects::decode(secret)?)?;
+    if cached.progress.phase.is_final() {
+        return Ok(());
+    }
+    // A step must never run for a phase that is over.
+    let Some(record) = Move::read(client, &cached.plan.project).await? else { return Ok(()) };
+
+    let engine = Engine::from_flags(&Parsed::default())?.client;
+    let driver =
+        Driver { client, engine, has_ca, record, mirrors: Vec::new(), lock: None, outages: 0 };
+    driver.run().await
 }
 
 impl Sides for Driver<'_> {

@@ -28,7 +28,7 @@ use super::record::{Migration, Source, Volume};
 use super::{check_cluster, claims, is_replicated};
 use crate::compose::volumes::Deployed;
 use crate::compose::{namespace_object, rollout, warn};
-use crate::lifecycle::{host_path, view};
+use crate::lifecycle::{Controller, host_path, view};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The time for which the client goes on asking servers that do not answer, or do not begin.
@@ -74,7 +74,8 @@ impl Migration {
         client: &Client,
         project: &Project,
         deployed: &Deployed,
-        (target, application): (&Target, &Application),
+        target: &Target,
+        application: &Application,
         directories: &Directories,
     ) -> Result<Option<Self>> {
         let wants_two = project.is_replicated()?;
@@ -103,13 +104,7 @@ impl Migration {
         }
         for (path, hostname) in directories {
             let Some(claim) = application.claims.get(&target.replaced_paths[path]) else {
-                let mut mounted =
-                    controllers.iter().flat_map(|it| &it.pod().volumes).filter_map(host_path);
-                ensure!(
-                    !mounted.any(|it| Path::new(it).starts_with(path)),
-                    "{} would keep one copy: deploy the service that mounts it too, or remove that first",
-                    path.display()
-                );
+                ensure_unmounted(path, &controllers)?;
                 continue;
             };
             volumes.push(Volume { claim: view(claim), source: Source::Directory(path.clone()) });
@@ -209,11 +204,26 @@ impl Migration {
             if let Some(line) = describe(progress.phase).filter(|_| progress.phase != shown.phase) {
                 writeln!(stdout(), "{line}")?;
             }
-            progress.obstacle.iter().filter(|_| progress.obstacle != shown.obstacle).for_each(warn);
+            if let Some(obstacle) = &progress.obstacle
+                && progress.obstacle != shown.obstacle
+            {
+                warn(obstacle);
+            }
             shown = progress;
         }
         Ok(shown)
     }
+}
+
+/// Fails if a service mounts a directory for which this `up` makes no claim.
+fn ensure_unmounted(path: &Path, controllers: &[Controller]) -> Result<()> {
+    let mut mounted = controllers.iter().flat_map(|it| &it.pod().volumes).filter_map(host_path);
+    ensure!(
+        !mounted.any(|it| Path::new(it).starts_with(path)),
+        "{} would keep one copy: deploy the service that mounts it too, or remove that first",
+        path.display()
+    );
+    Ok(())
 }
 
 /// Returns the line that the user sees.

@@ -15,7 +15,7 @@ use isopod_kube_client::{Client, Patch, Query, Resource};
 use isopod_kube_compose::{DataLocation, PROJECT_LABEL};
 use isopod_kube_operations::objects;
 use isopod_kube_types::core::{Namespace, NodeSelector, Pod, PodPhase};
-use isopod_kube_types::{ConditionType, Json, Meta, merge_patch};
+use isopod_kube_types::{Json, Meta, merge_patch};
 use serde_json::Value;
 
 use super::{ANNOTATION_PREFIX, Locations, destination, read, required_node, write};
@@ -104,7 +104,7 @@ impl Resident {
         users.retain(|controller| mounts(controller, &paths));
         paths.workloads = users.iter().map(|it| it.workload().to_owned()).collect();
         let is_running_job = |it: &&Controller| {
-            it.kind() == ControllerKind::Job && !has_ended(it) && it.spec.suspend != Some(true)
+            it.kind() == ControllerKind::Job && !it.has_ended() && it.spec.suspend != Some(true)
         };
         paths.running_jobs =
             users.iter().filter(is_running_job).map(|it| it.workload().to_owned()).collect();
@@ -244,8 +244,9 @@ async fn tie_controllers(
         let old: Controller = view(&object);
         if mounts(&old, paths) && old.kind() != ControllerKind::Job {
             tie(&mut object, paths, hostname);
-            let patch = merge_patch(&old, &view::<Controller>(&object)).unwrap_or_default();
-            client.patch(&old.resource().path(&old.key()), Patch::Merge, &patch).await?;
+            if let Some(patch) = merge_patch(&old, &view::<Controller>(&object)) {
+                client.patch(&old.resource().path(&old.key()), Patch::Merge, &patch).await?;
+            }
         }
     }
 
@@ -254,7 +255,7 @@ async fn tie_controllers(
     for object in client.list(&Resource::JOBS, &Query::in_namespace(&paths.namespace)).await? {
         let job: Controller = view(&object);
         let is_service = job.label(PROJECT_LABEL) == Some(&paths.project);
-        if mounts(&job, paths) && (is_service || !has_ended(&job)) {
+        if mounts(&job, paths) && (is_service || !job.has_ended()) {
             delete(client, &Resource::JOBS, &object).await?;
             removal::await_absence(client, &Resource::JOBS, &Query::named(&job.key())).await?;
         }
@@ -267,11 +268,6 @@ async fn tie_controllers(
         }
     }
     Ok(())
-}
-
-fn has_ended(job: &Controller) -> bool {
-    let conditions = &job.status.conditions;
-    conditions.is_true(ConditionType::Complete) || conditions.is_true(ConditionType::Failed)
 }
 
 /// Ties a controller to another node, if it mounts one of the directories.

@@ -134,8 +134,9 @@ pub(crate) async fn choose(
     if is_made_on_a_node(connection, image).await {
         // A move to the engine tags the very image that other projects have pinned.
         let Some(kept) = kept else { return Ok(None) };
-        let both = local.zip(find(engine, &kept).await?);
-        return Ok(both.is_some_and(|(local, old)| local.id == old.id).then_some(kept));
+        let old = find(engine, &kept).await?;
+        let is_same_image = matches!((local, old), (Some(local), Some(old)) if local.id == old.id);
+        return Ok(is_same_image.then_some(kept));
     }
 
     if let Some(name) = &kept {
@@ -193,6 +194,7 @@ pub(super) async fn is_made_on_a_node(connection: &Connection, image: &str) -> b
     false
 }
 
+/// Reports whether an image is another one than `old`, and was built no earlier.
 fn replaces(new: &ImageInspect, old: &ImageInspect) -> bool {
     let built = |image: &ImageInspect| Timestamp::parse(&image.created).ok().map(|it| it.nanos());
     new.id != old.id && built(new) >= built(old)

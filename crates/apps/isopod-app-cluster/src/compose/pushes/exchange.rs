@@ -50,7 +50,7 @@ pub(super) async fn run(client: &Client, name: &str) -> Result<Progress> {
     ensure!(!name.is_empty() && normalize_name(name) == name, "invalid project name {name:?}");
     let path = default_data_directory().join("pushes").join(format!("{name}.json"));
     let is_deployed = has_record(client, name).await?;
-    if !is_deployed && !path.exists() && !Shared::read(client, name).await?.is_stored() {
+    if !is_deployed && !path.try_exists()? && !Shared::read(client, name).await?.is_stored() {
         return Ok(Progress::Later);
     }
 
@@ -58,8 +58,9 @@ pub(super) async fn run(client: &Client, name: &str) -> Result<Progress> {
     let local = blocking(move || Local::open(own_name, path)).await?;
     let mut shared = Shared::read(client, name).await?;
     let is_preview = name.contains(PREVIEW_INFIX);
+    let was_pushed = local.base.snapshot.pushes.last.is_some();
     let is_gone = local.now.pushes.last.is_none() || !shared.is_stored();
-    if is_preview && !is_deployed && is_gone && local.base.snapshot.pushes.last.is_some() {
+    if is_preview && !is_deployed && was_pushed && is_gone {
         // Its branch was deleted, here or through another server.
         shared.delete(client).await?;
         return blocking(move || local.delete()).await;
@@ -93,10 +94,8 @@ async fn publish(client: &Client, local: &Local, shared: &mut Shared) -> Result<
     let before = shared.content.snapshot.clone();
     // A copy from a restored snapshot of the cluster must not bring a revoked key back.
     let is_behind = shared.content.generation < local.base.generation;
-    shared
-        .content
-        .snapshot
-        .merge(if is_behind { &before } else { &local.base.snapshot }, &local.now);
+    let base = if is_behind { &before } else { &local.base.snapshot };
+    shared.content.snapshot.merge(base, &local.now);
     if shared.content.snapshot == before && !is_behind {
         return Ok(());
     }
@@ -162,6 +161,7 @@ impl Local {
     fn read_accounts(mut self, shared: &Snapshot) -> Result<Self> {
         // Each refusal by sudo is logged, so only accounts that have a part in this are tried.
         self.accounts.retain(|account| {
+            // Unreadable files are reported below, if the shared copy has keys of the account.
             let has_any = Access::applications(account).is_ok_and(|all| all.contains(&self.name));
             (has_any || shared.accounts.contains_key(&account.name)) && account.is_administrator()
         });

@@ -6,6 +6,7 @@
 use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -107,7 +108,8 @@ async fn follow(client: &Client, id: &str) -> Result<Answer> {
     let mut output = String::new();
     let mut failure = Failure::default();
     let mut line_count = 0;
-    let mut last_beat = (None, Instant::now());
+    let mut seen_heartbeats = None;
+    let mut seen_at = Instant::now();
 
     let code = loop {
         sleep(POLL_INTERVAL).await;
@@ -119,19 +121,22 @@ async fn follow(client: &Client, id: &str) -> Result<Answer> {
                 Line::Stdout(text) => output.extend([text, "\n"]),
                 Line::Stderr(text) => {
                     // A closed stream must not hide the outcome.
-                    failure.take_line(text).and_then(|text| writeln!(stderr(), "{text}").ok());
+                    if let Some(text) = failure.take_line(text) {
+                        writeln!(stderr(), "{text}").ok();
+                    }
                 }
             }
         }
 
         let heartbeats = ticket.job.map(|job| job.heartbeats);
-        if heartbeats != last_beat.0 {
-            last_beat = (heartbeats, Instant::now());
+        if heartbeats != seen_heartbeats {
+            seen_heartbeats = heartbeats;
+            seen_at = Instant::now();
         }
-        if ticket.exit_code.is_some() || last_beat.1.elapsed() > SILENCE_TIMEOUT {
+        if ticket.exit_code.is_some() || seen_at.elapsed() > SILENCE_TIMEOUT {
             break ticket.exit_code;
         }
-        if !ticket.is_taken && last_beat.1.elapsed() > PICKUP_TIMEOUT {
+        if !ticket.is_taken && seen_at.elapsed() > PICKUP_TIMEOUT {
             Ticket::update(client, id, withdraw).await?;
         }
     };
@@ -222,11 +227,13 @@ async fn perform(
 
 /// Adds output and a heartbeat, through any outage. Returns whether the ticket still exists.
 async fn report(client: &Client, id: &str, lines: &[Line]) -> bool {
-    let exists = std::sync::atomic::AtomicBool::new(false);
+    let exists = AtomicBool::new(false);
     let change = |ticket: &mut Ticket| {
-        exists.store(true, std::sync::atomic::Ordering::Relaxed);
+        exists.store(true, Ordering::Relaxed);
         ticket.append(lines);
-        ticket.job.iter_mut().for_each(|job| job.heartbeats += 1);
+        if let Some(job) = &mut ticket.job {
+            job.heartbeats += 1;
+        }
     };
     while let Err(error) = Ticket::update(client, id, change).await {
         tracing::debug!(request = id, "cannot write the ticket yet: {error:#}");

@@ -14,7 +14,7 @@ use isopod_transaction::history;
 use serde_json::Value;
 
 use super::super::history::{History, ServiceRelease, Services};
-use super::super::model::{ControllerSpec, is_store, summarize};
+use super::super::model::{is_store, summarize};
 use super::super::rollout::{self, Options};
 use super::super::volumes::{Deployed, shared_storage};
 use super::super::warn;
@@ -230,7 +230,6 @@ impl<'a> Planner<'a> {
             image_node: None,
             new_hosts: BTreeSet::new(),
             idle: BTreeSet::new(),
-
             restore_from: None,
             options,
         }
@@ -254,8 +253,8 @@ impl<'a> Planner<'a> {
     fn rivals(&self, change: &Change, orphans: &BTreeSet<String>) -> Result<Vec<String>> {
         let mut rivals = Vec::new();
         for old in self.controllers.iter().filter(|old| orphans.contains(workload(old))) {
-            let has_ended = old.is_condition_true("Complete") || old.is_condition_true("Failed");
-            if has_ended || ControllerSpec::of(old).replicas == Some(0) {
+            let controller: Controller = view(old);
+            if controller.has_ended() || controller.spec.replicas == Some(0) {
                 continue;
             }
 

@@ -19,6 +19,7 @@ use futures_util::{Stream, StreamExt};
 use isopod_daemon::log;
 use isopod_kube_client::{Client, Informer, Object, Query, Resource};
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
+use tokio::process::{Child, Command};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
@@ -132,15 +133,7 @@ async fn advance(client: &Client, server: Server<'_>, id: &str) -> Result<Option
     }
 
     tracing::info!(request = id, application = %project, namespace, "driving a release");
-    let mut command = tokio::process::Command::new("/proc/self/exe");
-    command.arg0("isopod").args(["kube-project", "resume", "--cluster"]);
-    command.arg("--kubeconfig").arg(server.kubeconfig);
-    command.args([format!("--project-name={project}"), format!("--namespace={namespace}")]);
-    command.arg("--").arg(id).env_remove("NOTIFY_SOCKET").kill_on_drop(true);
-    log::pass_level_to(command.as_std_mut());
-    command.stdin(std::io::stderr().as_fd().try_clone_to_owned()?);
-    command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().context("cannot start its driver")?;
+    let mut child = start_driver(server, &project, &namespace, id)?;
 
     let output = lines(child.stdout.take().expect("it was piped"), Line::Stdout);
     let errors = lines(child.stderr.take().expect("it was piped"), Line::Stderr);
@@ -157,8 +150,7 @@ async fn advance(client: &Client, server: Server<'_>, id: &str) -> Result<Option
     let query = Address { namespace: Some(namespace), ..Address::default() }.query(&project);
     // The client deletes the ticket once that has an exit code.
     if code.is_some()
-        && let Ok(Some(ticket)) = Ticket::read(client, id).await
-        && let Err(error) = output::keep(client, &project, &query, id, ticket.transcript()).await
+        && let Err(error) = keep_output(client, &project, &query, id).await
     {
         tracing::warn!(request = id, "the release's output is not kept: {error:#}");
     }
@@ -168,6 +160,26 @@ async fn advance(client: &Client, server: Server<'_>, id: &str) -> Result<Option
     Ok((code == Some(0)).then_some(committed))
 }
 
+/// Starts `isopod kube-project resume`, with pipes for its output.
+fn start_driver(server: Server<'_>, project: &str, namespace: &str, id: &str) -> Result<Child> {
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("isopod").args(["kube-project", "resume", "--cluster"]);
+    command.arg("--kubeconfig").arg(server.kubeconfig);
+    command.args([format!("--project-name={project}"), format!("--namespace={namespace}")]);
+    command.arg("--").arg(id).env_remove("NOTIFY_SOCKET").kill_on_drop(true);
+    log::pass_level_to(command.as_std_mut());
+    command.stdin(std::io::stderr().as_fd().try_clone_to_owned()?);
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.spawn().context("cannot start its driver")
+}
+
+/// Copies a ticket's output to those of the project's releases.
+async fn keep_output(client: &Client, project: &str, query: &Query, id: &str) -> Result<()> {
+    let Some(ticket) = Ticket::read(client, id).await? else { return Ok(()) };
+    output::keep(client, project, query, id, ticket.transcript()).await
+}
+
+/// Returns the lines of a child's pipe. A failed read ends them; the exit code has the outcome.
 pub(super) fn lines(
     pipe: impl AsyncRead + Unpin,
     wrap: fn(String) -> Line,

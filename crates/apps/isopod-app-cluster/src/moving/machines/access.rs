@@ -165,7 +165,11 @@ fn scan_host_keys(login: &Login) -> Result<Vec<String>> {
 /// Replaces a project's line. A crash must not lock the account out, so the file is replaced whole.
 fn replace_line(path: &Path, project: &str, line: &str) -> Result<()> {
     let work = || -> Result<()> {
-        let path = &path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        // The file may be a link, which must stay one.
+        let path = &match path.canonicalize() {
+            Err(error) if error.kind() == ErrorKind::NotFound => path.to_owned(),
+            resolved => resolved?,
+        };
         let directory = path.parent().context("it has no directory")?;
         if !directory.exists() {
             let home = directory.parent().context("it has no home")?.metadata()?;

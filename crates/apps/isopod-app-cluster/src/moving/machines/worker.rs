@@ -341,6 +341,7 @@ impl Worker {
         result
     }
 
+    /// A mark that cannot be read counts as missing, since the target may still run the project.
     fn is_abandoned(&self) -> bool {
         self.files.abandoned().exists()
     }

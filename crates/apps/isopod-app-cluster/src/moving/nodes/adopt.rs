@@ -1,7 +1,7 @@
 //! `isopod cluster replace --adopt`: leads the relative paths of a machine that has left to the files
 //! that this server has in their places.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use isopod_app_move::Kind;
 use isopod_app_move::transfer::Projects;
 use isopod_app_move::transfer::plan::{HOSTNAME_LABEL, Survey};
@@ -33,7 +33,7 @@ pub async fn run(client: &Client, request: &Request, allows_empty: bool) -> Resu
         survey.nodes.iter().all(|node| node.label(HOSTNAME_LABEL) != Some(name)),
         "{name} is still a node: turn it off, and run `isopod kubectl delete node {name}`"
     );
-    let own = own_node(&survey.nodes).context("run it on a server, or name one with --host")?;
+    let own = own_node(&survey.nodes)?;
     let hostname = survey.node(own).and_then(|node| node.label(HOSTNAME_LABEL)).unwrap_or(own);
 
     let mut rows = Vec::new();

@@ -63,6 +63,7 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
 
     let (stateful, stateless): (Vec<_>, Vec<_>) =
         inventory.pods.iter().cloned().partition(|pod| inventory.is_used_by(pod));
+    // A front is a pod without data that depends on one with data, such as a web server.
     let is_front = |pod: &Pod| {
         stateful
             .iter()
@@ -83,6 +84,7 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
     })
     .await?;
     await_successors(client, request, &survey.pods, &ready(&stateful)).await?;
+    // An interrupted command has moved the data already, and its pods may still be starting.
     let is_own = |it: &&Transfer| it.source == *name && it.progress.failure.is_none();
     if let Some(done) = last.as_ref().filter(is_own).filter(|_| !inventory.has_data()) {
         await_users(client, request, done).await?;
@@ -93,7 +95,14 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
         remove(client, request, pod).await?;
     }
 
-    // Replicas of the fronts may have spread back during a long copy.
+    ensure_empty(client, request, &fronts).await?;
+    say(&format!("{name} is drained. `isopod kubectl uncordon {name}` lets it take pods again."))
+}
+
+/// Evicts the replicas of the `fronts` that have spread back during a long copy, and fails if the
+/// node has anything else.
+async fn ensure_empty(client: &Client, request: &Request, fronts: &[Pod]) -> Result<()> {
+    let name = &request.node;
     let survey = Survey::read(client).await?;
     let mut rest = survey.inventory(name);
     let has_returned = |pod: &mut Pod| fronts.iter().any(|it| owner(it) == owner(pod));
@@ -103,7 +112,7 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
         rest.pods.is_empty() && rest.volumes.is_empty(),
         "{name} has got new pods or volumes meanwhile; it is cordoned now, so run this command again"
     );
-    say(&format!("{name} is drained. `isopod kubectl uncordon {name}` lets it take pods again."))
+    Ok(())
 }
 
 /// Makes the plan, and prints it.

@@ -1,7 +1,6 @@
 //! `isopod cluster replace`: removes a machine that is gone, and restores its volumes on this one.
 
 use std::collections::BTreeSet;
-use std::net::UdpSocket;
 
 use anyhow::{Context, Result, ensure};
 use isopod_app_move::Kind;
@@ -12,7 +11,7 @@ use isopod_command::output::ago;
 use isopod_kube_client::Client;
 use isopod_kube_operations::relocation::is_up;
 use isopod_kube_types::Meta;
-use isopod_kube_types::core::{Node, NodeAddressType};
+use isopod_kube_types::core::Node;
 use isopod_kube_types::lean::Pod;
 use isopod_kube_workload::extension::SINGLETON;
 
@@ -64,15 +63,7 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
     let member = survey.members.servers.iter().find(|server| server.name == *name);
     let node = survey.node(name);
     if node.is_none() && member.is_none() && !inventory.has_data() {
-        if !rows.is_empty() {
-            print_plan(&format!("Replace {name}:"), &rows)?;
-            anyhow::bail!(
-                "these paths cannot be restored by this command: put them on this server with `isopod backup extract`, and add --adopt"
-            );
-        }
-        let done = last.filter(|it| it.kind == Kind::Replace && it.source == *name);
-        let done = done.with_context(|| format!("the cluster has nothing of a machine {name}"))?;
-        return resume(client, request, &done).await;
+        return run_without_machine(client, request, last, &rows).await;
     }
     ensure!(
         !node.is_some_and(is_up) && !member.is_some_and(|server| server.healthy),
@@ -81,12 +72,7 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
     );
 
     // Only this machine is known to have the repository's settings.
-    let wanted = match inventory.has_data() {
-        false => None,
-        true => {
-            Some(own_node(&survey.nodes).context("run it on a server, or name one with --host")?)
-        }
-    };
+    let wanted = inventory.has_data().then(|| own_node(&survey.nodes)).transpose()?;
     let target = survey.target(name, &inventory, wanted)?;
 
     rows.extend(member.map(|_| format!("remove\tserver {name}")));
@@ -96,21 +82,18 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
         inventory.runs.iter().map(|pod| format!("fail\tpod {}\ta scheduled run", pod.key())),
     );
     rows.extend(other_rows(&inventory));
-    // The controllers have deleted those that the node is known to have stopped.
-    let on_node = survey.pods.iter().filter(|it| it.spec.node_name == *name && !it.is_terminal());
-    let singletons = Vec::from_iter(on_node.filter(|it| it.annotation(SINGLETON) == Some("true")));
-    for pod in &singletons {
-        rows.push(format!(
-            "TWICE\tpod {}\tthis singleton may still run, unless {name} is off",
-            pod.key()
-        ));
+    let singletons = singletons_on(&survey, name);
+    for key in singletons.iter().map(|pod| pod.key()) {
+        rows.push(format!("TWICE\tpod {key}\tthis singleton may still run, unless {name} is off"));
     }
+
     print_plan(&format!("Replace {name}:"), &rows)?;
     let advice = advice_on_secrets(client, &chosen).await;
     advice.iter().try_for_each(|line| say(line))?;
     if request.is_dry_run {
         return Ok(());
     }
+
     let mut transfer = Transfer::new(Kind::Replace, name, &target, &inventory);
     let is_whole = chosen.len() == transfer.volumes.len() + transfer.directories().count();
     ensure!(
@@ -137,6 +120,35 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
     };
     inventory.pods.extend(survey.pods.iter().filter(was_evicted).cloned());
     await_successors(client, request, &survey.pods, &inventory.pods).await
+}
+
+/// Handles a name of which the cluster has no node, no server and no data that can be restored.
+/// `rows` are those of the paths that it has left behind.
+async fn run_without_machine(
+    client: &Client,
+    request: &Request,
+    last: Option<Transfer>,
+    rows: &[String],
+) -> Result<()> {
+    let name = &request.node;
+    if !rows.is_empty() {
+        print_plan(&format!("Replace {name}:"), rows)?;
+        anyhow::bail!(
+            "these paths cannot be restored by this command: put them on this server with \
+             `isopod backup extract`, and add --adopt"
+        );
+    }
+
+    let done = last.filter(|it| it.kind == Kind::Replace && it.source == *name);
+    let done = done.with_context(|| format!("the cluster has nothing of a machine {name}"))?;
+    resume(client, request, &done).await
+}
+
+/// Returns the singletons that may still run on a node. The controllers have deleted those that it
+/// is known to have stopped.
+fn singletons_on<'a>(survey: &'a Survey, node: &str) -> Vec<&'a Pod> {
+    let on_node = survey.pods.iter().filter(|it| it.spec.node_name == node && !it.is_terminal());
+    on_node.filter(|it| it.annotation(SINGLETON) == Some("true")).collect()
 }
 
 /// Gives each volume its backup, and its row of the plan.
@@ -252,15 +264,8 @@ async fn finish_transfer(client: &Client, transfer: &Transfer) -> Result<()> {
     report_volumes(&done)
 }
 
-/// Returns the node that this machine is.
-pub(super) fn own_node(nodes: &[Node]) -> Option<&str> {
-    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-    // Containers share the boot ID, and `ip_nonlocal_bind` lets any address be bound.
-    let is_own = |node: &&Node| {
-        let addresses = node.status.addresses.iter();
-        let mut internal = addresses.filter(|it| it.r#type == Some(NodeAddressType::InternalIp));
-        node.status.node_info.boot_id == boot.trim()
-            && internal.any(|it| UdpSocket::bind((it.address.as_str(), 0)).is_ok())
-    };
-    nodes.iter().find(is_own).map(Meta::name)
+/// Returns the name of the node that this machine is.
+pub(super) fn own_node(nodes: &[Node]) -> Result<&str> {
+    let own = crate::server::own_node(nodes);
+    own.map(Meta::name).context("run it on a server, or name one with --host")
 }

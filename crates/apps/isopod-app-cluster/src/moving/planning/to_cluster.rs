@@ -8,10 +8,11 @@ use isopod_client::api::optional;
 use isopod_command::output::short_id;
 use isopod_compose_executor::{Labeled, jobs, label_filter};
 use isopod_docker_types::ContainerSummary;
-use isopod_kube_compose::{Application, Target, VOLUME_NAME, convert};
+use isopod_kube_compose::{Application, Component, Target, VOLUME_NAME, convert};
 use isopod_kube_types::core::PersistentVolumeClaim;
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Json, Kind, Meta, PartialObject};
+use serde_json::Value;
 
 use super::{Planner, Proposal, add_transfer, domains, is_copy, running_services};
 use crate::compose::history::ServiceRelease;
@@ -36,9 +37,10 @@ impl Planner<'_> {
             !self.containers.is_empty() || !volumes.is_empty(),
             "the engine has nothing of {name}"
         );
-        let old_claims: Vec<PersistentVolumeClaim> =
-            self.deployed.claims.iter().map(view).collect();
-        if old_claims.iter().any(|claim| claim.annotation(MOVED_TO_ENGINE).is_none()) {
+        let is_stale = |claim: &Value| {
+            view::<PersistentVolumeClaim>(claim).annotation(MOVED_TO_ENGINE).is_some()
+        };
+        if !self.deployed.claims.iter().all(is_stale) {
             warn(format!(
                 "{name} has volumes on the cluster too, which may be newer than the engine's"
             ));
@@ -56,64 +58,8 @@ impl Planner<'_> {
         compose::placement::check_singletons(client, &application).await?;
 
         let Proposal { plan, rows, .. } = proposal;
-        for (name, object) in &mut application.claims {
-            let mut claim: PersistentVolumeClaim = view(object);
-            if old_claims.iter().all(|old| old.name() != name) {
-                plan.new_claims.insert(name.clone());
-                claim.metadata.annotations.insert(SELECTED_NODE, self.node.name());
-                claim.metadata.annotations.insert(MOVED_TO_ENGINE, "true");
-                *object = claim.to_json();
-            }
-            if let Some(volume) = claim.annotation(VOLUME_NAME)
-                && optional(self.engine.client.volumes().inspect(volume).await)?.is_some()
-            {
-                plan.transfers.insert(name.clone(), EngineData::Volume(volume.to_owned()));
-            }
-        }
-
-        let scheduled = jobs::active_services(&self.engine.client, name, &self.containers).await?;
-        let mut running = BTreeSet::new();
-        for component in &application.services {
-            let controller: Controller = view(rollout::controller(component));
-            ensure!(
-                controller.claims().next().is_none() || admits(controller.pod(), &self.node),
-                "the constraints of {} keep it from node {}, which gets its volumes",
-                component.name,
-                plan.node
-            );
-
-            let own =
-                Vec::from_iter(self.containers.iter().filter(|it| it.service() == component.name));
-            for container in &own {
-                match_mounts(container, &controller, &application, plan, rows)?;
-            }
-            let count =
-                own.iter().filter(|it| matches!(&*it.state, "running" | "restarting")).count();
-            let is_scheduled = controller.kind() == ControllerKind::CronJob;
-            ensure!(
-                count == 0 || controller.kind() != ControllerKind::Job && !is_scheduled,
-                "the job {} still runs",
-                component.name
-            );
-
-            let mut release = ServiceRelease::of(component);
-            release.has_completed = !is_scheduled
-                && count == 0
-                && own.iter().any(|it| it.status.starts_with("Exited (0)"));
-            if count > 0 || is_scheduled && scheduled.contains(&component.name) {
-                running.insert(component.name.as_str());
-                for object in &component.objects {
-                    if view::<PartialObject>(object).kind == Ingress::KIND {
-                        plan.domains.extend(domains(&view(object)));
-                    }
-                }
-                let replicas =
-                    release.objects.last_mut().and_then(|it| it.pointer_mut("/spec/replicas"));
-                replicas.into_iter().for_each(|replicas| *replicas = count.into());
-            }
-            plan.services.insert(component.object_name.clone(), release);
-        }
-        plan.running = running_services(self.project, &running, rows);
+        self.plan_claims(&mut application, plan).await?;
+        self.plan_services(&application, plan, rows).await?;
 
         for (claim, data) in &plan.transfers {
             rows.insert(format!("copy\t{data}\tto the claim {claim} on node {}", plan.node));
@@ -133,6 +79,71 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Puts the new claims on this node, and pairs each claim with the engine's volume of its name.
+    async fn plan_claims(&self, application: &mut Application, plan: &mut Plan) -> Result<()> {
+        let old_claims: Vec<PersistentVolumeClaim> =
+            self.deployed.claims.iter().map(view).collect();
+        for (name, object) in &mut application.claims {
+            let mut claim: PersistentVolumeClaim = view(object);
+            if old_claims.iter().all(|old| old.name() != name) {
+                plan.new_claims.insert(name.clone());
+                claim.metadata.annotations.insert(SELECTED_NODE, self.node.name());
+                claim.metadata.annotations.insert(MOVED_TO_ENGINE, "true");
+                *object = claim.to_json();
+            }
+            if let Some(volume) = claim.annotation(VOLUME_NAME)
+                && optional(self.engine.client.volumes().inspect(volume).await)?.is_some()
+            {
+                plan.transfers.insert(name.clone(), EngineData::Volume(volume.to_owned()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds the data of each service's containers, and notes which services are to start.
+    async fn plan_services(
+        &self,
+        application: &Application,
+        plan: &mut Plan,
+        rows: &mut BTreeSet<String>,
+    ) -> Result<()> {
+        let scheduled =
+            jobs::active_services(&self.engine.client, &self.project.name, &self.containers)
+                .await?;
+        let mut running = BTreeSet::new();
+        for component in &application.services {
+            let name = component.name.as_str();
+            let controller: Controller = view(rollout::controller(component));
+            ensure!(
+                controller.claims().next().is_none() || admits(controller.pod(), &self.node),
+                "the constraints of {name} keep it from node {}, which gets its volumes",
+                plan.node
+            );
+
+            let own = Vec::from_iter(self.containers.iter().filter(|it| it.service() == name));
+            for container in &own {
+                match_mounts(container, &controller, application, plan, rows)?;
+            }
+            let count =
+                own.iter().filter(|it| matches!(&*it.state, "running" | "restarting")).count();
+            let is_scheduled = controller.kind() == ControllerKind::CronJob;
+            let is_job = is_scheduled || controller.kind() == ControllerKind::Job;
+            ensure!(count == 0 || !is_job, "the job {name} still runs");
+
+            let has_succeeded = own.iter().any(|it| it.status.starts_with("Exited (0)"));
+            let mut release = ServiceRelease::of(component)
+                .completed(has_succeeded && count == 0 && !is_scheduled);
+            if count > 0 || is_scheduled && scheduled.contains(name) {
+                running.insert(name);
+                plan.domains.extend(domains_of(component));
+                release = release.scaled(Some(count.try_into()?));
+            }
+            plan.services.insert(component.object_name.clone(), release);
+        }
+        plan.running = running_services(self.project, &running, rows);
+        Ok(())
+    }
+
     /// Compares the conversion with what the engine serves, and finds the logins that must come along.
     async fn take_inventory(
         &self,
@@ -140,11 +151,7 @@ impl Planner<'_> {
         proposal: &mut Proposal,
     ) -> Result<()> {
         let (engine, name) = (&self.engine.client, &self.project.name);
-        let objects = application.services.iter().flat_map(|component| &component.objects);
-        let mut planned = BTreeSet::new();
-        for ingress in objects.filter(|it| view::<PartialObject>(it).kind == Ingress::KIND) {
-            planned.extend(domains(&view(ingress)));
-        }
+        let planned = application.services.iter().flat_map(domains_of).collect();
         proposal.losses.add_routes(&engine_proxy::routes(engine, name).await?, &planned);
         proposal.losses.add_engine_peers(engine, name, &self.containers).await?;
 
@@ -174,6 +181,7 @@ impl Planner<'_> {
             target.image_configs.insert(service.name.clone(), config);
             // The name may have moved on to a newer image, which could refuse or upgrade the data.
             let name = self.project.image_of(service);
+            // If it cannot be inspected, pinning the ID is still right.
             let is_same = images.inspect(&name).await.is_ok_and(|it| it.id == container.image_id);
             if service.at("build").is_some() || !is_same {
                 let repository = split_tag(name.split('@').next().unwrap_or_default()).0;
@@ -189,6 +197,14 @@ impl Planner<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the host and path of each of a service's domains.
+fn domains_of(component: &Component) -> Vec<(String, String)> {
+    let is_ingress = |object: &&Value| view::<PartialObject>(object).kind == Ingress::KIND;
+    let ingresses =
+        Vec::<Ingress>::from_iter(component.objects.iter().filter(is_ingress).map(view));
+    ingresses.iter().flat_map(domains).collect()
 }
 
 /// Finds the place in a pod of everything that a container mounts.

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail, ensure};
 use isopod_client::api::apps::Place;
 use isopod_client::api::optional;
-use isopod_compose::Node;
+use isopod_compose::{Node, Service};
 use isopod_compose_executor::{Labeled, containers, jobs};
 use isopod_kube_operations::objects;
 use isopod_kube_types::Meta;
@@ -35,8 +35,7 @@ impl Planner<'_> {
         let client = &self.connection.client;
         let pods: Vec<Pod> = objects::list(client, &self.query).await?;
         let controllers = self.deployed.typed_controllers();
-        let Proposal { plan, rows, tags, missing_images, losses, .. } = proposal;
-        losses.add_cluster_peers(client, &self.query).await?;
+        proposal.losses.add_cluster_peers(client, &self.query).await?;
         let mut running = BTreeSet::new();
         for controller in &controllers {
             let workload = controller.workload();
@@ -46,52 +45,22 @@ impl Planner<'_> {
                 format!("{workload} is no enabled service of the compose file: add its --profile, or remove it")
             })?;
 
-            let image = controller.image();
-            let images = self.engine.client.images();
-            let wanted = optional(images.inspect(image).await)?.map(|it| it.id);
-            missing_images.extend(wanted.is_none().then(|| image.to_owned()));
-            // The file's name may stand for another image here, which could refuse or upgrade the data.
-            let name = self.project.image_of(service);
-            let named = optional(images.inspect(&name).await)?.map(|it| it.id);
-            if name != image && !name.contains('@') && (named.is_none() || named != wanted) {
-                if let Some(id) = named.filter(|_| service.at("build").is_none()) {
-                    rows.insert(format!("retag\timage {name}\tto the one that runs"));
-                    losses.add_image_users(&self.engine.client, &name, &id).await?;
-                }
-                tags.insert(name, image.to_owned());
-            }
+            self.plan_image(service, controller.image(), proposal).await?;
 
             let own =
                 Vec::from_iter(pods.iter().filter(|it| it.label(WORKLOAD_LABEL) == Some(workload)));
-            if controller.kind() == ControllerKind::Job {
-                ensure!(controller.status.active == 0, "the job {workload} still runs");
-            } else if controller.kind() == ControllerKind::CronJob {
-                let has_ended = |pod: &&Pod| {
-                    matches!(pod.status.phase, Some(PodPhase::Succeeded | PodPhase::Failed))
-                };
-                ensure!(own.iter().all(has_ended), "the job {workload} still runs");
-                running.extend((controller.spec.suspend != Some(true)).then_some(&*service.name));
-            } else if !own.iter().copied().all(has_succeeded) {
+            if is_running(controller, &own)? {
                 running.insert(service.name.as_str());
             }
+            ensure_paths_are_here(service, controller, &own, &proposal.plan.node)?;
 
-            let is_written = |it: &Node| it.get("read_only").and_then(Node::as_bool) != Some(true);
-            let has_paths = controller.pod().volumes.iter().any(|it| it.host_path.is_some());
-            if let Some(pod) = own.iter().find(|it| it.spec.node_name != plan.node)
-                && has_paths
-                && controller.kind() != ControllerKind::DaemonSet
-                && service.items("volumes").iter().any(is_written)
-            {
-                bail!(
-                    "{workload} mounts paths of node {}: name that with --host",
-                    pod.spec.node_name
-                );
-            }
+            let Proposal { plan, rows, .. } = &mut *proposal;
             for claim in controller.claims() {
                 rows.insert(format!("copy\tclaim {claim}\tto the engine of node {}", plan.node));
             }
         }
 
+        let Proposal { plan, rows, .. } = &mut *proposal;
         for claim in self.deployed.claims.iter().map(view::<PersistentVolumeClaim>) {
             if controllers.iter().flat_map(Controller::claims).all(|name| name != claim.name()) {
                 rows.insert(format!(
@@ -104,6 +73,31 @@ impl Planner<'_> {
         plan.domains.extend(ingresses.iter().flat_map(domains));
         plan.running = running_services(self.project, &running, rows);
         proposal.left_releases = self.plan_engine_history().await?;
+        Ok(())
+    }
+
+    /// Makes the file's name for a service's image lead to `image`, which its pods run.
+    async fn plan_image(
+        &self,
+        service: &Service,
+        image: &str,
+        proposal: &mut Proposal,
+    ) -> Result<()> {
+        let Proposal { rows, tags, missing_images, losses, .. } = proposal;
+        let images = self.engine.client.images();
+        let wanted = optional(images.inspect(image).await)?.map(|it| it.id);
+        missing_images.extend(wanted.is_none().then(|| image.to_owned()));
+
+        // The file's name may stand for another image here, which could refuse or upgrade the data.
+        let name = self.project.image_of(service);
+        let named = optional(images.inspect(&name).await)?.map(|it| it.id);
+        if name != image && !name.contains('@') && (named.is_none() || named != wanted) {
+            if let Some(id) = named.filter(|_| service.at("build").is_none()) {
+                rows.insert(format!("retag\timage {name}\tto the one that runs"));
+                losses.add_image_users(&self.engine.client, &name, &id).await?;
+            }
+            tags.insert(name, image.to_owned());
+        }
         Ok(())
     }
 
@@ -149,31 +143,7 @@ impl Planner<'_> {
                     ensure!(compose("create", words)?, "cannot create the containers on the engine")
                 }
             }
-            let created = containers(&self.engine.client, &project.name).await?;
-            for (service, controller) in services {
-                if controller.kind() == ControllerKind::CronJob
-                    && controller.spec.suspend == Some(true)
-                {
-                    jobs::set_suspended(&self.engine.client, &project.name, &service.name, true)
-                        .await?;
-                }
-
-                let container = created.iter().find(|it| it.service() == service.name);
-                for (claim, path) in claim_mounts(controller) {
-                    let mut mounts = container.into_iter().flat_map(|it| &it.mounts);
-                    let found = mounts.find(|it| Path::new(&it.destination) == path).with_context(
-                        || {
-                            format!(
-                                "{} no longer mounts {}: run `isopod up` first",
-                                service.name,
-                                path.display()
-                            )
-                        },
-                    )?;
-                    add_transfer(plan, claim, found)?;
-                }
-            }
-            Ok(())
+            self.match_containers(&services, plan).await
         };
         let outcome = outcome.await;
         if outcome.is_err() && !matches!(compose("down", Vec::new()), Ok(true)) {
@@ -181,6 +151,72 @@ impl Planner<'_> {
         }
         outcome
     }
+
+    /// Carries over suspended schedules, and pairs each claim with a new container's mount.
+    async fn match_containers(
+        &self,
+        services: &[(&Service, &Controller)],
+        plan: &mut Plan,
+    ) -> Result<()> {
+        let (engine, project) = (&self.engine.client, &self.project.name);
+        let created = containers(engine, project).await?;
+        for (Service { name, .. }, controller) in services {
+            if controller.kind() == ControllerKind::CronJob && controller.is_stopped() {
+                jobs::set_suspended(engine, project, name, true).await?;
+            }
+
+            let container = created.iter().find(|it| it.service() == name);
+            for (claim, path) in claim_mounts(controller) {
+                let mut mounts = container.into_iter().flat_map(|it| &it.mounts);
+                let found = mounts.find(|it| Path::new(&it.destination) == path);
+                let missing =
+                    || format!("{name} no longer mounts {}: run `isopod up` first", path.display());
+                add_transfer(plan, claim, found.with_context(missing)?)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reports whether a service or its schedule is to start on the engine. Fails if a job still runs.
+fn is_running(controller: &Controller, pods: &[&Pod]) -> Result<bool> {
+    let workload = controller.workload();
+    match controller.kind() {
+        ControllerKind::Job => {
+            ensure!(controller.status.active == 0, "the job {workload} still runs");
+            Ok(false)
+        }
+        ControllerKind::CronJob => {
+            let has_ended = |pod: &&Pod| {
+                matches!(pod.status.phase, Some(PodPhase::Succeeded | PodPhase::Failed))
+            };
+            ensure!(pods.iter().all(has_ended), "the job {workload} still runs");
+            Ok(!controller.is_stopped())
+        }
+        ControllerKind::Deployment | ControllerKind::DaemonSet => {
+            Ok(!pods.iter().copied().all(has_succeeded))
+        }
+    }
+}
+
+/// Fails if a service may have data in the paths of another node, which the move does not copy.
+fn ensure_paths_are_here(
+    service: &Service,
+    controller: &Controller,
+    pods: &[&Pod],
+    node: &str,
+) -> Result<()> {
+    let is_written = |it: &Node| it.get("read_only").and_then(Node::as_bool) != Some(true);
+    let has_paths = controller.pod().volumes.iter().any(|it| it.host_path.is_some());
+    let may_have_data = has_paths
+        && controller.kind() != ControllerKind::DaemonSet
+        && service.items("volumes").iter().any(is_written);
+
+    if may_have_data && let Some(pod) = pods.iter().find(|it| it.spec.node_name != node) {
+        let (workload, other) = (controller.workload(), &pod.spec.node_name);
+        bail!("{workload} mounts paths of node {other}: name that with --host");
+    }
+    Ok(())
 }
 
 /// Returns each claim that a service's container mounts, with the path there.

@@ -17,24 +17,30 @@ use isopod_command::output::stderr;
 use isopod_compose_executor::{Labeled, Model, containers, jobs};
 use isopod_docker_types::{ContainerSummary, JsonMessage};
 
-use super::super::super::planning::is_copy;
-use super::super::super::record::{EngineData, Workload};
-use super::super::super::{engine_proxy, engine_side, releases};
-use super::super::access::{Admission, Login};
-use super::super::agent::{Agent, Entry, Request, Tls};
-use super::super::record::{Move, Side};
 use super::mounts::{Fate, fate};
 use super::{Machine, Planner, Proposal, is_running};
 use crate::compose::images::project_words;
 use crate::compose::warn;
 use crate::engine::Engine;
+use crate::moving::machines::access::{Admission, Login};
+use crate::moving::machines::agent::{Agent, Entry, Request, Tls};
+use crate::moving::machines::record::{Move, Side};
+use crate::moving::planning::is_copy;
+use crate::moving::record::{EngineData, Workload};
+use crate::moving::{engine_proxy, engine_side, releases};
 
-/// The source's and the target's end of each transfer, by its name.
-type Transfers = BTreeMap<String, (EngineData, EngineData)>;
+/// The transfers, by their names.
+type Transfers = BTreeMap<String, Transfer>;
+
+/// The two ends of a volume or a directory that is copied.
+struct Transfer {
+    source: EngineData,
+    target: EngineData,
+}
 
 impl Planner<'_> {
     /// Returns the source's agent, once its worker has the move.
-    pub(in super::super) async fn submit(mut self, proposal: Proposal) -> Result<Agent> {
+    pub(in crate::moving::machines) async fn submit(mut self, proposal: Proposal) -> Result<Agent> {
         let (name, to) = (&self.project.name, self.target_endpoint.clone());
         let mut target = match self.target.take() {
             Some(target) => target,
@@ -336,27 +342,15 @@ impl Planner<'_> {
                     );
                 };
 
-                let known = transfers.entry(ours.to_string()).or_insert((ours, theirs.clone()));
-                ensure!(known.1 == theirs, "the {} stands for two volumes", known.0);
+                let new = Transfer { source: ours, target: theirs.clone() };
+                let known = transfers.entry(new.source.to_string()).or_insert(new);
+                ensure!(known.target == theirs, "the {} stands for two volumes", known.source);
             }
         }
 
-        // A directory takes those in it along.
-        let resolved = |data: &EngineData| match data {
-            EngineData::Directory(path) => {
-                proposal.paths.get(path).map(|it| (path.clone(), &it.resolved))
-            }
-            EngineData::Volume(_) => None,
-        };
-        let directories = Vec::from_iter(transfers.values().filter_map(|(ours, _)| resolved(ours)));
-        transfers.retain(|_, (ours, _)| {
-            let Some((path, real)) = resolved(ours) else { return true };
-            !directories.iter().any(|(outer, outer_real)| {
-                *outer != path && path.starts_with(outer) && real.starts_with(outer_real)
-            })
-        });
+        remove_nested(&mut transfers, &proposal.paths);
 
-        let places = BTreeSet::from_iter(transfers.values().map(|(_, theirs)| theirs.to_string()));
+        let places = BTreeSet::from_iter(transfers.values().map(|it| it.target.to_string()));
         ensure!(
             places.len() == transfers.len(),
             "two volumes have become one: run `isopod up` first"
@@ -371,7 +365,7 @@ impl Planner<'_> {
         transfers: &Transfers,
         proposal: &Proposal,
     ) -> Result<()> {
-        let paths = transfers.values().filter_map(|(_, theirs)| match theirs {
+        let paths = transfers.values().filter_map(|transfer| match &transfer.target {
             EngineData::Directory(path) => Some(path.clone()),
             EngineData::Volume(_) => None,
         });
@@ -394,12 +388,28 @@ impl Planner<'_> {
     }
 }
 
+/// Removes the directories that are copied as a part of another. One that a link leads out of that
+/// other one stays.
+fn remove_nested(transfers: &mut Transfers, paths: &BTreeMap<PathBuf, Entry>) {
+    let resolve = |transfer: &Transfer| match &transfer.source {
+        EngineData::Directory(path) => paths.get(path).map(|it| (path.clone(), &it.resolved)),
+        EngineData::Volume(_) => None,
+    };
+    let directories = Vec::from_iter(transfers.values().filter_map(resolve));
+    transfers.retain(|_, transfer| {
+        let Some((path, real)) = resolve(transfer) else { return true };
+        !directories.iter().any(|(outer, outer_real)| {
+            *outer != path && path.starts_with(outer) && real.starts_with(outer_real)
+        })
+    });
+}
+
 /// Returns the workload of the source, and that of the target.
 fn split(transfers: &Transfers, workload: &Workload) -> (Workload, Workload) {
     let (mut ours, mut theirs) = (workload.clone(), workload.clone());
-    for (name, (from, to)) in transfers {
-        ours.transfers.insert(name.clone(), from.clone());
-        theirs.transfers.insert(name.clone(), to.clone());
+    for (name, transfer) in transfers {
+        ours.transfers.insert(name.clone(), transfer.source.clone());
+        theirs.transfers.insert(name.clone(), transfer.target.clone());
     }
     (ours, theirs)
 }
@@ -425,6 +435,7 @@ async fn side(machine: &mut Machine, workload: Workload) -> Result<Side> {
 /// Returns the ways by which the source may reach the target: its own address, which may be a
 /// private one, and those that this machine's `ssh` uses.
 fn logins(own: Login, target: &Endpoint) -> Vec<Login> {
+    // These are only further ways to try, so a failure of `ssh -G` or of DNS just adds none.
     let mut ssh = std::process::Command::new("ssh");
     let settings = ssh.arg("-G").arg(target.to_string()).output().map(|it| it.stdout);
     let settings = String::from_utf8_lossy(&settings.unwrap_or_default()).into_owned();

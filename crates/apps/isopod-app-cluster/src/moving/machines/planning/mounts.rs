@@ -7,9 +7,9 @@ use anyhow::{Result, bail, ensure};
 use isopod_compose::{Node, Project};
 use isopod_docker_types::MountPoint;
 
-use super::super::super::planning::is_copy;
-use super::super::super::record::EngineData;
-use super::super::agent::Entry;
+use crate::moving::machines::agent::Entry;
+use crate::moving::planning::is_copy;
+use crate::moving::record::EngineData;
 
 /// Everything below these belongs to the machine.
 const SYSTEM_TREES: [&str; 15] = [
@@ -45,7 +45,8 @@ pub(super) enum Fate {
     Empty,
 }
 
-/// `data` are the locations of its relative paths, and `paths` the sources of bind mounts that exist.
+/// Decides what becomes of a mount. `data` are the locations of the project's relative paths, and
+/// `paths` the sources of bind mounts that exist.
 pub(super) fn fate(
     project: &Project,
     data: &[PathBuf],
