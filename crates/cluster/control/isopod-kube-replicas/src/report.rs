@@ -104,6 +104,11 @@ impl Group {
         }
     }
 
+    /// Returns whether the standby is connected, and gets the writes that it has missed.
+    pub fn is_catching_up(&self) -> bool {
+        self.record.roles.state == State::Syncing
+    }
+
     /// Returns a sentence for each thing that is wrong.
     pub fn problems(&self) -> Vec<String> {
         let subject = format!("the volumes of {}", self.title());

@@ -54,7 +54,7 @@ async fn list(flags: &Parsed) -> Result<()> {
         let describe = |group: &Group| {
             json!({"name": group.title(), "copies": group.copies(), "primary": group.primary(),
                 "standby": group.standby(), "sizeBytes": group.size_bytes(), "port": group.port(),
-                "problems": group.problems()})
+                "isCatchingUp": group.is_catching_up(), "problems": group.problems()})
         };
         return Ok(print_json(&groups.iter().map(describe).collect::<serde_json::Value>())?);
     }
