@@ -52,6 +52,7 @@ const ALLOWED: &[(&str, Subject, &[&str])] = &[
     ("compose restart", Subject::Project, &["project-name", "cluster", "namespace"]),
     ("compose down --remove-orphans", Subject::Project, &["project-name"]),
     ("rollback", Subject::Project, &["project-name", "cluster", "namespace", "wait"]),
+    ("releases", Subject::ProjectQuery, &["project-name", "cluster", "namespace", "log"]),
     ("env ls", Subject::ProjectQuery, &["project-name", "cluster", "namespace", "output"]),
     ("env set", Subject::Project, &["project-name", "cluster", "namespace", "no-release"]),
     ("env unset", Subject::Project, &["project-name", "cluster", "namespace", "no-release"]),
@@ -73,6 +74,7 @@ const ALLOWED: &[(&str, Subject, &[&str])] = &[
     ("cluster history", Subject::Cluster, &["output", "namespace", "limit"]),
     ("cluster undo", Subject::Cluster, &["namespace", "revision"]),
     ("cluster status", Subject::Cluster, &["output"]),
+    ("cluster volumes list", Subject::Cluster, &["output"]),
     ("cluster proxy ls", Subject::Cluster, &["output"]),
     ("cluster proxy logs --errors", Subject::Cluster, &["output", "tail"]),
     ("kubectl rollout undo", Subject::Cluster, &["namespace"]),
@@ -361,6 +363,16 @@ mod tests {
                 None,
             ),
             (r#"{"command": "env set", "operands": ["KEY"]}"#, None),
+            (
+                r#"{"command": "releases", "flags": {"project-name": "a", "cluster": "true", "log": "7"}}"#,
+                Some("releases|--cluster=true|--log=7|--project-name=a|--context=lab"),
+            ),
+            (
+                r#"{"command": "releases", "flags": {"project-name": "a"}, "operands": ["me@host:a"]}"#,
+                None,
+            ),
+            (r#"{"command": "cluster volumes list"}"#, Some("cluster|volumes|list|--context=lab")),
+            (r#"{"command": "cluster volumes promote", "operands": ["a/a", "b"]}"#, None),
         ] {
             let invocation: Invocation = serde_json::from_str(request).expect("a request");
             let words = invocation.subject().map(|subject| invocation.arguments(subject, &options));

@@ -22,6 +22,7 @@ import {
   row,
   scenario,
   see,
+  seeAfterRefresh,
   shoot,
 } from "./user";
 
@@ -29,12 +30,6 @@ const ROUTES = {
   engine: "applications/engine/gallery",
   cluster: "applications/cluster/gallery/gallery",
 };
-
-/** Waits for a text without waiting for the next poll, as when a user returns to the tab. */
-async function seeAfterRefresh(...wanted: Parameters<typeof see>): Promise<void> {
-  await page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")));
-  await see(...wanted);
-}
 
 async function overview(place: Place): Promise<void> {
   assert.equal(await requestGallery(place, "/"), "200 shop/db:16");

@@ -4,9 +4,11 @@ import { after, before, describe } from "node:test";
 import { accessTests } from "./access";
 import { applicationTests } from "./applications";
 import { clusterTests } from "./cluster";
+import { copyTests } from "./copies";
 import { deployTests } from "./deploy";
 import { engineTests } from "./engine";
 import { interfaceTests } from "./interface";
+import { releaseTests } from "./releases";
 import { systemTests } from "./system";
 import { signIn, stop } from "./user";
 
@@ -16,6 +18,8 @@ describe("the dashboard", () => {
   describe("access", accessTests);
   describe("interface", interfaceTests);
   describe("applications", applicationTests);
+  describe("releases", releaseTests);
+  describe("copies", copyTests);
   describe("engine", engineTests);
   describe("system", systemTests);
   describe("deploy", deployTests);

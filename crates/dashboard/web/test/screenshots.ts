@@ -1,9 +1,12 @@
 // Takes the README's screenshot, or with a directory as the argument every page in both themes,
 // and on a narrow screen.
 
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
 import type { Page } from "playwright-core";
-import { openEngineProxy, releaseGallery, requestGallery } from "./gallery";
-import { launchBrowser, openPage, PLAN_FILE, startDashboard, visit } from "./harness";
+import { openEngineProxy, requestGallery } from "./gallery";
+import { isopod, launchBrowser, openPage, PLAN_FILE, startDashboard, visit } from "./harness";
+import { Repository } from "./repository";
 
 const README_SCREENSHOT = "../../../docs/dashboard.png";
 const ROUTES = [
@@ -52,9 +55,24 @@ async function show(page: Page, route: string): Promise<void> {
   if (await page.locator(".chart").count()) await page.waitForTimeout(12_000);
 }
 
+/** Releases three commits of the gallery, of which the second fails. */
+async function releaseHistory(): Promise<void> {
+  const repository = new Repository("/run/gallery");
+  const fixture = await readFile("test/fixture/gallery/compose.yaml", "utf8");
+  const release = async (subject: string, version: string, file = fixture) => {
+    await isopod("commit", `--change=ENV VERSION=${version}`, "scratchpad", `gallery:${version}`);
+    await repository.commit(subject, file.replace(/\$\{IMAGE.*\}/, `gallery:${version}`));
+    await repository.release("engine");
+  };
+  const broken = fixture.replace("exec httpd", "echo 'SMTP_HOST is not set'; exit 1 #");
+  await release("Show photos by date", "1.4");
+  await assert.rejects(release("Share albums by mail", "1.5", broken));
+  await release("Start without a mail server", "1.5.1");
+}
+
 const [directory, ...chosenRoutes] = process.argv.slice(2);
 await openEngineProxy();
-await releaseGallery("engine", "shop/web:1.4");
+await releaseHistory();
 for (let visits = 0; visits < 60; visits++) await requestGallery("engine", "/");
 await requestGallery("engine", "/cgi-bin/upload");
 
@@ -79,7 +97,10 @@ try {
     }
   } else {
     await page.setViewportSize({ width: 1200, height: 770 });
-    await show(page, "applications/engine/gallery");
+    await show(page, "applications/engine/gallery/releases");
+    await page.locator("summary").first().click();
+    await page.locator("details pre").waitFor();
+    await page.mouse.move(0, 0);
     await page.screenshot({ path: README_SCREENSHOT });
   }
 } finally {

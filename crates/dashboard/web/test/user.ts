@@ -74,6 +74,12 @@ export function see(text: string | RegExp, scope: Locator = page.locator("main")
   return scope.getByText(text).first().waitFor();
 }
 
+/** Waits for a text without waiting for the next poll, as when a user returns to the tab. */
+export async function seeAfterRefresh(...wanted: Parameters<typeof see>): Promise<void> {
+  await page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")));
+  await see(...wanted);
+}
+
 export function row(name: string): Locator {
   return page.locator("tbody tr").filter({ has: page.getByText(name, { exact: true }) });
 }

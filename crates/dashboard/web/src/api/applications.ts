@@ -30,6 +30,7 @@ import {
   engineRecords,
   recordSecrets,
 } from "./records";
+import type { ReplicaGroup } from "./replicas";
 import { session } from "./session";
 import { type Domain, engineDomains, ingressRoutes } from "./traffic";
 import { hasStatus } from "./transport";
@@ -63,6 +64,8 @@ export interface Application extends ProjectName {
   services: Service[];
   domains: Domain[];
   jobs?: Job[];
+  /** Absent unless it has replicated volumes. */
+  replicaGroups?: Live<ReplicaGroup[]>;
 }
 
 export function belongsTo({ metadata }: KubeObject, { name, namespace }: ProjectName): boolean {

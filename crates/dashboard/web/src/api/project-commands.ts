@@ -54,6 +54,19 @@ export function rollBack(project: ProjectName, release: number) {
   return runCommand({ command: "rollback", flags, operands: [`${release}`] });
 }
 
+/** Returns the output of a release, or null if the server does not have it. */
+export async function releaseOutput(project: ProjectName, release: number): Promise<string | null> {
+  const flags = { ...projectFlags(project), log: `${release}` };
+  try {
+    return await runCommand({ command: "releases", flags });
+  } catch (error) {
+    // The command exits with the same status for every failure.
+    const notKept = `the output of release ${release} is not kept`;
+    if (error instanceof Error && error.message.includes(notKept)) return null;
+    throw error;
+  }
+}
+
 function listJobs(project: ProjectName, signal: AbortSignal): Promise<Job[]> {
   return commandJson({ command: "jobs ls", flags: projectFlags(project) }, signal);
 }

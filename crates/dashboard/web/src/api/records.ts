@@ -16,6 +16,14 @@ export interface ServiceSummary {
   is_job: boolean;
 }
 
+export interface Commit {
+  id: string;
+  subject: string;
+  author: string;
+  /** Whether tracked files of the checkout differed from it. */
+  is_modified?: boolean;
+}
+
 export interface Release {
   number: number;
   author: { name: string; time: string };
@@ -24,6 +32,10 @@ export interface Release {
   cause: string;
   services: Record<string, ServiceSummary>;
   is_kept: boolean;
+  /** Absent if its code did not come from Git. */
+  commit?: Commit;
+  /** The fault that it has shown soon after it was found good. */
+  late_failure?: string;
 }
 
 export interface ApplicationRecord {
@@ -78,9 +90,17 @@ export function decodeRecord({ metadata, data }: RecordSecret): ApplicationRecor
 
 /** Any user of a namespace can write its record, which must not break the list of all. */
 function isRecord({ name, releases }: ApplicationRecord): boolean {
-  const isRelease = ({ author, services }: Release) =>
-    typeof author.time === "string" && Object.values(services).every(Boolean);
+  const areTexts = (...values: unknown[]) => values.every((it) => typeof it === "string");
+  const isRelease = ({ author, services, commit, late_failure = "" }: Release) =>
+    areTexts(author.time, late_failure) &&
+    (!commit || areTexts(commit.id, commit.subject, commit.author)) &&
+    Object.values(services).every(Boolean);
   return typeof name === "string" && releases.every(isRelease);
+}
+
+/** Returns a commit's short ID. The suffix is that of `git describe --dirty`. */
+export function shortId({ id, is_modified }: Commit): string {
+  return id.slice(0, 7) + (is_modified ? "-dirty" : "");
 }
 
 export function currentRelease(record: ApplicationRecord | undefined): Release | undefined {

@@ -1,6 +1,7 @@
 // The health of an application as a whole, and its traffic.
 
 import type { Application, Service } from "../../api/applications";
+import type { ReplicaGroup } from "../../api/replicas";
 import type { Domain } from "../../api/traffic";
 import { count } from "../../format";
 import { type Health, isUnhealthy } from "../../health";
@@ -34,6 +35,11 @@ export function domainHealth({ traffic, isInMaintenance }: Domain): Health {
   return traffic.fault ? { tone: "bad", label: "Down" } : { tone: "good", label: "Serving" };
 }
 
+export function groupHealth({ copies, problems }: ReplicaGroup): Health {
+  const label = ["No copy yet", "One copy"][copies] ?? "Two copies";
+  return { tone: problems.length > 0 ? "busy" : "good", label };
+}
+
 /** Returns the sums of the last five minutes, unless no proxy has reported any. */
 export function totalTraffic({ domains }: Application) {
   const all = domains.flatMap(({ traffic }) => traffic ?? []);
@@ -47,7 +53,7 @@ function isAtRest({ services }: Application): boolean {
 }
 
 export function problemsOf(application: Application): Problem[] {
-  const { record, unreadable, services, domains, jobs } = application;
+  const { record, unreadable, services, domains, jobs, replicaGroups } = application;
   const problems: Problem[] = [];
   const add = (subject: string, label: string, text: string) =>
     problems.push({ subject, health: { tone: "bad", label }, text });
@@ -74,6 +80,11 @@ export function problemsOf(application: Application): Problem[] {
     if (isUnhealthy(health)) {
       problems.push({ subject: text, health, text: error ?? "It has no valid certificate." });
     }
+  }
+  for (const group of replicaGroups?.data ?? []) {
+    const health = groupHealth(group);
+    const text = group.problems.join("; ");
+    if (isUnhealthy(health)) problems.push({ subject: `Volumes of ${group.name}`, health, text });
   }
   const last = record?.releases.at(-1);
   if (last?.outcome === "failed") add(`Release ${last.number}`, "Failed", last.cause);

@@ -4,6 +4,7 @@ import { type Application, useApplications } from "../../api/applications";
 import { useLive } from "../../api/live";
 import { jobsOfAll, type ProjectName, projectKey } from "../../api/project-commands";
 import { currentRelease } from "../../api/records";
+import { useWithReplicaGroups } from "../../api/replicas";
 import { Page } from "../../components/layout";
 import { ExternalLink } from "../../components/link";
 import { type Advice, Empty, Loaded } from "../../components/states";
@@ -94,7 +95,7 @@ export function useWithJobs(all: Application[]): Application[] {
 
 export function ApplicationsPage() {
   const live = useApplications();
-  const all = useWithJobs(live.data ?? []);
+  const all = useWithReplicaGroups(useWithJobs(live.data ?? []));
   const { field, matches } = useFilter("Filter applications");
   const isShown = (one: Application) =>
     matches(

@@ -1,9 +1,9 @@
-// An application at a glance: its problems, domains, services, failed requests and volumes.
+// An application at a glance: its problems, domains, services, copies, failed requests and volumes.
 
 import type { Application, Service } from "../../api/applications";
 import { useLive } from "../../api/live";
 import { plainText } from "../../api/logs";
-import { currentRelease } from "../../api/records";
+import { currentRelease, type Release, shortId } from "../../api/records";
 import { type Domain, type FailedRequest, failedRequests } from "../../api/traffic";
 import { Card } from "../../components/layout";
 import { ExternalLink } from "../../components/link";
@@ -14,6 +14,7 @@ import { formatAge, formatNumber, formatPercent } from "../../format";
 import { severity } from "../../health";
 import { objectHref } from "../../router";
 import { certificateHealth, domainHealth, problemsOf, totalTraffic } from "./condition";
+import { Copies } from "./copies";
 import { Volumes } from "./volumes";
 
 /** Each explanation runs a command, so only the first ones are shown. */
@@ -56,7 +57,7 @@ const SERVICE_COLUMNS: Column<Service>[] = [
 ];
 
 export function OverviewTab({ application }: { application: Application }) {
-  const { domains, services } = application;
+  const { domains, services, replicaGroups } = application;
   return (
     <>
       <Readings application={application} />
@@ -80,10 +81,16 @@ export function OverviewTab({ application }: { application: Application }) {
           empty="It has no containers. isopod up starts it again."
         />
       </Card>
+      {replicaGroups && <Copies live={replicaGroups} />}
       {domains.length > 0 && <FailedRequests application={application} />}
       <Volumes application={application} />
     </>
   );
+}
+
+function describeRelease({ commit, author }: Release): string {
+  const age = formatAge(author.time);
+  return commit ? `${shortId(commit)}, ${age}` : age;
 }
 
 function Readings({ application }: { application: Application }) {
@@ -97,7 +104,7 @@ function Readings({ application }: { application: Application }) {
     ["Ready", `${sum(0)} of ${sum(1)}`, application.namespace ? "pods" : "containers"],
     ["Requests", total && formatNumber(total.requests), total ? "in five minutes" : unknown],
     ["Errors", total && formatNumber(total.errors), total ? `${share} of requests` : unknown],
-    ["Release", release?.number, release ? formatAge(release.author.time) : "None is recorded"],
+    ["Release", release?.number, release ? describeRelease(release) : "None is recorded"],
   ] as const;
   return (
     <div class="tiles">

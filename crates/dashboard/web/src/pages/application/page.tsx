@@ -8,6 +8,7 @@ import {
 import { permission } from "../../api/cluster";
 import type { Live } from "../../api/live";
 import { type ProjectName, projectKey, runOnProject } from "../../api/project-commands";
+import { useWithReplicaGroups } from "../../api/replicas";
 import { type Action, ActionButtons } from "../../components/dialog";
 import { Page, Tabs } from "../../components/layout";
 import { Empty, Loaded, NO_CLUSTER, NO_ENGINE } from "../../components/states";
@@ -46,7 +47,7 @@ export function ClusterApplicationPage(props: ApplicationPageProps) {
 function ApplicationPage(props: ApplicationPageProps & { live: Live<Application[]> }) {
   const { project, tab, live } = props;
   const matching = live.data?.filter((one) => projectKey(one) === projectKey(project));
-  const [application] = useWithJobs(matching ?? []);
+  const [application] = useWithReplicaGroups(useWithJobs(matching ?? []));
   const Tab = Object.entries(TABS).find(([name]) => name.toLowerCase() === tab)?.[1] ?? OverviewTab;
   return (
     <Page

@@ -1,15 +1,22 @@
-// An application's releases, their differences, and the way back to one.
+// An application's releases, their commits, differences and output, and the way back to one.
 
 import type { Application } from "../../api/applications";
 import { permission } from "../../api/cluster";
 import { plainText } from "../../api/logs";
-import { rollBack } from "../../api/project-commands";
-import { currentRelease, type Release, type ServiceSummary } from "../../api/records";
+import { releaseOutput, rollBack } from "../../api/project-commands";
+import {
+  type Commit,
+  currentRelease,
+  type Release,
+  type ServiceSummary,
+  shortId,
+} from "../../api/records";
 import { Changes, type FieldChange } from "../../components/changes";
 import { type Action, ActionButtons } from "../../components/dialog";
 import { Card } from "../../components/layout";
-import { Empty } from "../../components/states";
+import { Empty, Notice } from "../../components/states";
 import { Status } from "../../components/status";
+import { useTask } from "../../components/task";
 import { count, formatAge } from "../../format";
 import type { Health } from "../../health";
 
@@ -83,6 +90,56 @@ function rollbackAction(application: Application, current: Release, target: Rele
   };
 }
 
+function CommitLine({ commit }: { commit: Commit }) {
+  const changes = commit.is_modified ? ", with changes that were not committed" : "";
+  return (
+    <p class="commit">
+      <code title={commit.id + changes}>{shortId(commit)}</code>
+      <span>{plainText(commit.subject)}</span>
+      {commit.author && <span class="muted">by {plainText(commit.author)}</span>}
+    </p>
+  );
+}
+
+/** The last lines of an output have its outcome. */
+function scrollToEnd(element: HTMLElement | null): void {
+  element?.scrollTo(0, element.scrollHeight);
+}
+
+/** Loads a release's output each time that it is unfolded. */
+function Output({ application, number }: { application: Application; number: number }) {
+  const { isRunning, result, error, run, reset } = useTask<string | null>();
+  const load = () => run(() => releaseOutput(application, number));
+  return (
+    <details
+      class="release-output"
+      onToggle={(event) => (event.currentTarget.open ? load() : reset())}
+    >
+      <summary class="muted">Output</summary>
+      {isRunning && <p class="muted">Loading…</p>}
+      {error && (
+        <Notice>
+          <p>The output cannot be read: {plainText(error.message)}</p>
+          <button type="button" class="link" onClick={load}>
+            Try again
+          </button>
+        </Notice>
+      )}
+      {result === null && (
+        <p class="muted">
+          Its output is not kept. A server has that of the last ten releases that it has run.
+        </p>
+      )}
+      {result === "" && <p class="muted">It has printed nothing.</p>}
+      {result && (
+        <pre class="value" ref={scrollToEnd}>
+          {plainText(result)}
+        </pre>
+      )}
+    </details>
+  );
+}
+
 export function ReleasesTab({ application }: { application: Application }) {
   const { record, unreadable } = application;
   if (!record?.releases.length) {
@@ -92,15 +149,17 @@ export function ReleasesTab({ application }: { application: Application }) {
 
   const current = currentRelease(record);
   const entry = (release: Release) => {
-    const { number, origin, outcome, author, cause, is_kept } = release;
+    const { number, origin, outcome, author, cause, is_kept, commit, late_failure } = release;
     const isBaseline = (it: Release) => it.number < number && it.outcome !== "failed";
     const changes = differences(record.releases.filter(isBaseline).at(-1), release);
     const mayReturn = current && release !== current && is_kept && !record.transaction;
+    // Numbers begin again after `down`, so the key has the time too.
     return (
-      <li key={number} aria-label={`Release ${number}`}>
+      <li key={`${number}/${author.time}`} aria-label={`Release ${number}`}>
         <div class="entry-header">
           <strong>Release {number}</strong>
           <span class={`badge ${OUTCOMES[outcome].tone}`}>{OUTCOMES[outcome].label}</span>
+          {late_failure && <span class="badge bad">Failed later</span>}
           {typeof origin === "object" && <span class="tag">rollback to {origin.rollback}</span>}
           <span class="muted" title={author.time}>
             {formatAge(author.time)}
@@ -109,8 +168,11 @@ export function ReleasesTab({ application }: { application: Application }) {
           {release === current && <Status health={{ tone: "good", label: "Current" }} />}
           {mayReturn && <ActionButtons actions={[rollbackAction(application, current, release)]} />}
         </div>
+        {commit && <CommitLine commit={commit} />}
         {cause && <pre class="value">{plainText(cause)}</pre>}
+        {late_failure && <pre class="value">{plainText(late_failure)}</pre>}
         <Changes changes={changes} />
+        {outcome !== "pending" && <Output application={application} number={number} />}
       </li>
     );
   };

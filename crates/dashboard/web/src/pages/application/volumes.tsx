@@ -5,6 +5,7 @@ import { watch } from "../../api/cluster";
 import { diskUsage, projectOf } from "../../api/engine";
 import { type Live, useLive } from "../../api/live";
 import type { Claim } from "../../api/objects";
+import { isReplicated } from "../../api/replicas";
 import { Card } from "../../components/layout";
 import { Loaded } from "../../components/states";
 import { type Column, NameLink, Table } from "../../components/table";
@@ -34,12 +35,16 @@ function useRows(application: Application): Live<Row[]> {
   const usage = useLive(namespace ? undefined : diskUsage);
   const claims = useLive(namespace ? watch<Claim>("PersistentVolumeClaim", namespace) : undefined);
   if (namespace) {
-    const toRow = ({ metadata, status }: Claim): Row => ({
-      name: metadata.name,
-      files: href("volumes", "cluster", namespace, metadata.name),
-      kind: `Claim, ${(status?.phase ?? "Pending").toLowerCase()}`,
-      size: status?.capacity?.storage && `${status.capacity.storage} claimed`,
-    });
+    const toRow = (claim: Claim): Row => {
+      const { metadata, status } = claim;
+      const phase = (status?.phase ?? "Pending").toLowerCase();
+      return {
+        name: metadata.name,
+        files: href("volumes", "cluster", namespace, metadata.name),
+        kind: `${isReplicated(claim) ? "Replicated claim" : "Claim"}, ${phase}`,
+        size: status?.capacity?.storage && `${status.capacity.storage} claimed`,
+      };
+    };
     return { ...claims, data: claims.data?.filter((it) => belongsTo(it, application)).map(toRow) };
   }
   if (!usage.data) return { error: usage.error };
