@@ -45,6 +45,7 @@ mod notices;
 mod objects;
 mod openapi;
 mod outbound;
+mod parsed;
 mod paths;
 mod pipeline;
 mod policies;

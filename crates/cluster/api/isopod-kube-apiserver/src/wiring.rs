@@ -27,9 +27,10 @@ use crate::metrics::Metrics;
 use crate::objects::Objects;
 use crate::openapi::OpenApi;
 use crate::outbound::{ClientIdentity, ServiceResolver};
+use crate::parsed::Parsed;
 use crate::paths::Paths;
 use crate::pipeline::Pipeline;
-use crate::policies::{Policies, Programs};
+use crate::policies::Policies;
 use crate::routes::AddedRoutes;
 use crate::services::ServiceAllocator;
 use crate::shutdown::Shutdown;
@@ -48,7 +49,6 @@ pub(crate) struct Wiring {
     pub(crate) objects: Objects,
     pub(crate) epochs: NodeEpochs,
     metrics: Arc<Metrics>,
-    programs: Arc<Programs>,
     extensions: Arc<Extensions>,
     resolver: ServiceResolver,
     definitions: Arc<Definitions>,
@@ -96,7 +96,6 @@ impl Wiring {
             objects,
             epochs,
             metrics,
-            programs: Arc::default(),
             extensions: Arc::default(),
             resolver,
             definitions,
@@ -116,7 +115,6 @@ impl Wiring {
             authorizer: Arc::clone(&self.authorizer),
             allocator: ServiceAllocator::new(&self.config, self.objects.clone()),
             definitions: Arc::clone(&self.definitions),
-            programs: Arc::clone(&self.programs),
         }))
     }
 
@@ -126,20 +124,14 @@ impl Wiring {
 
         let matcher =
             Matcher { objects: self.objects.clone(), converter: Arc::clone(&self.converter) };
-        let policies = Policies {
-            objects: self.objects.clone(),
-            matcher: matcher.clone(),
-            converter: Arc::clone(&self.converter),
-            programs: Arc::clone(&self.programs),
-            authorizer: Arc::clone(&self.authorizer),
-        };
+        let policies = Policies::new(matcher.clone(), Arc::clone(&self.authorizer));
 
         let webhooks = Webhooks {
             objects: self.objects.clone(),
             matcher,
             converter: Arc::clone(&self.converter),
             resolver: self.resolver.clone(),
-            programs: Arc::clone(&self.programs),
+            parsed: Parsed::default(),
             authorizer: Arc::clone(&self.authorizer),
             metrics: Arc::clone(&self.metrics),
         };

@@ -34,6 +34,7 @@ impl ZPages {
     pub(crate) fn new(config: &Config, hardening: &Hardening) -> Self {
         Self {
             started: Instant::now(),
+            // Only a clock with an impossible year has no text, and that must not stop a server.
             start_time: format_time(Timestamp::now().seconds()).unwrap_or_default(),
             flags: flags(config, hardening),
         }

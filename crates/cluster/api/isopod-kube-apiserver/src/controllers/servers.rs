@@ -224,6 +224,7 @@ pub(crate) fn servers_before(objects: &Objects, minor: u32) -> Vec<OlderServer> 
     let older = |lease: &Arc<Object>| {
         let name = lease.label(NAME_LABEL)?.to_owned();
         let stated = text(&lease.value()["metadata"]["annotations"][MINOR_ANNOTATION]);
+        // Earlier releases state no version, so a missing or unreadable one counts as old.
         let is_recent = stated.parse::<u32>().is_ok_and(|own| own >= minor);
         (!is_recent).then(|| OlderServer { name, is_up: !holder(lease).is_empty() })
     };

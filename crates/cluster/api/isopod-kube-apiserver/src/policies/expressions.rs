@@ -2,11 +2,11 @@
 
 use isopod_kube_auth::{Cluster, Stored, User};
 use isopod_kube_cel::{Evaluator, Value as Cel};
-use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
-use super::programs::Expressions;
-use super::{Policies, Programs};
+use super::Policies;
+use super::programs::Expression;
+use super::spec::{MatchCondition, Variable};
 use crate::access::Authorizer;
 use crate::call::Call;
 
@@ -14,14 +14,13 @@ use crate::call::Call;
 #[derive(Debug, thiserror::Error)]
 #[error("expression '{expression}' resulted in error: {source}")]
 pub(crate) struct ExpressionError {
-    pub(super) expression: String,
-    pub(super) source: isopod_kube_cel::Error,
+    expression: String,
+    source: isopod_kube_cel::Error,
 }
 
 /// The inputs of a policy's expressions, apart from the AdmissionRequest.
 pub(super) struct Environment<'a> {
-    pub(super) expressions: Expressions<'a>,
-    spec: &'a Value,
+    variables: &'a [Variable],
     parameter: &'a Value,
     namespace: Option<Stored<'a>>,
     check_access: Box<dyn Fn(&Value) -> Value + 'a>,
@@ -30,13 +29,12 @@ pub(super) struct Environment<'a> {
 impl<'a> Environment<'a> {
     pub(super) fn new(
         policies: &'a Policies,
-        spec: &'a Value,
+        variables: &'a [Variable],
         parameter: &'a Value,
         call: &'a Call,
     ) -> Self {
         Self {
-            expressions: policies.programs.of(spec),
-            spec,
+            variables,
             parameter,
             namespace: policies.objects.get("Namespace", "", &call.namespace),
             check_access: Box::new(|review| policies.authorizer.check_access(&call.user, review)),
@@ -50,26 +48,53 @@ impl<'a> Environment<'a> {
         evaluator.bind("params", Cel::from_json(self.parameter, &Value::Null));
         evaluator.bind("namespaceObject", Cel::from_json(namespace, &Value::Null));
 
-        for variable in items(&self.spec["variables"]) {
-            if let Ok(program) = self.expressions.get(&variable["expression"]) {
-                evaluator.define(text(&variable["name"]), program);
+        for Variable { name, expression } in self.variables {
+            // A variable that does not compile stays undefined, so each use of it is an error.
+            if let Ok(program) = expression.program() {
+                evaluator.define(name, program);
             }
         }
         evaluator
     }
 }
 
+impl Expression {
+    /// Evaluates a condition.
+    pub(super) fn test<'a>(
+        &'a self,
+        evaluator: &mut Evaluator<'a>,
+    ) -> Result<bool, ExpressionError> {
+        let result = self.program().and_then(|program| evaluator.test(program));
+        result.map_err(|cause| self.error(cause))
+    }
+
+    /// Returns the result, if that is one short line.
+    pub(super) fn line<'a>(
+        &'a self,
+        evaluator: &mut Evaluator<'a>,
+    ) -> Result<Option<String>, ExpressionError> {
+        const BYTES_MAX: usize = 5 << 10;
+        let result = self.program().and_then(|program| evaluator.run(program));
+        let value = result.map_err(|cause| self.error(cause))?;
+
+        let is_line = |text: &&str| (1..=BYTES_MAX).contains(&text.len()) && !text.contains('\n');
+        Ok(value.as_str().map(str::trim).filter(is_line).map(String::from))
+    }
+
+    pub(super) fn error(&self, source: isopod_kube_cel::Error) -> ExpressionError {
+        ExpressionError { expression: self.source.clone(), source }
+    }
+}
+
 /// Evaluates a webhook's `matchConditions` on an AdmissionRequest.
 pub(crate) fn meets_conditions(
-    programs: &Programs,
     authorizer: &Authorizer,
-    hook: &Value,
+    conditions: &[MatchCondition],
     user: &User,
     request: &Value,
 ) -> Result<bool, ExpressionError> {
-    let expressions = programs.of(hook);
     let check_access = |review: &Value| authorizer.check_access(user, review);
-    conditions_hold(&mut evaluator(request, &check_access), &expressions, hook)
+    conditions_hold(&mut evaluator(request, &check_access), conditions)
 }
 
 fn evaluator<'a>(request: &'a Value, authorizer: &'a dyn Fn(&Value) -> Value) -> Evaluator<'a> {
@@ -90,39 +115,14 @@ fn evaluator<'a>(request: &'a Value, authorizer: &'a dyn Fn(&Value) -> Value) ->
 /// A false condition outweighs one that fails.
 pub(super) fn conditions_hold<'a>(
     evaluator: &mut Evaluator<'a>,
-    expressions: &'a Expressions<'_>,
-    parent: &Value,
+    conditions: &'a [MatchCondition],
 ) -> Result<bool, ExpressionError> {
     let mut outcome = Ok(true);
-    for condition in items(&parent["matchConditions"]) {
-        match test(evaluator, expressions, &condition["expression"]) {
+    for condition in conditions {
+        match condition.expression.test(evaluator) {
             Ok(false) => return Ok(false),
             result => outcome = outcome.and(result),
         }
     }
     outcome
-}
-
-pub(super) fn test<'a>(
-    evaluator: &mut Evaluator<'a>,
-    expressions: &'a Expressions<'_>,
-    source: &Value,
-) -> Result<bool, ExpressionError> {
-    let result = expressions.get(source).and_then(|program| evaluator.test(program));
-    result.map_err(|error| ExpressionError { expression: text(source).into(), source: error })
-}
-
-/// Returns an expression's result, if that is one short line.
-pub(super) fn line<'a>(
-    evaluator: &mut Evaluator<'a>,
-    expressions: &'a Expressions<'_>,
-    source: &Value,
-) -> Option<String> {
-    const BYTES_MAX: usize = 5 << 10;
-    let result = evaluator.run(expressions.get(source).ok()?).ok()?;
-    result
-        .as_str()
-        .map(str::trim)
-        .filter(|own| (1..=BYTES_MAX).contains(&own.len()) && !own.contains('\n'))
-        .map(String::from)
 }

@@ -3,17 +3,15 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use isopod_kube_storage::Object;
-use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
 
-use super::Policies;
 use super::expressions::{Environment, conditions_hold};
-use super::patch::{Mutation, MutationError};
+use super::patch::MutationError;
+use super::spec::ReinvocationPolicy;
+use super::{Match, Policies};
 use crate::admission::{Operation, subject_name};
 use crate::call::Call;
 use crate::decode::metadata_text;
-use crate::registry::Served;
 use crate::webhooks::{Write, admission_request, restore_version};
 use crate::{ApiError, Result};
 
@@ -38,13 +36,9 @@ struct Denial {
 }
 
 /// A policy that matches a write, with one binding and one of its parameters.
-#[derive(Clone)]
 struct Invocation {
-    policy: Arc<Object>,
-    binding: Arc<Object>,
+    matched: Match,
     parameter: Value,
-    /// The version in which the policy sees the object.
-    target: Arc<Served>,
 }
 
 impl Policies {
@@ -56,28 +50,28 @@ impl Policies {
         object: &mut Value,
         first: Option<&Round>,
     ) -> Result<Round> {
-        let bindings = match first {
+        // Selectors see the object as it came. Match conditions see the earlier policies' changes.
+        let matches = match first {
             Some(first) if first.repeats.is_empty() => Vec::new(),
-            _ => self.bindings(BINDINGS, write.call),
+            _ => self.matches(KIND, BINDINGS, write, object)?,
         };
-        if bindings.is_empty() {
+        if matches.is_empty() {
             return Ok(Round::default());
         }
 
         // The box keeps this state out of the future of every other write.
-        Box::pin(self.run_round(bindings, write, object, first)).await
+        Box::pin(self.run_round(matches, write, object, first)).await
     }
 
     async fn run_round(
         &self,
-        bindings: Vec<Arc<Object>>,
+        matches: Vec<Match>,
         write: Write<'_>,
         object: &mut Value,
         first: Option<&Round>,
     ) -> Result<Round> {
         let mut round = Round::default();
-        // Selectors see the object as it came. Match conditions see the earlier policies' changes.
-        for invocation in self.invocations(&bindings, write, object, &mut round).await {
+        for invocation in self.invocations(matches, write.call, &mut round).await {
             if first.is_none_or(|first| first.repeats.contains(&invocation.key())) {
                 self.invoke(&invocation, write, object, &mut round).await?;
             }
@@ -95,40 +89,21 @@ impl Policies {
     /// Returns the invocations for a write, by the names of their policies and then of their bindings.
     async fn invocations(
         &self,
-        bindings: &[Arc<Object>],
-        write: Write<'_>,
-        object: &Value,
+        mut matches: Vec<Match>,
+        call: &Call,
         round: &mut Round,
     ) -> Vec<Invocation> {
-        let mut invocations = Vec::new();
-        for policy in self.objects.all(KIND, "") {
-            for binding in bindings {
-                let spec = &binding.value()["spec"];
-                if text(&spec["policyName"]) != policy.name() {
-                    continue;
-                }
-                let Some(target) = self.target(policy.value(), binding.value(), write, object)
-                else {
-                    continue;
-                };
+        // The sort is stable, and the bindings come in order.
+        matches.sort_by(|a, b| a.policy.name.cmp(&b.policy.name));
 
-                let bound = Invocation {
-                    policy: Arc::clone(&policy),
-                    binding: Arc::clone(binding),
-                    parameter: Value::Null,
-                    target,
-                };
-                let kind = &bound.spec()["paramKind"];
-                match self.parameters(kind, &spec["paramRef"], &write.call.namespace).await {
-                    Ok(parameters) => {
-                        let with = |parameter| Invocation { parameter, ..bound.clone() };
-                        invocations.extend(parameters.into_iter().map(with));
-                    }
-                    Err(cause) => {
-                        let cause = format!("failed to configure binding: {cause}");
-                        round.fail(&bound, "Forbidden", &cause);
-                    }
+        let mut invocations = Vec::new();
+        for matched in matches {
+            match self.configure(&matched, call).await {
+                Ok(parameters) => {
+                    let with = |parameter| Invocation { matched: matched.clone(), parameter };
+                    invocations.extend(parameters.into_iter().map(with));
                 }
+                Err(cause) => round.fail(&matched, "Forbidden", &cause),
             }
         }
         invocations
@@ -142,15 +117,12 @@ impl Policies {
         object: &mut Value,
         round: &mut Round,
     ) -> Result<()> {
-        let target = &invocation.target;
+        let matched = &invocation.matched;
+        let target = &matched.target;
         let request = match admission_request(&self.converter, target, write, object).await {
             Ok(request) => request,
             Err(cause) => {
-                round.fail(
-                    invocation,
-                    "Forbidden",
-                    &format!("failed to configure policy: {cause}"),
-                );
+                round.fail(matched, "Forbidden", &format!("failed to configure policy: {cause}"));
                 return Ok(());
             }
         };
@@ -165,10 +137,7 @@ impl Policies {
         *object = restore_version(&self.converter, write.call, &seen, patched, &ApiError::internal)
             .await?;
         round.has_patched = true;
-        tracing::debug!(
-            policy = invocation.policy.name(),
-            "an admission policy patched the object"
-        );
+        tracing::debug!(policy = matched.policy.name, "an admission policy patched the object");
         Ok(())
     }
 
@@ -180,32 +149,33 @@ impl Policies {
         mut request: Value,
         round: &mut Round,
     ) -> Result<Option<Value>> {
-        let spec = invocation.spec();
-        let environment = Environment::new(self, spec, &invocation.parameter, write.call);
+        let Invocation { matched, parameter } = invocation;
+        let logic = &matched.policy.logic;
+        let environment = Environment::new(self, &logic.variables, parameter, write.call);
         let applies =
-            conditions_hold(&mut environment.evaluator(&request), &environment.expressions, spec);
+            conditions_hold(&mut environment.evaluator(&request), &logic.match_conditions);
         match applies {
             // A deletion has no object, and a change to a stream's options has no effect.
             Ok(true) if matches!(write.operation, Operation::Create | Operation::Update) => {}
             Ok(_) => return Ok(None),
             Err(cause) => {
-                round.fail(invocation, "Invalid", &cause);
+                round.fail(matched, "Invalid", &cause);
                 return Ok(None);
             }
         }
-        if spec["reinvocationPolicy"] == "IfNeeded" {
+        if matched.policy.reinvocation_policy == ReinvocationPolicy::IfNeeded {
             round.repeats.push(invocation.key());
         }
 
         let mut is_patched = false;
-        for mutation in items(&spec["mutations"]).iter().filter_map(Mutation::read) {
+        for mutation in &logic.mutations {
             match mutation.apply(&environment, write.call, &request) {
                 Ok(patched) => {
                     request["object"] = patched;
                     is_patched = true;
                 }
                 Err(MutationError::Undecodable(cause)) => return Err(ApiError::internal(cause)),
-                Err(cause) => round.fail(invocation, "Invalid", &cause),
+                Err(cause) => round.fail(matched, "Invalid", &cause),
             }
         }
         Ok(is_patched.then(|| request["object"].take()))
@@ -213,23 +183,20 @@ impl Policies {
 }
 
 impl Invocation {
-    fn spec(&self) -> &Value {
-        &self.policy.value()["spec"]
-    }
-
     /// Returns the invocation's identity across rounds.
     fn key(&self) -> String {
-        [self.policy.name(), self.binding.name(), metadata_text(&self.parameter, "name")].join("/")
+        let Match { policy, binding, .. } = &self.matched;
+        format!("{}/{}/{}", policy.name, binding.name, metadata_text(&self.parameter, "name"))
     }
 }
 
 impl Round {
     /// Records a failure as the policy's `failurePolicy` says.
-    fn fail(&mut self, invocation: &Invocation, reason: &'static str, cause: &dyn Display) {
-        let policy = invocation.policy.name();
-        let binding = invocation.binding.name();
+    fn fail(&mut self, matched: &Match, reason: &'static str, cause: &dyn Display) {
+        let policy = matched.policy.name.as_str();
+        let binding = matched.binding.name.as_str();
         // The cause may quote the object, which may be a Secret.
-        if invocation.spec()["failurePolicy"] == "Ignore" {
+        if matched.policy.ignores_failures() {
             tracing::warn!(policy, binding, "ignoring a failed mutating admission policy");
             return;
         }

@@ -5,19 +5,14 @@ use isopod_kube_patch::{MergeError, PatchError, json_patch, merge_configuration}
 use serde_json::Value;
 
 use super::expressions::{Environment, ExpressionError};
+use super::spec::{Mutation, Patch};
 use crate::call::Call;
-
-/// An element of a policy's `mutations`.
-pub(super) struct Mutation<'a> {
-    pub(super) form: PatchType,
-    /// The member that holds the expression.
-    pub(super) field: &'static str,
-    pub(super) expression: &'a str,
-}
 
 /// A mutation that was not applied.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MutationError {
+    #[error("a mutation has an unknown patchType, or no expression for it")]
+    Malformed,
     #[error(transparent)]
     Expression(#[from] ExpressionError),
     #[error(transparent)]
@@ -34,18 +29,7 @@ pub(super) enum MutationError {
     Undecodable(String),
 }
 
-impl<'a> Mutation<'a> {
-    /// Returns `None` for a mutation that validation refuses.
-    pub(super) fn read(mutation: &'a Value) -> Option<Self> {
-        let (form, field) = match mutation["patchType"].as_str()? {
-            "ApplyConfiguration" => (PatchType::ApplyConfiguration, "applyConfiguration"),
-            "JSONPatch" => (PatchType::JsonPatch, "jsonPatch"),
-            _ => return None,
-        };
-        let expression = mutation[field]["expression"].as_str()?;
-        (!expression.trim().is_empty()).then_some(Self { form, field, expression })
-    }
-
+impl Mutation {
     /// Returns the object of an AdmissionRequest in the call's version, patched and defaulted.
     pub(super) fn apply(
         &self,
@@ -53,11 +37,12 @@ impl<'a> Mutation<'a> {
         call: &Call,
         request: &Value,
     ) -> Result<Value, MutationError> {
-        let mut patch = self.evaluate(environment, request)?;
+        let source = self.patch().ok_or(MutationError::Malformed)?;
+        let mut patch = evaluate(&source, environment, request)?;
         let original = &request["object"];
         let mut object = original.clone();
 
-        if self.form == PatchType::JsonPatch {
+        if source.form == PatchType::JsonPatch {
             return match json_patch(&mut object, patch) {
                 Ok(()) => decode(call, object, MutationError::Undecodable),
                 // A `test` is the patch's condition.
@@ -72,19 +57,19 @@ impl<'a> Mutation<'a> {
         merge_configuration(call.field_manager().schema, &mut object, &patch)?;
         decode(call, object, MutationError::Unconvertible)
     }
+}
 
-    fn evaluate(
-        &self,
-        environment: &Environment<'_>,
-        request: &Value,
-    ) -> Result<Value, MutationError> {
-        let failed = |source| ExpressionError { expression: self.expression.into(), source };
-        let program = environment.expressions.of_mutation(self).map_err(failed)?;
+fn evaluate(
+    patch: &Patch<'_>,
+    environment: &Environment<'_>,
+    request: &Value,
+) -> Result<Value, MutationError> {
+    let failed = |cause| patch.expression.error(cause);
+    let program = patch.program().map_err(failed)?;
 
-        let mut evaluator = environment.evaluator(request);
-        let value = evaluator.run(program).map_err(failed)?;
-        Ok(evaluator.patch(&value, self.form)?)
-    }
+    let mut evaluator = environment.evaluator(request);
+    let value = evaluator.run(program).map_err(failed)?;
+    Ok(evaluator.patch(&value, patch.form)?)
 }
 
 /// Checks a patched object, and sets the defaults that the next mutation may rely on.

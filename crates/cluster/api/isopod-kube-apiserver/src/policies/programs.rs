@@ -1,97 +1,100 @@
-//! The compiled expressions of admission policies and of webhooks' match conditions.
+//! The compilation of the expressions of admission policies and of webhooks' match conditions.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::OnceLock;
 
-use isopod_base::lock;
 use isopod_kube_cel::{Error, Program};
 use isopod_kube_schema::{FieldError, FieldPath};
-use isopod_yaml::lenient::items;
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::patch::Mutation;
+use super::spec::{Logic, Patch, Variable};
+use crate::parsed::member;
 
-const CACHED_MAX: usize = 4096;
 const VARIABLES: [&str; 7] =
     ["object", "oldObject", "request", "authorizer", "params", "namespaceObject", "variables"];
-/// The lists with expressions, the field that holds one, and its type if that is fixed.
-const PLACES: [(&str, &str, Option<&str>); 5] = [
-    ("matchConditions", "expression", Some("bool")),
-    ("variables", "expression", None),
-    ("validations", "expression", Some("bool")),
-    ("validations", "messageExpression", Some("string")),
-    ("auditAnnotations", "valueExpression", Some("string")),
-];
 
-type Compiled = Result<Arc<Program>, Error>;
-type Cache = Mutex<HashMap<String, Compiled>>;
 type Compiler = fn(&str, &[(&str, &Value)]) -> Result<Program, Error>;
 
-/// A cache of expressions by their text.
-#[derive(Default)]
-pub(crate) struct Programs {
-    plain: Cache,
-    /// Mutations have more types, so the same text may compile only here.
-    mutations: Cache,
+/// A CEL expression, which is compiled at its first use.
+#[derive(Deserialize)]
+#[serde(from = "String")]
+pub(super) struct Expression {
+    pub(super) source: String,
+    compiled: OnceLock<Result<Program, Error>>,
 }
 
-/// The expressions of one policy or webhook.
-pub(super) struct Expressions<'a> {
-    plain: HashMap<&'a str, Compiled>,
-    mutations: HashMap<&'a str, Compiled>,
-}
-
-impl Expressions<'_> {
-    pub(super) fn get(&self, source: &Value) -> Result<&Program, Error> {
-        program(source.as_str().and_then(|source| self.plain.get(source)))
-    }
-
-    pub(super) fn of_mutation(&self, mutation: &Mutation<'_>) -> Result<&Program, Error> {
-        program(self.mutations.get(mutation.expression))
+impl From<String> for Expression {
+    fn from(source: String) -> Self {
+        Self { source, compiled: OnceLock::new() }
     }
 }
 
-impl Programs {
-    /// Compiles the expressions of a policy's spec or of a webhook.
-    pub(super) fn of<'a>(&self, parent: &'a Value) -> Expressions<'a> {
-        let mut plain = HashMap::new();
-        for (list, field, _) in PLACES {
-            for source in items(&parent[list]).iter().filter_map(|item| item[field].as_str()) {
-                plain.insert(source, cached(&self.plain, Program::compile, source));
+impl Expression {
+    /// Returns the program of an expression that is not a mutation's.
+    pub(super) fn program(&self) -> Result<&Program, Error> {
+        self.compile_once(Program::compile)
+    }
+
+    fn compile_once(&self, compile: Compiler) -> Result<&Program, Error> {
+        let compile = || compile(&self.source, &VARIABLES.map(|name| (name, &Value::Null)));
+        self.compiled.get_or_init(compile).as_ref().map_err(Error::clone)
+    }
+}
+
+impl<'a> Patch<'a> {
+    /// Returns the mutation's program, which may use more types than other expressions.
+    pub(super) fn program(&self) -> Result<&'a Program, Error> {
+        self.expression.compile_once(Program::compile_mutation)
+    }
+}
+
+/// Reports the expressions of a policy or a webhook configuration that do not compile.
+pub(crate) fn check_expressions(object: &Value) -> Vec<FieldError> {
+    let spec = FieldPath::new("spec");
+    let mut errors = match member::<Logic>(object, "spec") {
+        Ok(logic) => check_logic(&logic, &spec),
+        Err(fault) => vec![spec.forbidden(fault.to_string())],
+    };
+
+    let webhooks = FieldPath::new("webhooks");
+    match member::<Vec<Logic>>(object, "webhooks") {
+        Ok(hooks) => {
+            for (index, hook) in hooks.iter().enumerate() {
+                errors.extend(check_logic(hook, &webhooks.at(index)));
             }
         }
-
-        let mut mutations = HashMap::new();
-        for mutation in items(&parent["mutations"]).iter().filter_map(Mutation::read) {
-            let source = mutation.expression;
-            mutations.insert(source, cached(&self.mutations, Program::compile_mutation, source));
-        }
-        Expressions { plain, mutations }
+        Err(fault) => errors.push(webhooks.forbidden(fault.to_string())),
     }
-
-    /// Reports the expressions of a policy or a webhook configuration that do not compile.
-    pub(crate) fn check(&self, object: &Value) -> Vec<FieldError> {
-        let mut errors = check_parent(&object["spec"], &FieldPath::new("spec"));
-        for (index, hook) in items(&object["webhooks"]).iter().enumerate() {
-            errors.extend(check_parent(hook, &FieldPath::new("webhooks").at(index)));
-        }
-        errors
-    }
+    errors
 }
 
 /// The variables that only some expressions may name.
 struct Declarations<'a> {
     has_params: bool,
     /// The members of `variables`, if it exists.
-    variables: Option<&'a [Value]>,
+    variables: Option<&'a [Variable]>,
 }
 
 impl Declarations<'_> {
+    /// Checks an expression that is not a mutation's. Other rules report an empty one.
+    fn check(
+        &self,
+        path: &FieldPath,
+        expression: &Expression,
+        expected: Option<&str>,
+    ) -> Option<FieldError> {
+        let source = expression.source.as_str();
+        if source.trim().is_empty() {
+            return None;
+        }
+        Some(path.invalid(source, self.fault(Program::compile, source, expected)?))
+    }
+
     /// Returns the reason to refuse an expression.
     fn fault(&self, compile: Compiler, source: &str, expected: Option<&str>) -> Option<String> {
-        let defined = self.variables.into_iter().flatten().filter(|own| own["expression"] != "");
-        let names = defined.filter_map(|variable| variable["name"].as_str());
-        let properties: Map<_, _> = names.map(|name| (name.to_owned(), Value::Null)).collect();
+        let variables = self.variables.into_iter().flatten();
+        let defined = variables.filter(|own| !own.expression.source.is_empty());
+        let properties: Map<_, _> = defined.map(|own| (own.name.clone(), Value::Null)).collect();
         let schema = json!({"properties": properties});
         let declared = VARIABLES.into_iter().filter_map(|name| match name {
             "params" if !self.has_params => None,
@@ -114,58 +117,54 @@ impl Declarations<'_> {
 }
 
 /// Checks the expressions of a policy's spec or of a webhook.
-fn check_parent(parent: &Value, path: &FieldPath) -> Vec<FieldError> {
-    let has_params = !parent["paramKind"].is_null();
-    let all_variables = items(&parent["variables"]);
+fn check_logic(logic: &Logic, path: &FieldPath) -> Vec<FieldError> {
+    let Logic {
+        param_kind,
+        match_conditions,
+        variables,
+        validations,
+        audit_annotations,
+        mutations,
+    } = logic;
+    let with = |variables| Declarations { has_params: param_kind.is_some(), variables };
+    let all = with(Some(variables.as_slice()));
+    let place = |list: &str, index: usize, field: &str| path.child(list).at(index).child(field);
     let mut errors = Vec::new();
 
-    for (list, field, expected) in PLACES {
-        for (index, item) in items(&parent[list]).iter().enumerate() {
-            let source = item[field].as_str().unwrap_or_default();
-            // An audit annotation that is null is left out.
-            if source.trim().is_empty() || (list == "auditAnnotations" && source.trim() == "null") {
-                continue;
-            }
-            let variables = match list {
-                "matchConditions" => None,
-                "variables" => Some(&all_variables[..index]),
-                _ => Some(all_variables),
-            };
-            let declarations = Declarations { has_params, variables };
-            if let Some(detail) = declarations.fault(Program::compile, source, expected) {
-                errors.push(path.child(list).at(index).child(field).invalid(source, detail));
-            }
+    for (index, condition) in match_conditions.iter().enumerate() {
+        let path = place("matchConditions", index, "expression");
+        errors.extend(with(None).check(&path, &condition.expression, Some("bool")));
+    }
+    for (index, variable) in variables.iter().enumerate() {
+        let path = place("variables", index, "expression");
+        errors.extend(with(Some(&variables[..index])).check(&path, &variable.expression, None));
+    }
+
+    for (index, validation) in validations.iter().enumerate() {
+        let path = place("validations", index, "expression");
+        errors.extend(all.check(&path, &validation.expression, Some("bool")));
+    }
+    for (index, validation) in validations.iter().enumerate() {
+        let Some(message) = &validation.message_expression else { continue };
+        let path = place("validations", index, "messageExpression");
+        errors.extend(all.check(&path, message, Some("string")));
+    }
+    for (index, annotation) in audit_annotations.iter().enumerate() {
+        // An audit annotation that is null is left out.
+        if annotation.value_expression.source.trim() != "null" {
+            let path = place("auditAnnotations", index, "valueExpression");
+            errors.extend(all.check(&path, &annotation.value_expression, Some("string")));
         }
     }
 
-    let declarations = Declarations { has_params, variables: Some(all_variables) };
-    for (index, mutation) in items(&parent["mutations"]).iter().enumerate() {
-        let Some(Mutation { form, field, expression }) = Mutation::read(mutation) else { continue };
-        let source = expression.trim();
-        let expected = Some(form.result_type());
-        if let Some(detail) = declarations.fault(Program::compile_mutation, source, expected) {
-            let path = path.child("mutations").at(index).child(field);
-            errors.push(path.child("expression").invalid(source, detail));
+    for (index, mutation) in mutations.iter().enumerate() {
+        let Some(Patch { form, field, expression }) = mutation.patch() else { continue };
+        let source = expression.source.trim();
+        if let Some(detail) = all.fault(Program::compile_mutation, source, Some(form.result_type()))
+        {
+            let path = place("mutations", index, field).child("expression");
+            errors.push(path.invalid(source, detail));
         }
     }
     errors
-}
-
-fn cached(cache: &Cache, compile: Compiler, source: &str) -> Compiled {
-    if let Some(known) = lock(cache).get(source) {
-        return known.clone();
-    }
-
-    let compiled = compile(source, &VARIABLES.map(|name| (name, &Value::Null))).map(Arc::new);
-    let mut cache = lock(cache);
-    if cache.len() >= CACHED_MAX {
-        cache.clear();
-    }
-    cache.insert(source.to_owned(), compiled.clone());
-    compiled
-}
-
-fn program(compiled: Option<&Compiled>) -> Result<&Program, Error> {
-    let compiled = compiled.ok_or_else(|| Error::Compile("there is no expression".into()))?;
-    compiled.as_deref().map_err(Error::clone)
 }

@@ -1,12 +1,15 @@
 //! ValidatingAdmissionPolicy.
 
-use isopod_kube_storage::Object;
-use isopod_yaml::lenient::{items, text};
+use std::fmt::Display;
+
+use isopod_kube_cel::Evaluator;
+use isopod_yaml::lenient::text;
 use serde_json::{Value, json};
 
-use super::Policies;
-use super::expressions::{Environment, ExpressionError, conditions_hold, line, test};
-use crate::decode::metadata_text;
+use super::expressions::{Environment, conditions_hold};
+use super::spec::{Policy, Reason, Validation, ValidationAction};
+use super::{Match, Policies};
+use crate::call::Call;
 use crate::webhooks::{Write, admission_request};
 use crate::{ApiError, Result};
 
@@ -16,12 +19,20 @@ const AUDIT_ANNOTATION: &str = "validation.policy.admission.k8s.io/validation_fa
 const AUDITED_FAILURES_MAX: usize = 50;
 
 /// A failed validation.
-#[derive(Default)]
 struct Failure {
     /// Its position in `validations`.
     index: usize,
     message: String,
-    reason: Value,
+    reason: Reason,
+}
+
+/// The result of a policy for one parameter.
+#[derive(Default)]
+struct Evaluation {
+    /// The binding's `validationActions` decide about these.
+    failures: Vec<Failure>,
+    /// The first error of an audit annotation. In Kubernetes it denies under any action.
+    annotation_error: Option<Failure>,
 }
 
 impl Policies {
@@ -29,19 +40,13 @@ impl Policies {
     pub(crate) async fn enforce(&self, write: Write<'_>, object: &Value) -> Result<()> {
         let mut verdict = Ok(());
         let mut audited = Vec::new();
-        for binding in self.bindings(BINDINGS, write.call) {
-            let name = text(&binding.value()["spec"]["policyName"]);
-            let Some(policy) = self.objects.find(KIND, "", name) else { continue };
-            let policy = policy.value();
-            let Some(target) = self.target(policy, binding.value(), write, object) else {
-                continue;
-            };
-
-            let outcome = match admission_request(&self.converter, &target, write, object).await {
+        for matched in self.matches(KIND, BINDINGS, write, object)? {
+            let request = admission_request(&self.converter, &matched.target, write, object).await;
+            let outcome = match request {
                 Ok(request) => {
-                    self.apply_binding(policy, &binding, write, &request, &mut audited).await
+                    self.apply_binding(&matched, write.call, &request, &mut audited).await
                 }
-                Err(_) if policy["spec"]["failurePolicy"] == "Ignore" => Ok(()),
+                Err(_) if matched.policy.ignores_failures() => Ok(()),
                 Err(error) => Err(error),
             };
             verdict = verdict.and(outcome);
@@ -56,126 +61,134 @@ impl Policies {
 
     async fn apply_binding(
         &self,
-        policy: &Value,
-        binding: &Object,
-        write: Write<'_>,
+        matched: &Match,
+        call: &Call,
         request: &Value,
         audited: &mut Vec<Value>,
     ) -> Result<()> {
-        let name = metadata_text(policy, "name");
-        let spec = &binding.value()["spec"];
-        let call = write.call;
-        let deny = |Failure { message, reason, .. }: &Failure| {
-            let cause = format!(
-                "{KIND} '{name}' with binding '{}' denied request: {message}",
-                binding.name()
-            );
-            let mut error = ApiError::forbidden(
-                &call.served.group,
-                &call.served.plural,
-                text(&request["name"]),
-                &cause,
-            );
-            (error.code, error.reason) = match text(reason) {
-                "Forbidden" => (403, "Forbidden"),
-                "Unauthorized" => (401, "Unauthorized"),
-                "RequestEntityTooLarge" => (413, "RequestEntityTooLarge"),
-                _ => (422, "Invalid"),
-            };
-            error.details["causes"] = json!([{"message": cause}]);
-            Err(error)
-        };
-
-        let parameters = match self
-            .parameters(&policy["spec"]["paramKind"], &spec["paramRef"], &call.namespace)
-            .await
-        {
+        let Match { policy, binding, .. } = matched;
+        let deny = |failure: Failure| Err(denial(matched, call, request, &failure));
+        let parameters = match self.configure(matched, call).await {
             Ok(parameters) => parameters,
-            Err(_) if policy["spec"]["failurePolicy"] == "Ignore" => return Ok(()),
-            Err(cause) => {
-                let message = format!("failed to configure binding: {cause}");
-                return deny(&Failure { message, ..Failure::default() });
-            }
+            Err(cause) => return Failure::from_error(policy, &cause).map_or(Ok(()), deny),
         };
 
-        let failures: Vec<_> = parameters
-            .iter()
-            .flat_map(|parameter| self.evaluate_policy(policy, parameter, write, request))
-            .collect();
-        let takes =
-            |action: &str| items(&spec["validationActions"]).iter().any(|own| own == action);
-        for failure in failures.iter().filter(|_| takes("Audit")) {
-            audited.push(json!({
-                "message": failure.message,
-                "policy": name,
-                "binding": binding.name(),
-                "expressionIndex": failure.index,
-                "validationActions": spec["validationActions"],
-            }));
+        let actions = &binding.validation_actions;
+        let mut denied = None;
+        for parameter in &parameters {
+            let evaluation = self.evaluate_policy(policy, parameter, call, request);
+            for failure in evaluation.failures {
+                if actions.contains(&ValidationAction::Audit) {
+                    audited.push(json!({
+                        "message": failure.message,
+                        "policy": policy.name,
+                        "binding": binding.name,
+                        "expressionIndex": failure.index,
+                        "validationActions": actions,
+                    }));
+                }
+                if actions.contains(&ValidationAction::Warn) {
+                    call.warnings.add(format!(
+                        "Validation failed for {KIND} '{}' with binding '{}': {}",
+                        policy.name, binding.name, failure.message
+                    ));
+                }
+                if actions.contains(&ValidationAction::Deny) {
+                    denied.get_or_insert(failure);
+                }
+            }
+            denied = denied.or(evaluation.annotation_error);
         }
-
-        for Failure { message, .. } in failures.iter().filter(|_| takes("Warn")) {
-            call.warnings.add(format!(
-                "Validation failed for {KIND} '{name}' with binding '{}': {message}",
-                binding.name()
-            ));
-        }
-        failures.first().filter(|_| takes("Deny")).map_or(Ok(()), deny)
+        denied.map_or(Ok(()), deny)
     }
 
     fn evaluate_policy(
         &self,
-        policy: &Value,
+        policy: &Policy,
         parameter: &Value,
-        write: Write<'_>,
+        call: &Call,
         request: &Value,
-    ) -> Vec<Failure> {
-        let spec = &policy["spec"];
-        let call = write.call;
-        let environment = Environment::new(self, spec, parameter, call);
-        let expressions = &environment.expressions;
+    ) -> Evaluation {
+        let logic = &policy.logic;
+        let environment = Environment::new(self, &logic.variables, parameter, call);
         let mut evaluator = environment.evaluator(request);
+        let mut evaluation = Evaluation::default();
 
-        let on_error = |cause: ExpressionError| {
-            (spec["failurePolicy"] != "Ignore")
-                .then(|| Failure { message: cause.to_string(), ..Failure::default() })
-        };
-        match conditions_hold(&mut evaluator, expressions, spec) {
+        match conditions_hold(&mut evaluator, &logic.match_conditions) {
             Ok(true) => {}
-            outcome => return outcome.err().and_then(on_error).into_iter().collect(),
+            Ok(false) => return evaluation,
+            Err(cause) => {
+                evaluation.failures.extend(Failure::from_error(policy, &cause));
+                return evaluation;
+            }
         }
 
-        let mut failures = Vec::new();
-        for (index, validation) in items(&spec["validations"]).iter().enumerate() {
-            match test(&mut evaluator, expressions, &validation["expression"]) {
-                Ok(true) => {}
+        for (index, validation) in logic.validations.iter().enumerate() {
+            evaluation.failures.extend(match validation.expression.test(&mut evaluator) {
+                Ok(true) => None,
                 Ok(false) => {
-                    let message =
-                        line(&mut evaluator, expressions, &validation["messageExpression"]);
-                    let message =
-                        message.or(validation["message"].as_str().map(|own| own.trim().to_owned()));
-                    let fallback =
-                        || format!("failed expression: {}", text(&validation["expression"]).trim());
-                    failures.push(Failure {
-                        index,
-                        message: message.unwrap_or_else(fallback),
-                        reason: validation["reason"].clone(),
-                    });
+                    let message = failure_message(validation, &mut evaluator);
+                    Some(Failure { index, message, reason: validation.reason })
                 }
                 Err(cause) => {
-                    failures.extend(on_error(cause).map(|failure| Failure { index, ..failure }))
+                    Failure::from_error(policy, &cause).map(|own| Failure { index, ..own })
                 }
-            }
+            });
         }
 
-        for annotation in items(&spec["auditAnnotations"]) {
-            if let Some(value) = line(&mut evaluator, expressions, &annotation["valueExpression"]) {
-                call.warnings.annotate(
-                    format!("{}/{}", metadata_text(policy, "name"), text(&annotation["key"])),
-                    value,
-                );
-            }
+        // The annotations have a budget of their own, as in Kubernetes.
+        if !logic.audit_annotations.is_empty() {
+            evaluation.annotation_error =
+                annotate(policy, &mut environment.evaluator(request), call);
         }
-        failures
+        evaluation
     }
+}
+
+impl Failure {
+    /// Returns the failure for an error, unless the policy ignores those.
+    fn from_error(policy: &Policy, cause: &dyn Display) -> Option<Self> {
+        let failure = || Self { index: 0, message: cause.to_string(), reason: Reason::Invalid };
+        (!policy.ignores_failures()).then(failure)
+    }
+}
+
+fn failure_message<'a>(validation: &'a Validation, evaluator: &mut Evaluator<'a>) -> String {
+    // An error here changes only the wording, and Kubernetes falls back in the same way.
+    if let Some(expression) = &validation.message_expression
+        && let Ok(Some(message)) = expression.line(evaluator)
+    {
+        return message;
+    }
+    match &validation.message {
+        Some(message) => message.trim().to_owned(),
+        None => format!("failed expression: {}", validation.expression.source.trim()),
+    }
+}
+
+/// Records a policy's audit annotations, and returns the first error that counts.
+fn annotate<'a>(policy: &'a Policy, evaluator: &mut Evaluator<'a>, call: &Call) -> Option<Failure> {
+    let mut first = None;
+    for annotation in &policy.logic.audit_annotations {
+        match annotation.value_expression.line(evaluator) {
+            Ok(Some(value)) => {
+                call.warnings.annotate(format!("{}/{}", policy.name, annotation.key), value);
+            }
+            Ok(None) => {}
+            Err(cause) => first = first.or_else(|| Failure::from_error(policy, &cause)),
+        }
+    }
+    first
+}
+
+fn denial(matched: &Match, call: &Call, request: &Value, failure: &Failure) -> ApiError {
+    let cause = format!(
+        "{KIND} '{}' with binding '{}' denied request: {}",
+        matched.policy.name, matched.binding.name, failure.message
+    );
+    let name = text(&request["name"]);
+    let mut error = ApiError::forbidden(&call.served.group, &call.served.plural, name, &cause);
+    (error.code, error.reason) = failure.reason.status();
+    error.details["causes"] = json!([{"message": cause}]);
+    error
 }

@@ -12,7 +12,6 @@ use crate::call::Call;
 use crate::custom::{DEFINITION, Definitions};
 use crate::decode::metadata_text;
 use crate::objects::Objects;
-use crate::policies::Programs;
 use crate::services::ServiceAllocator;
 use crate::store::Store;
 use crate::versions::Converter;
@@ -28,8 +27,6 @@ pub(crate) struct Writer {
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) allocator: ServiceAllocator,
     pub(crate) definitions: Arc<Definitions>,
-    /// Checks the expressions in policies and webhook configurations.
-    pub(crate) programs: Arc<Programs>,
 }
 
 impl Writer {
@@ -76,7 +73,7 @@ impl Writer {
         let mut errors = served.strategy.validate(&call.subresource, object, old);
         let check_expressions = |object: &Value| match &*served.group {
             _ if !call.subresource.is_empty() => Vec::new(),
-            "admissionregistration.k8s.io" => self.programs.check(object),
+            "admissionregistration.k8s.io" => crate::policies::check_expressions(object),
             "resource.k8s.io" => crate::device_selectors::check(object),
             _ => Vec::new(),
         };

@@ -1,13 +1,13 @@
-//! The rules and selectors that decide whether a webhook or a policy sees a write.
+//! The decision whether a webhook or a policy sees a write.
 
 use std::sync::Arc;
 
 use isopod_kube_auth::Cluster;
-use isopod_kube_kinds::LabelSelector;
-use isopod_yaml::lenient::items;
 use serde_json::Value;
 
 use super::Write;
+use super::resources::{MatchPolicy, MatchResources, Rule};
+use crate::decode::metadata_text;
 use crate::objects::Objects;
 use crate::registry::Served;
 use crate::versions::Converter;
@@ -20,84 +20,57 @@ pub(crate) struct Matcher {
 }
 
 impl Matcher {
-    /// Returns the version of the resource in which a webhook sees a write, if it does.
-    pub(super) fn match_webhook(
+    /// Returns the version of the resource in which a write matches, if it does.
+    pub(crate) fn match_request(
         &self,
-        hook: &Value,
+        resources: &MatchResources,
         write: Write<'_>,
         object: &Value,
     ) -> Option<Arc<Served>> {
-        hook.get("rules").and_then(|_| self.match_request(hook, "rules", write, object))
+        let target = self.match_rules(resources, write, object)?;
+        self.is_selected(resources, write, object).then_some(target)
     }
 
-    /// Does the same for anything with selectors and a list of rules. No rules match everything.
-    pub(crate) fn match_request(
+    fn match_rules(
         &self,
-        hook: &Value,
-        list: &str,
+        resources: &MatchResources,
         write: Write<'_>,
         object: &Value,
     ) -> Option<Arc<Served>> {
         let call = write.call;
-        let mut equivalents = self.converter.versions_of(&call.served);
+        let mut equivalents = match resources.match_policy {
+            MatchPolicy::Equivalent => self.converter.versions_of(&call.served),
+            MatchPolicy::Exact | MatchPolicy::Unknown => Vec::new(),
+        };
         equivalents.retain(|other| {
             call.subresource.is_empty() || other.subresource(&call.subresource).is_some()
         });
-        if hook["matchPolicy"] != "Equivalent" {
-            equivalents.clear();
-        }
 
-        let name = if call.name.is_empty() {
-            crate::decode::metadata_text(object, "name")
-        } else {
-            &call.name
-        };
-
-        let covers = |list: &str, served: &Served| {
-            items(&hook[list]).iter().any(|rule| {
-                let names = items(&rule["resourceNames"]);
-                matches(rule, served, write)
-                    && (names.is_empty() || names.iter().any(|own| own == name))
-            })
+        let name = if call.name.is_empty() { metadata_text(object, "name") } else { &call.name };
+        let covers = |rules: &[Rule], served: &Served| {
+            rules.iter().any(|rule| rule.matches(served, write, name))
         };
 
         let mut candidates = [&call.served].into_iter().chain(&equivalents);
-        if candidates.clone().any(|served| covers("excludeResourceRules", served)) {
+        if candidates.clone().any(|served| covers(&resources.exclude_resource_rules, served)) {
             return None;
         }
-        let target = candidates.find(|served| hook[list].is_null() || covers(list, served))?;
-        let selects = |selector: &str, object: &Value| {
-            // A selector that cannot be read must not exempt anything.
-            LabelSelector::from_json(&hook[selector])
-                .ok()
-                .is_none_or(|selector| selector.matches_json(&object["metadata"]["labels"]))
-        };
+        let rules = &resources.resource_rules;
+        candidates.find(|served| rules.is_empty() || covers(rules, served)).cloned()
+    }
 
+    fn is_selected(&self, resources: &MatchResources, write: Write<'_>, object: &Value) -> bool {
+        let MatchResources { namespace_selector, object_selector, .. } = resources;
         let mut versions =
             [object].into_iter().chain(write.old).filter(|object| !object.is_null()).peekable();
-        let is_in_namespace = match self.objects.get("Namespace", "", &call.namespace) {
-            Some(namespace) => selects("namespaceSelector", &namespace),
-            None if call.served.is("Namespace") => selects("namespaceSelector", versions.peek()?),
+
+        let is_in_namespace = match self.objects.get("Namespace", "", &write.call.namespace) {
+            Some(namespace) => namespace_selector.selects(&namespace),
+            None if write.call.served.is("Namespace") => {
+                versions.peek().is_some_and(|own| namespace_selector.selects(own))
+            }
             None => true,
         };
-        (is_in_namespace && versions.any(|object| selects("objectSelector", object)))
-            .then(|| Arc::clone(target))
+        is_in_namespace && versions.any(|object| object_selector.selects(object))
     }
-}
-
-fn matches(rule: &Value, served: &Served, write: Write<'_>) -> bool {
-    let entries =
-        |list: &str| rule[list].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let covers = |pattern: &str, wanted: &str| pattern == "*" || pattern == wanted;
-    let lists = |list: &str, wanted: &str| entries(list).any(|entry| covers(entry, wanted));
-    covers(
-        rule["scope"].as_str().unwrap_or("*"),
-        if served.namespaced { "Namespaced" } else { "Cluster" },
-    ) && lists("operations", &format!("{:?}", write.operation).to_uppercase())
-        && lists("apiGroups", &served.group)
-        && lists("apiVersions", &served.version)
-        && entries("resources").any(|entry| {
-            let (resource, subresource) = entry.split_once('/').unwrap_or((entry, ""));
-            covers(resource, &served.plural) && covers(subresource, &write.call.subresource)
-        })
 }

@@ -1,6 +1,7 @@
 //! Admission webhooks: the order of the calls, and the effect of each answer.
 
 mod matching;
+mod resources;
 mod review;
 
 use std::sync::Arc;
@@ -9,9 +10,11 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use isopod_kube_storage::Object;
 use isopod_yaml::lenient::{items, text};
+use serde::Deserialize;
 use serde_json::Value;
 
 pub(crate) use self::matching::Matcher;
+pub(crate) use self::resources::{MatchResources, Selector};
 pub(crate) use self::review::admission_request;
 use self::review::{Answer, InvalidAnswer};
 use crate::access::{Authorizer, User};
@@ -20,7 +23,8 @@ use crate::call::Call;
 use crate::metrics::{Metrics, WEBHOOK_DURATION};
 use crate::objects::Objects;
 use crate::outbound::{OutboundError, ServiceResolver};
-use crate::policies::{Programs, meets_conditions};
+use crate::parsed::{Malformed, Parse, Parsed, decode};
+use crate::policies::{MatchCondition, meets_conditions};
 use crate::registry::Served;
 use crate::versions::Converter;
 use crate::{ApiError, Result};
@@ -60,8 +64,34 @@ pub(crate) struct Round {
 
 /// A webhook whose `reinvocationPolicy` is `IfNeeded`, and the object as it left it.
 struct Repeat {
-    hook: Value,
+    hook: Arc<Hook>,
     seen: Value,
+}
+
+/// The webhooks of a configuration.
+pub(crate) struct Configuration(Vec<Arc<Hook>>);
+
+struct Hook {
+    json: Value,
+    filter: std::result::Result<Filter, Malformed>,
+}
+
+/// The fields that decide whether a webhook is called.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Filter {
+    #[serde(flatten)]
+    resources: MatchResources,
+    #[serde(default)]
+    match_conditions: Vec<MatchCondition>,
+}
+
+/// A webhook whose rules and selectors match a write.
+struct Match<'a> {
+    hook: &'a Value,
+    conditions: &'a [MatchCondition],
+    /// The version in which the webhook sees the object.
+    target: Arc<Served>,
 }
 
 /// A call of a webhook that gave no valid answer.
@@ -79,8 +109,8 @@ pub(crate) struct Webhooks {
     pub(crate) matcher: Matcher,
     pub(crate) converter: Arc<Converter>,
     pub(crate) resolver: ServiceResolver,
-    /// The compiled `matchConditions`, and the authorizer that they may ask.
-    pub(crate) programs: Arc<Programs>,
+    pub(crate) parsed: Parsed<Configuration>,
+    /// The authorizer that `matchConditions` may ask.
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) metrics: Arc<Metrics>,
 }
@@ -88,14 +118,12 @@ pub(crate) struct Webhooks {
 impl Webhooks {
     /// Calls the mutating webhooks in turn.
     pub(crate) async fn mutate(&self, write: Write<'_>, object: &mut Value) -> Result<Round> {
-        let configurations = self.configurations(write.call, Phase::Mutating);
         let mut round = Round::default();
-
-        for hook in hooks(&configurations) {
-            let Some(changed) = self.call_mutating(hook, write, object).await? else { continue };
+        for hook in self.hooks(write.call, Phase::Mutating) {
+            let Some(changed) = self.call_mutating(&hook, write, object).await? else { continue };
             round.is_changed |= changed;
-            if hook["reinvocationPolicy"] == "IfNeeded" {
-                round.repeats.push(Repeat { hook: hook.clone(), seen: object.clone() });
+            if hook.json["reinvocationPolicy"] == "IfNeeded" {
+                round.repeats.push(Repeat { hook, seen: object.clone() });
             }
         }
         Ok(round)
@@ -118,47 +146,70 @@ impl Webhooks {
 
     /// Calls the validating webhooks at once, and returns the first refusal.
     pub(crate) async fn validate(&self, write: Write<'_>, object: &Value) -> Result<()> {
-        let configurations = self.configurations(write.call, Phase::Validating);
+        let hooks = self.hooks(write.call, Phase::Validating);
         let mut calls = Vec::new();
-        for hook in hooks(&configurations) {
-            if let Some(target) = self.matcher.match_webhook(hook, write, object) {
+        for hook in &hooks {
+            if let Some(matched) = self.match_hook(hook, write, object)? {
                 calls.push(async move {
                     let request =
-                        admission_request(&self.converter, &target, write, object).await?;
-                    self.consult(hook, Phase::Validating, write.call, &request).await.map(drop)
+                        admission_request(&self.converter, &matched.target, write, object).await?;
+                    self.consult(&matched, Phase::Validating, write.call, &request).await.map(drop)
                 });
             }
         }
         join_all(calls).await.into_iter().collect()
     }
 
-    /// Returns the configurations of a phase. A broken webhook must keep nobody from repairing its
+    /// Returns the webhooks of a phase. A broken webhook must keep nobody from repairing its
     /// configuration, nor the server from starting, so those writes are exempt.
-    fn configurations(&self, call: &Call, phase: Phase) -> Vec<Arc<Object>> {
+    fn hooks(&self, call: &Call, phase: Phase) -> Vec<Arc<Hook>> {
         let is_exempt =
             call.served.group == "admissionregistration.k8s.io" || call.user == User::apiserver();
         if is_exempt {
             return Vec::new();
         }
-        self.objects.all(&format!("{phase:?}WebhookConfiguration"), "")
+        let configurations = self.objects.all(&format!("{phase:?}WebhookConfiguration"), "");
+        configurations.iter().flat_map(|stored| self.parsed.get(stored).0.clone()).collect()
+    }
+
+    fn match_hook<'a>(
+        &self,
+        Hook { json: hook, filter }: &'a Hook,
+        write: Write<'_>,
+        object: &Value,
+    ) -> Result<Option<Match<'a>>> {
+        let Filter { resources, match_conditions: conditions } = match filter {
+            Ok(filter) => filter,
+            Err(_) if fails_open(hook) => return Ok(None),
+            Err(fault) => return Err(ApiError::internal(fault)),
+        };
+        // Unlike a binding, a webhook without rules matches nothing.
+        if resources.resource_rules.is_empty() {
+            return Ok(None);
+        }
+
+        let target = self.matcher.match_request(resources, write, object);
+        Ok(target.map(|target| Match { hook, conditions, target }))
     }
 
     /// Returns whether the webhook changed the object; `None` if it does not apply.
     async fn call_mutating(
         &self,
-        hook: &Value,
+        hook: &Hook,
         write: Write<'_>,
         object: &mut Value,
     ) -> Result<Option<bool>> {
-        let Some(target) = self.matcher.match_webhook(hook, write, object) else { return Ok(None) };
-        let mut request = admission_request(&self.converter, &target, write, object).await?;
-        let patch = self.consult(hook, Phase::Mutating, write.call, &request).await?;
+        let Some(matched) = self.match_hook(hook, write, object)? else { return Ok(None) };
+        let mut request =
+            admission_request(&self.converter, &matched.target, write, object).await?;
+        let patch = self.consult(&matched, Phase::Mutating, write.call, &request).await?;
         if patch.is_empty() {
             return Ok(Some(false));
         }
 
         let seen = request["object"].take();
-        let patched = self.apply_patch(hook, write.call, target, seen, patch).await?;
+        let patched =
+            self.apply_patch(matched.hook, write.call, matched.target, seen, patch).await?;
         Ok(Some(std::mem::replace(object, patched) != *object))
     }
 
@@ -192,14 +243,15 @@ impl Webhooks {
     /// Asks a webhook about an AdmissionRequest. Returns the operations of its patch.
     async fn consult(
         &self,
-        hook: &Value,
+        matched: &Match<'_>,
         phase: Phase,
         call: &Call,
         request: &Value,
     ) -> Result<Vec<Value>> {
+        let hook = matched.hook;
         let name = &hook["name"];
-        let fails_open = hook["failurePolicy"] == "Ignore";
-        match meets_conditions(&self.programs, &self.authorizer, hook, &call.user, request) {
+        let fails_open = fails_open(hook);
+        match meets_conditions(&self.authorizer, matched.conditions, &call.user, request) {
             Ok(true) => {}
             Err(cause) if !fails_open => {
                 let Served { group, plural, .. } = &*call.served;
@@ -285,12 +337,18 @@ pub(crate) async fn restore_version(
     Ok(object)
 }
 
-fn hooks(configurations: &[Arc<Object>]) -> Vec<&Value> {
-    configurations
-        .iter()
-        .filter_map(|configuration| configuration.value()["webhooks"].as_array())
-        .flatten()
-        .collect()
+impl Parse for Configuration {
+    fn parse(object: &Object) -> Self {
+        let read = |hook: &Value| {
+            let filter = decode(hook, &format!("webhook {}", hook["name"]));
+            Arc::new(Hook { json: hook.clone(), filter })
+        };
+        Self(items(&object.parse()["webhooks"]).iter().map(read).collect())
+    }
+}
+
+fn fails_open(hook: &Value) -> bool {
+    hook["failurePolicy"] == "Ignore"
 }
 
 fn refusal(name: &Value, status: &Value) -> ApiError {
