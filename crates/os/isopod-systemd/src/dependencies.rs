@@ -198,7 +198,7 @@ fn enable(directory: &UnitDirectory, enabled: &BTreeSet<String>, units: &mut Uni
     let mut links: Vec<(String, &str, bool)> = links.collect();
     for name in enabled {
         let owners = units.get(name).into_iter().flat_map(|settings| &settings.installed_in);
-        links.extend(owners.map(|(owner, required)| (owner.clone(), name.as_str(), *required)));
+        links.extend(owners.map(|it| (it.owner.clone(), name.as_str(), it.is_required)));
     }
 
     // An owner that is a unit pulls the other in. A target of the boot enables it.

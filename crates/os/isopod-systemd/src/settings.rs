@@ -28,17 +28,17 @@ pub(crate) struct Settings {
     pub(crate) unit: UnitFile,
     /// The unit that a timer or socket starts.
     pub(crate) activates: Option<String>,
-    /// `WantedBy=` and `RequiredBy=`, as (unit, is required).
-    pub(crate) installed_in: Vec<(String, bool)>,
+    pub(crate) installed_in: Vec<InstallLink>,
     /// The targets of the boot that require this unit.
     pub(crate) required_by: Vec<String>,
     pub(crate) mounts_for: Vec<String>,
     pub(crate) default_dependencies: bool,
     pub(crate) notes: Vec<String>,
-    service_type: String,
+    service_type: Option<ServiceType>,
     notify_access: Option<NotifyAccess>,
-    start_timeout_ms: Option<Option<u64>>,
+    start_timeout: Option<Timeout>,
     mount: Mount,
+    /// The paths of `StateDirectory=` and its siblings.
     directories: Vec<String>,
     conditions: Checks,
     assertions: Checks,
@@ -47,6 +47,44 @@ pub(crate) struct Settings {
     timer: Timer,
     /// The `KEY=VALUE` lines that `timer` was made from.
     timer_lines: Vec<String>,
+}
+
+/// A unit that `WantedBy=` or `RequiredBy=` names.
+pub(crate) struct InstallLink {
+    pub(crate) owner: String,
+    pub(crate) is_required: bool,
+}
+
+/// The value of `Type=`.
+enum ServiceType {
+    /// Also `exec` and `idle`.
+    Simple,
+    Oneshot,
+    Forking,
+    Notify,
+    Unsupported(String),
+}
+
+#[derive(Clone, Copy)]
+enum Timeout {
+    Milliseconds(u64),
+    Infinite,
+}
+
+/// The kinds of keys that restrict a unit.
+#[derive(Clone, Copy)]
+enum Guard<'a> {
+    /// `ConditionTEST=`, with the test's name.
+    Condition(&'a str),
+    /// `AssertTEST=`, with the test's name.
+    Assertion(&'a str),
+    Sandbox,
+}
+
+/// The outcome of an assignment that is not malformed.
+enum Support {
+    Honoured,
+    Unsupported,
 }
 
 impl Settings {
@@ -66,9 +104,9 @@ impl Settings {
             mounts_for: Vec::new(),
             default_dependencies: true,
             notes: Vec::new(),
-            service_type: String::new(),
+            service_type: None,
             notify_access: None,
-            start_timeout_ms: None,
+            start_timeout: None,
             mount: Mount::default(),
             directories: Vec::new(),
             conditions: Checks::default(),
@@ -115,8 +153,9 @@ impl Settings {
         // Guards and sockets fail closed: the unit does not run without them.
         let refused =
             |source| UnitError::Refused { key: key.clone(), value: value.clone(), source };
-        if self.guard_key(line, specifiers).map_err(refused)? {
-            return Ok(());
+        if let Some(guard) = Guard::of(line) {
+            let value = specifiers.expand(value).map_err(|error| refused(error.into()))?;
+            return self.guard_key(guard, key, &value).map_err(refused);
         }
         if section == "Socket" && suffix(specifiers.name) == "socket" {
             let value = specifiers.expand(value).map_err(|error| refused(error.into()))?;
@@ -128,56 +167,50 @@ impl Settings {
 
         // Any other key is reported and ignored, unless it is essential.
         let expanded = specifiers.expand(value).map_err(KeyError::from);
-        let outcome = expanded.and_then(|value| match section.as_str() {
-            "Unit" => self.unit_key(key, &value),
-            "Service" => self.service_key(key, &value),
-            "Timer" if suffix(specifiers.name) == "timer" => {
-                let is_supported = self.timer.apply(key, &value)?;
-                self.timer_lines.extend(is_supported.then(|| format!("{key}={value}")));
-                Ok(is_supported)
-            }
-            "Mount" | "Swap" => Ok(self.mount_key(key, &value)),
-            "Install" if key == "WantedBy" || key == "RequiredBy" => {
-                let owners = value.split_whitespace();
-                self.installed_in.extend(owners.map(|owner| (owner.into(), key == "RequiredBy")));
-                Ok(true)
-            }
-            _ => Ok(false),
-        });
-        match outcome {
-            Ok(true) => {}
+        match expanded.and_then(|value| self.plain_key(section, key, &value)) {
+            Ok(Support::Honoured) => {}
             _ if ESSENTIAL_KEYS.contains(&key.as_str()) => {
                 return Err(UnitError::Essential { key: key.clone(), value: value.clone() });
             }
-            Ok(false) => self.notes.push(format!("{key}= is not supported and is ignored")),
+            Ok(Support::Unsupported) => {
+                self.notes.push(format!("{key}= is not supported and is ignored"))
+            }
             Err(why) => self.notes.push(format!("{key}= is ignored: {why}")),
         }
         Ok(())
     }
 
-    /// Applies a condition, an assertion or a sandboxing key, and returns whether it is one. The
-    /// unit must not run if that fails.
-    fn guard_key(
-        &mut self,
-        line: &Assignment,
-        specifiers: &Specifiers<'_>,
-    ) -> Result<bool, KeyError> {
-        let Assignment { section, key, value } = line;
-        let value = specifiers.expand(value);
-        if let Some(test) = key.strip_prefix("Condition") {
-            self.conditions.add(test, &value?)?;
-        } else if let Some(test) = key.strip_prefix("Assert") {
-            self.assertions.add(test, &value?)?;
-        } else if section == "Service" && SandboxKeys::has(key) {
-            self.sandbox.assign(key, &value?)?;
-        } else {
-            return Ok(false);
+    fn guard_key(&mut self, guard: Guard<'_>, key: &str, value: &str) -> Result<(), KeyError> {
+        match guard {
+            Guard::Condition(test) => self.conditions.add(test, value),
+            Guard::Assertion(test) => self.assertions.add(test, value),
+            Guard::Sandbox => self.sandbox.assign(key, value).map(drop),
         }
-        Ok(true)
     }
 
-    /// Applies a key of `[Unit]`, and returns whether it is supported.
-    fn unit_key(&mut self, key: &str, value: &str) -> Result<bool, KeyError> {
+    /// Applies a key that is no command, no guard and no key of a socket.
+    fn plain_key(&mut self, section: &str, key: &str, value: &str) -> Result<Support, KeyError> {
+        match section {
+            "Unit" => self.unit_key(key, value),
+            "Service" => self.service_key(key, value),
+            "Timer" if suffix(&self.unit.name) == "timer" => {
+                let is_supported = self.timer.apply(key, value)?;
+                self.timer_lines.extend(is_supported.then(|| format!("{key}={value}")));
+                Ok(Support::only_if(is_supported))
+            }
+            "Mount" | "Swap" => Ok(self.mount_key(key, value)),
+            "Install" if key == "WantedBy" || key == "RequiredBy" => {
+                let is_required = key == "RequiredBy";
+                let link = |owner: &str| InstallLink { owner: owner.into(), is_required };
+                self.installed_in.extend(value.split_whitespace().map(link));
+                Ok(Support::Honoured)
+            }
+            _ => Ok(Support::Unsupported),
+        }
+    }
+
+    /// Applies a key of `[Unit]`.
+    fn unit_key(&mut self, key: &str, value: &str) -> Result<Support, KeyError> {
         let names = value.split_whitespace().map(String::from);
         match key {
             "Description" => self.unit.description = value.into(),
@@ -193,20 +226,20 @@ impl Settings {
             "RequiresMountsFor" => self.mounts_for.extend(words(value)?),
             "DefaultDependencies" => self.default_dependencies = boolean(value)?,
             // Init has no start limit, which is what 0 asks for.
-            "StartLimitInterval" | "StartLimitIntervalSec" => return Ok(value == "0"),
-            _ => return Ok(false),
+            "StartLimitInterval" | "StartLimitIntervalSec" => {
+                return Ok(Support::only_if(value == "0"));
+            }
+            _ => return Ok(Support::Unsupported),
         }
-        Ok(true)
+        Ok(Support::Honoured)
     }
 
-    /// Applies a key of `[Service]`, and returns whether it is supported.
-    fn service_key(&mut self, key: &str, value: &str) -> Result<bool, KeyError> {
+    /// Applies a key of `[Service]` that systemd.service(5) or systemd.kill(5) describes.
+    fn service_key(&mut self, key: &str, value: &str) -> Result<Support, KeyError> {
         let unit = &mut self.unit;
-        let text = || Some(value.to_owned()).filter(|value| !value.is_empty());
         let unsupported = || Err(KeyError::UnsupportedValue(value.into()));
-        let timeout_ms = || milliseconds(value).map(|span| span.filter(|&span| span > 0));
         match key {
-            "Type" => self.service_type = value.into(),
+            "Type" => self.service_type = ServiceType::parse(value),
             "NotifyAccess" => {
                 self.notify_access = match value {
                     "" | "none" => None,
@@ -216,9 +249,55 @@ impl Settings {
                 }
             }
             "RemainAfterExit" => unit.remain_after_exit = boolean(value)?,
+            "Restart" => {
+                unit.restart = match value {
+                    "no" => Restart::No,
+                    "always" => Restart::Always,
+                    "on-success" => Restart::OnSuccess,
+                    "on-failure" => Restart::OnFailure,
+                    "on-abnormal" | "on-abort" | "on-watchdog" => {
+                        self.notes.push(format!("Restart={value} is treated as on-failure"));
+                        Restart::OnFailure
+                    }
+                    _ => return unsupported(),
+                }
+            }
+            "RestartSec" => unit.restart_delay_ms = milliseconds(value)?.unwrap_or_default(),
+            "TimeoutSec" | "TimeoutStartSec" | "TimeoutStopSec" => {
+                let timeout = Timeout::parse(value)?;
+                if key != "TimeoutStopSec" {
+                    self.start_timeout = Some(timeout);
+                }
+                if key != "TimeoutStartSec" {
+                    unit.stop_timeout_ms = timeout.limit_ms().unwrap_or(u32::MAX.into());
+                }
+            }
+            "KillMode" if value == "process" => unit.kill_mode = KillMode::Process,
+            "KillMode" if value == "control-group" || value == "mixed" => {
+                unit.kill_mode = KillMode::Group;
+            }
+            "KillMode" => return unsupported(),
+            "KillSignal" => match isopod_base::signals::number(value) {
+                Some(signal) => unit.stop_signal = signal,
+                None => return unsupported(),
+            },
+            "StartLimitInterval" => return Ok(Support::only_if(value == "0")),
+            // Init limits no unit's tasks.
+            "TasksMax" => return Ok(Support::only_if(value == "infinity")),
+            _ => return self.exec_key(key, value),
+        }
+        Ok(Support::Honoured)
+    }
+
+    /// Applies a key of `[Service]` that systemd.exec(5) describes.
+    fn exec_key(&mut self, key: &str, value: &str) -> Result<Support, KeyError> {
+        let unit = &mut self.unit;
+        let text = || Some(value.to_owned()).filter(|value| !value.is_empty());
+        let unsupported = || Err(KeyError::UnsupportedValue(value.into()));
+        match key {
             "User" => unit.user = text(),
             "Group" => unit.group = text(),
-            "DynamicUser" => return Ok(!boolean(value)?),
+            "DynamicUser" => return Ok(Support::only_if(!boolean(value)?)),
             "WorkingDirectory" if value == "~" => return unsupported(),
             "WorkingDirectory" => {
                 unit.working_directory = text().map(|path| path.trim_start_matches('-').into());
@@ -238,36 +317,6 @@ impl Settings {
             }
             "EnvironmentFile" if value.is_empty() => unit.environment_files.clear(),
             "EnvironmentFile" => unit.environment_files.push(value.into()),
-            "Restart" => {
-                unit.restart = match value {
-                    "no" => Restart::No,
-                    "always" => Restart::Always,
-                    "on-success" => Restart::OnSuccess,
-                    "on-failure" => Restart::OnFailure,
-                    "on-abnormal" | "on-abort" | "on-watchdog" => {
-                        self.notes.push(format!("Restart={value} is treated as on-failure"));
-                        Restart::OnFailure
-                    }
-                    _ => return unsupported(),
-                }
-            }
-            "RestartSec" => unit.restart_delay_ms = milliseconds(value)?.unwrap_or_default(),
-            "TimeoutSec" | "TimeoutStartSec" | "TimeoutStopSec" => {
-                if key != "TimeoutStopSec" {
-                    self.start_timeout_ms = Some(timeout_ms()?);
-                }
-                if key != "TimeoutStartSec" {
-                    unit.stop_timeout_ms = timeout_ms()?.unwrap_or(u32::MAX.into());
-                }
-            }
-            "KillMode" if value == "process" => unit.kill_mode = KillMode::Process,
-            "KillMode" if value == "control-group" || value == "mixed" => {
-                unit.kill_mode = KillMode::Group;
-            }
-            "KillSignal" => match isopod_base::signals::number(value) {
-                Some(signal) => unit.stop_signal = signal,
-                None => return unsupported(),
-            },
             "StandardOutput" | "StandardError" => match value {
                 "journal+console" | "kmsg+console" | "syslog+console" | "tty" => {
                     unit.output = Output::Console;
@@ -280,15 +329,15 @@ impl Settings {
             "StateDirectory" => self.add_directories("/var/lib", value)?,
             "CacheDirectory" => self.add_directories("/var/cache", value)?,
             "LogsDirectory" => self.add_directories("/var/log", value)?,
-            "KillMode" => return unsupported(),
             // Init does none of these to a terminal.
-            "TTYReset" | "TTYVHangup" | "TTYVTDisallocate" => return Ok(!boolean(value)?),
-            "StartLimitInterval" => return Ok(value == "0"),
-            // Init limits no unit's tasks.
-            "TasksMax" => return Ok(value == "infinity"),
-            _ => return process_key(&mut unit.extensions.process, key, value),
+            "TTYReset" | "TTYVHangup" | "TTYVTDisallocate" => {
+                return Ok(Support::only_if(!boolean(value)?));
+            }
+            _ => {
+                return process_key(&mut unit.extensions.process, key, value).map(Support::only_if);
+            }
         }
-        Ok(true)
+        Ok(Support::Honoured)
     }
 
     fn add_directories(&mut self, parent: &str, value: &str) -> Result<(), KeyError> {
@@ -296,7 +345,7 @@ impl Settings {
         Ok(())
     }
 
-    fn mount_key(&mut self, key: &str, value: &str) -> bool {
+    fn mount_key(&mut self, key: &str, value: &str) -> Support {
         match key {
             "What" => self.mount.source = value.into(),
             "Where" => self.mount.target = value.into(),
@@ -305,9 +354,9 @@ impl Settings {
                 let options = value.split(',').filter(|option| !option.is_empty());
                 self.mount.options = options.map(String::from).collect();
             }
-            _ => return false,
+            _ => return Support::Unsupported,
         }
-        true
+        Support::Honoured
     }
 
     /// Decides the unit's kind, once all keys are known.
@@ -371,20 +420,22 @@ impl Settings {
 
     fn finish_service(&mut self) -> Result<(), UnitError> {
         let UnitFile { unit, extensions } = &mut self.unit;
-        match self.service_type.as_str() {
-            "notify" | "notify-reload" => {
+        match &self.service_type {
+            Some(ServiceType::Notify) => {
                 extensions.notify = self.notify_access.take().or(Some(NotifyAccess::Main));
             }
-            "" if unit.start.is_empty() && unit.remain_after_exit => unit.kind = Kind::Oneshot,
-            "" | "simple" | "exec" | "idle" => {}
-            "oneshot" => unit.kind = Kind::Oneshot,
-            "forking" => {
+            None if unit.start.is_empty() && unit.remain_after_exit => unit.kind = Kind::Oneshot,
+            None | Some(ServiceType::Simple) => {}
+            Some(ServiceType::Oneshot) => unit.kind = Kind::Oneshot,
+            Some(ServiceType::Forking) => {
                 (unit.kind, unit.remain_after_exit) = (Kind::Oneshot, true);
                 unit.restart = Restart::No;
                 self.notes
                     .push("Type=forking runs as a oneshot: the daemon is not supervised".into());
             }
-            other => self.notes.push(format!("Type={other} runs as Type=simple")),
+            Some(ServiceType::Unsupported(name)) => {
+                self.notes.push(format!("Type={name} runs as Type=simple"))
+            }
         }
         if self.notify_access.is_some() {
             self.notes.push("NotifyAccess= is ignored without Type=notify".into());
@@ -395,7 +446,7 @@ impl Settings {
 
         // As in systemd, a oneshot has no start timeout unless it sets one.
         let default_timeout_ms = (unit.kind == Kind::Simple).then_some(DEFAULT_TIMEOUT_MS);
-        unit.start_timeout_ms = self.start_timeout_ms.unwrap_or(default_timeout_ms);
+        unit.start_timeout_ms = self.start_timeout.map_or(default_timeout_ms, Timeout::limit_ms);
 
         // `StateDirectory=` and its siblings are created, and given to the unit's user, first.
         if !self.directories.is_empty() {
@@ -408,5 +459,54 @@ impl Settings {
             unit.start_pre.splice(..0, [as_root("mkdir", "-p")].into_iter().chain(chown));
         }
         Ok(())
+    }
+}
+
+impl ServiceType {
+    /// Returns `None` for an empty value, which asks for the default.
+    fn parse(value: &str) -> Option<Self> {
+        Some(match value {
+            "" => return None,
+            "simple" | "exec" | "idle" => Self::Simple,
+            "oneshot" => Self::Oneshot,
+            "forking" => Self::Forking,
+            "notify" | "notify-reload" => Self::Notify,
+            other => Self::Unsupported(other.into()),
+        })
+    }
+}
+
+impl Timeout {
+    /// Parses a time span. As in systemd, 0 means `infinity`.
+    fn parse(value: &str) -> Result<Self, KeyError> {
+        Ok(match milliseconds(value)? {
+            None | Some(0) => Self::Infinite,
+            Some(span) => Self::Milliseconds(span),
+        })
+    }
+
+    fn limit_ms(self) -> Option<u64> {
+        match self {
+            Self::Milliseconds(span) => Some(span),
+            Self::Infinite => None,
+        }
+    }
+}
+
+impl<'a> Guard<'a> {
+    fn of(Assignment { section, key, value: _ }: &'a Assignment) -> Option<Self> {
+        if let Some(test) = key.strip_prefix("Condition") {
+            return Some(Self::Condition(test));
+        }
+        if let Some(test) = key.strip_prefix("Assert") {
+            return Some(Self::Assertion(test));
+        }
+        (section == "Service" && SandboxKeys::has(key)).then_some(Self::Sandbox)
+    }
+}
+
+impl Support {
+    fn only_if(condition: bool) -> Self {
+        if condition { Self::Honoured } else { Self::Unsupported }
     }
 }
