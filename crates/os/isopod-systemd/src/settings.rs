@@ -448,17 +448,30 @@ impl Settings {
         let default_timeout_ms = (unit.kind == Kind::Simple).then_some(DEFAULT_TIMEOUT_MS);
         unit.start_timeout_ms = self.start_timeout.map_or(default_timeout_ms, Timeout::limit_ms);
 
-        // `StateDirectory=` and its siblings are created, and given to the unit's user, first.
-        if !self.directories.is_empty() {
-            let as_root = |program: &str, argument: &str| {
-                let directories = self.directories.iter().map(String::as_str);
-                let args = [program, argument].into_iter().chain(directories);
-                Command { privileged: true, ..Command::new(args) }
-            };
-            let chown = unit.user.as_deref().map(|user| as_root("chown", user));
-            unit.start_pre.splice(..0, [as_root("mkdir", "-p")].into_iter().chain(chown));
-        }
+        self.create_directories_first();
         Ok(())
+    }
+
+    /// Adds the commands that create `StateDirectory=` and its siblings. As systemd.exec(5) says,
+    /// the innermost directories belong to `User=` and `Group=`.
+    fn create_directories_first(&mut self) {
+        if self.directories.is_empty() {
+            return;
+        }
+        let UnitFile { unit, extensions: _ } = &mut self.unit;
+
+        // For `USER:`, chown takes the user's login group, which is the default of `Group=`.
+        let user = unit.user.as_deref().unwrap_or_default();
+        let group = unit.group.as_deref().unwrap_or_default();
+        let has_owner = unit.user.is_some() || unit.group.is_some();
+
+        let as_root = |program: &str, argument: &str| {
+            let directories = self.directories.iter().map(String::as_str);
+            let args = [program, argument].into_iter().chain(directories);
+            Command { privileged: true, ..Command::new(args) }
+        };
+        let chown = has_owner.then(|| as_root("chown", &format!("{user}:{group}")));
+        unit.start_pre.splice(..0, [as_root("mkdir", "-p")].into_iter().chain(chown));
     }
 }
 
@@ -508,5 +521,32 @@ impl<'a> Guard<'a> {
 impl Support {
     fn only_if(condition: bool) -> Self {
         if condition { Self::Honoured } else { Self::Unsupported }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Entry, UnitDirectory, translate_extended};
+
+    fn service(lines: &str) -> UnitFile {
+        let mut directory = UnitDirectory::default();
+        let text = format!("[Service]\nExecStart=/a\n{lines}");
+        directory.entries.insert("a.service".into(), Entry::File(text));
+        translate_extended(&directory).0.pop().expect("it runs")
+    }
+
+    #[test]
+    fn a_state_directory_belongs_to_the_user_and_the_group() {
+        for (lines, expected) in [
+            ("User=u\nGroup=g", Some("chown u:g /var/lib/a")),
+            ("User=u", Some("chown u: /var/lib/a")),
+            ("Group=g", Some("chown :g /var/lib/a")),
+            ("", None),
+        ] {
+            let unit = service(&format!("StateDirectory=a\n{lines}"));
+            let chown = unit.start_pre.get(1).map(|command| command.args.join(" "));
+            assert_eq!(chown.as_deref(), expected, "{lines}");
+        }
     }
 }
