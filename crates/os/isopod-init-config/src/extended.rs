@@ -38,6 +38,9 @@ pub struct Extensions {
     /// If set, the unit has started only once one of these processes has sent `READY=1`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub notify: Option<NotifyAccess>,
+    /// Whether a command runs in `/` while the unit's working directory does not exist.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub working_directory_may_be_missing: bool,
 }
 
 /// The processes whose messages to `$NOTIFY_SOCKET` count.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::os::unix::process::CommandExt;
 
 use anyhow::{Context, Result, ensure};
@@ -112,10 +112,7 @@ fn execute(
     }
     restrictions.map(sandbox::finish).transpose().context("cannot set up the sandbox")?;
 
-    if let Some(directory) = &unit.working_directory {
-        std::env::set_current_dir(directory)
-            .with_context(|| format!("cannot enter {}", directory.display()))?;
-    }
+    enter_working_directory(unit)?;
     let (program, arguments) = command.args.split_first().context("the command is empty")?;
     let arguments = arguments.iter().flat_map(|word| {
         if command.expand { expand(word, &environment) } else { vec![word.clone()] }
@@ -124,6 +121,15 @@ fn execute(
     let error =
         std::process::Command::new(program).args(arguments).env_clear().envs(&environment).exec();
     Err(error).with_context(|| format!("cannot execute {program}"))
+}
+
+fn enter_working_directory(unit: &UnitFile) -> Result<()> {
+    let Some(directory) = &unit.working_directory else { return Ok(()) };
+    let may_be_missing = unit.extensions.working_directory_may_be_missing;
+    match std::env::set_current_dir(directory) {
+        Err(error) if may_be_missing && error.kind() == ErrorKind::NotFound => Ok(()),
+        entered => entered.with_context(|| format!("cannot enter {}", directory.display())),
+    }
 }
 
 /// Returns the fields of the passwd or group entry with this name or id; none if it is missing.
@@ -200,6 +206,8 @@ fn expand(word: &str, environment: &Environment) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use isopod_init_config::{Kind, Unit};
+
     use super::*;
 
     #[test]
@@ -210,5 +218,15 @@ mod tests {
         {
             assert_eq!(expand(word, &environment), expected, "{word}");
         }
+    }
+
+    #[test]
+    fn only_an_optional_working_directory_may_be_missing() {
+        let mut unit = UnitFile::from(Unit::new("a", Kind::Oneshot));
+        unit.working_directory = Some("/no/such".into());
+        assert!(enter_working_directory(&unit).is_err());
+
+        unit.extensions.working_directory_may_be_missing = true;
+        assert!(enter_working_directory(&unit).is_ok());
     }
 }

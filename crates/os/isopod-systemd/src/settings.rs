@@ -1,5 +1,7 @@
 //! The keys of one unit, translated without regard to other units.
 
+use std::path::Path;
+
 use isopod_init_config::extended::{NotifyAccess, UnitFile};
 use isopod_init_config::socket::SocketUnit;
 use isopod_init_config::{Command, KillMode, Kind, Mount, Output, Restart, Unit};
@@ -298,9 +300,13 @@ impl Settings {
             "User" => unit.user = text(),
             "Group" => unit.group = text(),
             "DynamicUser" => return Ok(Support::only_if(!boolean(value)?)),
-            "WorkingDirectory" if value == "~" => return unsupported(),
             "WorkingDirectory" => {
-                unit.working_directory = text().map(|path| path.trim_start_matches('-').into());
+                let path = value.trim_start_matches('-');
+                if path == "~" {
+                    return unsupported();
+                }
+                unit.working_directory = (!path.is_empty()).then(|| path.into());
+                unit.extensions.working_directory_may_be_missing = value.starts_with('-');
             }
             "Environment" if value.is_empty() => unit.environment.clear(),
             "Environment" => {
@@ -458,7 +464,14 @@ impl Settings {
         if self.directories.is_empty() {
             return;
         }
-        let UnitFile { unit, extensions: _ } = &mut self.unit;
+        let UnitFile { unit, extensions } = &mut self.unit;
+
+        // Like all commands, `mkdir` starts in the working directory, which it may have yet to create.
+        if let Some(working_directory) = &unit.working_directory
+            && self.directories.iter().any(|it| Path::new(it).starts_with(working_directory))
+        {
+            extensions.working_directory_may_be_missing = true;
+        }
 
         // For `USER:`, chown takes the user's login group, which is the default of `Group=`.
         let user = unit.user.as_deref().unwrap_or_default();
@@ -547,6 +560,22 @@ mod tests {
             let unit = service(&format!("StateDirectory=a\n{lines}"));
             let chown = unit.start_pre.get(1).map(|command| command.args.join(" "));
             assert_eq!(chown.as_deref(), expected, "{lines}");
+        }
+    }
+
+    #[test]
+    fn a_working_directory_may_be_missing_if_it_is_optional_or_yet_to_be_created() {
+        for (lines, path, may_be_missing) in [
+            ("WorkingDirectory=/a", Some("/a"), false),
+            ("WorkingDirectory=-/a", Some("/a"), true),
+            ("WorkingDirectory=-/a\nWorkingDirectory=/b", Some("/b"), false),
+            ("WorkingDirectory=-~", None, false),
+            ("WorkingDirectory=/var/lib/a\nStateDirectory=a", Some("/var/lib/a"), true),
+            ("WorkingDirectory=/var/lib/b\nStateDirectory=a", Some("/var/lib/b"), false),
+        ] {
+            let UnitFile { unit, extensions } = service(lines);
+            assert_eq!(unit.working_directory.as_deref(), path.map(Path::new), "{lines}");
+            assert_eq!(extensions.working_directory_may_be_missing, may_be_missing, "{lines}");
         }
     }
 }
