@@ -1,14 +1,12 @@
 //! Questions about directories, to which an error is not "no".
 
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Reports whether a path is a directory with something in it.
 pub(crate) fn has_entries(path: &Path) -> io::Result<bool> {
     match path.read_dir() {
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-            Ok(false)
-        }
+        Err(error) if is_absent(&error) => Ok(false),
         listed => Ok(listed?.next().is_some()),
     }
 }
@@ -16,6 +14,18 @@ pub(crate) fn has_entries(path: &Path) -> io::Result<bool> {
 /// The same for a guard, which takes what it cannot read for data.
 pub(crate) fn may_have_entries(path: &Path) -> bool {
     has_entries(path).unwrap_or(true)
+}
+
+/// Returns the paths in a directory. A path that is no directory has none.
+pub(crate) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
+    match path.read_dir() {
+        Err(error) if is_absent(&error) => Ok(Vec::new()),
+        listed => listed?.map(|entry| Ok(entry?.path())).collect(),
+    }
+}
+
+fn is_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
 }
 
 #[cfg(test)]

@@ -15,10 +15,10 @@ impl Inventory {
     }
 
     fn add_settings_in(&mut self, directory: &Path, image: &HostImage) {
-        for entry in directory.read_dir().into_iter().flatten().flatten() {
-            let path = entry.path();
-            let is_own = path.parent() == Some(&resolved(config_directory()))
-                && entry.file_name().to_string_lossy().starts_with("backup.");
+        let is_top = directory == resolved(config_directory());
+        for path in self.entries_of(directory) {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            let is_own = is_top && name.starts_with("backup.");
             if is_own || image.owns(&path) {
                 continue;
             }

@@ -243,6 +243,14 @@ impl Inventory {
         }
     }
 
+    /// Returns the paths in a directory. One that exists and cannot be listed is a gap.
+    pub(super) fn entries_of(&mut self, directory: &Path) -> Vec<PathBuf> {
+        crate::directories::list(directory).unwrap_or_else(|error| {
+            self.add_unreadable(directory, &error);
+            Vec::new()
+        })
+    }
+
     pub(super) fn add_unreadable(&mut self, path: &Path, error: &io::Error) {
         let name = path.display().to_string();
         if !self.is_excluded(&name) {
@@ -332,8 +340,8 @@ impl Inventory {
             self.add_existing_path(&data_root.join("proxy"), None);
             self.add_existing_path(&data_root.join("swarm"), None);
         }
-        for entry in data_root.join("applications").read_dir().into_iter().flatten().flatten() {
-            self.add_existing_path(&entry.path(), None);
+        for path in self.entries_of(&data_root.join("applications")) {
+            self.add_existing_path(&path, None);
         }
     }
 
@@ -519,5 +527,20 @@ mod tests {
         assert!(inventory.manifest.gaps.is_empty());
         inventory.add_given_path("/no/b");
         assert_eq!(inventory.manifest.gaps.len(), 1);
+    }
+
+    #[test]
+    fn applications_that_cannot_be_listed_are_a_gap() -> Result<()> {
+        let data_root = tempfile::tempdir()?;
+        let gaps = || {
+            let mut inventory = Inventory::default();
+            inventory.add_own_files(data_root.path());
+            inventory.manifest.gaps
+        };
+        assert!(gaps().is_empty());
+
+        std::os::unix::fs::symlink("applications", data_root.path().join("applications"))?;
+        assert!(gaps().concat().contains("applications: cannot read it"));
+        Ok(())
     }
 }

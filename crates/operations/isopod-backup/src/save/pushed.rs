@@ -82,6 +82,7 @@ fn is_own_directory(path: &Path, home: &Path) -> bool {
 
 /// An account with a kubeconfig need not have root's rights, so it must not choose what root replaces.
 fn warn_of_other_sources(name: &str) {
+    // These sources are never saved, so without the accounts only a warning is lost.
     for home in all_homes().unwrap_or_default() {
         let source =
             PushedSource { name, directory: home.join(DATA_HOME).join(SOURCES).join(name) };
@@ -186,10 +187,8 @@ impl Inventory {
         } else if !apart.iter().any(|other| other.starts_with(path)) {
             self.add_existing_path(path, Some(project));
         } else if !apart.iter().any(|other| other == path) {
-            match path.read_dir() {
-                Ok(entries) => {
-                    entries.flatten().for_each(|it| self.add_tree(&it.path(), apart, project));
-                }
+            match crate::directories::list(path) {
+                Ok(entries) => entries.iter().for_each(|it| self.add_tree(it, apart, project)),
                 Err(error) => self.add_gap(&path.display().to_string(), error),
             }
         }
