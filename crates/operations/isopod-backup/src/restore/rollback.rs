@@ -15,6 +15,7 @@ use super::selection::Selection;
 use super::transfer::Staged;
 use super::{Options, Session, application, dumps};
 use crate::catalog::{self, Backup};
+use crate::directories;
 use crate::engine::Engine;
 use crate::manifest::{Data, Manifest, Owner, Scope};
 use crate::output::{say, warn};
@@ -108,7 +109,8 @@ fn restore(
     let mut kept = plan.outline.kept.clone();
     *has_begun = true;
     state.begin_restore(&selection.parts());
-    let mut failures = plan.install(&session, staged, |_| {})?;
+    let mut has_all_data = true;
+    let mut failures = plan.install(&session, staged, |is_whole| has_all_data &= is_whole)?;
 
     // The later release has run on since the comparison, and only now has it stopped.
     kept.retain(|_, path| has_changed_since(path, compared_at));
@@ -120,9 +122,13 @@ fn restore(
         let plan = Plan::new(&session, &selection, None)?;
         plan.refuse_obstacles()?;
         let staged = stage_whole(&plan, &session, backup)?;
-        failures.extend(plan.install(&session, staged, |_| {})?);
+        failures.extend(plan.install(&session, staged, |is_whole| has_all_data &= is_whole)?);
     }
-    state.end_restore(&selection.parts());
+
+    // After a failed load the mark stays, so that no backup of half a database counts as complete.
+    if has_all_data {
+        state.end_restore(&selection.parts());
+    }
     ensure!(failures.is_empty(), "{}", failures.join("; "));
 
     for dump in dumps::not_loaded(&manifest) {
@@ -151,8 +157,8 @@ fn has_changed_since(root: &Path, time: Timestamp) -> bool {
             return true;
         }
         if metadata.is_dir() {
-            let Ok(entries) = path.read_dir() else { return true };
-            pending.extend(entries.flatten().map(|entry| entry.path()));
+            let Ok(entries) = directories::list(&path) else { return true };
+            pending.extend(entries);
         }
     }
     false
