@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, TryLockError};
+use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -204,20 +205,22 @@ impl State {
 
     /// Reads the mark. One that is empty or unreadable stands for everything.
     pub(crate) fn unfinished_parts(&self) -> BTreeSet<String> {
-        let mark = self.directory.join(RESTORE_MARK);
-        let text = fs::read_to_string(&mark).unwrap_or_default();
-        if text.trim().is_empty() && mark.exists() {
-            return BTreeSet::from([EVERYTHING.to_owned()]);
+        match fs::read_to_string(self.directory.join(RESTORE_MARK)) {
+            Ok(text) if !text.trim().is_empty() => text.lines().map(str::to_owned).collect(),
+            Err(error) if error.kind() == ErrorKind::NotFound => BTreeSet::new(),
+            Ok(_) | Err(_) => BTreeSet::from([EVERYTHING.to_owned()]),
         }
-        text.lines().map(str::to_owned).collect()
     }
 
     fn mark_unfinished(&self, parts: BTreeSet<String>) {
         let mark = self.directory.join(RESTORE_MARK);
         let text = Vec::from_iter(parts).join("\n");
         if text.is_empty() {
-            // There is usually no mark to remove.
-            fs::remove_file(&mark).ok();
+            if let Err(error) = fs::remove_file(&mark)
+                && error.kind() != ErrorKind::NotFound
+            {
+                warn(format!("cannot remove {}: {error}", mark.display()));
+            }
         } else if let Err(error) = files::replace(&mark, text.as_bytes(), 0o644) {
             warn(isopod_base::chain(&error).to_string());
         }
@@ -317,6 +320,10 @@ mod tests {
         state.begin_restore(&one("volume/b"));
         restore(EVERYTHING);
         assert_eq!(state.unfinished_restore(), None);
+
+        // A mark that cannot even be looked at is not absent.
+        std::os::unix::fs::symlink(RESTORE_MARK, directory.path().join(RESTORE_MARK))?;
+        assert_eq!(state.unfinished_parts(), one(EVERYTHING));
         Ok(())
     }
 }
