@@ -157,6 +157,17 @@ fn join_all(root: &Path, names: &[&str]) -> Vec<PathBuf> {
     names.iter().map(|name| root.join(name)).collect()
 }
 
+/// Returns the paths in a data root that isopod creates.
+fn data_root_entries(root: &Path) -> Vec<PathBuf> {
+    // An interrupted restore leaves `stopped-PROJECT.json`, with the project's workloads.
+    let is_note = |name: &str| name.starts_with("stopped-") && name.ends_with(".json");
+    let mut paths = entries(&root.join("backup"));
+    paths.retain(|path| is_note(&path.file_name().unwrap_or_default().to_string_lossy()));
+
+    paths.extend(join_all(root, &DATA_ROOT));
+    paths
+}
+
 /// Returns the paths in the exec root that the engine creates.
 pub(crate) fn exec_root_entries(installation: &Installation) -> Vec<PathBuf> {
     let Some(root) = &installation.exec_root else { return Vec::new() };
@@ -236,7 +247,7 @@ pub(crate) fn survey(installation: &Installation, to_delete: bool) -> Result<Vec
         if let count @ 1.. = entries(&root.join("applications")).len() {
             content += &format!(", and the dashboard's applications with their files ({count})");
         }
-        folders.push(Folder::new(root, content, Kind::Own, join_all(root, &DATA_ROOT)));
+        folders.push(Folder::new(root, content, Kind::Own, data_root_entries(root)));
     }
     if let Some(directory) = installation.settings_directory.as_deref().map(resolve) {
         folders.push(Folder::new(
@@ -321,4 +332,23 @@ pub(crate) fn purge(installation: &Installation, folders: &[Folder]) -> Result<(
         fs::remove_dir(&installation.data_root).ok();
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_note_of_an_interrupted_restore_goes_and_a_repository_stays() -> Result<()> {
+        let root = tempfile::tempdir()?;
+        let [note, config] =
+            ["backup/stopped-shop.json", "backup/config"].map(|it| root.path().join(it));
+        fs::create_dir(root.path().join("backup"))?;
+        fs::write(&note, "")?;
+        fs::write(&config, "")?;
+
+        let paths = data_root_entries(root.path());
+        assert!(paths.contains(&note) && !paths.contains(&config));
+        Ok(())
+    }
 }
