@@ -1,6 +1,8 @@
 //! The bind mounts of the cluster's applications. A node learns of them from its pods, from the
 //! records of relative data paths, and from a server, which alone may read the controllers.
 
+use std::path::{Path, PathBuf};
+
 use anyhow::Result;
 use isopod_app_cluster::backups;
 use isopod_kube_client::{Object, Query, Resource};
@@ -9,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::inventory::{Inventory, holds_data};
+use super::projects::BindUser;
 use crate::cluster::{Cluster, Node, PROJECT_LABEL, Pod};
 use crate::engine::resolved;
 use crate::manifest::PodBind;
@@ -62,12 +65,9 @@ impl Inventory {
     /// Saves the relative data paths that applications have on this node, even those that are down.
     pub(super) fn add_data_locations(&mut self, cluster: &Cluster, node: &Node) -> Result<()> {
         let all = self.data_locations(cluster, node)?;
+        let locations = Vec::from_iter(all.iter().map(|bind| bind.source.as_path()));
         for bind in all.iter().filter(|bind| holds_data(&bind.source)) {
-            // A container can make a nested one a link. One that leads away needs `--path`.
-            let outer =
-                all.iter().map(|it| &it.source).filter(|it| bind.source.starts_with(it)).min();
-            let real = resolved(&bind.source);
-            if outer.and_then(|it| it.parent()).is_some_and(|it| real.starts_with(resolved(it))) {
+            if let Some(real) = real_path_in_project(&bind.source, &locations) {
                 self.add_path(real, Some(&bind.project));
             }
             self.add_pod_bind(bind.clone());
@@ -118,7 +118,8 @@ impl Inventory {
         let namespace = &pod.metadata.namespace;
         let name = format!("pod {namespace}/{}", pod.metadata.name);
         for path in pod.spec.written_host_paths() {
-            self.add_bind(path, Some(&name), pod.project(), None);
+            let user = BindUser { writer: Some(&name), project: pod.project(), directory: None };
+            self.add_bind(path, user);
         }
 
         let Some(project) = pod.project() else { return };
@@ -137,10 +138,61 @@ impl Inventory {
     fn add_pod_bind(&mut self, bind: PodBind) {
         let real = resolved(&bind.source);
         if holds_data(&real) {
-            let writer = bind.is_writable.then_some(bind.project.as_str());
-            self.add_bind(&bind.source, writer, writer, None);
-            self.pod_binds.extend(bind.is_writable.then_some(real));
+            if bind.is_writable {
+                // It may have no pod, so messages name the project as the writer.
+                let project = Some(bind.project.as_str());
+                self.add_bind(&bind.source, BindUser { writer: project, project, directory: None });
+                self.pod_binds.insert(real);
+            } else {
+                // A path that a project only reads is not part of its data.
+                self.add_bind(&bind.source, BindUser::default());
+            }
             self.manifest.pod_binds.insert(bind);
         }
+    }
+}
+
+/// Returns the real path of one of the data `locations`, unless a symbolic link leads it away from
+/// its project. Such a one is saved only with `--path`.
+///
+/// Take `/srv/shop/data` and `/srv/shop/data/logs`. A container that mounts the first can replace
+/// `logs` with a link to `/etc`, which a backup would then save and a restore replace. It cannot
+/// change the directory above the outermost location, `/srv/shop`, so the path must stay in that.
+fn real_path_in_project(location: &Path, locations: &[&Path]) -> Option<PathBuf> {
+    let outermost = location.ancestors().filter(|it| locations.contains(it)).last()?;
+    let boundary = resolved(outermost.parent()?);
+
+    let real = resolved(location);
+    real.starts_with(boundary).then_some(real)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn a_link_does_not_lead_a_data_path_out_of_its_project() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let root = directory.path().canonicalize()?;
+        for name in ["shop/data/plain", "shop/other", "outside/inner"] {
+            std::fs::create_dir_all(root.join(name))?;
+        }
+        symlink("../other", root.join("shop/data/near"))?;
+        symlink("../../outside", root.join("shop/data/far"))?;
+
+        let data = root.join("shop/data");
+        for (name, expected) in [
+            ("plain", Some("shop/data/plain")),
+            ("near", Some("shop/other")),
+            ("far", None),
+            ("far/inner", None),
+        ] {
+            let location = data.join(name);
+            let real = real_path_in_project(&location, &[&location, &data]);
+            assert_eq!(real, expected.map(|it| root.join(it)), "{name}");
+        }
+        Ok(())
     }
 }

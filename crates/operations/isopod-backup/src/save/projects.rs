@@ -16,6 +16,18 @@ use crate::engine::{
     CONFIG_FILES_LABEL, Engine, PROJECT_LABEL, WORKING_DIR_LABEL, name_of, resolved,
 };
 use crate::manifest::{Manifest, Outcome, Owner, Project};
+use crate::output::warn;
+
+/// A service, a container or a pod that has a bind mount.
+#[derive(Clone, Copy, Default)]
+pub(super) struct BindUser<'a> {
+    /// Its name in messages, if it can write to the mount.
+    pub(super) writer: Option<&'a str>,
+    /// The project whose restore includes the mount.
+    pub(super) project: Option<&'a str>,
+    /// That project's directory on this machine.
+    pub(super) directory: Option<&'a Path>,
+}
 
 impl Inventory {
     pub(super) fn add_applications(&mut self, engine: &Engine, data_root: &Path) -> Result<()> {
@@ -47,12 +59,12 @@ impl Inventory {
         if !matches!(application.place, Place::Elsewhere { .. }) {
             for bind in &inventory.binds {
                 let writer = format!("service {} of {}", bind.service, application.name);
-                self.add_bind(
-                    &bind.source,
-                    bind.is_writable.then_some(&writer),
+                let user = BindUser {
+                    writer: bind.is_writable.then_some(&writer),
                     project,
-                    checkout_of(&bind.source, application).or(directory),
-                );
+                    directory: checkout_of(&bind.source, application).or(directory),
+                };
+                self.add_bind(&bind.source, user);
             }
         }
 
@@ -88,7 +100,7 @@ impl Inventory {
 
         for mount in container.mounts.iter().filter(|mount| mount.kind == "bind") {
             let writer = mount.rw.then(|| name_of(container));
-            self.add_bind(Path::new(&mount.source), writer, project, directory);
+            self.add_bind(Path::new(&mount.source), BindUser { writer, project, directory });
         }
     }
 
@@ -123,8 +135,12 @@ impl Inventory {
     }
 
     fn add_environment_files(&mut self, directory: &Path, project: Option<&str>) {
-        let entries = directory.read_dir().into_iter().flatten().flatten();
-        for path in entries.map(|entry| entry.path()).filter(|path| path.is_file()) {
+        // This is no gap: the directory may have no such file, and the project's own are known by name.
+        let entries = crate::directories::list(directory).unwrap_or_else(|error| {
+            warn(format!("cannot look for .env files in {}: {error}", directory.display()));
+            Vec::new()
+        });
+        for path in entries.into_iter().filter(|path| path.is_file()) {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if name.ends_with(".env") || name.starts_with(".env.") {
                 self.add_existing_path(&path, project);
@@ -133,13 +149,8 @@ impl Inventory {
     }
 
     /// Saves a bind mount inside its project's directory. Another is only noted, for the gaps.
-    pub(super) fn add_bind(
-        &mut self,
-        source: &Path,
-        writer: Option<&str>,
-        project: Option<&str>,
-        directory: Option<&Path>,
-    ) {
+    pub(super) fn add_bind(&mut self, source: &Path, user: BindUser<'_>) {
+        let BindUser { writer, project, directory } = user;
         let real = resolved(source);
         if !holds_data(&real) {
             return;
