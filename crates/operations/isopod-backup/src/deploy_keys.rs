@@ -78,7 +78,11 @@ impl DeployKey {
         let give = |file: &File| fchown(file, Some(account.uid()), Some(account.gid()));
         let safe = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
 
-        let is_new = mkdirat(&home, ".ssh", Mode::RWXU).is_ok();
+        let is_new = match mkdirat(&home, ".ssh", Mode::RWXU) {
+            Ok(()) => true,
+            Err(Errno::EXIST) => false,
+            Err(error) => return Err(error).context("cannot create .ssh"),
+        };
         let directory = File::from(openat(&home, ".ssh", safe | OFlags::DIRECTORY, Mode::empty())?);
         if is_new {
             give(&directory)?;

@@ -66,6 +66,9 @@ impl Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         self.release = None;
-        self.holder.take().map(JoinHandle::join);
+        if let Some(holder) = self.holder.take() {
+            // The work under the lock is over, and a lock that cannot be released expires.
+            holder.join().ok();
+        }
     }
 }

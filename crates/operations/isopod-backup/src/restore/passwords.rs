@@ -58,6 +58,7 @@ pub(super) fn follow_data(
     for (name, project) in &whole.manifest.projects {
         let is_selected = selection.is_everything() || selection.projects.contains(name);
         let is_restored = |volume| selection.volumes.contains(volume);
+        // Without `--keep-containers`, a selected project has got its saved record and passwords.
         let is_concerned = if is_selected {
             whole.options.keeps_containers
         } else {
@@ -73,7 +74,8 @@ pub(super) fn follow_data(
             continue;
         }
         let has_binds = saved.application.inventory.binds.iter().any(|bind| bind.is_writable);
-        if is_selected || project.volumes.iter().all(is_restored) && !has_binds {
+        let covers_all_data = project.volumes.iter().all(is_restored) && !has_binds;
+        if is_selected || covers_all_data {
             restore_on_engine(engine, name, &saved, !has_failed && whole.has_all_data(name))?;
             continue;
         }

@@ -39,6 +39,15 @@ enum Tried {
     NoProject,
 }
 
+/// The projects of a backup that are to be tried.
+struct Candidates {
+    projects: Vec<String>,
+    /// Those of them that were on the cluster.
+    on_cluster: Vec<SavedApplication>,
+    /// Whether this machine answers for any project, even a stopped one.
+    has_project: bool,
+}
+
 pub(crate) fn command(flags: &Parsed) -> Result<()> {
     let settings = Settings::load(flags)?;
     crate::rootless::enter_for_engine(&settings);
@@ -84,31 +93,10 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Tried> {
     let trial = Trial { settings, repository: &repository, reader: &reader, engine: &engine };
     let whole = trial.session(&manifest)?;
 
-    let mut projects = request.projects.to_vec();
-    let wants_all = projects.is_empty() || projects == ["*"];
-    let mut on_cluster = Vec::new();
-    let mut has_project = manifest.containers.iter().any(|it| project_of(it).is_some());
-    // The server that has started this backup tries the cluster's projects, since it has all their data.
-    let is_led = settings.is_relayed();
-    for (name, namespaces) in application::cluster_projects(&whole) {
-        if wants_all && !is_led || projects.iter().any(|project| label_value(project) == name) {
-            for namespace in &namespaces {
-                let saved = SavedApplication::read(&whole, backup, &backups, &name, namespace)?;
-                if settings.verifies_own && saved.is_saved_by_others(&manifest)? {
-                    continue;
-                }
-                has_project = true;
-                if !wants_all || !saved.running_services()?.is_empty() {
-                    on_cluster.push((name.clone(), saved));
-                }
-            }
-        }
-    }
-    if wants_all {
-        let running = manifest.containers.iter().filter(|container| container.state.running);
-        let names = running.filter_map(project_of).chain(on_cluster.iter().map(|(name, _)| name));
-        projects = Vec::from_iter(BTreeSet::from_iter(names.cloned()));
-    }
+    let wants_all = request.projects.is_empty() || request.projects == ["*"];
+    let named = (!wants_all).then_some(request.projects);
+    let Candidates { projects, on_cluster, has_project } =
+        Candidates::find(&whole, backup, &backups, named)?;
     if projects.is_empty() && settings.verifies_own {
         return Ok(if has_project { Tried::NoneOfThem } else { Tried::NoProject });
     }
@@ -120,15 +108,77 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Tried> {
 
     let try_project = |project: &str| {
         let deployed =
-            Vec::from_iter(on_cluster.iter().filter(|(name, _)| *name == label_value(project)));
+            Vec::from_iter(on_cluster.iter().filter(|it| it.name == label_value(project)));
         if deployed.is_empty() || manifest.has_containers_of(project) {
             trial.run(project)?;
         }
-        deployed.iter().try_for_each(|(_, saved)| try_on_cluster(&whole, saved, backup, &backups))
+        deployed.iter().try_for_each(|saved| try_on_cluster(&whole, saved, backup, &backups))
     };
+    let passed = try_each(&projects, backup, wants_all, try_project)?;
+    if passed.is_empty() && settings.verifies_own {
+        return Ok(Tried::NoneOfThem);
+    }
+    ensure!(!passed.is_empty(), "no project of backup {} can be tried here", backup.short_id());
+    Ok(Tried::Projects(passed))
+}
+
+impl Candidates {
+    /// Finds the `named` projects, or else all that were running.
+    fn find(
+        whole: &Session<'_>,
+        backup: &Backup,
+        backups: &[Backup],
+        named: Option<&[String]>,
+    ) -> Result<Self> {
+        let Session { settings, manifest, .. } = *whole;
+        let is_wanted = |name: &str| match named {
+            Some(projects) => projects.iter().any(|project| label_value(project) == name),
+            // The server that has started this backup tries the cluster's projects, since it has all
+            // their data.
+            None => !settings.is_relayed(),
+        };
+
+        let mut on_cluster = Vec::new();
+        let mut has_project = manifest.containers.iter().any(|it| project_of(it).is_some());
+        for (name, namespaces) in application::cluster_projects(whole) {
+            if !is_wanted(&name) {
+                continue;
+            }
+            for namespace in &namespaces {
+                let saved = SavedApplication::read(whole, backup, backups, &name, namespace)?;
+                if settings.verifies_own && saved.is_saved_by_others(manifest)? {
+                    continue;
+                }
+                has_project = true;
+                if named.is_some() || !saved.running_services()?.is_empty() {
+                    on_cluster.push(saved);
+                }
+            }
+        }
+
+        let projects = match named {
+            Some(projects) => projects.to_vec(),
+            None => {
+                let running = manifest.containers.iter().filter(|it| it.state.running);
+                let names =
+                    running.filter_map(project_of).chain(on_cluster.iter().map(|it| &it.name));
+                Vec::from_iter(BTreeSet::from_iter(names.cloned()))
+            }
+        };
+        Ok(Self { projects, on_cluster, has_project })
+    }
+}
+
+/// Returns the projects that have passed. One that cannot be tried here fails only if it was named.
+fn try_each(
+    projects: &[String],
+    backup: &Backup,
+    wants_all: bool,
+    try_project: impl Fn(&str) -> Result<()>,
+) -> Result<Vec<String>> {
     let mut failures = Vec::new();
     let mut passed = Vec::new();
-    for project in &projects {
+    for project in projects {
         note(format!("Verifying {project} of backup {}", backup.short_id()));
         match try_project(project) {
             Ok(()) => {
@@ -147,11 +197,7 @@ fn try_backup(settings: &Settings, request: &Request<'_>) -> Result<Tried> {
         backup.short_id(),
         failures.join("\n  ")
     );
-    if passed.is_empty() && settings.verifies_own {
-        return Ok(Tried::NoneOfThem);
-    }
-    ensure!(!passed.is_empty(), "no project of backup {} can be tried here", backup.short_id());
-    Ok(Tried::Projects(passed))
+    Ok(passed)
 }
 
 fn try_on_cluster(

@@ -134,6 +134,7 @@ impl<'a> ProjectJob<'a> {
                     destinations.push(known)
                 }
                 _ if remotes.is_empty() => destinations.push(format!("root@{node}")),
+                // Any of the configured ones may lead to this node.
                 _ => return Ok(remotes.clone()),
             }
         }

@@ -20,7 +20,7 @@ use super::locks::Locks;
 use super::releases::Releases;
 use super::store::{Job, unreadable};
 use super::units::{Scope, Unit};
-use super::writers::Survey;
+use super::writers::{self, Survey};
 use crate::manifest::{Data, Owner};
 use crate::output::{note, with_progress};
 use crate::pause::Pause;
@@ -69,6 +69,13 @@ enum Reading {
     Alone(String),
 }
 
+/// The result of capturing data during a pause.
+enum Capture {
+    /// The known writers were paused for all of this time, and no other was running at its end.
+    Paused(Range<Timestamp>),
+    Flawed(Reading),
+}
+
 impl UnitJob<'_> {
     pub(super) fn run(&self, writer: &mut Writer<'_>, locks: &mut Locks) -> Result<Attempt> {
         // No dump may be older than the release that the server has noted.
@@ -89,20 +96,19 @@ impl UnitJob<'_> {
 
         let may_begin_again = self.inventory_count < MAX_INVENTORIES;
         let mut doubts = self.lock(locks)?;
-        if self.await_locks(Vote::object_if(may_begin_again && self.is_outdated()?))?
-            == Vote::Object
-        {
+        let objects = may_begin_again && self.is_outdated()?;
+        if self.await_locks(Vote::object_if(objects))? == Vote::Object {
             return self.abandon(writer);
         }
 
         let reading = self.store_data(writer)?;
         let is_outdated = self.is_outdated()?;
+        // One machine cannot read again by itself: its data would be of another instant.
         let retries_jointly = self.party.is_some()
             && matches!(reading, Reading::Disturbed(_))
             && self.inventory_count < ATTEMPTS;
-        if self.meet(Vote::object_if(may_begin_again && is_outdated || retries_jointly))?
-            == Vote::Object
-        {
+        let objects = (may_begin_again && is_outdated) || retries_jointly;
+        if self.meet(Vote::object_if(objects))? == Vote::Object {
             return self.abandon(writer);
         }
         doubts.extend(self.doubt(reading));
@@ -119,6 +125,11 @@ impl UnitJob<'_> {
         Ok(Attempt::Saved(gaps))
     }
 
+    /// Returns whether this is a machine's share of a joint backup that another has started.
+    fn is_led(&self) -> bool {
+        self.party.is_some() && self.job.settings.is_relayed()
+    }
+
     /// Waits for the other machines, if any, and returns whether one of all objects.
     fn meet(&self, vote: Vote) -> Result<Vote> {
         // A machine that is absent has failed, which the starter makes a gap.
@@ -127,8 +138,7 @@ impl UnitJob<'_> {
 
     /// Meets the server once it has the locks. Their holder may be a release that needs this node's data.
     fn await_locks(&self, vote: Vote) -> Result<Vote> {
-        let is_led = self.party.is_some() && self.job.settings.is_relayed();
-        if is_led && self.inventory.manifest.scope.is_none() {
+        if self.is_led() && self.inventory.manifest.scope.is_none() {
             return self.job.state.yield_to_releases(|| self.meet(vote))?;
         }
         self.meet(vote)
@@ -146,8 +156,7 @@ impl UnitJob<'_> {
             Vec::from_iter(locks.acquire(self.job, self.unit, &self.inventory.manifest)?);
 
         // Of several servers, the starter locks for all. A release has its lock already.
-        let is_led = self.party.is_some() && self.job.settings.is_relayed();
-        let is_locked = is_led || self.inventory.manifest.scope.is_some();
+        let is_locked = self.is_led() || self.inventory.manifest.scope.is_some();
         if let Some(cluster) = self.inventory.server().filter(|_| !is_locked) {
             doubts.extend(locks.acquire_on(cluster, self.job, self.unit)?);
         }
@@ -195,7 +204,11 @@ impl UnitJob<'_> {
     fn preload(&self, writer: &mut Writer<'_>) -> Result<u64> {
         let data = &self.unit.data;
         let is_locked = self.unit.projects().chain(self.unit.namespaces()).next().is_some();
-        if data.is_empty() || !is_locked && self.survey().writers(self.all(), data)?.is_empty() {
+        if data.is_empty() {
+            return Ok(0);
+        }
+        // Without a lock and without writers, nobody waits for the one full reading.
+        if !is_locked && self.survey().writers(self.all(), data)?.is_empty() {
             return Ok(0);
         }
         self.measure("Reading", || writer.preload(self.parts(data)))
@@ -277,10 +290,30 @@ impl UnitJob<'_> {
                 && !writers.iter().any(|writer| writer.data.contains(index))
         };
         let (idle, busy): (BTreeSet<_>, _) = self.unit.data.iter().copied().partition(is_idle);
+        let capture = self.capture(writer, &writers, &busy)?;
+
+        self.add(writer, &idle)?;
+        let pause = match capture {
+            Capture::Paused(pause) => pause,
+            Capture::Flawed(reading) => return Ok(reading),
+        };
+        match self.judge_ended(&busy, pause)? {
+            Reading::Consistent => self.judge(&idle, began..Timestamp::now()),
+            disturbed => Ok(disturbed),
+        }
+    }
+
+    /// Pauses the writers, captures the changes of their data, and unpauses them.
+    fn capture(
+        &self,
+        writer: &mut Writer<'_>,
+        writers: &[writers::Writer],
+        data: &BTreeSet<usize>,
+    ) -> Result<Capture> {
         let ids = Vec::from_iter(writers.iter().map(|writer| writer.id.as_str()));
         let names = BTreeSet::from_iter(writers.iter().map(|writer| writer.name.as_str()));
         let names = Vec::from_iter(names).join(", ");
-        let step = format!("Saving {}, with {names} paused", self.names_of(&busy));
+        let step = format!("Saving {}, with {names} paused", self.names_of(data));
 
         writer.go_offline()?;
         let journal = self.job.state.pause_journal();
@@ -288,32 +321,25 @@ impl UnitJob<'_> {
         let pause = Pause::begin(self.job.engine, &ids, &journal, self.job.settings.max_pause);
         let stopwatch = Instant::now();
         let alone = self.await_pauses();
-        with_progress(self.job.repository, &step, || writer.capture(self.parts(&busy)))?;
-        let running = survey.writers(self.all(), &busy)?;
+        with_progress(self.job.repository, &step, || writer.capture(self.parts(data)))?;
+        let running = self.survey().writers(self.all(), data)?;
         let resumed_at = Timestamp::now();
-        let has_lasted = match pause {
-            Ok(pause) => Ok(pause.release(&journal)?),
-            Err(error) => Err(format!("{error:#}")),
-        };
-        if has_lasted == Ok(true) {
-            note(format!("Unpaused after {:.2}s", stopwatch.elapsed().as_secs_f64()));
-        }
 
-        self.add(writer, &idle)?;
-        if let Some(alone) = alone {
-            return Ok(alone);
-        }
-        match (has_lasted, running.first()) {
-            (Err(reason), _) => Ok(Reading::Unpaused(reason)),
-            (Ok(false), _) => Ok(Reading::TooSlow),
-            (Ok(true), Some(late)) => {
-                Ok(Reading::Disturbed(format!("{} kept starting", late.name)))
+        let flaw = match pause {
+            Err(error) => Some(Reading::Unpaused(format!("{error:#}"))),
+            Ok(pause) => {
+                let has_lasted = pause.release(&journal)?;
+                if has_lasted {
+                    note(format!("Unpaused after {:.2}s", stopwatch.elapsed().as_secs_f64()));
+                    running
+                        .first()
+                        .map(|it| Reading::Disturbed(format!("{} kept starting", it.name)))
+                } else {
+                    Some(Reading::TooSlow)
+                }
             }
-            (Ok(true), None) => match self.judge_ended(&busy, paused_at..resumed_at)? {
-                Reading::Consistent => self.judge(&idle, began..Timestamp::now()),
-                disturbed => Ok(disturbed),
-            },
-        }
+        };
+        Ok(alone.or(flaw).map_or(Capture::Paused(paused_at..resumed_at), Capture::Flawed))
     }
 
     /// Judges the reading of data that had no writer at the start of a time.

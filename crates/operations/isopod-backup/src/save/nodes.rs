@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::Result;
 use isopod_base::times::Timestamp;
@@ -69,6 +70,7 @@ pub(super) fn account_for(
     backups.sort_by_key(|backup| destination_of(backup).is_some());
 
     let mut reader = None;
+    // The namespaces with a claim that was saved at another instant than this backup.
     let mut apart = BTreeSet::new();
     for backup in backups.iter().rev().filter(is_recent) {
         let destination = destination_of(backup);
@@ -95,14 +97,9 @@ pub(super) fn account_for(
             apart.extend(namespace_of(&item.name).filter(|_| !is_joint).map(str::to_owned));
         }
 
-        for path in covered.iter().flat_map(|item| &item.bind).filter(|_| !backup.is_relayed) {
-            if provision(&other, path).is_gap() {
-                manifest.gaps.push(format!(
-                    "{}: {} has not saved it; run `isopod backup` there, with --path if it asks",
-                    path.display(),
-                    backup.machine.host
-                ));
-            }
+        // A relayed backup has reported its own gaps.
+        if !backup.is_relayed {
+            manifest.gaps.extend(covered.iter().filter_map(|it| it.unsaved_bind(backup, &other)));
         }
         let node = other.cluster.and_then(|it| it.node).filter(|_| is_joint || !covered.is_empty());
         let companion =
@@ -117,17 +114,8 @@ pub(super) fn account_for(
         ));
     }
 
-    let age = go_duration(settings.max_node_age);
-    manifest.gaps.extend(missing.iter().map(|Elsewhere { name, node, .. }| match node {
-        Some(node) if is_for_release => format!("{name}: it is on node {node}, which this server must reach by SSH; list that under `remote`"),
-        Some(node) => format!(
-            "{name}: it is on node {node}, which has not saved it in the last {age}; pass --remote \
-             root@{node} to `backup` or `site backups set`, or run `isopod backup` there, to this repository"
-        ),
-        None => {
-            format!("{name}: its node is not in the cluster, and has no backup of the last {age}")
-        }
-    }));
+    let max_age = settings.max_node_age;
+    manifest.gaps.extend(missing.iter().map(|item| item.gap(is_for_release, max_age)));
     Ok(())
 }
 
@@ -152,6 +140,36 @@ impl Elsewhere {
             });
         }
         self.outcome_in(manifest).is_some_and(|outcome| outcome != Outcome::Failed)
+    }
+
+    /// Returns the gap, if this is a bind mount that its node's backup lacks.
+    fn unsaved_bind(&self, backup: &Backup, manifest: &Manifest) -> Option<String> {
+        let path = self.bind.as_ref().filter(|path| provision(manifest, path).is_gap())?;
+        Some(format!(
+            "{}: {} has not saved it; run `isopod backup` there, with --path if it asks",
+            path.display(),
+            backup.machine.host
+        ))
+    }
+
+    /// Returns the gap that this leaves if no recent backup covers it.
+    fn gap(&self, is_for_release: bool, max_age: Duration) -> String {
+        let name = &self.name;
+        let age = go_duration(max_age);
+        match &self.node {
+            Some(node) if is_for_release => format!(
+                "{name}: it is on node {node}, which this server must reach by SSH; list that under \
+                 `remote`"
+            ),
+            Some(node) => format!(
+                "{name}: it is on node {node}, which has not saved it in the last {age}; pass --remote \
+                 root@{node} to `backup` or `site backups set`, or run `isopod backup` there, to this \
+                 repository"
+            ),
+            None => format!(
+                "{name}: its node is not in the cluster, and has no backup of the last {age}"
+            ),
+        }
     }
 
     fn outcome_in(&self, manifest: &Manifest) -> Option<Outcome> {

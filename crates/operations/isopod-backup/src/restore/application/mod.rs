@@ -13,6 +13,8 @@ mod transfers;
 pub(super) mod trial;
 pub(crate) mod workloads;
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result, ensure};
 use isopod_client::api::apps::{Lookup, Place};
 use isopod_docker_types::{ContainerSummary, Filters};
@@ -98,6 +100,8 @@ impl Request<'_> {
         let saved =
             SavedApplication::read(self.session, self.backup, self.backups, project, namespace)?;
         let result = on_cluster::roll_back(self, &saved);
+
+        // A note that cannot be read may list stopped controllers.
         *has_begun = self.state.is_some()
             && !Stopped::read(project).is_ok_and(|it| it.controllers.is_empty());
         result
@@ -107,20 +111,20 @@ impl Request<'_> {
     /// change nothing that it uses. So it is restored where it runs now.
     fn route(&self, project: &str) -> Result<Option<Route>> {
         let session = self.session;
-        let namespace =
-            saved::namespace_of(session, project, !session.manifest.has_containers_of(project))?;
-        if !session.manifest.has_containers_of(project) {
+        let was_not_on_engine = !session.manifest.has_containers_of(project);
+        let namespace = saved::namespace_of(session, project, was_not_on_engine)?;
+        if was_not_on_engine {
             let Some(namespace) = namespace else {
                 return saved::refuse_if_down(session, project).map(|()| None);
             };
             let has_containers = !containers_of(session.engine, project)?.is_empty();
             let has_cluster =
                 cluster::is_member(&places::cluster_directory(session.settings, session.engine)?);
-            let is_on_engine = !has_cluster || has_containers && self.deployed(project)?.is_none();
-            return Ok(Some(match is_on_engine {
-                true => Route::ToEngine { namespace },
-                false => Route::OnCluster { namespace },
-            }));
+            let has_moved = || anyhow::Ok(has_containers && self.deployed(project)?.is_none());
+            if !has_cluster || has_moved()? {
+                return Ok(Some(Route::ToEngine { namespace }));
+            }
+            return Ok(Some(Route::OnCluster { namespace }));
         }
         if namespace.is_some() {
             warn(format!(
@@ -192,9 +196,9 @@ impl Request<'_> {
     fn agree_with_pushes(&self, project: &str, mut outline: Outline) -> Result<Option<&State>> {
         let whole = self.session;
         let saved = whole.manifest.projects.get(project);
-        let is_lost = |it: &Project| {
-            it.tree.is_some() && it.pushes.iter().chain(&it.tree).all(|path| !path.exists())
-        };
+        let is_absent = |path: &PathBuf| matches!(path.try_exists(), Ok(false));
+        let is_lost =
+            |it: &Project| it.tree.is_some() && it.pushes.iter().chain(&it.tree).all(is_absent);
         if !saved.is_some_and(is_lost) {
             return self.agree(&outline);
         }

@@ -62,17 +62,9 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
         controllers =
             saved.own_objects().filter(|it| workloads::is_controller(it)).cloned().collect();
         changes.add_settings(saved, deployed.settings()?, &mut outline);
-        changes.variables =
-            Some(record.variables.clone()).filter(|_| !record.application.name.is_empty());
-        transfers.images = [saved.kept_images(&record), saved.images()].concat();
-        for (node, path) in saved.read_paths() {
-            if let Some(node) = nodes.named(node) {
-                transfers.require(nodes.host(node), path);
-            }
-        }
-        for image in saved.missing_images()? {
-            outline.step("note", format!("image/{image}: a node that lacks it must pull it"));
-        }
+        let has_record = !record.application.name.is_empty();
+        changes.variables = has_record.then(|| record.variables.clone());
+        plan_release(saved, &record, &nodes, &mut transfers, &mut outline)?;
     }
     describe_controllers(present, &controllers, &mut outline);
 
@@ -145,6 +137,26 @@ pub(super) fn roll_back(request: &Request<'_>, saved: &SavedApplication) -> Resu
     load_dumps(&deployed, &nodes, &controllers, loads)?;
     state.end_restore(&transfers::parts(project));
     stopped.remove()
+}
+
+/// Plans what the saved release needs on the nodes: its images, and the paths that it only reads.
+fn plan_release(
+    saved: &SavedApplication,
+    record: &SavedRecord,
+    nodes: &Nodes<'_>,
+    transfers: &mut Transfers,
+    outline: &mut Outline,
+) -> Result<()> {
+    transfers.images = [saved.kept_images(record), saved.images()].concat();
+    for (node, path) in saved.read_paths() {
+        if let Some(node) = nodes.named(node) {
+            transfers.require(nodes.host(node), path);
+        }
+    }
+    for image in saved.missing_images()? {
+        outline.step("note", format!("image/{image}: a node that lacks it must pull it"));
+    }
+    Ok(())
 }
 
 /// Returns the dumps to load, by service.

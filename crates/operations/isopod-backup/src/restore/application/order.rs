@@ -205,7 +205,8 @@ impl<'a> Worker<'a> {
     fn lacks(&self, image: &Image, options: Options) -> Result<bool> {
         for name in &image.names {
             let current = self.engine.find_image(name)?;
-            if current.is_none_or(|id| id != image.id && !options.keeps_image_names()) {
+            let must_move = |id: String| id != image.id && !options.keeps_image_names();
+            if current.is_none_or(must_move) {
                 return Ok(true);
             }
         }

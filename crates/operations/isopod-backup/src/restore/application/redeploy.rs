@@ -41,7 +41,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 struct SavedRelease {
     record: SavedRecord,
     images: Vec<InBackup<Image>>,
+    /// The ID of each service's image.
     image_ids: BTreeMap<String, String>,
+    /// The number of replicas of each service that was running.
     running: BTreeMap<String, u32>,
 }
 
@@ -174,7 +176,7 @@ fn half_restored(project: &str) -> String {
     format!("{project} is half restored; fix this and run it again")
 }
 
-/// The places have no names yet: they may come only with the release.
+/// Adds the data to the plan, by service and path. Its volumes may exist only once the release does.
 fn describe(sources: &[(Slot, InBackup<Data>)], outline: &mut Outline) {
     for ((service, target), InBackup { item, .. }) in sources {
         match item.outcome {
@@ -189,6 +191,7 @@ fn describe(sources: &[(Slot, InBackup<Data>)], outline: &mut Outline) {
     }
 }
 
+/// Finds the target of each source, and fails unless each has one.
 fn place(
     sources: Vec<(Slot, InBackup<Data>)>,
     target_of: impl Fn(&Slot) -> Result<Option<Target>>,
@@ -369,7 +372,7 @@ impl SavedRelease {
         Ok(())
     }
 
-    /// The release has them by their IDs, so no name of this engine needs to move.
+    /// Loads the images as a rollback does, without moving a tag: the release names them by their IDs.
     fn load_images(&self, session: &Session<'_>) -> Result<()> {
         let options = Options { is_rollback: true, ..session.options };
         Worker::of(session).restore(
@@ -414,7 +417,7 @@ impl Stage {
                 None => manifest::host_path(&crate::links::follow(&manifest.links, &file.source)),
             };
 
-        // Any other is taken from this machine, and named if that lacks it.
+        // A file that is not saved, or is too large, must exist on this machine.
         if session.has_saved(&saved_path)?
             && session.reader.disk_bytes(&saved_path)? <= MAX_COPIED_BYTES
         {

@@ -81,9 +81,12 @@ pub(super) fn namespace_of(
 /// Refuses a project of which the cluster had only the data. The engine's restore would omit its claims.
 pub(super) fn refuse_if_down(session: &Session<'_>, project: &str) -> Result<()> {
     let Some(cluster) = &session.manifest.cluster else { return Ok(()) };
-    if session.engine_record(project).is_ok_and(|it| {
+
+    // A record that cannot be read does not show that the engine had the project.
+    let was_on_engine = session.engine_record(project).is_ok_and(|it| {
         it.application.place == Place::Engine && !it.application.releases.is_empty()
-    }) {
+    });
+    if was_on_engine {
         return Ok(());
     }
 
@@ -91,9 +94,10 @@ pub(super) fn refuse_if_down(session: &Session<'_>, project: &str) -> Result<()>
         objects::kind(it) == "PersistentVolumeClaim" && workloads::belongs_to(it, project)
     };
     for namespace in &cluster.namespaces {
+        // `cluster_projects` has warned of a damaged namespace.
+        let Ok(saved) = objects::saved(session.reader, namespace) else { continue };
         ensure!(
-            !objects::saved(session.reader, namespace)
-                .is_ok_and(|all| all.iter().any(is_own_claim)),
+            !saved.iter().any(is_own_claim),
             "{project} was down at the time of this backup; name an earlier one, or restore its claims \
              with --namespace {namespace}"
         );
@@ -204,7 +208,10 @@ impl SavedApplication {
             let is_data = |path: &Path| {
                 self.binds_in(item).any(|it| it.is_writable && path.starts_with(&it.source))
             };
-            let is_excluded = |path: &Path| matches!(restorable::provision(item, path), Provision::Known(data) if data.outcome == Outcome::Excluded);
+            let is_excluded = |path: &Path| match restorable::provision(item, path) {
+                Provision::Known(data) => data.outcome == Outcome::Excluded,
+                Provision::Runtime | Provision::Unsaved => false,
+            };
             let needed = self
                 .binds_in(item)
                 .filter(|bind| !is_data(&bind.source) && !is_excluded(&bind.source));
@@ -253,30 +260,20 @@ impl SavedApplication {
         let mut found = BTreeMap::new();
         let mut gaps = Vec::new();
         for storage in BTreeSet::from_iter(mounted.chain(claims)) {
-            let tied_to = mounts.iter().filter(|it| it.storage == storage).map(|it| &it.hostname);
-            let only_node = match &Vec::from_iter(BTreeSet::from_iter(tied_to))[..] {
-                [name @ Some(_)] => self.manifests.iter().find(|it| it.node == **name),
-                _ => None,
-            };
-            let data = match (&storage, only_node) {
+            let data = match (&storage, self.manifest_of_only_node(&storage, &mounts)) {
                 (Storage::Host(path), Some(manifest)) => manifest.pick(|all| data_at(all, path)),
                 (Storage::Claim(name), _) => {
                     // A claim that was never bound has no data.
                     let Some(volume) = self.volume_of(name) else { continue };
                     self.find(|manifest| claim_data(manifest, volume))
                 }
-                (Storage::Host(path), None) => {
-                    let pick = |manifest: &Manifest| host_data(manifest, &self.name, path);
-                    let is_saved = |it: &&InBackup<Manifest>| {
-                        pick(&it.item).is_some_and(|data| data.outcome == Outcome::Saved)
-                    };
-                    let nodes = self.manifests.iter().filter(is_saved).map(|it| &it.node);
-                    if BTreeSet::from_iter(nodes).len() > 1 {
-                        gaps.push(format!("several nodes have {storage}, which needs `isopod backup extract` on each"));
-                        continue;
-                    }
-                    self.find(pick)
+                (Storage::Host(path), None) if self.is_saved_on_several_nodes(path) => {
+                    gaps.push(format!(
+                        "several nodes have {storage}, which needs `isopod backup extract` on each"
+                    ));
+                    continue;
                 }
+                (Storage::Host(path), None) => self.find(|all| host_data(all, &self.name, path)),
             };
             match data {
                 Some(data) if data.item.outcome != Outcome::Failed => {
@@ -289,14 +286,39 @@ impl SavedApplication {
         Ok((found, gaps))
     }
 
+    /// Returns the manifest of the node to which all mounts of a storage are tied, if there is one.
+    fn manifest_of_only_node(
+        &self,
+        storage: &Storage,
+        mounts: &[Mount],
+    ) -> Option<&InBackup<Manifest>> {
+        let mut hostnames =
+            mounts.iter().filter(|it| it.storage == *storage).map(|it| &it.hostname);
+        let first = hostnames.next().filter(|it| it.is_some())?;
+        if hostnames.any(|other| other != first) {
+            return None;
+        }
+        self.manifests.iter().find(|it| it.node == *first)
+    }
+
+    fn is_saved_on_several_nodes(&self, path: &Path) -> bool {
+        let has_saved = |it: &&InBackup<Manifest>| {
+            host_data(&it.item, &self.name, path).is_some_and(|it| it.outcome == Outcome::Saved)
+        };
+        BTreeSet::from_iter(self.manifests.iter().filter(has_saved).map(|it| &it.node)).len() > 1
+    }
+
     /// Returns whether it has data, and all of that is in backups that other servers made by themselves.
     pub(in crate::restore) fn is_saved_by_others(&self, server: &Manifest) -> Result<bool> {
+        // This server answers for its own node, and for those that it has backed up over SSH.
         let led = server.companions.iter().filter(|it| it.destination.is_some());
         let own = server.cluster.iter().flat_map(|cluster| &cluster.node);
-        let nodes = BTreeSet::from_iter(led.map(|it| &it.node).chain(own));
+        let answered_for = BTreeSet::from_iter(led.map(|it| &it.node).chain(own));
+
+        // Only a server's backup has a snapshot.
         let servers =
             self.manifests.iter().flat_map(|it| &it.item.cluster).filter(|it| it.has_snapshot);
-        let others = &BTreeSet::from_iter(servers.flat_map(|it| &it.node)) - &nodes;
+        let others = &BTreeSet::from_iter(servers.flat_map(|it| &it.node)) - &answered_for;
 
         let (data, gaps) = self.data()?;
         let is_foreign =
@@ -331,9 +353,9 @@ impl SavedApplication {
             self.find(|all| all.images.iter().find(|it| it.is_called(name)).cloned())
         };
         let [tag, exact] = objects::engine_names(reference);
-        named(&exact).or_else(|| {
-            named(&tag).filter(|it| !reference.contains('@') || it.item.digests.is_empty())
-        })
+        let may_be_meant =
+            |image: &InBackup<Image>| !reference.contains('@') || image.item.digests.is_empty();
+        named(&exact).or_else(|| named(&tag).filter(may_be_meant))
     }
 
     /// Returns the saved images of the releases that a rollback can reach.

@@ -40,6 +40,17 @@ pub(super) struct Transfers {
     pub(super) images: Vec<InBackup<Image>>,
 }
 
+/// The step that a restore has reached, which decides what its failure leaves behind.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// The application still runs.
+    Staging,
+    /// It may be stopped, and has its data.
+    Stopping,
+    /// Some machines may have replaced their data.
+    Exchanging,
+}
+
 /// Returns the mark of a project's unfinished restore.
 pub(super) fn parts(project: &str) -> BTreeSet<String> {
     crate::restore::selection::Selection::of_project(project).parts()
@@ -194,8 +205,7 @@ impl Transfers {
         let worker = Worker::of(session);
         // After an earlier attempt the data may be mixed, so nothing may start on it.
         let was_whole = state.unfinished_parts().is_disjoint(&parts(project));
-        let mut has_stopped = false;
-        let mut has_begun = false;
+        let mut phase = Phase::Staging;
 
         let results = std::thread::scope(|scope| {
             let (party, others) = Barrier::parties(self.items.len());
@@ -217,11 +227,11 @@ impl Transfers {
 
             // These are the meetings of `Worker::restore`: staged, stopped, and unused.
             let directed = order::meet(&party).and_then(|()| {
-                has_stopped = true;
+                phase = Phase::Stopping;
                 stop()?;
                 order::meet(&party)?;
                 order::meet(&party)?;
-                has_begun = true;
+                phase = Phase::Exchanging;
                 state.begin_restore(&parts(project));
                 Ok(())
             });
@@ -236,10 +246,10 @@ impl Transfers {
         let causes = results.into_iter().filter_map(Result::err).filter(|it| !it.is::<Canceled>());
         let causes = Vec::from_iter(causes.map(|error| format!("{error:#}"))).join("\n  ");
         ensure!(
-            !has_begun,
+            phase != Phase::Exchanging,
             "{project} is half restored, and stays stopped; run this again:\n  {causes}"
         );
-        if has_stopped && was_whole {
+        if phase == Phase::Stopping && was_whole {
             resume().with_context(|| {
                 format!("{causes}\nNo data was replaced, but {project} is stopped")
             })?;
