@@ -7,12 +7,11 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use anyhow::Result;
-use isopod_certificates::Description;
 use isopod_command::{Flag, Parsed};
 use isopod_kube_join::state;
 use serde::{Deserialize, Serialize};
 
-use crate::{component, host, join, process};
+use crate::{component, host, join, pki, process};
 
 /// A server has this directory too, so an agent that becomes one keeps its name.
 const FILE: &str = "agent/identity.json";
@@ -66,8 +65,16 @@ fn remembered_name(data: &Path) -> Result<Option<String>> {
     if let Some(identity) = Identity::read(data)? {
         return Ok(identity.name);
     }
-    let subject = |file| Some(Description::of_file(&data.join(file)).ok()?.subject);
-    Ok(NAMED_CERTIFICATES.into_iter().find_map(subject))
+
+    for path in NAMED_CERTIFICATES.map(|file| data.join(file)) {
+        let Some(pem) = state::read_bytes(&path)? else { continue };
+        match pki::describe(&pem) {
+            Ok(certificate) => return Ok(Some(certificate.subject)),
+            // A power cut may have damaged it, and the start issues a new one.
+            Err(error) => tracing::warn!("{} gives no node name: {error:#}", path.display()),
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the address with which this machine has last reached its cluster, if it still has it.
@@ -162,6 +169,19 @@ mod tests {
             write(&flags(data, words), Some(used.parse()?), evidence)?;
             let stored = Identity::read(data)?.and_then(|identity| identity.address);
             assert_eq!(stored.map(|address| address.to_string()).as_deref(), expected, "{used}");
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn an_unreadable_name_does_not_give_way_to_the_host_name() -> Result<()> {
+        for file in [FILE, NAMED_CERTIFICATES[1]] {
+            let directory = isopod_testkit::temp_dir("identity")?;
+            let path = directory.path().join(file);
+            std::fs::create_dir_all(directory.path().join("agent/pki"))?;
+            std::os::unix::fs::symlink(&path, &path)?;
+
+            assert!(remembered_name(directory.path()).is_err(), "{file}");
         }
         Ok(())
     }

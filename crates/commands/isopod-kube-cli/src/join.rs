@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use isopod_base::files;
 use isopod_command::{Dialect, Flag, Kind, Parsed, Problem, Syntax, text};
 use isopod_http::{Scheme, Url};
-use isopod_kube_join::{Settings, Token};
+use isopod_kube_join::{Settings, Token, state};
 
 use crate::process::split;
 
@@ -31,7 +31,7 @@ pub(crate) const FLAGS: &[Flag] = &[
 ];
 
 /// Returns the token of the flag `name`, or of `NAME-file`. A machine that has joined can do
-/// without the file.
+/// without the file, whatever has become of its disk.
 pub(crate) fn token(flags: &Parsed, name: &str, has_joined: bool) -> Result<Option<Token>> {
     if let Some(text) = flags.get(name) {
         return Ok(Some(text.parse().with_context(|| format!("--{name}"))?));
@@ -59,7 +59,7 @@ pub(crate) fn server_url(flags: &Parsed) -> Result<Option<String>> {
 /// Reads the secret that ties the node's name to this machine, which it creates once.
 pub(crate) fn node_password(data: &Path) -> Result<String> {
     let path = data.join("node-password");
-    if !path.exists() {
+    if !state::exists(&path)? {
         files::replace(&path, isopod_base::id::full().as_bytes(), 0o600)?;
     }
     let text = std::fs::read_to_string(&path);

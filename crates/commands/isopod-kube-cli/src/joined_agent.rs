@@ -5,12 +5,12 @@
 //! are derived from it, so a crash never leaves a certificate without its key.
 
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result, ensure};
 use isopod_base::times::Timestamp;
-use isopod_certificates::{Description, Issued, SigningRequest};
+use isopod_certificates::{Issued, SigningRequest};
 use isopod_command::Parsed;
 use isopod_kube_client::{Client, Config};
 use isopod_kube_join::ca::Trust;
@@ -19,8 +19,6 @@ use isopod_kube_join::{
     JoinError, Joiner, NodeCertificates, NodeGrant, NodeRequest, Role, Token, wait_for_other_trust,
     wait_for_servers,
 };
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use serde::{Deserialize, Serialize};
 
 use crate::children::{self, NodeProcesses};
@@ -52,8 +50,9 @@ struct Credentials {
 
 /// Returns whether the command line means to join. Otherwise `isopod agent` is only the node.
 pub(crate) fn is_selected(flags: &Parsed) -> bool {
-    let has_joined =
-        || process::data_directory(flags).is_ok_and(|it| it.join(CREDENTIALS).exists());
+    // Credentials that cannot be read count too, so that `run` reports why.
+    let may_have_joined = |data: PathBuf| state::exists(&data.join(CREDENTIALS)).unwrap_or(true);
+    let has_joined = || process::data_directory(flags).is_ok_and(may_have_joined);
     let has_token = flags.given("token") || flags.given("token-file");
     let has_kubeconfig = std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
     !flags.given("kubeconfig")
@@ -63,7 +62,7 @@ pub(crate) fn is_selected(flags: &Parsed) -> bool {
 /// Keeps a server from starting in an agent's data directory, unless the agent has stopped and the
 /// server takes its place in a cluster.
 pub(crate) fn check_absent(data: &Path, is_joining: bool) -> Result<()> {
-    if !data.join(CREDENTIALS).exists() || data.join("server").join(isopod_kube_join::CA).exists() {
+    if !state::exists(&data.join(CREDENTIALS))? || is_of_server(data)? {
         return Ok(());
     }
     ensure!(
@@ -75,15 +74,20 @@ pub(crate) fn check_absent(data: &Path, is_joining: bool) -> Result<()> {
     supervisor::lock_pid_file(&data.join(PID_FILE)).map(drop).context("stop the agent first")
 }
 
+fn is_of_server(data: &Path) -> Result<bool> {
+    Ok(state::exists(&data.join("server").join(isopod_kube_join::CA))?)
+}
+
 pub(crate) async fn run(flags: &Parsed) -> Result<()> {
+    ensure!(children::has_node(flags) || flags.on("disable-agent"), "a node needs root: use sudo");
     let flags = &identity::with_node_name(flags, agent::ALL_FLAGS)?;
     let data = process::data_directory(flags)?;
-    ensure!(children::has_node(flags) || flags.on("disable-agent"), "a node needs root: use sudo");
     ensure!(
-        !data.join("server").join(isopod_kube_join::CA).exists(),
+        !is_of_server(&data)?,
         "{} is the data directory of a server; use another --data-dir, or delete it to leave that cluster",
         data.display()
     );
+
     let saved: Option<Credentials> = state::read(&data.join(CREDENTIALS))?;
     let url = join::server_url(flags)?.or(saved.as_ref().map(|saved| saved.url.clone()));
     let url = url.context("--token needs --server, the URL of a server: https://HOST:6443")?;
@@ -96,6 +100,7 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
     let (name, addresses) = (component::node_name(flags)?, component::node_ips(flags)?);
     crate::k3s::check(flags)?;
     agent::check_flags(flags)?;
+
     for directory in ["agent", "agent/cred", "agent/pki"] {
         state::create_directory(&data.join(directory))?;
     }
@@ -115,6 +120,7 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
         }
     };
     node.install(&credentials)?;
+
     let flags = &join::inherit(flags, agent::ALL_FLAGS, &credentials.grant.settings)?;
     let directory = data.join("agent");
     let processes = NodeProcesses { flags, data: &data, directory: &directory, url: &node.url };
@@ -123,6 +129,7 @@ pub(crate) async fn run(flags: &Parsed) -> Result<()> {
         processes.child("agent", has_node.then(|| processes.agent()).transpose()?),
         processes.child("kube-network", has_node.then(|| processes.network(true)).transpose()?),
     ];
+
     let config = Config::load(Some(&processes.kubeconfig("node")), None)?;
     let client = Client::new(&config, "isopod-agent")?;
     let addresses = node.addresses.clone();
@@ -177,9 +184,7 @@ impl Credentials {
 }
 
 fn is_from_the_future(certificate: &str) -> bool {
-    let der = CertificateDer::from_pem_slice(certificate.as_bytes()).ok();
-    let description = der.and_then(|der| Description::of_der(&der).ok());
-    description.is_some_and(|description| description.not_before > Timestamp::now())
+    pki::describe(certificate.as_bytes()).is_ok_and(|it| it.not_before > Timestamp::now())
 }
 
 struct Node<'a> {

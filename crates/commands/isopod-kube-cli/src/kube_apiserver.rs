@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Flag, Operands, Parsed, list, switch_on, text, typed};
 use isopod_kube_apiserver::{Config, Server, Tls};
+use isopod_kube_join::state;
 use isopod_kube_storage::Storage;
 
 use crate::access_flags::{self, AccessFlags};
@@ -134,7 +135,7 @@ fn config(flags: &Parsed, bind: std::net::IpAddr) -> Result<Config> {
 
 fn serving_files(directory: &Path, config: &Config) -> Result<(PathBuf, PathBuf)> {
     let certificate = directory.join("apiserver.crt");
-    if !certificate.exists() {
+    if !state::exists(&certificate)? {
         Pki::open(directory)?.issue_server(
             "apiserver",
             "kube-apiserver",

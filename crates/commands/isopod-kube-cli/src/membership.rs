@@ -56,8 +56,8 @@ pub(crate) struct Membership<'a> {
 
 impl Membership<'_> {
     /// Returns whether the server got its CA from another.
-    pub(crate) fn has_joined(&self) -> bool {
-        self.data.join("server").join(JOINED).exists()
+    pub(crate) fn has_joined(&self) -> Result<bool> {
+        Ok(state::exists(&self.data.join("server").join(JOINED))?)
     }
 
     /// Refuses to begin an empty cluster with the CA of one that has run.
@@ -65,15 +65,16 @@ impl Membership<'_> {
     /// The CA is a cluster's identity. Nodes would trust this server, and delete their pods.
     pub(crate) fn check_is_new(&self) -> Result<()> {
         let directory = self.data.join("server");
+        let exists = |name| state::exists(&directory.join(name));
         ensure!(
-            !directory.join(MUST_JOIN).exists(),
+            !exists(MUST_JOIN)?,
             "this machine was restored with --rejoin, and must join its cluster: give --server and \
              --token\nTo begin a new cluster instead: delete {}",
             directory.join(MUST_JOIN).display()
         );
 
         // The server writes both only after its store has begun.
-        let has_run = ["pki/apiserver.crt", "token"].iter().all(|it| directory.join(it).exists());
+        let has_run = exists("pki/apiserver.crt")? && exists("token")?;
         ensure!(
             !has_run,
             "{0} has the keys of a cluster, but its store is missing or empty\n\
@@ -102,7 +103,7 @@ impl Membership<'_> {
             "--witness needs the embedded store, not --datastore-endpoint"
         );
         match join::server_url(self.flags)? {
-            Some(url) if self.data.join("server").join(CA).exists() => {
+            Some(url) if state::exists(&self.data.join("server").join(CA))? => {
                 self.check_same_cluster(&url).await
             }
             Some(url) => self.join(&url, None).await.map(drop),
@@ -133,7 +134,7 @@ impl Membership<'_> {
             None if options.has_store() => {}
             None => {
                 ensure!(
-                    !options.is_witness && !self.has_joined(),
+                    !options.is_witness && !self.has_joined()?,
                     "this machine has no store yet, and must join a cluster: give --server and --token"
                 );
                 self.check_is_new()?;
@@ -208,7 +209,7 @@ impl Membership<'_> {
             state::create_directory(path.parent().unwrap_or(&directory))?;
             files::replace(&path, bytes, if name.ends_with(".crt") { 0o644 } else { 0o600 })?;
         }
-        // Usually there is none.
+        // Usually there is none. One that stays matters only to a server without a store.
         std::fs::remove_file(directory.join(MUST_JOIN)).ok();
         tracing::info!(server = url, "joined the cluster");
         Ok(grant)
@@ -237,7 +238,7 @@ impl Membership<'_> {
             );
             return Ok(());
         }
-        if !self.has_joined() {
+        if !self.has_joined()? {
             let other = tokio::time::timeout(CHECK_TIMEOUT, Cluster::unverified(url)).await;
             let is_known =
                 |ca: &str| known.iter().any(|hash| hash == Digest::sha256(ca.as_bytes()).hex());
@@ -263,10 +264,10 @@ impl Membership<'_> {
     ) -> Result<()> {
         let ca = &trust.ca;
         // On a server that joins, `--token` is a credential, and may be one that expires.
-        let is_first = !self.has_joined() && join::server_url(self.flags)?.is_none();
+        let is_first = !self.has_joined()? && join::server_url(self.flags)?.is_none();
         for (name, role, user) in TOKENS {
             let path = self.data.join("server").join(name);
-            let stored = path.exists().then(|| join::read_token(&path)).transpose()?;
+            let stored = state::exists(&path)?.then(|| join::read_token(&path)).transpose()?;
             let given = match is_first || role == Role::Agent {
                 true => join::token(self.flags, name, stored.is_some())?,
                 false => None,

@@ -5,15 +5,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use isopod_base::files;
 use isopod_base::times::Timestamp;
-use isopod_certificates::{Authority, Issued, Profile, Purpose};
+use isopod_certificates::{Authority, Description, Issued, Profile, Purpose};
 use isopod_command::Parsed;
 use isopod_kube_join::ca::{Authorities, CA_DAYS};
 use isopod_kube_join::state;
 use isopod_kube_operations::rotation::key_file;
 use isopod_kube_storage::EncryptionKey;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 
 /// The group that may do anything.
 pub(crate) const MASTERS: &str = "system:masters";
@@ -62,7 +64,7 @@ impl Pki {
         state::create_directory(directory)?;
         let (certificate, key) = (directory.join("ca.crt"), directory.join("ca.key"));
         // The certificate is written last, so that it proves that the key is complete.
-        if !certificate.exists() {
+        if !state::exists(&certificate)? {
             let now = Timestamp::now();
             let ca = Authority::create(&format!("isopod-ca@{}", now.seconds()), now, CA_DAYS)?;
             files::replace(&key, ca.key().as_bytes(), PRIVATE)?;
@@ -146,7 +148,7 @@ impl Pki {
     /// Returns the path of the P-256 key that signs service account tokens, which it creates once.
     pub(crate) fn service_account_key(&self) -> Result<PathBuf> {
         let path = self.path("service-account.key");
-        if !path.exists() {
+        if !state::exists(&path)? {
             files::replace(&path, rcgen::KeyPair::generate()?.serialize_pem().as_bytes(), PRIVATE)?;
         }
         Ok(path)
@@ -161,6 +163,12 @@ pub(crate) fn lifetime(flags: &Parsed) -> Result<Duration> {
     };
     ensure!(lifetime >= LIFETIME_MIN, "--certificate-lifetime must be at least {LIFETIME_MIN:?}");
     Ok(lifetime)
+}
+
+/// Describes the first certificate in a PEM text.
+pub(crate) fn describe(pem: &[u8]) -> Result<Description> {
+    let der = CertificateDer::from_pem_slice(pem).context("cannot read a certificate")?;
+    Description::of_der(&der).map_err(|cause| anyhow!("cannot read a certificate: {cause}"))
 }
 
 /// Writes [`BUNDLE`].
@@ -179,8 +187,40 @@ pub(crate) fn write_pair(directory: &Path, name: &str, issued: &Issued) -> Resul
 pub(crate) fn encryption_keys(directory: &Path) -> Result<Vec<EncryptionKey>> {
     let path = directory.join(key_file::PATH);
     state::create_directory(path.parent().unwrap_or(directory))?;
-    if !path.exists() {
+    if !state::exists(&path)? {
         key_file::write(&path, &[isopod_base::id::random_bytes()])?;
     }
     Ok(key_file::ciphers(&key_file::read(&path)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn a_key_that_cannot_be_read_is_not_replaced() -> Result<()> {
+        let directory = isopod_testkit::temp_dir("pki")?;
+        let server = directory.path();
+        let pki = Pki::open(&server.join("pki"))?;
+        pki.service_account_key()?;
+        encryption_keys(server)?;
+        let ca_key = fs::read(pki.path("ca.key"))?;
+
+        // Even root cannot follow a link to itself.
+        for path in
+            [pki.path("ca.crt"), pki.path("service-account.key"), server.join(key_file::PATH)]
+        {
+            fs::remove_file(&path)?;
+            symlink(&path, &path)?;
+        }
+
+        assert!(Pki::create(&server.join("pki")).is_err());
+        assert_eq!(fs::read(pki.path("ca.key"))?, ca_key);
+        assert!(pki.service_account_key().is_err());
+        assert!(encryption_keys(server).is_err());
+        Ok(())
+    }
 }

@@ -1,11 +1,12 @@
 //! `isopod server`: a cluster that needs no configuration, with k3s's flags.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text, typed};
-use isopod_kube_apiserver::{Config, Server};
+use isopod_kube_apiserver::{Config, Hardening, Server};
 use isopod_kube_client::Client;
 use isopod_kube_join::ca::{self, ClusterCa, Rotation};
 use isopod_kube_join::state;
@@ -126,28 +127,10 @@ async fn start(flags: &Parsed) -> Result<()> {
     let bind = process::bind_address(flags, "https-listen-port", 6443)?;
     // This is read first, so that an address which arrives during the start causes a restart.
     let node_ips = component::node_ips(flags)?;
-    // Mistakes are reported before anything is joined or written.
-    let (address, mode) = (config(flags, bind)?.advertise_address, kubeconfig_mode(flags)?);
-    pki::lifetime(flags)?;
-    network::backend(flags)?;
-    network::edge_options(flags)?;
-    k3s::check(flags)?;
-    crate::floating_address::check(flags)?;
-    addresses(flags, "node-external-ip")?;
-    let group = flags.get("write-kubeconfig-group").map(kubeconfig::group_id).transpose()?;
-    let mut hardening = AccessFlags::from_arguments(flags)?.hardening()?;
-    if children::has_node(flags) && !flags.on("witness") {
-        agent::check_flags(flags)?;
-    }
-    let data = process::data_directory(flags)?;
+    let Checked { address, mode, group, mut hardening } = check_flags(flags, bind)?;
+    let data = prepare_data_directory(flags)?;
     let directory = data.join("server");
-    ensure!(
-        !directory.join("db").exists(),
-        "{} is a data directory of k3s, which isopod cannot read; use another --data-dir",
-        data.display()
-    );
-    joined_agent::check_absent(&data, flags.given("server"))?;
-    state::create_directory(&directory)?;
+
     let mut membership = Membership { flags, data: &data, address, api_port: 0 };
     if flags.on("witness") && !flags.given("datastore-endpoint") {
         return membership.run_witness(&node_ips).await;
@@ -187,6 +170,7 @@ async fn start(flags: &Parsed) -> Result<()> {
     config.advertise_address = network::api_address(flags, config.advertise_address)?;
     // Joining servers and snapshots get all CAs, also where an external datastore leaves this one unused.
     Pki::open(&directory.join("pki/peer"))?;
+
     let authorities = ca.current();
     // Running pods keep their tokens when `service-account-issuer` names another issuer.
     hardening.other_issuers.push(config.service_account_issuer.clone());
@@ -209,6 +193,7 @@ async fn start(flags: &Parsed) -> Result<()> {
     ca.set_installed(&authorities.trust);
     let path = credentials.kubeconfig.display();
     tracing::info!("wrote the kubeconfig; use it with: export KUBECONFIG={path}");
+
     let own = isopod_kube_client::Config::load(Some(&directory.join(OWN_KUBECONFIG)), None)?;
     let client = Client::new(&own, "isopod-server")?;
     let transfers = service::transfers(&client, flags, &data)?;
@@ -229,6 +214,7 @@ async fn start(flags: &Parsed) -> Result<()> {
             never = transfers => match never {},
         }
     })?;
+
     let _lock = supervisor::lock_pid_file(&data.join(PID_FILE))?;
     let supervisor = Supervisor::start(children)?;
     let served = process::serve(Arc::clone(&server), listener, tls, end).await;
@@ -237,6 +223,48 @@ async fn start(flags: &Parsed) -> Result<()> {
     }
     supervisor.stop().await;
     served
+}
+
+/// The results of [`check_flags`].
+struct Checked {
+    /// The address at which other machines reach the server.
+    address: IpAddr,
+    /// The permissions and the group of the administrator's kubeconfig.
+    mode: u32,
+    group: Option<u32>,
+    hardening: Hardening,
+}
+
+/// Reports mistakes in the flags, before anything is joined or written.
+fn check_flags(flags: &Parsed, bind: SocketAddr) -> Result<Checked> {
+    let address = config(flags, bind)?.advertise_address;
+    let mode = kubeconfig_mode(flags)?;
+    pki::lifetime(flags)?;
+    network::backend(flags)?;
+    network::edge_options(flags)?;
+    k3s::check(flags)?;
+    crate::floating_address::check(flags)?;
+    addresses(flags, "node-external-ip")?;
+    let group = flags.get("write-kubeconfig-group").map(kubeconfig::group_id).transpose()?;
+    let hardening = AccessFlags::from_arguments(flags)?.hardening()?;
+    if children::has_node(flags) && !flags.on("witness") {
+        agent::check_flags(flags)?;
+    }
+    Ok(Checked { address, mode, group, hardening })
+}
+
+/// Returns the data directory, after creating the server's in it. Refuses that of k3s or an agent.
+fn prepare_data_directory(flags: &Parsed) -> Result<PathBuf> {
+    let data = process::data_directory(flags)?;
+    let directory = data.join("server");
+    ensure!(
+        !state::exists(&directory.join("db"))?,
+        "{} is a data directory of k3s, which isopod cannot read; use another --data-dir",
+        data.display()
+    );
+    joined_agent::check_absent(&data, flags.given("server"))?;
+    state::create_directory(&directory)?;
+    Ok(data)
 }
 
 /// Joins the cluster if that is asked for, and loads its objects.
@@ -253,7 +281,7 @@ async fn open_storage(membership: &Membership<'_>) -> Result<(Storage, Option<Ar
     }
     let backend = process::connect(membership.flags, "datastore", endpoints).await?;
     membership.join_external().await?;
-    let own_ca = std::fs::read_to_string(directory.join(CA)).ok();
+    let own_ca = state::read_bytes(&directory.join(CA))?;
     let storage = match Storage::open_with_keys(Box::new(backend), keys()?).await {
         Err(StorageError::Unreadable { .. }) if own_ca.is_none() => {
             bail!(FOREIGN_DATASTORE)
@@ -261,14 +289,15 @@ async fn open_storage(membership: &Membership<'_>) -> Result<(Storage, Option<Ar
         opened => opened?,
     };
     match isopod_kube_join::stored_ca(&storage) {
-        None if membership.has_joined() => {
+        None if membership.has_joined()? => {
             bail!(
                 "--datastore-endpoint is not the datastore of the cluster that this server joined"
             )
         }
         None => membership.check_is_new()?,
         Some(_) => {
-            let is_own = ca::is_of_datastore(&storage, &own_ca.unwrap_or_default())?;
+            let own_ca = own_ca.unwrap_or_default();
+            let is_own = ca::is_of_datastore(&storage, &String::from_utf8_lossy(&own_ca))?;
             ensure!(is_own, FOREIGN_DATASTORE);
         }
     }

@@ -241,9 +241,11 @@ impl Enrollment {
             ))
         };
         let names = if joiner.is_witness { WITNESS_FILES } else { ALL_SHARED_FILES };
-        let is_needed = |name: &&&str| {
-            !ROTATION_FILES.contains(name) || self.options.directory.join(name).exists()
+        let is_missing = |name: &str| {
+            matches!(crate::state::exists(&self.options.directory.join(name)), Ok(false))
         };
+        // Only a rotation of the CA creates its files.
+        let is_needed = |name: &&&str| !ROTATION_FILES.contains(name) || !is_missing(name);
         let files = names.iter().filter(is_needed).map(read).collect::<Result<_>>()?;
         let membership = match (&self.options.member, joiner.peer) {
             (Some(member), Some(peer)) => Some(member.admit(&joiner, peer).await?.to_bytes()),

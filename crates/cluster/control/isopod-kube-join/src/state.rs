@@ -1,6 +1,6 @@
 //! The private files in which a machine keeps its own state.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
@@ -11,18 +11,22 @@ use serde::de::DeserializeOwned;
 /// The name of a server's kubeconfig, in its data directory.
 pub const KUBECONFIG_FILE: &str = "kubeconfig";
 
-const VERSION: u32 = 1;
+const VERSION: u64 = 1;
+
+/// Returns whether a file exists. Unlike [`Path::exists`], it fails if that cannot be found out.
+pub fn exists(path: &Path) -> Result<bool, FileError> {
+    Ok(unless_missing(std::fs::metadata(path), path)?.is_some())
+}
+
+/// Reads a file, if it exists.
+pub fn read_bytes(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
+    unless_missing(std::fs::read(path), path)
+}
 
 /// Reads a JSON file, if it exists.
 pub fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, FileError> {
-    let read = || -> io::Result<T> {
-        let state: serde_json::Value = serde_json::from_slice(&std::fs::read(path)?)?;
-        if state["version"] != VERSION {
-            return Err(io::Error::other("it was written by a newer isopod; upgrade this one"));
-        }
-        Ok(serde_json::from_value(state)?)
-    };
-    path.exists().then(read).transpose().map_err(FileError::at("cannot read", path))
+    let Some(bytes) = read_bytes(path)? else { return Ok(None) };
+    decode(&bytes).map(Some).map_err(FileError::at("cannot read", path))
 }
 
 /// Writes a JSON object durably and privately, with its format version.
@@ -45,4 +49,53 @@ pub fn create_directory(path: &Path) -> Result<(), FileError> {
     std::fs::create_dir_all(parent).map_err(failure())?;
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&absolute).map_err(failure())?;
     files::sync_directory(parent)
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
+    let state: serde_json::Value = serde_json::from_slice(bytes)?;
+    match state["version"].as_u64() {
+        Some(VERSION) => Ok(serde_json::from_value(state)?),
+        Some(version) if version > VERSION => {
+            Err(io::Error::other("it was written by a newer isopod; upgrade this one"))
+        }
+        _ => Err(io::Error::other("its format version is missing or invalid")),
+    }
+}
+
+fn unless_missing<T>(result: io::Result<T>, path: &Path) -> Result<Option<T>, FileError> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Ok(None)
+        }
+        Err(error) => Err(FileError::at("cannot read", path)(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    #[test]
+    fn only_a_missing_file_reads_as_none() {
+        let missing = Path::new("/proc/self/missing");
+        assert!(read::<Value>(missing).unwrap().is_none());
+        assert!(!exists(missing).unwrap());
+
+        // Even root cannot look up a name this long.
+        let unreadable = Path::new("/").join("x".repeat(300));
+        assert!(read::<Value>(&unreadable).is_err());
+        assert!(exists(&unreadable).is_err());
+    }
+
+    #[test]
+    fn only_a_higher_version_is_blamed_on_a_newer_isopod() {
+        let error = |text: &str| decode::<Value>(text.as_bytes()).unwrap_err().to_string();
+        assert!(error(r#"{"version": 2}"#).contains("newer isopod"));
+        for damaged in ["{}", "[]", r#"{"version": "1"}"#, r#"{"version": 0}"#] {
+            assert!(error(damaged).contains("missing or invalid"), "{damaged}");
+        }
+    }
 }

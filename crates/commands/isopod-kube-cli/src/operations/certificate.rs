@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use http::Method;
 use isopod_certificates::Description;
 use isopod_command::output::print_json;
@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, config, connect, say, snapshot, wants_json};
 use crate::ca_rotation::{CaStatus, ROUTE, Step};
+use crate::pki::describe;
 use crate::{Action, process};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -219,12 +220,6 @@ fn check_survives(config: &Config, rotation: &Rotation) -> Result<()> {
          DATA-DIR/kubeconfig from a server first"
     );
     Ok(())
-}
-
-/// Describes the first certificate in a PEM text.
-fn describe(pem: &[u8]) -> Result<Description> {
-    let der = CertificateDer::from_pem_slice(pem).context("cannot read a certificate")?;
-    Description::of_der(&der).map_err(|cause| anyhow!("cannot read a certificate: {cause}"))
 }
 
 fn pending(status: &CaStatus) -> String {
