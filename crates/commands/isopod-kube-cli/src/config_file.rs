@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use isopod_command::Flag;
+use isopod_kube_join::state;
 use serde_json::Value;
 
 /// The flags that have a variable, and its name after one of the prefixes.
@@ -26,7 +27,8 @@ pub(crate) fn variables() -> impl Iterator<Item = String> {
     VARIABLES.iter().flat_map(|(_, name)| PREFIXES.map(|prefix| format!("{prefix}{name}")))
 }
 
-fn variable(name: &str) -> Option<String> {
+/// Returns the value of `ISOPOD_NAME`, or else of `K3S_NAME`. An empty one counts as unset.
+pub(crate) fn variable(name: &str) -> Option<String> {
     let value = |prefix| std::env::var(format!("{prefix}{name}")).ok().filter(|it| !it.is_empty());
     PREFIXES.into_iter().find_map(value)
 }
@@ -51,15 +53,13 @@ pub(crate) fn prepend_flags(
         return Ok(arguments);
     }
     let named = given.get("config").map(String::from).or_else(|| variable("CONFIG_FILE"));
-    let exists = |file: &PathBuf| file.exists() || drop_in_directory(file).exists();
-    let file = named.map(PathBuf::from).or_else(|| Some(default_file.into()).filter(exists));
+    let is_present = |file: &PathBuf| may_exist(file) || may_exist(&drop_in_directory(file));
+    let file = named.map(PathBuf::from).or_else(|| Some(default_file.into()).filter(is_present));
     let mut settings = file.as_deref().map(read).transpose()?.unwrap_or_default();
     let is_flag = |key: &str| flags.iter().copied().flatten().any(|flag| flag.long == key);
     if let Some(file) = file {
         for key in settings.keys().filter(|key| !is_flag(key)) {
-            let warning = format!("{}: ignoring the unsupported key {key:?}", file.display());
-            // A closed stderr must not keep the command from running.
-            writeln!(std::io::stderr(), "isopod: warning: {warning}").ok();
+            warn(&format!("{}: ignoring the unsupported key {key:?}", file.display()));
         }
     }
     // A token and its file are one setting.
@@ -86,16 +86,52 @@ fn drop_in_directory(file: &Path) -> PathBuf {
     name.into()
 }
 
-fn read(file: &Path) -> Result<BTreeMap<String, Vec<String>>> {
-    let entries = std::fs::read_dir(drop_in_directory(file)).into_iter().flatten().flatten();
-    let is_yaml = |path: &PathBuf| {
-        path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml")
+/// Returns whether a path is worth reading, which reports any fault. One that this user may not
+/// look for belongs to root's server, and must not keep the user from running another.
+fn may_exist(path: &Path) -> bool {
+    state::exists(path).unwrap_or_else(|error| error.source.kind() != ErrorKind::PermissionDenied)
+}
+
+fn warn(warning: &str) {
+    // A closed stderr must not keep the command from running.
+    writeln!(std::io::stderr(), "isopod: warning: {warning}").ok();
+}
+
+/// Returns the YAML files in `FILE.d`, in the order in which they apply.
+fn drop_ins(file: &Path) -> Result<Vec<PathBuf>> {
+    let directory = drop_in_directory(file);
+    let cannot_read = || format!("cannot read {}", directory.display());
+    let entries = match std::fs::read_dir(&directory) {
+        Ok(entries) => entries,
+        Err(error) => match error.kind() {
+            ErrorKind::NotFound | ErrorKind::NotADirectory => return Ok(Vec::new()),
+            // `isopod cluster add` creates it for root alone.
+            ErrorKind::PermissionDenied => {
+                warn(&format!("{}: {error}", cannot_read()));
+                return Ok(Vec::new());
+            }
+            _ => return Err(error).with_context(cannot_read),
+        },
     };
-    let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(is_yaml).collect();
+
+    let mut files = Vec::new();
+    for entry in entries {
+        let path = entry.with_context(cannot_read)?.path();
+        if path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml") {
+            files.push(path);
+        }
+    }
     files.sort();
-    if file.exists() || files.is_empty() {
+    Ok(files)
+}
+
+fn read(file: &Path) -> Result<BTreeMap<String, Vec<String>>> {
+    let mut files = drop_ins(file)?;
+    // The file itself may be missing if it has drop-ins.
+    if files.is_empty() || state::exists(file)? {
         files.insert(0, file.to_owned());
     }
+
     let mut settings = BTreeMap::new();
     for file in files {
         let text = std::fs::read_to_string(&file)
@@ -153,6 +189,18 @@ mod tests {
             settings.iter().map(|(key, values)| format!("{key}={}", values.join(","))).collect();
         assert_eq!(shown, ["debug=true", "disable=z", "tls-san=a,b", "write-kubeconfig-mode=644"]);
         assert!(merge(&mut settings, "- a").is_err() && merge(&mut settings, "a: {b: c}").is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn drop_ins_that_cannot_be_listed_are_not_skipped() -> Result<()> {
+        let directory = isopod_testkit::temp_dir("config")?;
+        let file = directory.path().join("server.yaml");
+        std::fs::write(&file, "debug: true")?;
+        assert_eq!(read(&file)?.len(), 1);
+
+        std::os::unix::fs::symlink(drop_in_directory(&file), drop_in_directory(&file))?;
+        assert!(read(&file).is_err());
         Ok(())
     }
 }

@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use isopod_command::output::stdout;
 use isopod_command::{Flag, Operands, Parsed, boolean, text};
+use isopod_kube_join::state;
 use isopod_kube_operations::snapshot::s3::Source;
 use isopod_kube_operations::snapshot::{
     DEFAULT_DIRECTORY, Recovery, Restore, TOKEN_FILE, check_name,
 };
 
 use super::{block_on, s3_flags, say};
-use crate::Action;
+use crate::{Action, config_file};
 
 const FLAGS: &[Flag] = &[
     text(
@@ -97,8 +98,8 @@ fn prepare(flags: &Parsed, directory: &Path) -> Result<Restore> {
 
     let named = directory.join(DEFAULT_DIRECTORY).join(name);
     let given = Path::new(name);
-    let file = if !given.exists() && named.exists() { &named } else { given };
-    ensure!(file.exists(), "{} is neither a file nor a snapshot of this server", given.display());
+    let file = if state::exists(given)? { given } else { named.as_path() };
+    ensure!(state::exists(file)?, "{name} is neither a file nor a snapshot of this server");
     Ok(Restore::prepare(file, &token(flags, directory)?, directory)?)
 }
 
@@ -136,12 +137,14 @@ fn token(flags: &Parsed, directory: &Path) -> Result<String> {
     if let Some(file) = flags.get("token-file") {
         return std::fs::read_to_string(file).with_context(|| format!("cannot read {file}"));
     }
-    let variable =
-        ["ISOPOD_TOKEN", "K3S_TOKEN"].into_iter().find_map(|name| std::env::var(name).ok());
-    (variable
-        .filter(|token| !token.is_empty())
-        .or_else(|| std::fs::read_to_string(directory.join(TOKEN_FILE)).ok()))
-    .context("the snapshot is encrypted with its cluster's token; pass --token or --token-file")
+    if let Some(token) = config_file::variable("TOKEN") {
+        return Ok(token);
+    }
+
+    let own = state::read_bytes(&directory.join(TOKEN_FILE))?.context(
+        "the snapshot is encrypted with its cluster's token; pass --token or --token-file",
+    )?;
+    Ok(String::from_utf8_lossy(&own).into_owned())
 }
 
 /// Returns whether to go on: not in a dry run. It fails if the user declines or cannot be asked.

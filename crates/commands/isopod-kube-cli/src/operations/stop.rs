@@ -1,6 +1,6 @@
 //! `isopod cluster stop-addons`: ends the DNS and Ingress that a stopped server or agent has left.
 
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 
 use anyhow::{Context, Result, ensure};
 use isopod_command::output::stdout;
@@ -22,16 +22,22 @@ pub(crate) static COMMAND: Action = Action {
 
 async fn run(flags: &Parsed) -> Result<()> {
     let data = process::data_directory(flags)?;
-    let mut folders = ["server", "agent"].map(|name| data.join(name)).to_vec();
-    folders.retain(|folder| folder.exists());
+    let mut folders = Vec::new();
+    for folder in ["server", "agent"].map(|name| data.join(name)) {
+        match folder.read_dir() {
+            Ok(_) => folders.push(folder),
+            Err(error)
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
+            Err(error) => {
+                return Err(error).context(format!("cannot read {}; use sudo", folder.display()));
+            }
+        }
+    }
     ensure!(
         !folders.is_empty(),
         "{} is not the data directory of a server or an agent; name it with --data-dir",
         data.display()
     );
-    for folder in &folders {
-        folder.read_dir().with_context(|| format!("cannot read {}; use sudo", folder.display()))?;
-    }
 
     let supervisors = [server::PID_FILE, joined_agent::PID_FILE];
     ensure!(

@@ -6,7 +6,7 @@ mod restore;
 pub mod s3;
 
 use std::fs::{self, File};
-use std::io::{BufWriter, Write};
+use std::io::{BufWriter, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -282,7 +282,13 @@ async fn sleep_until(planned_s: i64, due_s: i64) -> bool {
 pub fn find(directory: &Path, name: &str) -> Result<Summary, Error> {
     check_name(name)?;
     let path = directory.join(name);
-    if path.is_file() { summarize(path) } else { Err(Error::NotFound(name.into())) }
+    match fs::metadata(&path) {
+        Ok(metadata) if metadata.is_file() => summarize(path),
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(FileError::at("read", &path)(error).into())
+        }
+        _ => Err(Error::NotFound(name.into())),
+    }
 }
 
 /// Deletes the snapshot with a name.
