@@ -44,7 +44,11 @@ impl AuditLog {
             return Ok(());
         }
         let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        fs::rename(&self.path, self.path.with_added_extension(now_ms.to_string()))?;
+        match fs::rename(&self.path, self.path.with_added_extension(now_ms.to_string())) {
+            // Another program has moved it, or the last rotation could not open its successor.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            renamed => renamed?,
+        }
         *file = open(&self.path)?;
         self.remove_old(now_ms)
     }
@@ -81,4 +85,22 @@ impl AuditSink for AuditLog {
 fn open(path: &Path) -> io::Result<File> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     File::options().append(true).create(true).mode(0o600).open(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_that_was_moved_away_returns_at_the_next_rotation() -> anyhow::Result<()> {
+        let directory = isopod_testkit::temp_dir("audit")?;
+        let path = directory.path().join("audit.log");
+        let log = AuditLog::open(&path, Rotation { size_bytes: 4, backups: 0, age_days: 0 })?;
+        fs::rename(&path, directory.path().join("moved"))?;
+
+        log.append(b"full\n")?;
+        log.append(b"a\n")?;
+        assert_eq!(fs::read(&path)?, b"a\n");
+        Ok(())
+    }
 }
