@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use http::Method;
 use isopod_command::{Flag, Parsed, text};
-use isopod_kube_client::{Config, Discovery, Key};
+use isopod_kube_client::{Config, Discovery, Key, Resource};
 use serde_json::Value;
 
 pub(crate) const FLAGS: &[Flag] = &[
@@ -48,6 +48,11 @@ impl Client {
 
     pub(crate) fn get(&self, path: &str) -> Result<Value> {
         self.send(Method::GET, path, &Value::Null)
+    }
+
+    /// Returns `None` if the object does not exist.
+    pub(crate) fn find(&self, resource: &Resource, key: &Key) -> Result<Option<Value>> {
+        Ok(self.runtime.block_on(self.client.find(resource, key))?)
     }
 
     pub(crate) fn send(&self, method: Method, path: &str, body: &Value) -> Result<Value> {

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use http::Method;
-use isopod_kube_client::{Error, Key, Object, Resource};
+use isopod_kube_client::{Key, Object, Resource};
 use serde_json::Value;
 
 use crate::client::Client;
@@ -32,12 +32,9 @@ fn is_reclaimed(volume: &Value) -> bool {
 /// Reserves a claim's retained volume for the next claim of that name.
 fn reserve_volume(client: &Client, claim: &mut Value, query: &str) -> Result<()> {
     let name = claim["spec"]["volumeName"].text().to_owned();
-    let path = Resource::PERSISTENT_VOLUMES.path(&Key::new("", &name));
-    let volume = match client.get(&path) {
-        Ok(volume) => Some(volume),
-        Err(error) if error.downcast_ref().is_some_and(Error::is_not_found) => None,
-        Err(error) => return Err(error.context(format!("cannot read the claim's volume {name}"))),
-    };
+    let key = Key::new("", &name);
+    let volume = client.find(&Resource::PERSISTENT_VOLUMES, &key);
+    let volume = volume.with_context(|| format!("cannot read the claim's volume {name}"))?;
     let mut volume =
         volume.filter(|it| !it.is_terminating() && !is_reclaimed(it)).with_context(|| {
             format!(
@@ -47,8 +44,8 @@ fn reserve_volume(client: &Client, claim: &mut Value, query: &str) -> Result<()>
         })?;
 
     // A claim of this name that exists again keeps its binding.
-    let is_bound = client.get(&Resource::PERSISTENT_VOLUME_CLAIMS.path(&claim.key())).is_ok();
-    ensure!(!is_bound, "a claim of this name exists again");
+    let successor = client.find(&Resource::PERSISTENT_VOLUME_CLAIMS, &claim.key())?;
+    ensure!(successor.is_none(), "a claim of this name exists again");
     if let Some(reference) = volume["spec"]["claimRef"].as_object_mut() {
         let is_own = reference.get("name").is_some_and(|it| *it == claim.name())
             && reference.get("namespace").is_some_and(|it| *it == claim.namespace());
@@ -56,6 +53,7 @@ fn reserve_volume(client: &Client, claim: &mut Value, query: &str) -> Result<()>
 
         reference.remove("uid");
         reference.remove("resourceVersion");
+        let path = Resource::PERSISTENT_VOLUMES.path(&key);
         client.send(Method::PUT, &format!("{path}{query}"), &volume)?;
     }
 
