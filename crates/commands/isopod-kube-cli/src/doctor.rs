@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use futures_util::{StreamExt, stream};
 use http::Method;
 use isopod_app_cluster::BlockedIngress;
@@ -52,7 +52,7 @@ fn run(flags: &Parsed) -> Result<()> {
     };
     let config = Config::load(flags.get("kubeconfig").map(AsRef::as_ref), flags.get("context"))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (nodes, paths, mut problems) = runtime.block_on(examine(&config))?;
+    let Findings { nodes, paths, mut problems } = runtime.block_on(examine(&config))?;
     let blocked = runtime.block_on(BlockedIngress::find(&config))?;
     problems.extend(blocked.map(|BlockedIngress { message, advice }| Problem { message, advice }));
     let summary = match nodes {
@@ -81,14 +81,21 @@ fn run(flags: &Parsed) -> Result<()> {
     Ok(())
 }
 
-/// Returns the numbers of nodes and of tested paths, and the problems.
-async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
+struct Findings {
+    nodes: usize,
+    /// The number of paths that were tested.
+    paths: usize,
+    problems: BTreeSet<Problem>,
+}
+
+async fn examine(config: &Config) -> Result<Findings> {
     let client = Client::new(config, "isopod-doctor")?;
     let mut nodes = nodes(&client).await?;
     nodes.retain(|node| Member::of(node).is_some());
     let mut replication = volumes::Findings::of_nodes(&client).await?;
     if nodes.len() < 2 {
-        return Ok((nodes.len(), 0, replication.errors().cloned().collect()));
+        let problems = replication.errors().cloned().collect();
+        return Ok(Findings { nodes: nodes.len(), paths: 0, problems });
     }
 
     let mut problems = BTreeSet::from_iter(diagnose_wireguard(&nodes));
@@ -100,13 +107,7 @@ async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
         false => (with_key, without_key),
     };
 
-    let slice = client.get(&Resource::ENDPOINT_SLICES, &Key::new("default", "kubernetes")).await;
-    let slice = slice.unwrap_or_default();
-    let mut route = format!("/paths?api-port={}", slice["ports"][0]["port"]);
-    route += &format!("&replication-port={}", volumes::PROBED_PORT);
-    for endpoint in slice["endpoints"].items() {
-        route += &format!("&api-address={}", endpoint["addresses"][0].text());
-    }
+    let route = probe_route(&client).await?;
     let answers = stream::iter(&nodes).map(async |node| {
         let answer = tokio::time::timeout(NODE_TIMEOUT, ask(&client, config, node, &route)).await;
         (node.name(), answer.unwrap_or_else(|_| Err(anyhow::anyhow!("no answer"))))
@@ -131,7 +132,24 @@ async fn examine(config: &Config) -> Result<(usize, usize, BTreeSet<Problem>)> {
     }
     problems.extend(replication.errors().cloned());
     replication.print_notes()?;
-    Ok((nodes.len(), count, problems))
+    Ok(Findings { nodes: nodes.len(), paths: count, problems })
+}
+
+/// Returns the request that makes a node run its probes, which names the ports to try.
+async fn probe_route(client: &Client) -> Result<String> {
+    let slice =
+        match client.get(&Resource::ENDPOINT_SLICES, &Key::new("default", "kubernetes")).await {
+            // The other ports can still be tried.
+            Err(error) if matches!(error.code(), 403 | 404) => Value::Null,
+            slice => slice.context("cannot read the addresses of the API")?,
+        };
+
+    let mut route = format!("/paths?api-port={}", slice["ports"][0]["port"]);
+    route += &format!("&replication-port={}", volumes::PROBED_PORT);
+    for endpoint in slice["endpoints"].items() {
+        route += &format!("&api-address={}", endpoint["addresses"][0].text());
+    }
+    Ok(route)
 }
 
 async fn nodes(client: &Client) -> Result<Vec<Arc<NodeView>>> {
