@@ -92,6 +92,7 @@ pub(crate) fn check_flags(flags: &Parsed) -> Result<()> {
         "--protect-kernel-defaults: the kernel lacks {}; set that in /etc/sysctl.d, and run: sysctl --system",
         missing.join(", ")
     );
+    component::warn_if_unpaired(flags, "tls-cert-file", "tls-private-key-file");
     check_registries(flags)
 }
 

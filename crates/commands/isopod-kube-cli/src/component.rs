@@ -66,6 +66,13 @@ pub(crate) fn path(flags: &Parsed, name: &str) -> Option<PathBuf> {
     flags.get(name).map(PathBuf::from)
 }
 
+/// Warns of a certificate that is given without its key, or the reverse. It is then not used.
+pub(crate) fn warn_if_unpaired(flags: &Parsed, certificate: &str, key: &str) {
+    if flags.given(certificate) != flags.given(key) {
+        tracing::warn!("--{certificate} and --{key} have no effect unless both are given");
+    }
+}
+
 pub(crate) fn node_name(flags: &Parsed) -> Result<String> {
     let name = flags.get("node-name").map_or_else(host::hostname, str::to_lowercase);
     anyhow::ensure!(

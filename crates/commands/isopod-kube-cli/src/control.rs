@@ -90,7 +90,14 @@ fn start(
     let scheduler =
         run_scheduler(client.with_agent("kube-scheduler"), scheduler, Arc::clone(&pods), flags)?;
     let controllers = run_controllers(client, controllers, pods, flags)?;
+    let flags = Parsed::with_operands(flags, Vec::new());
     Ok(async move {
+        // Logging begins only with this future.
+        component::warn_if_unpaired(
+            &flags,
+            "cluster-signing-cert-file",
+            "cluster-signing-key-file",
+        );
         tokio::select! {
             outcome = controllers, if has_controllers => outcome,
             outcome = scheduler, if has_scheduler => outcome,

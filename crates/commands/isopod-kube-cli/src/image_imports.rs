@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::fs::File;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -68,7 +69,15 @@ pub(crate) async fn maintain(flags: &Parsed, data: &Path) -> Infallible {
 
 /// Lists the files. Hidden ones are k3s's cache, or the unfinished copies of rsync.
 fn scan(directory: &Path) -> HashSet<Version> {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let entries = match std::fs::read_dir(directory) {
+        Ok(entries) => entries.flatten(),
+        Err(error) => {
+            if error.kind() != ErrorKind::NotFound {
+                tracing::warn!(%error, "cannot look for images in {}", directory.display());
+            }
+            return HashSet::new();
+        }
+    };
     let visible = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
     let version = |path: PathBuf| {
         let metadata = std::fs::metadata(&path).ok().filter(|it| it.is_file())?;

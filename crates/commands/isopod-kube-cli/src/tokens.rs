@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use http::Method;
 use isopod_command::output::{align, print_json, sanitize, stdout};
 use isopod_command::{Flag, Group, Operands, Parsed, text, typed};
@@ -81,10 +81,11 @@ fn create(flags: &Parsed) -> Result<()> {
     let new = NewToken { token, role, ttl_s, description: flags.text("description") };
     let created =
         Client::from_flags(flags)?.send(Method::POST, PATH, &serde_json::to_value(new)?)?;
-    match is_json {
-        true => Ok(print_json(&created)?),
-        false => Ok(writeln!(stdout(), "{}", created["token"].as_str().unwrap_or_default())?),
+    if is_json {
+        return Ok(print_json(&created)?);
     }
+    let token = created["token"].as_str().context("the server's answer has no token")?;
+    Ok(writeln!(stdout(), "{token}")?)
 }
 
 fn list(flags: &Parsed) -> Result<()> {

@@ -170,7 +170,11 @@ fn access(server_directory: &Path) -> Box<dyn Fn() -> Config + Send + Sync> {
     // One file holds the CAs, the certificate and its key, so they belong together.
     let kubeconfig = server_directory.join(OWN_KUBECONFIG);
     Box::new(move || {
-        let Config { ca, identity, .. } = Config::load(Some(&kubeconfig), None).unwrap_or_default();
+        let Config { ca, identity, .. } =
+            Config::load(Some(&kubeconfig), None).unwrap_or_else(|error| {
+                tracing::warn!("cannot call the other servers: {}", isopod_base::chain(&error));
+                Config::default()
+            });
         // No CA at all would mean the system's.
         let ca = Some(ca.unwrap_or_default());
         Config { ca, identity, tls_server_name: Some(SERVER_NAME.into()), ..Default::default() }
