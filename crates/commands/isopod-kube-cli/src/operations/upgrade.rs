@@ -1,6 +1,6 @@
 //! `isopod cluster upgrade`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -61,23 +61,15 @@ pub(super) static COMMAND: Action = Action {
 };
 
 async fn run(flags: &Parsed) -> Result<()> {
-    let choices = [flags.given("binary"), flags.given("os-image"), flags.on("rollback")];
-    ensure!(
-        choices.iter().filter(|given| **given).count() <= 1,
-        "give only one of --binary, --os-image and --rollback"
-    );
-    ensure!(!wants_json(flags)? || flags.on("dry-run"), "--output json needs --dry-run");
+    check_flags(flags)?;
     let file =
         flags.get("binary").map_or_else(std::env::current_exe, |file| Ok(PathBuf::from(file)))?;
-    let target = match flags.get("os-image") {
-        _ if flags.on("rollback") => None,
-        Some(image) => Some(Target::OsImage(image.to_owned())),
-        None => Some(Target::Binary(describe_binary(&file)?)),
-    };
+    let target = target(flags, &file)?;
     let options = PlanOptions {
         skip: crate::process::split(flags, "skip"),
         allows_downgrade: flags.on("allow-downgrade"),
     };
+
     let client = match flags.given("host") {
         true => isopod_app_cluster::connect_by_host(flags).await?,
         false => connect(flags)?,
@@ -101,14 +93,17 @@ async fn run(flags: &Parsed) -> Result<()> {
     if matches!(target, Some(Target::OsImage(_))) && !flags.given("host") {
         warn_of_own_reboot(&plan)?;
     }
-    let is_resumed = latest.is_some_and(|upgrade| upgrade.phase.is_active());
     if flags.on("dry-run") {
         return Ok(());
     }
-    if matches!(target, None | Some(Target::OsImage(_))) {
+
+    let may_reboot = matches!(target, None | Some(Target::OsImage(_)));
+    if may_reboot {
         let pods = isopod_kube_operations::objects::list(&client, &Default::default()).await?;
         driver.set_stop_order(isopod_app_cluster::nodes::stop_order(&client, &pods).await?);
     }
+
+    let is_resumed = latest.is_some_and(|upgrade| upgrade.phase.is_active());
     let (result, summary) = match (&target, latest) {
         (None, Some(latest)) => {
             (driver.roll_back(latest.clone(), &plan, timing).await, "Rolled back.".into())
@@ -131,6 +126,27 @@ async fn run(flags: &Parsed) -> Result<()> {
         }
         result => result.map_err(Into::into).and_then(|()| say(&summary)),
     }
+}
+
+fn check_flags(flags: &Parsed) -> Result<()> {
+    let choices = [flags.given("binary"), flags.given("os-image"), flags.on("rollback")];
+    ensure!(
+        choices.iter().filter(|given| **given).count() <= 1,
+        "give only one of --binary, --os-image and --rollback"
+    );
+    ensure!(!wants_json(flags)? || flags.on("dry-run"), "--output json needs --dry-run");
+    Ok(())
+}
+
+/// Returns the release to install, or `None` for a rollback.
+fn target(flags: &Parsed, binary: &Path) -> Result<Option<Target>> {
+    if flags.on("rollback") {
+        return Ok(None);
+    }
+    Ok(Some(match flags.get("os-image") {
+        Some(image) => Target::OsImage(image.to_owned()),
+        None => Target::Binary(describe_binary(binary)?),
+    }))
 }
 
 fn warn_of_own_reboot(plan: &Plan) -> Result<()> {

@@ -7,6 +7,7 @@ mod addresses;
 pub(super) mod shell;
 
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -91,12 +92,29 @@ pub(super) static COMMAND: Action = Action {
 struct Machine {
     shell: Shell,
     name: String,
-    /// The seconds by which its clock is ahead of ours, at least and at most.
-    clock_offset_s: (i64, i64),
-    /// Identifies the cluster whose data it has, or is empty.
-    cluster: String,
+    /// The seconds by which its clock may be ahead of ours.
+    clock_offset_s: RangeInclusive<i64>,
+    /// The part that it has in a cluster, by its data directory.
+    role: Option<Role>,
     /// Its lines of YAML that concern ACME.
     acme_settings: String,
+}
+
+#[derive(PartialEq, Eq)]
+enum Role {
+    Agent,
+    Server { ca_checksum: String },
+}
+
+impl Role {
+    /// Reads the third line of [`SURVEY`].
+    fn parse(line: &str) -> Option<Self> {
+        match line {
+            "" => None,
+            "agent" => Some(Self::Agent),
+            checksum => Some(Self::Server { ca_checksum: checksum.to_owned() }),
+        }
+    }
 }
 
 /// The output of `isopod cluster status`.
@@ -166,15 +184,14 @@ async fn survey(shell: Shell) -> Result<Machine> {
     let answer = shell.run(SURVEY).await?;
     let after_s = Timestamp::now().seconds();
 
-    let [time, name, cluster, acme_settings] = answer.splitn(4, '\n').collect::<Vec<_>>()[..]
-    else {
+    let [time, name, role, acme_settings] = answer.splitn(4, '\n').collect::<Vec<_>>()[..] else {
         bail!("unexpected answer from {shell}");
     };
     let time_s: i64 = time.parse().with_context(|| format!("cannot read the clock of {shell}"))?;
     Ok(Machine {
         name: name.to_owned(),
-        clock_offset_s: (time_s - after_s, time_s - before_s),
-        cluster: cluster.to_owned(),
+        clock_offset_s: time_s - after_s..=time_s - before_s,
+        role: Role::parse(role),
         acme_settings: acme_settings.to_owned(),
         shell,
     })
@@ -183,8 +200,7 @@ async fn survey(shell: Shell) -> Result<Machine> {
 /// Looks for everything that would keep a machine from joining, before any server starts.
 fn check(machines: &[Machine]) -> Result<()> {
     let first = &machines[0];
-    for (index, Machine { shell, name, clock_offset_s, cluster, .. }) in machines.iter().enumerate()
-    {
+    for (index, Machine { shell, name, clock_offset_s, role, .. }) in machines.iter().enumerate() {
         if let Some(twin) = machines[..index].iter().find(|other| other.name == *name) {
             bail!(
                 "{} and {shell} are both named {name}: set node-name in /etc/isopod/server.yaml on one",
@@ -192,16 +208,18 @@ fn check(machines: &[Machine]) -> Result<()> {
             );
         }
         ensure!(
-            cluster != "agent",
+            *role != Some(Role::Agent),
             "{shell} is an agent of a cluster, and cannot become a server here"
         );
         ensure!(
-            cluster.is_empty() || *cluster == first.cluster,
+            role.is_none() || *role == first.role,
             "{shell} holds another cluster; `isopod uninstall --purge` there deletes that, with all its data"
         );
 
-        let skew_s = (clock_offset_s.0 - first.clock_offset_s.1)
-            .max(first.clock_offset_s.0 - clock_offset_s.1);
+        // Only the gap between the two ranges is certain, since the rest may be the login's delay.
+        let ahead_s = clock_offset_s.start() - first.clock_offset_s.end();
+        let behind_s = first.clock_offset_s.start() - clock_offset_s.end();
+        let skew_s = ahead_s.max(behind_s);
         ensure!(
             skew_s <= CLOCK_SKEW_MAX_S,
             "the clocks of {} and {shell} differ by {skew_s} s: synchronize them, for example with NTP",
@@ -229,7 +247,7 @@ async fn choose_addresses(machines: &[Machine], members: &[Node]) -> Result<Vec<
     }
 
     // A member keeps its address, unless it is alone and has one that another machine has too.
-    for (index, machine) in machines.iter().enumerate().filter(|(_, it)| !it.cluster.is_empty()) {
+    for (index, machine) in machines.iter().enumerate().filter(|(_, it)| it.role.is_some()) {
         let registered = registered_address(members, machine);
         let is_shared = |ip| networks.iter().filter(|network| network.has(ip)).count() > 1;
         let is_free = members.len() == 1 && registered.is_some_and(is_shared);
@@ -344,7 +362,7 @@ async fn join(
     let nodes = status(first).await.nodes;
     let node = nodes.iter().find(|node| node.name == machine.name);
     ensure!(
-        node.is_none() || !machine.cluster.is_empty(),
+        node.is_none() || machine.role.is_some(),
         "the cluster has another node named {0}. If that is gone, run `isopod cluster replace {0}`",
         machine.name
     );
@@ -425,11 +443,11 @@ mod tests {
 
     #[test]
     fn a_machine_that_could_not_join_is_refused_first() {
-        let machine = |name: &str, cluster: &str, offset_s: i64| Machine {
+        let machine = |name: &str, role: &str, offset_s: i64| Machine {
             shell: Shell::Local,
             name: name.to_owned(),
-            clock_offset_s: (offset_s - 5, offset_s),
-            cluster: cluster.to_owned(),
+            clock_offset_s: offset_s - 5..=offset_s,
+            role: Role::parse(role),
             acme_settings: String::new(),
         };
 
