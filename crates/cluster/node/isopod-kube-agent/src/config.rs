@@ -83,7 +83,7 @@ pub(crate) fn container_resources(
     spec: &ContainerSpec,
 ) -> v1::LinuxContainerResources {
     let mut linux = linux_resources(pod.container_limits(spec));
-    linux.oom_score_adj = pod.oom_score_adj(spec, agent.machine.memory_bytes());
+    linux.oom_score_adj = pod.oom_score_adj(spec, agent.machine.facts().memory_bytes());
     // Pods do not swap, even if the node gets its swap space later. In cgroup v1 the limit is one
     // on memory and swap together, so it cannot hold for a container without a memory limit.
     match agent.cgroups.swap_controller() {

@@ -45,7 +45,7 @@ pub(crate) async fn run(agent: Arc<Agent>) -> Infallible {
         let millicores = burstable_request(&agent);
         if burstable_millicores.replace(millicores) != Some(millicores)
             && let Err(error) =
-                agent.cgroups.apply_classes(&agent.machine.allocatable, millicores).await
+                agent.cgroups.apply_classes(&agent.machine.facts().allocatable, millicores).await
         {
             tracing::warn!("cannot set up the QoS cgroups: {}", describe(&error));
         }
@@ -138,7 +138,7 @@ fn with_admission(
 ) -> Result<(), Reason> {
     let node = node::known_or_initial(agent);
     let mut allocatable = to_amounts(&node.status.capacity);
-    allocatable.extend(agent.machine.allocatable.clone());
+    allocatable.extend(agent.machine.facts().allocatable.clone());
     agent.devices.adjust(&mut allocatable);
 
     let others = agent.all_workers().into_iter().filter(|worker| worker.uid() != pod.uid());

@@ -301,7 +301,7 @@ impl Consumer<'_> {
         let limits = [
             limit_bytes,
             self.pod.limits().remove("memory"),
-            self.worker.agent.machine.allocatable.get("memory").copied(),
+            self.worker.agent.machine.facts().allocatable.get("memory").copied(),
         ];
         let smallest = limits.into_iter().flatten().filter(|limit| *limit > 0).min();
         Medium::Memory { size_bytes: smallest.unwrap_or(0).unsigned_abs() }

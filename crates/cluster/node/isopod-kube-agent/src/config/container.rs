@@ -201,11 +201,12 @@ impl ContainerRequest<'_> {
         let linked = self.pod.service_links(services.iter().map(|service| &**service));
 
         let pod_ips = self.worker.pod_ips();
+        let machine = agent.machine.facts();
         let downward = Downward {
             pod: self.pod,
             pod_ips: &pod_ips,
             host_ips: &agent.host_ips,
-            allocatable: &agent.machine.allocatable,
+            allocatable: &machine.allocatable,
         };
         let files = env_files::read_all(self.spec, self.volumes)?;
         let mut environment = downward.environment(self.spec, &data, &files, linked)?;

@@ -240,8 +240,10 @@ fn set_facts(agent: &Agent, status: &mut NodeStatus) {
         own.chain(extended.clone()).collect()
     };
 
-    status.capacity = list(&agent.machine.capacity);
-    status.allocatable = list(&agent.machine.allocatable);
+    agent.machine.complete(&agent.options);
+    let facts = agent.machine.facts();
+    status.capacity = list(&facts.capacity);
+    status.allocatable = list(&facts.allocatable);
     // A cloud controller owns the addresses. The node's own serve until it has written any.
     if !agent.options.has_cloud_controller || status.addresses.is_empty() {
         status.addresses = addresses(agent);

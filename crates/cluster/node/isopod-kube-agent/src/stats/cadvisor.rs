@@ -133,7 +133,8 @@ impl Samples {
     }
 
     fn add_node(&mut self, agent: &Agent) {
-        let capacity = |name: &str| agent.machine.capacity.get(name).copied().unwrap_or(0) as f64;
+        let machine = agent.machine.facts();
+        let capacity = |name: &str| machine.capacity.get(name).copied().unwrap_or(0) as f64;
         self.0.insert(family::CORES, vec![(Vec::new(), capacity("cpu") / 1000.0)]);
         self.0.insert(family::MACHINE_MEMORY, vec![(Vec::new(), capacity("memory"))]);
 

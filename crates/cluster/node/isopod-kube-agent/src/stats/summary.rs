@@ -243,8 +243,8 @@ impl NodeStats {
         let memory = NodeMemory::read();
         Self {
             node_name: agent.options.node_name.clone(),
-            start_time: api_time(agent.machine.booted_at),
-            cpu: rates.sample(NODE_RATE, agent.machine.booted_at, node_cpu_ns()),
+            start_time: api_time(agent.machine.facts().booted_at),
+            cpu: rates.sample(NODE_RATE, agent.machine.facts().booted_at, node_cpu_ns()),
             memory: MemoryStats {
                 time: api_time(Timestamp::now()),
                 available_bytes: Some(memory.available_bytes),

@@ -200,11 +200,12 @@ impl<'a> Projection<'a> {
         items: &[DownwardAPIVolumeFile],
     ) -> Result<(), Error> {
         let agent = &self.consumer.worker.agent;
+        let machine = agent.machine.facts();
         let downward = Downward {
             pod: self.consumer.pod,
             pod_ips: &[],
             host_ips: &agent.host_ips,
-            allocatable: &agent.machine.allocatable,
+            allocatable: &machine.allocatable,
         };
         for DownwardAPIVolumeFile { path, field_ref, resource_field_ref, mode, other: _ } in items {
             let text = downward.resolve(field_ref.as_deref(), resource_field_ref.as_deref(), "")?;
