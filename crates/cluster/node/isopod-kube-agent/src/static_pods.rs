@@ -2,7 +2,8 @@
 
 mod manifest;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +26,8 @@ const SETTLE_PAUSE: Duration = Duration::from_millis(100);
 /// The limit on writing mirror pods, which holds up the dispatcher.
 const MIRROR_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Reads the manifests at start and after each change. A broken file keeps its last good pod.
+/// Reads the manifests at start and after each change. A broken file keeps its last good pod,
+/// and a directory that cannot be listed keeps them all.
 pub(crate) async fn follow(agent: Arc<Agent>) {
     let publish = |pods| {
         *lock(&agent.static_pods) = Some(pods);
@@ -33,14 +35,17 @@ pub(crate) async fn follow(agent: Arc<Agent>) {
     };
     let Some(directory) = &agent.options.static_pod_directory else { return publish(Vec::new()) };
 
-    let mut pods = HashMap::<PathBuf, Pod>::new();
+    let mut pods = BTreeMap::<PathBuf, Pod>::new();
     // The last warning about each file, which is not repeated.
     let mut warnings = HashMap::new();
     loop {
         // The directory is only a convenience: while it is missing, there are no static pods.
         std::fs::create_dir_all(directory).ok();
         let watch = DirectoryWatch::new(directory);
-        let files = visible_files(directory);
+        let files = visible_files(directory).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot list the static pods in {}", directory.display());
+            Vec::from_iter(pods.keys().cloned())
+        });
         pods.retain(|path, _| files.contains(path));
 
         for path in &files {
@@ -63,19 +68,35 @@ pub(crate) async fn follow(agent: Arc<Agent>) {
     }
 }
 
-fn visible_files(directory: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let visible = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
-    let mut files = Vec::from_iter(visible.map(|it| it.path()).filter(|path| path.is_file()));
+fn visible_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let is_missing =
+        |error: &io::Error| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory);
+    let entries = match std::fs::read_dir(directory) {
+        Err(error) if is_missing(&error) => return Ok(Vec::new()),
+        entries => entries?,
+    };
+
+    let mut files = Vec::new();
+    for entry in entries {
+        let entry = entry?;
+        let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
+        let may_be_file = match entry.path().metadata() {
+            Ok(metadata) => metadata.is_file(),
+            Err(error) => !is_missing(&error),
+        };
+        if may_be_file && !is_hidden {
+            files.push(entry.path());
+        }
+    }
     files.sort();
-    files
+    Ok(files)
 }
 
 /// Adds a file's pod, and returns the reason and message of a warning about it.
 fn load(
     path: &Path,
     node_name: &str,
-    pods: &mut HashMap<PathBuf, Pod>,
+    pods: &mut BTreeMap<PathBuf, Pod>,
 ) -> Option<(&'static str, String)> {
     let file = path.display();
     match manifest::read(path, node_name) {
@@ -127,4 +148,20 @@ fn mirror_of(pod: &Pod, node: &Node) -> core::Pod {
     metadata.owner_references =
         vec![OwnerReference { controller: Some(true), ..node::owner_reference(node) }];
     mirror
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manifest_that_cannot_be_read_does_not_count_as_deleted() {
+        let directory = tempfile::tempdir().unwrap();
+        let unreadable = directory.path().join("loop");
+        std::os::unix::fs::symlink(&unreadable, &unreadable).unwrap();
+
+        assert!(visible_files(&unreadable).is_err());
+        assert_eq!(visible_files(directory.path()).unwrap(), [unreadable]);
+        assert!(visible_files(&directory.path().join("missing")).unwrap().is_empty());
+    }
 }
