@@ -69,7 +69,7 @@ impl Markers {
         login: Option<&AuthConfig>,
         is_new: bool,
     ) -> io::Result<()> {
-        let known = self.logins(id);
+        let known = self.logins(id)?;
         let exists = self.last_use(id).is_some();
         let is_public = known.is_empty() && (exists || !is_new);
         if is_public || login.is_some_and(|login| known.contains(&hash(id, login))) {
@@ -86,18 +86,28 @@ impl Markers {
         }
     }
 
+    /// Returns whether pods need a login to use the image. If its marker cannot be read, they do.
     pub(super) fn is_private(&self, id: &str) -> bool {
-        !self.logins(id).is_empty()
+        !self.logins(id).is_ok_and(|known| known.is_empty())
     }
 
     /// Returns whether one of these logins has pulled the image.
     pub(super) fn admits(&self, id: &str, logins: &[AuthConfig]) -> bool {
-        let known = self.logins(id);
-        logins.iter().any(|login| known.contains(&hash(id, login)))
+        match self.logins(id) {
+            Ok(known) => logins.iter().any(|login| known.contains(&hash(id, login))),
+            Err(error) => {
+                tracing::warn!(%error, image = id, "cannot read who may use the image");
+                false
+            }
+        }
     }
 
-    fn logins(&self, id: &str) -> Vec<String> {
-        fs::read_to_string(self.path(id)).unwrap_or_default().lines().map(str::to_owned).collect()
+    fn logins(&self, id: &str) -> io::Result<Vec<String>> {
+        match fs::read(self.path(id)) {
+            Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
     }
 }
 
@@ -146,5 +156,15 @@ mod tests {
 
         let login = AuthConfig { username: "u".into(), password: "p".into(), ..Default::default() };
         assert_eq!(hash("a", &login), Digest::sha256(b"a\0u\0p").to_string());
+    }
+
+    #[test]
+    fn an_image_whose_marker_cannot_be_read_is_not_public() {
+        let directory = tempfile::tempdir().unwrap();
+        let markers = Markers(directory.path().into());
+        assert!(!markers.is_private("a"));
+
+        fs::create_dir(markers.path("a")).unwrap();
+        assert!(markers.is_private("a"));
     }
 }
