@@ -69,14 +69,14 @@ impl PodDirectory {
     /// Unmounts the `subPath` mounts, which keep their volumes busy.
     pub fn unmount_subpaths(&self) -> Result<(), Error> {
         let subpaths = self.0.join("volume-subpaths");
-        if subpaths.exists() { mounts::unmount_below(&subpaths) } else { Ok(()) }
+        if exists(&subpaths)? { mounts::unmount_below(&subpaths) } else { Ok(()) }
     }
 
     /// Unmounts and deletes all volumes. It deletes nothing while a mount is left, because that
     /// would reach into a persistent volume. CSI volumes must be unpublished first.
     pub fn remove_volumes(&self) -> Result<(), Error> {
         self.unmount_subpaths()?;
-        if self.0.join("volumes").exists() {
+        if exists(&self.0.join("volumes"))? {
             mounts::unmount_below(&self.0)?;
         }
         self.remove_mount_points()?;
@@ -107,6 +107,10 @@ impl PodDirectory {
     }
 }
 
+pub(crate) fn exists(path: &Path) -> Result<bool, Error> {
+    path.try_exists().map_err(at("inspect", path))
+}
+
 pub(crate) fn remove_tree(path: &Path) -> Result<(), Error> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(at("remove", path)(error)),
@@ -118,7 +122,7 @@ pub(crate) fn remove_tree(path: &Path) -> Result<(), Error> {
 /// belong to that group.
 pub fn create_volume(path: &Path, medium: Medium, fs_group: Option<u32>) -> Result<(), Error> {
     let mode = if fs_group.is_some() { 0o2777 } else { 0o777 };
-    if !path.exists() {
+    if !exists(path)? {
         // A pod may change the mode later, so it is set only once, before the volume appears.
         let new = path.with_added_extension("new~");
         fs::create_dir_all(&new)
@@ -134,5 +138,23 @@ pub fn create_volume(path: &Path, medium: Medium, fs_group: Option<u32>) -> Resu
             mounts::mount_tmpfs(path, &format!("size={size_bytes},mode={mode:o},gid={gid}"))
         }
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_is_deleted_while_the_mounts_cannot_be_looked_for() {
+        let root = tempfile::tempdir().unwrap();
+        let pod = PodDirectory::new(root.path(), "uid");
+        let volume = pod.volume("empty-dir", "data");
+        fs::create_dir_all(&volume).unwrap();
+        let unreadable = pod.path().join("volume-subpaths");
+        std::os::unix::fs::symlink(&unreadable, &unreadable).unwrap();
+
+        assert!(pod.remove_volumes().is_err());
+        assert!(volume.exists());
     }
 }

@@ -13,10 +13,11 @@ use rustix::fs::{AtFlags, Mode};
 
 /// The directory that pods mount, below a volume's own.
 pub const DATA: &str = "mount/data";
+const IMAGE: &str = "disk.img";
 
 /// Creates a volume under a temporary name and renames it, so that one that exists is complete.
 pub fn create(directory: &Path, bytes: Option<u64>) -> io::Result<()> {
-    if directory.exists() {
+    if directory.try_exists()? {
         return mount(directory);
     }
     let temporary = directory.with_extension("new");
@@ -49,12 +50,15 @@ pub fn create(directory: &Path, bytes: Option<u64>) -> io::Result<()> {
 
 /// Returns the disk of a volume that has a size.
 pub fn disk(directory: &Path) -> Option<Disk> {
-    directory.join("disk.img").exists().then(|| Disk::at(directory.join("mount")))
+    directory.join(IMAGE).exists().then(|| Disk::at(directory.join("mount")))
 }
 
 /// Mounts a volume that has a size.
 pub fn mount(directory: &Path) -> io::Result<()> {
-    let Some(disk) = disk(directory) else { return Ok(()) };
+    if !directory.join(IMAGE).try_exists()? {
+        return Ok(());
+    }
+    let disk = Disk::at(directory.join("mount"));
     // The first release made sparse disks. They are used even if they cannot be reserved.
     if let Err(error) = disk.reserve() {
         tracing::warn!("a full disk can damage {}: {error}", directory.display());

@@ -411,7 +411,8 @@ pub(super) async fn unpublish_all(worker: &Worker) -> Result<(), Error> {
 
         let staging = record.staging(root);
         let users = records(root).filter(|other| other.staging(root) == staging).count();
-        if users == 1 && staging.exists() {
+        // A mount whose server or FUSE daemon is gone cannot be inspected, and must still be undone.
+        if users == 1 && staging.try_exists().unwrap_or(true) {
             let outcome = plugin()?.unstage(&record.volume_handle, &staging).await;
             unless_gone(outcome, &staging)?;
             remove_staging(&staging);

@@ -1,7 +1,7 @@
 //! `vol_data.json`, the record from which a CSI volume is unpublished after a restart.
 
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use isopod_base::{Digest, files};
@@ -36,11 +36,20 @@ impl Record {
     /// Reads the records of a pod.
     pub fn list(pod: &PodDirectory) -> Vec<Self> {
         let entries = fs::read_dir(pod.volume("csi", "")).into_iter().flatten().flatten();
-        let read = |directory: PathBuf| {
-            let record = serde_json::from_slice(&fs::read(directory.join(FILE)).ok()?).ok()?;
-            Some(Self { directory, ..record })
+        let read = |directory: PathBuf| match Self::read(&directory) {
+            Ok(record) => Some(Self { directory, ..record }),
+            // The directory is created before its record, and removed after it.
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            Err(error) => {
+                tracing::warn!(%error, "cannot read the record of {}", directory.display());
+                None
+            }
         };
         entries.filter_map(|entry| read(entry.path())).collect()
+    }
+
+    fn read(directory: &Path) -> io::Result<Self> {
+        Ok(serde_json::from_slice(&fs::read(directory.join(FILE))?)?)
     }
 
     /// Writes the record durably. This comes before the first call to the driver.
@@ -53,7 +62,7 @@ impl Record {
     /// Writes the record of a volume that is not published yet, unless the pod has one already.
     #[doc(hidden)]
     pub fn create(&self, is_block: bool) -> Result<(), Error> {
-        if self.directory.join(FILE).exists() {
+        if crate::directory::exists(&self.directory.join(FILE))? {
             return Ok(());
         }
 
