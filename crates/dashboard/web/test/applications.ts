@@ -125,7 +125,7 @@ async function restore(place: Place): Promise<void> {
   await press(/^Restore from backup/);
   await see(/REPLACE.*photos/, card("Plan"));
   await shoot(`${place}-backups`);
-  await confirm(`Restore ${place === "engine" ? "project" : "namespace"} gallery`);
+  await confirm("Restore project gallery");
 
   await onGallery(place, "compose start");
   await eventually(() => inWeb("cat /photos/cat").catch(String), "saved");
