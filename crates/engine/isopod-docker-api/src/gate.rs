@@ -176,7 +176,8 @@ pub(crate) async fn admit(rule: Rule, call: &mut Call) -> ApiResult<()> {
     // The first permission checked is the one that is audited.
     let _ = pass.verb.set(permission);
     // An import has a permission of its own, which its handler asks for.
-    let import = permission == Permission::ImagesPull && call.query.get("fromSrc").is_some();
+    let import =
+        rule == Rule::Confined(Permission::ImagesPull) && call.query.get("fromSrc").is_some();
     if !import {
         scope.require(permission)?;
     }

@@ -2,6 +2,7 @@
 //! and what is out of reach does not exist.
 
 use crate::daemon::{COMMAND, Daemon, Outcome, outcome, skip};
+use isopod_testkit::http::{self, Address};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -41,6 +42,14 @@ impl<'a> Limited<'a> {
             .stdin(Stdio::null())
             .output();
         outcome(output.expect("docker runs"))
+    }
+
+    /// Sends a request such as `GET /info`, and returns the status and the body of its answer.
+    fn request(&self, line: &str) -> (u16, String) {
+        let (method, path) = line.split_once(' ').expect("a method and a path");
+        let address = Address::Unix(self.path.clone());
+        let answer = http::request(&address, method, path, &[], None).expect("an answer");
+        (answer.status, String::from_utf8_lossy(&answer.body).into_owned())
     }
 
     #[track_caller]
@@ -161,6 +170,79 @@ fn what_lacks_the_labels_does_not_exist() {
     assert_eq!(team.ok(&["container", "prune", "-f"]), "Total reclaimed space: 0B");
     team.ok(&["rm", "-f", "ours"]);
     assert_eq!(daemon.ok(&["ps", "--format", "{{.Names}}"]), "theirs");
+}
+
+#[test]
+fn a_socket_with_labels_neither_sees_nor_prunes_what_lacks_them() {
+    let Some(daemon) = daemon() else { return };
+    daemon.ok(&["run", "-d", "--name", "theirs", "--network", "none", "bb", "sleep", "1000"]);
+    daemon.ok(&["commit", "theirs", "unused"]);
+    daemon.ok(&["volume", "create", "theirs"]);
+    let exec = http::request(
+        &Address::Unix(daemon.socket()),
+        "POST",
+        "/containers/theirs/exec",
+        &[],
+        Some(br#"{"Cmd": ["true"]}"#),
+    );
+    let exec: serde_json::Value =
+        serde_json::from_slice(&exec.expect("an answer").body).expect("JSON");
+    let exec = format!("GET /exec/{}/json", exec["Id"].as_str().expect("an ID"));
+
+    let allow = ["containers:exec", "images:list,read,remove", "volumes:list,remove", "system:df"];
+    let allow = allow.map(|verbs| ["--allow", verbs]).concat();
+    let create = |name, more: &[&str]| Limited::create(&daemon, name, &[&allow, more].concat());
+    let sockets = [
+        create("team", &["--label", "team=a"]),
+        create("reader", &["--label", "team=a", "--allow", "images:unlabelled"]),
+        create("all", &[]),
+    ];
+    for (line, statuses) in [
+        (exec.as_str(), [404, 404, 200]),
+        ("GET /images/bb/json", [404, 200, 200]),
+        ("GET /system/df", [403, 403, 200]),
+        ("POST /build/prune", [403, 403, 200]),
+        ("GET /volumes?filters=%7B", [400, 400, 400]),
+    ] {
+        assert_eq!(sockets.each_ref().map(|it| it.request(line).0), statuses, "{line}");
+    }
+    let sees_image = |socket: &Limited<'_>| socket.request("GET /images/json").1.contains("bb:");
+    assert_eq!(sockets.each_ref().map(sees_image), [false, true, true]);
+
+    // Of two volumes with the socket's labels, the client's own filter spares one.
+    for (name, label) in [("spared", "keep"), ("pruned", "scratch")] {
+        daemon.ok(&["volume", "create", "--label", "team=a", "--label", label, name]);
+    }
+    for socket in &sockets[..2] {
+        for line in [
+            r#"POST /volumes/prune?filters={"all":["true"],"label!":["keep"]}"#,
+            r#"POST /images/prune?filters={"dangling":["false"]}"#,
+        ] {
+            assert_eq!(socket.request(&line.replace('"', "%22")).0, 200, "{line}");
+        }
+    }
+    assert_eq!(daemon.ok(&["volume", "ls", "-q"]), "spared\ntheirs");
+    daemon.ok(&["image", "inspect", "unused"]);
+}
+
+#[test]
+fn only_an_import_passes_without_the_permission_to_pull() {
+    let Some(daemon) = Daemon::start_empty().filter(|daemon| !daemon.is_peer()) else { return };
+    let loader = Limited::create(&daemon, "loader", &["--allow", "images:load"]);
+
+    // None of these names a registry, so one that passes fails without any traffic.
+    for line in [
+        "POST /auth",
+        "POST /auth?fromSrc=-",
+        "GET /images/search?fromSrc=-",
+        "GET /distribution/INVALID/json?fromSrc=-",
+        "POST /images/create",
+        "POST /images/create?fromSrc=-&fromImage=INVALID",
+    ] {
+        let (status, body) = loader.request(line);
+        assert!(status == 403 && body.contains("images:pull is not"), "{line}: {status} {body}");
+    }
+    assert_ne!(loader.request("POST /images/create?fromSrc=-").0, 403);
 }
 
 #[test]
