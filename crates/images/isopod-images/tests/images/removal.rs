@@ -1,7 +1,7 @@
 //! The images that a removal or a prune deletes, and those that it must keep.
 
 use isopod_base::Digest;
-use isopod_images::{ContainerUse, Image, Images, Removal, RemoveOptions};
+use isopod_images::{CollectPolicy, ContainerUse, Image, Images, Removal, RemoveOptions};
 
 use crate::support::{assert_clean, docker_archive, file, is_root, load_one, store, tar};
 
@@ -91,4 +91,84 @@ fn a_prune_keeps_named_held_and_used_images() {
     let untagged = Removal::Untagged("named:1".to_owned());
     assert_eq!(removed[..2], [untagged, Removal::Deleted(named.id.clone())]);
     assert_clean(images);
+}
+
+#[test]
+fn a_name_takes_along_only_the_digests_of_the_repository_whose_last_tag_it_is() {
+    if !is_root("a_name_takes_along_only_the_digests_of_the_repository_whose_last_tag_it_is") {
+        return;
+    }
+    let store = store();
+    let images = &store.images;
+    let expand = |name: &str| name.replace('@', &format!("@sha256:{}", "0".repeat(63)));
+    for (others, name, left) in [
+        ("a@1 b@1", "a:1", "b@1"),
+        ("a@1 b:1", "a:1", "b:1"),
+        ("a@1 a@2", "a@1", "a:1 a@2"),
+        ("b@1 b@2", "b@1", "a:1 b@2"),
+        ("host:5000/b:1 host:5000/b@1 host:5000/c@1", "host:5000/b:1", "a:1 host:5000/c@1"),
+    ] {
+        let image = image(images, "a:1");
+        others.split(' ').for_each(|other| images.tag("a:1", &expand(other)).unwrap());
+
+        images.remove(&expand(name), RemoveOptions::default(), &|_| Vec::new()).unwrap();
+        let mut names = images.resolve(image.id.hex(), None).unwrap().names;
+        names.sort();
+        assert_eq!(names.join(" "), expand(left), "{name} among {others}");
+        images.remove(image.id.hex(), FORCE, &|_| Vec::new()).unwrap();
+    }
+}
+
+#[test]
+fn a_layer_without_an_image_stays_while_anything_stands_on_it() {
+    if !is_root("a_layer_without_an_image_stays_while_anything_stands_on_it") {
+        return;
+    }
+    let store = store();
+    let images = &store.images;
+    let snapshots = images.snapshots();
+    for (layer, parent) in [("base", None), ("middle", Some("base")), ("top", Some("middle"))] {
+        snapshots.prepare("new", parent).unwrap();
+        snapshots.commit(layer, "new").unwrap();
+    }
+    let collect = || images.collect(&CollectPolicy::default()).unwrap().snapshots;
+
+    snapshots.view("reader", Some("top")).unwrap();
+    assert_eq!(collect(), [""; 0]);
+    snapshots.remove("reader").unwrap();
+
+    images.leases().take("build", "test", None).unwrap();
+    images.leases().hold_snapshot("build", "base").unwrap();
+    assert_eq!(collect(), ["top", "middle"]);
+    images.leases().release("build").unwrap();
+    assert_eq!(collect(), ["base"]);
+    assert_clean(images);
+}
+
+#[test]
+fn a_budget_takes_no_layer_from_below_one_that_stays() {
+    if !is_root("a_budget_takes_no_layer_from_below_one_that_stays") {
+        return;
+    }
+    let store = store();
+    let images = &store.images;
+    let layers = ["base", "top"].map(|name| tar(&[file(name, name)]));
+    let keep = RemoveOptions { keep_unreferenced: true, ..FORCE };
+    for (name, layers) in [("base:1", &layers[..1]), ("top:1", &layers[..])] {
+        load_one(images, &docker_archive(name, layers));
+        images.remove(name, keep, &|_| Vec::new()).unwrap();
+    }
+
+    // Each round must free one byte, and so takes the oldest object that may go.
+    let mut removed = Vec::new();
+    loop {
+        let usage = images.df().unwrap();
+        let Some(budget) = (usage.blobs_bytes + usage.layers_bytes).checked_sub(1) else { break };
+        let policy = CollectPolicy { budget_bytes: Some(budget), ..CollectPolicy::default() };
+        let collected = images.collect(&policy).unwrap();
+        assert_eq!(collected.snapshots.len() + collected.blobs.len(), 1);
+        removed.extend(collected.snapshots);
+    }
+    let chain = isopod_images::chain_ids(&layers.map(|layer| Digest::sha256(&layer)));
+    assert_eq!(removed, [chain[1].to_string(), chain[0].to_string()]);
 }
