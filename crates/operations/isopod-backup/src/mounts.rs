@@ -125,6 +125,15 @@ mod tests {
     }
 
     #[test]
+    fn a_mount_point_is_not_below_itself() {
+        let points = table(Path::new("/proc/self")).into_iter().map(|mount| mount.point);
+        let deepest = points.filter(|point| point.starts_with("/proc")).max().expect("/proc");
+
+        assert_eq!(mount_below(&deepest), None);
+        assert!(mount_below(deepest.parent().expect("a parent")).is_some());
+    }
+
+    #[test]
     fn uses_of_a_directory() {
         let host = "1 0 8:1 / / rw\n2 1 8:2 /@var /var rw\n3 2 7:0 / /var/sized rw\n";
         for (path, other, expected) in [
