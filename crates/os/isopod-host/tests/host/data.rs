@@ -95,3 +95,48 @@ boot "$fill"'; "$ISOPOD" host status --root root 2>&1 | grep -o "is full"; "$ISO
 "#;
     check("a_full_partition_gets_its_reserve", script, "full\nroom\nis full\nroom\n")
 }
+
+/// `table ARGUMENT...` edits the partition table, and `end` prints the data partition's end in MiB.
+const TABLE: &str = r#"
+table() { sgdisk "$@" disk >/dev/null; partx --update $loop; }
+end() { sgdisk -i 6 disk | awk '/^Last sector/ {print ($3 + 1) / 2048}'; }
+start=$(sgdisk -i 6 disk | awk '/^First sector/ {print $3}'); id=$(sgdisk -i 6 disk | awk '/unique GUID/ {print $4}')
+"#;
+
+#[test]
+fn the_partition_grows_up_to_the_next_one_and_never_shrinks() -> Result<()> {
+    let script = r#"
+table -a 1 -d 6 -n 6:$start:$((900 * 2048 + 1023)) -u 6:$id -c 6:isopod-data -n 8:$((900 * 2048 + 1024)):+1M
+boot true; end
+table -d 8 -n 8:1000M:+1M -n 9:1010M:+1M
+boot true; end
+table -d 8 -d 9
+boot 'cat root/var/rows; echo; stat -c %a root/var/tmp root/var/roothome'; end
+"#;
+    let expected = "900.5\n1000\nprecious rows\n1777\n700\n1023\n";
+    let test = "the_partition_grows_up_to_the_next_one_and_never_shrinks";
+    check(test, &format!("{TABLE}{script}"), expected)
+}
+
+#[test]
+fn neither_a_foreign_partition_nor_a_marked_file_system_is_formatted() -> Result<()> {
+    let script = r#"
+dd if=$data of=mark bs=512 count=1 status=none
+table -c 6:theirs; boot 'grep -o "no data partition" root/run/isopod/host/rescue; mountpoint root/var'; cmp -n 512 mark $data
+table -c 6:isopod-data; boot 'echo later >root/var/rows'
+dd if=mark of=$data conv=fsync,nocreat status=none; boot 'cat root/var/rows'
+"#;
+    let test = "neither_a_foreign_partition_nor_a_marked_file_system_is_formatted";
+    check(test, &format!("{TABLE}{script}"), "no data partition\nroot/var is a mountpoint\nlater\n")
+}
+
+#[test]
+fn a_boot_checks_the_file_system_and_after_a_failure_leaves_it_to_repair() -> Result<()> {
+    let script = r#"
+boot true; debugfs -w -R 'ssv state 2' $data >/dev/null 2>&1
+boot 'rm root/var/lib/isopod-host/config.ign'; dumpe2fs -h $data 2>/dev/null | sed -n 's/^Filesystem state: *//p'
+boot 'ls root/var/rows 2>/dev/null; "$ISOPOD" host repair $host 2>&1 | tail -n 1'
+"#;
+    let expected = "clean\nThe data partition is consistent. Reboot to use it.\n";
+    check("a_boot_checks_the_file_system_and_after_a_failure_leaves_it_to_repair", script, expected)
+}
