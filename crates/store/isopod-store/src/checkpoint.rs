@@ -229,9 +229,17 @@ impl Writer {
     }
 }
 
-/// Whether `dir` holds a checkpoint: a member has begun there.
+/// Reports whether `dir` holds a checkpoint, so that a member has begun there.
+///
+/// A directory that cannot be listed counts as holding one. The caller then opens it and reports the
+/// error, and does not join or found a cluster over data that it could not see.
 pub(crate) fn exists(disk: &dyn Disk, dir: &Path) -> bool {
-    indexes(disk, dir).is_ok_and(|indexes| !indexes.is_empty())
+    match disk.list(dir) {
+        Ok(names) => names.iter().any(|name| index(name).is_some()),
+        Err(error) => {
+            !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+        }
+    }
 }
 
 /// The newest checkpoint in `dir`, if there is one.

@@ -113,7 +113,8 @@ impl StoreConfig {
         Self { witness: true, ..self }
     }
 
-    /// Whether a member has begun in the data folder: who begins or joins what does not count then.
+    /// Reports whether the data directory holds a member, or cannot be listed. The settings for
+    /// founding or joining a cluster do not apply then.
     #[must_use]
     pub fn has_begun(&self) -> bool {
         crate::checkpoint::exists(self.disk.as_ref(), &self.data_dir)

@@ -237,3 +237,14 @@ fn a_second_member_is_added_before_it_runs() {
         assert!(store.propose(put("key", "value")).await.is_err());
     });
 }
+
+#[test]
+fn a_data_directory_that_cannot_be_listed_is_not_taken_for_a_new_one() {
+    let top = tempfile::tempdir().unwrap();
+    let data = top.path().join("data");
+    assert!(!StoreConfig::new(&data).has_begun());
+
+    // Even root cannot list a link to itself.
+    std::os::unix::fs::symlink(&data, &data).unwrap();
+    assert!(StoreConfig::new(&data).has_begun());
+}
