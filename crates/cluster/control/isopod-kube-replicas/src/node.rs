@@ -9,7 +9,7 @@ mod worker;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub async fn run(
     nodes: TypedInformer<NodeView>,
     claims: TypedInformer<PersistentVolumeClaim>,
 ) -> Infallible {
-    if !options.directory.exists() {
+    if !may_exist(&options.directory) {
         let needed = Arc::new(Notify::new());
         let notify = Arc::clone(&needed);
         claims.on_change(move |change| {
@@ -87,6 +87,11 @@ pub async fn run(
     }
 }
 
+/// Reports whether a path exists or cannot be inspected. A copy on a failing disk is still a copy.
+fn may_exist(path: &Path) -> bool {
+    path.try_exists().unwrap_or(true)
+}
+
 impl Host {
     fn is_involved_in(&self, group: &crate::Group) -> bool {
         let NodeOptions { name, directory, .. } = &self.options;
@@ -95,7 +100,7 @@ impl Host {
             true => record.reports.contains_key(name),
             false => record.roles.member(name).is_some(),
         };
-        is_expected || directory.join(group.id()).exists()
+        is_expected || may_exist(&directory.join(group.id()))
     }
 
     /// Returns the address at which a node replicates.

@@ -375,7 +375,7 @@ impl Worker {
         let mut report = self.outcome.report.clone();
         report.problem = failure.or(report.problem);
         report.is_complete = self.is_complete(&record);
-        if record.is_deleted && !self.image.directory.exists() {
+        if record.is_deleted && !super::may_exist(&self.image.directory) {
             record.reports.remove(self.name());
         } else {
             record.reports.insert(self.name().to_owned(), report);
