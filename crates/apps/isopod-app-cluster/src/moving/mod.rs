@@ -27,7 +27,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use isopod_app_move::verdict::Verdict;
 use isopod_app_move::{Kind, Phase};
 use isopod_client::api::apps::{Lookup, Place};
-use isopod_command::output::{sanitize, stdout};
+use isopod_command::output::{sanitize, stderr, stdout};
 use isopod_command::{Flag, Operands, Parsed, boolean, text, typed};
 use isopod_compose_executor::data::{self, Checkout};
 use isopod_kube_client::Client;
@@ -51,6 +51,9 @@ pub(super) const MOVED_TO_ENGINE: &str = "isopod.io/data-is-on-engine";
 const QUESTION: &str = "It is down for a moment. Move it?";
 /// The time that a server gets to take a request.
 const PICKUP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The flags that describe the claims which a move to the cluster creates.
+const CLAIM_FLAGS: [&str; 2] = ["storage-class", "volume-size"];
 
 const FLAGS: &[Flag] = &[
     text("to", ' ', "The new place: cluster, engine, or the engine of ssh://USER@HOST"),
@@ -116,6 +119,11 @@ async fn run(flags: &Parsed) -> Result<()> {
             bail!("expected --to cluster, --to engine, --to ssh://USER@HOST, --status or --abandon")
         }
     };
+    if direction == Direction::ToEngine {
+        for flag in CLAIM_FLAGS.iter().filter(|flag| flags.given(flag)) {
+            writeln!(stderr(), "warning: --{flag} has no effect, since an engine has no claims")?;
+        }
+    }
     let loaded = load(flags, false).await?;
     let project = &loaded.project;
 
