@@ -68,6 +68,12 @@ pub(crate) struct Fake {
     /// The number of steps after which the site is lost.
     pub(crate) steps_left: Cell<Option<u32>>,
     pub(crate) is_canceling: bool,
+    /// Whether a cancellation arrives while a release returns.
+    pub(crate) is_canceled_in_return: bool,
+    pub(crate) fails_to_remove: bool,
+    pub(crate) fails_to_restore: bool,
+    /// The number of times that the steps after a success were done.
+    pub(crate) completions: u32,
     /// The end of the last transaction.
     pub(crate) conclusion: Option<Conclusion>,
 }
@@ -282,7 +288,7 @@ impl Runtime for Fake {
     }
 
     async fn restore_data(&mut self, _: &mut Application) -> Result<StepResult, Fault> {
-        Ok(Ok(()))
+        Ok(if self.fails_to_restore { Err("cannot restore".to_owned()) } else { Ok(()) })
     }
 
     async fn clean_up(&mut self, _: &Application, conclusion: &Conclusion) {
@@ -325,10 +331,14 @@ impl Runtime for Fake {
     }
 
     async fn complete(&mut self, _: &Application) -> Result<StepResult, Fault> {
+        self.completions += 1;
         self.step().map(Ok)
     }
 
     async fn remove(&mut self, services: &BTreeSet<String>) -> Result<StepResult, Fault> {
+        if self.fails_to_remove {
+            return Ok(Err("cannot remove".to_owned()));
+        }
         self.effect(|fake| fake.containers.retain(|name, _| !services.contains(name))).map(Ok)
     }
 
@@ -336,9 +346,11 @@ impl Runtime for Fake {
         &mut self,
         fallback: u64,
         plan: &Plan,
-        _: &Guidance,
+        guidance: &Guidance,
     ) -> Result<StepResult, Fault> {
-        let running = plan.with(&[Action::Run]);
+        self.is_canceling |= self.is_canceled_in_return;
+        let mut running = plan.with(&[Action::Run]);
+        running.retain(|name, _| !guidance.finished.contains(name));
         for (name, service) in &self.model(fallback)? {
             if !running.contains_key(name) || self.has(name, service) {
                 continue;

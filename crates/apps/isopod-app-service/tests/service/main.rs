@@ -2,8 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod data;
 mod fake;
 mod histories;
+mod returns;
 mod reviews;
 mod shop;
 mod suite;

@@ -6,7 +6,7 @@ use isopod_app::VariableUpdate;
 use isopod_app_service::{Error, RollbackRequest, assess, plan_rollback, plan_variables};
 use isopod_transaction::machine::Verdict;
 
-use crate::fake::Fault;
+use crate::fake::{Fault, GLACIAL_START};
 use crate::shop::{Command, FIRST, Version, deployed, now, proposal_of, update};
 
 #[test]
@@ -134,4 +134,54 @@ fn the_next_driver_stores_the_value_of_a_release_that_has_just_ended() {
     let mut record = fake.record.clone();
     now(isopod_app_service::finish(&mut fake, &mut record)).unwrap().unwrap();
     assert_eq!(fake.stored("GREETING"), Some("hello"));
+}
+
+#[test]
+fn a_slow_release_stores_its_value_once_it_works_unless_a_later_command_has_set_another() {
+    for later in [None, Some("later")] {
+        let mut fake = deployed();
+        fake.up(Version { db: (1, "'${DB_MODE:-ok}'"), ..FIRST });
+        assert_eq!(fake.set("DB_MODE", "glacial").unwrap().verdict, Verdict::Stayed);
+        assert_eq!(fake.stored("DB_MODE"), None);
+
+        let mut record = fake.record.clone();
+        if let Some(value) = later {
+            let update = VariableUpdate { is_deferred: true, ..update("DB_MODE", value, false) };
+            now(plan_variables(&mut fake, &record, &Default::default(), &update, None)).unwrap();
+        }
+        fake.clock.set(fake.clock.get() + GLACIAL_START);
+        now(assess(&mut fake, &mut record)).unwrap();
+        assert_eq!(fake.stored("DB_MODE"), later.or(Some("glacial")));
+    }
+}
+
+#[test]
+fn a_password_stays_one_and_costs_a_rollback_after_a_failure_no_second_step() {
+    let mut fake = deployed();
+    fake.up(Version { web: (2, "ok"), ..FIRST });
+    now(fake.run(&Command::SetPassword("PASSWORD", "first".to_owned()))).unwrap();
+    fake.set("PASSWORD", "second");
+    assert!(fake.variables.own["PASSWORD"].is_password);
+
+    fake.up(Version { web: (3, "crash"), ..FIRST });
+    now(fake.run(&Command::Rollback)).unwrap();
+    assert_eq!(fake.image("web"), "app:2");
+}
+
+#[test]
+fn neither_a_limited_key_nor_a_preview_gains_a_privilege_through_a_variable() {
+    let preview = format!("shop{}1", isopod_app::PREVIEW_INFIX);
+    for (name, is_limited, is_refused) in
+        [("shop", false, false), ("shop", true, true), (&preview, false, true)]
+    {
+        let mut fake = deployed();
+        fake.up(Version { db_keys: "privileged: '${ROOT:-false}'", ..FIRST });
+        let mut record = fake.record.clone();
+        name.clone_into(&mut record.name);
+
+        let update = VariableUpdate { is_limited, ..update("ROOT", "true", false) };
+        let plan = now(plan_variables(&mut fake, &record, &Default::default(), &update, None));
+        let needs_deployment = matches!(plan, Err(Fault::Refused(Error::NeedsDeployment(_))));
+        assert_eq!(needs_deployment, is_refused, "{name}, limited: {is_limited}");
+    }
 }

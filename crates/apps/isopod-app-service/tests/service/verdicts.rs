@@ -7,7 +7,7 @@ use isopod_transaction::machine::{Return, Verdict};
 use crate::fake::{Fake, GLACIAL_START};
 use crate::shop::{Command, FIRST, Version, deployed, now, proposal_of};
 
-fn returned(result: Return, spared: &[&str]) -> Verdict {
+pub(crate) fn returned(result: Return, spared: &[&str]) -> Verdict {
     Verdict::Returned { to: 1, result, spared: spared.iter().map(|it| (*it).to_owned()).collect() }
 }
 
@@ -187,7 +187,7 @@ fn a_wait_timeout_extends_the_time_for_every_kind_of_trouble() {
 }
 
 /// Deploys a version whose compose file has `addition` after the text `anchor`.
-fn up_with(fake: &mut Fake, version: &Version, anchor: &str, addition: &str) -> Verdict {
+pub(crate) fn up_with(fake: &mut Fake, version: &Version, anchor: &str, addition: &str) -> Verdict {
     let mut source = version.source(fake);
     for text in source.texts.values_mut() {
         *text = text.replace(anchor, &format!("{anchor}{addition}"));
