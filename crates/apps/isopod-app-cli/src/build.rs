@@ -6,8 +6,7 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
-use isopod_app_service::logins;
-use isopod_client::api::apps::BuildStamp;
+use isopod_app_service::{can_keep_image, logins};
 use isopod_client::api::optional;
 use isopod_client::{Client, Endpoint};
 use isopod_compose::{
@@ -283,13 +282,10 @@ impl<'a> Images<'a> {
         builder: &Session,
         id: &str,
     ) -> Result<bool> {
-        let stamp = |image: &ImageInspect| BuildStamp::parse(&image.comment);
         let Some(built) = optional(builder.client.images().inspect(id).await)? else {
             return Ok(false);
         };
-        let Some(new) = stamp(&built) else { return Ok(false) };
-        let equivalent =
-            present.iter().find(|it| stamp(it).is_some_and(|old| old.stands_for(&new)));
+        let equivalent = present.iter().find(|it| can_keep_image(it, &built));
         let Some(kept) = equivalent.filter(|it| it.id != built.id) else { return Ok(false) };
 
         let image = self.project.image_of(service);

@@ -34,6 +34,7 @@ pub mod data;
 mod error;
 mod faults;
 mod finish;
+mod images;
 #[doc(hidden)]
 pub mod logins;
 mod mounts;
@@ -59,6 +60,8 @@ pub use error::Error;
 pub use faults::faults;
 #[doc(hidden)]
 pub use finish::{finish, recover};
+#[doc(hidden)]
+pub use images::can_keep_image;
 #[doc(hidden)]
 pub use mounts::{Mount, check_mounts, is_data_path};
 #[doc(hidden)]

@@ -14,7 +14,9 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_service::can_keep_image;
 use isopod_client::api::apps::BuildStamp;
+use isopod_client::api::optional;
 use isopod_command::output::{short_id, stderr};
 use isopod_compose::{Project, Service};
 use isopod_compose_executor::ProjectLookup;
@@ -95,7 +97,20 @@ async fn find_equivalent(
     let history = History::read(&connection.client, query).await?;
     let summary =
         history.application.current_release().and_then(|it| it.services.get(&service.name));
-    let Some(summary) = summary.filter(|it| !it.source_id.is_empty()) else { return Ok(None) };
+    let Some(summary) = summary else { return Ok(None) };
+
+    // Only the image itself tells whether one without a stamp is equivalent.
+    if let Some(present) = optional(engine.client.images().inspect(&summary.image).await)?
+        && BuildStamp::parse(&present.comment).is_none()
+    {
+        let config = config_of(&present)?;
+        return Ok(can_keep_image(&present, &built).then(|| (summary.image.clone(), config)));
+    }
+
+    // The engine may lack the image, so the stamp is read from the release's source.
+    if summary.source_id.is_empty() {
+        return Ok(None);
+    }
     let Some(source) = history.source(&connection.client, &summary.source_id).await? else {
         return Ok(None);
     };

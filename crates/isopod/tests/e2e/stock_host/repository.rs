@@ -13,6 +13,9 @@ use super::{copy_project, package, succeed};
 const PACKAGES: [&str; 2] = ["curl", "e2fsprogs"];
 /// Under emulation, a step with the shop takes minutes.
 const STEP_SECONDS: u64 = 3600;
+/// The variables that name the folder with the package of each release.
+const RELEASE_1B831ED8: &str = "ISOPOD_LAST_RELEASE";
+const RELEASE_C87BAABA: &str = "ISOPOD_RELEASED_APPS";
 
 #[test]
 fn debian_12_installs_only_a_genuine_package() -> Result<()> {
@@ -26,12 +29,32 @@ fn debian_13_installs_only_a_genuine_package() -> Result<()> {
 
 #[test]
 fn an_engine_of_1b831ed8_upgrades_under_the_shops_load() -> Result<()> {
-    upgrade("engine")
+    upgrade("bookworm", RELEASE_1B831ED8, "engine")
 }
 
 #[test]
 fn a_cluster_of_1b831ed8_upgrades_under_the_shops_load() -> Result<()> {
-    upgrade("cluster")
+    upgrade("bookworm", RELEASE_1B831ED8, "cluster")
+}
+
+#[test]
+fn an_engine_of_c87baaba_upgrades_on_debian_12() -> Result<()> {
+    upgrade("bookworm", RELEASE_C87BAABA, "engine")
+}
+
+#[test]
+fn a_cluster_of_c87baaba_upgrades_on_debian_12() -> Result<()> {
+    upgrade("bookworm", RELEASE_C87BAABA, "cluster")
+}
+
+#[test]
+fn an_engine_of_c87baaba_upgrades_on_debian_13() -> Result<()> {
+    upgrade("trixie", RELEASE_C87BAABA, "engine")
+}
+
+#[test]
+fn a_cluster_of_c87baaba_upgrades_on_debian_13() -> Result<()> {
+    upgrade("trixie", RELEASE_C87BAABA, "cluster")
 }
 
 fn install(suite: &str) -> Result<()> {
@@ -40,9 +63,10 @@ fn install(suite: &str) -> Result<()> {
     Ok(())
 }
 
-/// `target` is `engine` or `cluster`.
-fn upgrade(target: &str) -> Result<()> {
-    let Some(machine) = boot("bookworm", add_shop_and_last_release)? else { return Ok(()) };
+/// Upgrades from a `release` under the shop's load. `target` is `engine` or `cluster`.
+fn upgrade(suite: &str, release: &str, target: &str) -> Result<()> {
+    let add = |files: &Path| add_shop_and_release(files, release);
+    let Some(machine) = boot(suite, add)? else { return Ok(()) };
     let steps = |names: &str| {
         let script = format!("TARGET={target} bash /srv/shop/repository.sh {names}");
         machine.run_within(STEP_SECONDS, "root", &script)
@@ -126,10 +150,13 @@ fn sign(repository: &Path) -> Result<()> {
     succeed(shell.env("GNUPGHOME", keys.path()))
 }
 
-fn add_shop_and_last_release(files: &Path) -> Result<()> {
-    let released = std::env::var_os("ISOPOD_LAST_RELEASE")
-        .context("ISOPOD_LAST_RELEASE is not set: scripts/test --long builds that release")?;
-    std::fs::copy(Path::new(&released).join("isopod_0.1.0_amd64.deb"), files.join("last.deb"))?;
+fn add_shop_and_release(files: &Path, variable: &str) -> Result<()> {
+    let released = std::env::var_os(variable).with_context(|| {
+        format!("{variable} is not set: scripts/test --long builds that release")
+    })?;
+    let mut copy = Command::new("sh");
+    copy.args(["-c", r#"cp "$0"/isopod_*_amd64.deb "$1""#]);
+    succeed(copy.arg(released).arg(files.join("last.deb")))?;
 
     let example = checkout().join("examples/shop");
     std::fs::copy(crate::shop::long::base_image(&example), files.join("shop-base.tar"))?;

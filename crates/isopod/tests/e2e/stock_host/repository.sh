@@ -76,7 +76,7 @@ deploy_with_last_release() {
             s/^    stop_signal: SIGQUIT/&\n    deploy: *start-first/' /srv/app/compose.yaml
     release 1
     release 2
-    # That release gives a successor another address, which nginx learns only at its start.
+    # 1b831ed8 gives a successor another address, which nginx learns only at its start.
     [ "$TARGET" = cluster ] || isopod restart shop-nginx-1
     patiently print_ca
     print_ca >/srv/ca.pem
@@ -113,10 +113,12 @@ check_certificate() {
 
 # The first rollback returns to a release that the old program made.
 check_releases() {
+    before=$(pgrep --oldest postgres)
     isopod rollback "${on_target[@]}" --wait --wait-timeout 1500 /srv/app
     serves 1
     release 3
     serves 3
+    [ "$(pgrep --oldest postgres)" = "$before" ]
 }
 
 check_backups() {

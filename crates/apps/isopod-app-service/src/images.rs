@@ -1,0 +1,68 @@
+//! Decides whether a release keeps the image that a service has, although it has built another.
+
+use isopod_app::BuildStamp;
+use isopod_docker_types::ImageInspect;
+
+/// Reports whether the `present` image can stay in place of the one that was just `built`.
+#[must_use]
+pub fn can_keep_image(present: &ImageInspect, built: &ImageInspect) -> bool {
+    let Some(new) = BuildStamp::parse(&built.comment) else { return false };
+    match BuildStamp::parse(&present.comment) {
+        Some(old) => old.stands_for(&new),
+        // isopod 0.2.0 stamped no image. Its build cache gives the same content again, and the stamp
+        // alone must not restart a database at the first release after an upgrade.
+        None => has_same_content(present, built),
+    }
+}
+
+fn has_same_content(first: &ImageInspect, second: &ImageInspect) -> bool {
+    let has_same_platform = first.os == second.os
+        && first.architecture == second.architecture
+        && first.variant == second.variant;
+    has_same_platform && first.root_fs == second.root_fs && first.config == second.config
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn image(stamp: Option<&str>, changes: Value) -> ImageInspect {
+        let mut image = json!({
+            "Comment": stamp.map_or(String::new(), |it| format!("isopod.inputs.v1 {it}")),
+            "Os": "linux",
+            "Architecture": "amd64",
+            "RootFS": {"Type": "layers", "Layers": ["sha256:a", "sha256:b"]},
+            "Config": {"Cmd": ["postgres"]},
+        });
+        for (field, value) in changes.as_object().expect("an object") {
+            image[field] = value.clone();
+        }
+        serde_json::from_value(image).expect("an image")
+    }
+
+    #[test]
+    fn a_stamped_image_is_kept_by_its_inputs() {
+        let other_layers = json!({"RootFS": {"Type": "layers", "Layers": ["sha256:c"]}});
+        let present = image(Some("a1 0"), json!({}));
+
+        assert!(can_keep_image(&present, &image(Some("a1 0"), other_layers)));
+        assert!(!can_keep_image(&present, &image(Some("b2 0"), json!({}))));
+        assert!(!can_keep_image(&present, &image(None, json!({}))));
+    }
+
+    #[test]
+    fn an_image_without_a_stamp_is_kept_by_its_content() {
+        let present = image(None, json!({}));
+        assert!(can_keep_image(&present, &image(Some("a1 0"), json!({}))));
+
+        for change in [
+            json!({"RootFS": {"Type": "layers", "Layers": ["sha256:a", "sha256:c"]}}),
+            json!({"Config": {"Cmd": ["postgres", "-F"]}}),
+            json!({"Architecture": "arm64"}),
+        ] {
+            assert!(!can_keep_image(&present, &image(Some("a1 0"), change.clone())), "{change}");
+        }
+    }
+}
