@@ -8,7 +8,17 @@ use crate::typed::{manager_with, writes};
 
 /// Evaluates an autoscaler that wants one pod for 100 queued items. Returns its status patch.
 fn evaluate(replicas: i64, queued: i64, tolerance: Option<&str>, status: Value) -> Value {
-    let external = json!({"metric": {"name": "queue"}, "target": {"averageValue": "100"}});
+    evaluate_metric(json!({"name": "queue"}), replicas, queued, tolerance, status)
+}
+
+fn evaluate_metric(
+    metric: Value,
+    replicas: i64,
+    queued: i64,
+    tolerance: Option<&str>,
+    status: Value,
+) -> Value {
+    let external = json!({"metric": metric, "target": {"averageValue": "100"}});
     let spec = json!({
         "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "x"},
         "minReplicas": 0,
@@ -50,4 +60,13 @@ fn only_a_target_that_the_autoscaler_has_stopped_starts_again() {
 
     let stopped = evaluate(0, 100, None, json!({}));
     assert_eq!(stopped.condition("ScalingActive").unwrap()["reason"], "ScalingDisabled");
+}
+
+#[test]
+fn an_invalid_metric_selector_does_not_select_every_series() {
+    let without_values = json!({"key": "queue", "operator": "In"});
+    let metric = json!({"name": "queue", "selector": {"matchExpressions": [without_values]}});
+
+    let patch = evaluate_metric(metric, 2, 5000, None, json!({}));
+    assert_eq!(patch.condition("ScalingActive").unwrap()["reason"], "FailedGetExternalMetric");
 }

@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use isopod_kube_schema::LabelSelector;
+use isopod_kube_schema::{LabelSelector, SelectorError};
 use isopod_kube_types::autoscaling::{
     ContainerResourceMetricStatus, ExternalMetricStatus, HorizontalPodAutoscaler,
     HorizontalPodAutoscalerStatus, MetricIdentifier, MetricSourceType, MetricSpec, MetricStatus,
@@ -53,6 +53,8 @@ pub(super) enum ReadError {
     Outstanding,
     #[error("unable to fetch metrics: {0}")]
     Fetch(String),
+    #[error("invalid metric selector: {0}")]
+    Selector(SelectorError),
     #[error("no matches for kind {0}")]
     UnknownKind(String),
     #[error("missing request for {resource} in container {container} of Pod {pod}")]
@@ -265,7 +267,7 @@ impl Target<'_> {
         goal: &MetricTarget,
     ) -> Result<Reading, ReadError> {
         let path =
-            format!("{}&labelSelector={}", self.custom_path("pods/*", metric), self.selector);
+            format!("{}&labelSelector={}", self.custom_path("pods/*", metric)?, self.selector);
         let samples: MetricValueList = fetch(plan, path)?;
 
         let share = |pod: &&Pod| {
@@ -285,7 +287,8 @@ impl Target<'_> {
         let kind = kind_name(&object.api_version, &object.kind);
         let collection = plan.cache.collection(&kind).ok_or(ReadError::UnknownKind(kind))?;
         let subject = format!("{}/{}", collection.qualified_plural(), escape(&object.name));
-        self.total(&fetch(plan, self.custom_path(&subject, &source.metric))?, &source.target)
+        let path = self.custom_path(&subject, &source.metric)?;
+        self.total(&fetch(plan, path)?, &source.target)
     }
 
     fn read_external(
@@ -295,13 +298,14 @@ impl Target<'_> {
         goal: &MetricTarget,
     ) -> Result<Reading, ReadError> {
         let root = format!("/apis/external.metrics.k8s.io/v1beta1/namespaces/{}", self.namespace);
-        let path = format!("{root}/{}?labelSelector={}", escape(&metric.name), labels(metric));
+        let path = format!("{root}/{}?labelSelector={}", escape(&metric.name), labels(metric)?);
         self.total(&fetch(plan, path)?, goal)
     }
 
-    fn custom_path(&self, subject: &str, metric: &MetricIdentifier) -> String {
+    fn custom_path(&self, subject: &str, metric: &MetricIdentifier) -> Result<String, ReadError> {
         let root = format!("/apis/custom.metrics.k8s.io/v1beta1/namespaces/{}", self.namespace);
-        format!("{root}/{subject}/{}?metricLabelSelector={}", escape(&metric.name), labels(metric))
+        let selector = labels(metric)?;
+        Ok(format!("{root}/{subject}/{}?metricLabelSelector={selector}", escape(&metric.name)))
     }
 
     /// Evaluates a metric that each pod has.
@@ -463,8 +467,10 @@ fn describe_resource(name: &str, goal: &MetricTarget) -> String {
 }
 
 /// Returns a metric's selector as a query value.
-fn labels(metric: &MetricIdentifier) -> String {
-    escape(&LabelSelector::from_json(&metric.selector.to_json()).unwrap_or_default().to_string())
+fn labels(metric: &MetricIdentifier) -> Result<String, ReadError> {
+    let selector =
+        LabelSelector::from_json(&metric.selector.to_json()).map_err(ReadError::Selector)?;
+    Ok(escape(&selector.to_string()))
 }
 
 fn fetch<T: Json>(plan: &mut Plan<'_>, path: String) -> Result<T, ReadError> {
