@@ -65,9 +65,10 @@ fn free(node: &Node, pods: &[&Pod], resource: &str) -> i128 {
 /// Reports whether a pod cannot share a node with another.
 fn excludes(pod: &Pod, other: &Pod) -> bool {
     let covers = |own: &ContainerPort, its: &ContainerPort| {
+        let is_wildcard = matches!(own.host_ip.as_str(), "" | "0.0.0.0");
         own.host_port == its.host_port
             && own.protocol == its.protocol
-            && (own.host_ip.is_empty() || own.host_ip == its.host_ip)
+            && (is_wildcard || own.host_ip == its.host_ip)
     };
     let shares_port = host_ports(pod).any(|own| host_ports(other).any(|its| covers(own, its)));
 
@@ -92,6 +93,16 @@ mod tests {
 
     use super::super::fixture::{nodes, pod};
     use super::*;
+
+    #[test]
+    fn a_port_on_all_addresses_excludes_the_same_port_on_one() {
+        let binding = |address: &str| {
+            pod('a', json!({"containers": [{"ports": [{"hostPort": 80, "hostIP": address}]}]}))
+        };
+        for (address, expected) in [("", true), ("0.0.0.0", true), ("10.0.0.2", false)] {
+            assert_eq!(excludes(&binding(address), &binding("10.0.0.1")), expected, "{address}");
+        }
+    }
 
     #[test]
     fn a_pod_fits_beside_its_twin_unless_they_compete() {
