@@ -41,6 +41,8 @@ pub(super) struct Worker {
     seen: Option<Observation>,
     replicating_at: Instant,
     disk_failed_at: Option<Instant>,
+    /// Whether the last step was an attempt to stop the device, which may have detached its disk.
+    is_stopping: bool,
     job: Option<JoinHandle<Outcome>>,
     job_due: Instant,
     /// The outcome of the last job.
@@ -74,6 +76,7 @@ impl Worker {
             seen: None,
             replicating_at: Instant::now(),
             disk_failed_at: None,
+            is_stopping: false,
             job: None,
             job_due: Instant::now(),
             outcome: Outcome::default(),
@@ -187,6 +190,8 @@ impl Worker {
         if *step != Step::Wait {
             tracing::debug!(?seen, ?step);
         }
+        let was_stopping = std::mem::replace(&mut self.is_stopping, *step == Step::Stop);
+
         match step {
             Step::Wait => check_company(&record.roles, seen),
             Step::Start(roles) => self.start(group, roles),
@@ -202,7 +207,14 @@ impl Worker {
             Step::Disconnect => self.drbd.disconnect(),
             Step::SkipInitialSync => self.drbd.setup("new-current-uuid", &["--clear-bitmap"]),
             Step::Demote => self.demote(),
-            Step::Stop => self.stop(seen),
+            Step::Stop => {
+                // A retry finds the disk that the first attempt has detached, which has not failed.
+                let is_diskless = seen.device.is_some_and(|device| device.disk == Disk::Diskless);
+                if is_diskless && !was_stopping {
+                    self.disk_failed_at = Some(Instant::now());
+                }
+                self.stop(seen)
+            }
             Step::Delete => {
                 tracing::info!("deleting this node's copy");
                 self.image.delete()
@@ -278,10 +290,6 @@ impl Worker {
 
     fn stop(&mut self, seen: &Observation) -> Result<()> {
         let Some(device) = seen.device else { return Ok(()) };
-        // A retry finds the disk that the first attempt has detached.
-        if device.disk == Disk::Diskless && self.logged.is_none() {
-            self.disk_failed_at = Some(Instant::now());
-        }
 
         if device.role == Role::Primary {
             tracing::info!("this node may not write any more; killing the volumes' pods");
