@@ -92,7 +92,12 @@ pub(crate) struct Report {
 pub(crate) type Groups = TypedInformer<Result<Group>>;
 
 pub(crate) fn watch(client: &Client) -> Groups {
-    TypedInformer::start(client, &Resource::SECRETS, query(), Group::decode)
+    TypedInformer::start(client, &Resource::SECRETS, query(), decode_and_log)
+}
+
+/// The nodes and the controller pass over an unreadable record, so each version of one is logged.
+fn decode_and_log(json: Value) -> Result<Group> {
+    Group::decode(json).inspect_err(|error| tracing::warn!("{error}"))
 }
 
 fn query() -> Query {
