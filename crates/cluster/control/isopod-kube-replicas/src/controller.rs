@@ -104,12 +104,7 @@ impl Controller<'_> {
         }
 
         let groups = self.readable_groups();
-        self.degraded_since.retain(|(id, seat), _| {
-            let is_it = |it: &Group| it.id() == id && it.record.roles.standby.seat == *seat;
-            groups
-                .iter()
-                .any(|it| is_it(it) && matches!(it.record.roles.state, State::Blank | State::Stale))
-        });
+        self.forget_recovered_standbys(&groups);
         log("label the primaries of replicated volumes", self.label_nodes().await);
         for group in &groups {
             log("move the pods of replicated volumes", self.move_pods(group).await);
@@ -118,6 +113,17 @@ impl Controller<'_> {
         }
         log("delete replicated volumes", self.delete_volumes().await);
         self.admit_claims().await;
+    }
+
+    /// Keeps the times of only those standbys that are neither current nor catching up.
+    fn forget_recovered_standbys(&mut self, groups: &[Group]) {
+        self.degraded_since.retain(|(id, seat), _| {
+            groups.iter().any(|group| {
+                let roles = &group.record.roles;
+                let is_degraded = matches!(roles.state, State::Blank | State::Stale);
+                group.id() == id && roles.standby.seat == *seat && is_degraded
+            })
+        });
     }
 
     fn readable_groups(&self) -> Vec<Group> {

@@ -52,7 +52,9 @@ pub fn check_nodes<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Result<()> 
 
     let is_alone = obstacles.len() < 2;
     let mut reasons = Vec::from_iter(obstacles.into_iter().flatten());
-    reasons.extend(is_alone.then(|| "add a machine with `isopod cluster add`".to_owned()));
+    if is_alone {
+        reasons.push("add a machine with `isopod cluster add`".to_owned());
+    }
     Err(Error::Refused(format!("two copies need two nodes with DRBD: {}", reasons.join("; "))))
 }
 
@@ -139,7 +141,8 @@ impl Group {
             return Err(Error::Refused(message));
         }
         let is_complete = self.record.reports.get(node).is_some_and(|it| it.is_complete);
-        if !is_complete || state == State::Blank || state == State::Syncing && node == standby {
+        let is_sync_target = state == State::Syncing && node == standby;
+        if !is_complete || state == State::Blank || is_sync_target {
             return Err(Error::Refused(format!("the copy on {node} is incomplete")));
         }
 
@@ -165,7 +168,8 @@ impl Group {
         let mut record = self.record.clone();
         record.roles = record.roles.claimed_by(node);
 
-        // After a restore, the nodes have seen higher epochs, which the time outnumbers.
+        // After a restore, the nodes have seen higher epochs than the record has. An epoch that is
+        // derived from the current time exceeds those too.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let era = now.as_secs().max((record.roles.epoch >> COUNTER_BITS) + 1);
         record.roles.epoch = era << COUNTER_BITS;

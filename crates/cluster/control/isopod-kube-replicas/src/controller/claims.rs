@@ -51,10 +51,11 @@ impl Controller<'_> {
     }
 
     async fn admit(&self, claim: &PersistentVolumeClaim) -> Result<()> {
-        // It may be this claim's, and its port is not known.
+        // An unreadable record may be this claim's group, or hold the port that a new one would get.
         if let Some(error) = self.groups.list().iter().find_map(|it| it.as_ref().as_ref().err()) {
             return Err(Error::Refused(chain(error).to_string()));
         }
+
         let groups = self.readable_groups();
         let own = groups.iter().filter(|it| it.record.namespace == claim.namespace());
         let mut own = own.filter(|it| !it.record.is_deleted);
@@ -95,6 +96,7 @@ impl Controller<'_> {
     fn place(&self, claim: &PersistentVolumeClaim, name: &str, groups: &[Group]) -> Result<Record> {
         check_nodes(self.nodes.list().iter().map(Arc::as_ref))?;
         let mut nodes = self.candidates();
+        // The selected node comes first, and the others keep their order.
         nodes.sort_by_key(|node| claim.annotation(SELECTED_NODE) != Some(node));
         let [primary, standby, ..] = &nodes[..] else {
             return Err(Error::Refused("a node has just become unavailable".into()));
@@ -180,6 +182,7 @@ impl Controller<'_> {
                 Ok(group) => {
                     group.record.volumes.get(volume.name()) == Some(&VolumeState::Published)
                 }
+                // An unreadable record may still list the volume.
                 Err(_) => true,
             });
             if !is_kept && !volume.is_terminating() {
@@ -216,6 +219,7 @@ impl Controller<'_> {
     }
 }
 
+/// Reports whether a volume is released, and its reclaim policy deletes it.
 fn is_due(volume: &PersistentVolume) -> bool {
     volume.status.phase == Some(VolumePhase::Released)
         && volume.spec.persistent_volume_reclaim_policy == Some(ReclaimPolicy::Delete)

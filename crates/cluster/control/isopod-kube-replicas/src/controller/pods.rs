@@ -26,7 +26,9 @@ impl Controller<'_> {
                     Some(Err(_)) => false,
                     None => true,
                 };
-                labels.extend(is_outdated.then(|| (label.to_owned(), Value::Null)));
+                if is_outdated {
+                    labels.insert(label.to_owned(), Value::Null);
+                }
             }
             let own = groups.iter().filter(|it| it.primary() == node.name());
             let missing =

@@ -82,9 +82,9 @@ pub(crate) fn check_module() -> Result<()> {
     if !status.starts_with("version: 8.4.") {
         return Err(Error::Refused("the loaded DRBD is not the kernel's own, 8.4".into()));
     }
-    if let Some((minor, _)) =
-        devices(&status).find(|(it, _)| !u16::try_from(*it).is_ok_and(|it| PORTS.contains(&it)))
-    {
+
+    let is_ours = |minor: u32| u16::try_from(minor).is_ok_and(|port| PORTS.contains(&port));
+    if let Some((minor, _)) = devices(&status).find(|(minor, _)| !is_ours(*minor)) {
         return Err(Error::Refused(format!(
             "/dev/drbd{minor} is not isopod's, and would lose its handlers; use another machine"
         )));
@@ -191,7 +191,9 @@ impl Drbd {
         let resource = self.resource();
         let [own, peer] = self.endpoints(link);
         let mut arguments = [&["connect", &resource, &own, &peer, &secret], NET_OPTIONS].concat();
-        arguments.extend(discards.then_some("--discard-my-data"));
+        if discards {
+            arguments.push("--discard-my-data");
+        }
         run("drbdsetup", &arguments)
     }
 

@@ -27,7 +27,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// The pause before a failed disk is tried again. The standby takes over meanwhile.
 const FAILED_DISK_PAUSE: Duration = Duration::from_secs(20);
 /// The time after which a rebooted copy says that it waits for the other.
-const LONELY_AFTER: Duration = Duration::from_secs(30);
+const PEER_WAIT_MAX: Duration = Duration::from_secs(30);
 const PROMOTE_ADVICE: &str = "see `isopod cluster volumes promote --help`";
 
 pub(super) struct Worker {
@@ -90,7 +90,9 @@ impl Worker {
         while let Some(group) = self.cached().filter(|group| self.host.is_involved_in(group)) {
             let result = self.pass(&group);
             let failure = result.as_ref().err().map(|error| chain(error).to_string());
-            if let Some(failure) = failure.as_ref().filter(|_| failure != self.logged) {
+            if failure != self.logged
+                && let Some(failure) = &failure
+            {
                 tracing::warn!("{failure}");
             }
             self.logged.clone_from(&failure);
@@ -114,6 +116,7 @@ impl Worker {
         &self.host.options.name
     }
 
+    /// Returns the group, unless its record is gone or unreadable. The cache logs the latter.
     fn cached(&self) -> Option<Group> {
         self.host.groups.get(&self.key)?.as_ref().as_ref().ok().cloned()
     }
@@ -158,16 +161,20 @@ impl Worker {
         };
         // A link to a Node that was deleted ends, so that the copy there gets a successor.
         let link = self.drbd.link()?.filter(|link| self.link(roles).is_ok_and(|it| it == *link));
-        // A device whose disk has failed must still be stopped.
-        let last = self.seen.filter(|_| device.is_some());
+
+        // A device whose disk has failed must still be stopped, so the last values stand in for
+        // files that cannot be read.
+        let last = if device.is_some() { self.seen } else { None };
+        let seat = self.image.seat().or_else(|error| last.map(|it| it.seat).ok_or(error))?;
+        let highest_epoch = self
+            .image
+            .highest_epoch()
+            .or_else(|error| last.map(|it| it.highest_epoch).ok_or(error))?;
         let seen = Observation {
             device,
-            seat: self.image.seat().or_else(|error| last.map(|it| it.seat).ok_or(error))?,
+            seat,
             link_epoch: link.map(|link| link.epoch),
-            highest_epoch: self
-                .image
-                .highest_epoch()
-                .or_else(|error| last.map(|it| it.highest_epoch).ok_or(error))?,
+            highest_epoch,
             degraded_for: self.replicating_at.elapsed(),
             is_in_use: mounts.iter().any(|mount| mount.is_volume),
         };
@@ -193,7 +200,7 @@ impl Worker {
         let was_stopping = std::mem::replace(&mut self.is_stopping, *step == Step::Stop);
 
         match step {
-            Step::Wait => check_company(&record.roles, seen),
+            Step::Wait => check_peer_wait(&record.roles, seen),
             Step::Start(roles) => self.start(group, roles),
             Step::Claim(roles) => self.claim(group, roles, seen),
             Step::Record(roles) => {
@@ -362,7 +369,7 @@ impl Worker {
         let Some(job) = self.job.take() else { return };
         let outcome = job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         let is_new = outcome.report.problem != self.outcome.report.problem;
-        if let Some(problem) = outcome.report.problem.as_ref().filter(|_| is_new) {
+        if is_new && let Some(problem) = &outcome.report.problem {
             tracing::warn!("{problem}");
         }
         self.outcome = outcome;
@@ -377,7 +384,9 @@ impl Worker {
             return Ok(());
         }
 
-        if let Some(served) = served.filter(|_| group.primary() == self.name()) {
+        if group.primary() == self.name()
+            && let Some(served) = served
+        {
             served.apply_to(&mut record);
         }
         let mut report = self.outcome.report.clone();
@@ -424,9 +433,9 @@ impl Worker {
 }
 
 /// Fails if a copy counts as current, but cannot serve without the other.
-fn check_company(roles: &Roles, seen: &Observation) -> Result<()> {
+fn check_peer_wait(roles: &Roles, seen: &Observation) -> Result<()> {
     let is_unproven = seen.device.is_some_and(|device| device.disk < Disk::UpToDate);
-    if roles.state == State::Current && is_unproven && seen.degraded_for > LONELY_AFTER {
+    if roles.state == State::Current && is_unproven && seen.degraded_for > PEER_WAIT_MAX {
         return Err(Error::Refused(format!(
             "this copy has restarted, and waits for the other; if that is lost, {PROMOTE_ADVICE}"
         )));
