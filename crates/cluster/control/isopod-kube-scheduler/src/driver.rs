@@ -1,9 +1,11 @@
 //! The loop that connects watches, the planner and requests.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use isopod_kube_client::{
-    Decoded, Event, Key, Object, Resource, SharedReflector, SharedUpdate, Update, reflect_unmanaged,
+    Client, Decoded, Event, Key, Object, Resource, SharedReflector, SharedUpdate, Update,
+    reflect_unmanaged,
 };
 use isopod_kube_planner::{Observed, Planner, WatchedPod};
 use serde_json::Value;
@@ -17,6 +19,8 @@ use crate::requests::{Executor, Failed};
 
 /// The most decisions whose requests are under way.
 const RUNNING_MAX: usize = 32;
+/// The most changes that the planner takes before it is polled again.
+const BATCH_MAX: usize = 1024;
 const POD_GROUPS: Resource =
     Resource::fixed("scheduling.x-k8s.io/v1alpha1", "PodGroup", "podgroups", true);
 const STORAGE_CAPACITIES: Resource =
@@ -73,6 +77,36 @@ impl Change {
             SharedUpdate::Deleted(pod) => Self::Deleted(observe(pod).key().clone()),
         }
     }
+
+    fn names_pod_group(&self) -> bool {
+        match self {
+            Self::Listed(objects) => objects.iter().any(Observed::names_pod_group),
+            Self::Applied(object) => object.names_pod_group(),
+            Self::Deleted(_) => false,
+        }
+    }
+}
+
+/// The watches of everything but pods. They end when this is dropped.
+struct Watches {
+    client: Client,
+    /// Receives each change with its kind.
+    sender: mpsc::UnboundedSender<(Cow<'static, str>, Change)>,
+    tasks: JoinSet<()>,
+}
+
+impl Watches {
+    fn start(&mut self, resource: Resource) {
+        let sender = self.sender.clone();
+        let kind = resource.kind.clone();
+        let sink = move |update: Update<List>| {
+            if let Some(change) = Change::of_json(update) {
+                // The receiver is gone only when the scheduler stops.
+                drop(sender.send((kind.clone(), change)));
+            }
+        };
+        self.tasks.spawn(reflect_unmanaged(self.client.clone(), resource, sink));
+    }
 }
 
 /// Schedules until the future is dropped, which also ends its requests.
@@ -87,21 +121,15 @@ pub(crate) async fn drive(
         let sender = sender.clone();
         move |update| drop(sender.send((Resource::PODS.kind, Change::of_pods(update))))
     });
-    let mut watches = JoinSet::new();
-    let mut watch = |resource: Resource| {
-        let sender = sender.clone();
-        let kind = resource.kind.clone();
-        let send = move |change| drop(sender.send((kind.clone(), change)));
-        let sink = move |update| Change::of_json(update).into_iter().for_each(&send);
-        watches.spawn(reflect_unmanaged(executor.client.clone(), resource, sink));
-    };
-    WATCHED.into_iter().for_each(&mut watch);
+    let mut watches = Watches { client: executor.client.clone(), sender, tasks: JoinSet::new() };
+    for resource in WATCHED {
+        watches.start(resource);
+    }
     // These only improve a message, so nothing waits for their list.
-    watch(DEVICE_CLASSES);
+    watches.start(DEVICE_CLASSES);
     let mut unlisted: Vec<_> = WATCHED.into_iter().map(|resource| resource.kind).collect();
     unlisted.push(Resource::PODS.kind);
-    // Most clusters do not define PodGroups, so their watch starts when a pod names one.
-    let mut pod_groups = Some(POD_GROUPS);
+    let mut is_watching_groups = false;
 
     let mut running = JoinSet::new();
     let start = Instant::now();
@@ -118,10 +146,11 @@ pub(crate) async fn drive(
             running.spawn(async move { (attempt, requests.await) });
         }
 
-        let deadline = planner.next_deadline().filter(|_| can_run(&running));
+        let deadline = if can_run(&running) { planner.next_deadline() } else { None };
+        let wake_at = start + Duration::from_millis(deadline.unwrap_or_default() as u64);
         let mut arrived = Vec::new();
         tokio::select! {
-            _ = updates.recv_many(&mut arrived, 1024) => {}
+            _ = updates.recv_many(&mut arrived, BATCH_MAX) => {}
             Some(finished) = running.join_next() => {
                 let (attempt, outcome) = finished.expect("a request does not panic");
                 metrics.end(&attempt, outcome.is_ok());
@@ -129,33 +158,40 @@ pub(crate) async fn drive(
                     planner.fail(&decision.pod, &decision.uid, &unwritten, now());
                 }
             }
-            () = sleep_until(start + Duration::from_millis(deadline.unwrap_or_default() as u64)), if deadline.is_some() => {}
+            () = sleep_until(wake_at), if deadline.is_some() => {}
         }
 
         for (kind, change) in arrived {
-            let mut watch_groups_of = |object: &Observed| {
-                pod_groups.take_if(|_| object.names_pod_group()).map(&mut watch);
-            };
-            match change {
-                Change::Listed(mut objects) => {
-                    if kind == Resource::PODS.kind {
-                        metrics.forget(None);
-                    }
-                    objects.sort_by_cached_key(Observed::pod_created);
-                    planner.replace(&kind, objects.into_iter().inspect(watch_groups_of));
-                    unlisted.retain(|other| *other != kind);
-                }
-                Change::Applied(object) => {
-                    watch_groups_of(&object);
-                    planner.apply(object);
-                }
-                Change::Deleted(key) => {
-                    if kind == Resource::PODS.kind {
-                        metrics.forget(Some(&key));
-                    }
-                    planner.forget(&kind, key);
-                }
+            // Most clusters do not define PodGroups, so their watch starts when a pod names one.
+            if !is_watching_groups && change.names_pod_group() {
+                watches.start(POD_GROUPS);
+                is_watching_groups = true;
             }
+            if matches!(change, Change::Listed(_)) {
+                unlisted.retain(|other| *other != kind);
+            }
+            apply(&mut planner, metrics, &kind, change);
+        }
+    }
+}
+
+/// Passes a change to the planner, and has the metrics forget the pods that may be gone.
+fn apply(planner: &mut Planner, metrics: &Metrics, kind: &str, change: Change) {
+    let is_pod = Resource::PODS.kind == kind;
+    match change {
+        Change::Listed(mut objects) => {
+            if is_pod {
+                metrics.forget(None);
+            }
+            objects.sort_by_cached_key(Observed::pod_created);
+            planner.replace(kind, objects);
+        }
+        Change::Applied(object) => planner.apply(object),
+        Change::Deleted(key) => {
+            if is_pod {
+                metrics.forget(Some(&key));
+            }
+            planner.forget(kind, key);
         }
     }
 }

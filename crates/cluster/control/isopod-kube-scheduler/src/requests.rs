@@ -89,6 +89,7 @@ impl Executor {
         }
     }
 
+    /// Removes each write once it is made, so that a failure leaves the others in `writes`.
     async fn write_volumes(&self, writes: &mut Vec<VolumeWrite>) -> Result<(), Error> {
         while let Some(write) = writes.last() {
             let (path, patch) = match write {
@@ -121,9 +122,9 @@ impl Executor {
 
         let before = current.status.conditions.get(ConditionType::PodScheduled);
         let before = before.filter(|own| own.status == ConditionStatus::False);
-        if before.is_none_or(|own| own.message != message)
-            || current.status.nominated_node_name != node.unwrap_or_default()
-        {
+        let has_new_message = before.is_none_or(|own| own.message != message);
+        let has_new_nomination = current.status.nominated_node_name != node.unwrap_or_default();
+        if has_new_message || has_new_nomination {
             let condition = Condition {
                 last_transition_time: before
                     .and_then(|own| own.last_transition_time)
