@@ -149,8 +149,9 @@ impl Cluster {
         }
 
         for (name, _) in std::mem::take(&mut self.nodes[id].images) {
-            let holders = self.images.get_mut(&name);
-            if holders.is_some_and(|nodes| nodes.remove(&id).is_some() && nodes.is_empty()) {
+            let Some(holders) = self.images.get_mut(&name) else { continue };
+            holders.remove(&id);
+            if holders.is_empty() {
                 self.images.remove(&name);
             }
         }
@@ -240,7 +241,9 @@ impl Cluster {
         for label in class.labels.clone() {
             self.classes_by_label.entry(label).or_default().insert(id);
         }
-        self.classes_with_terms.extend((!class.terms.is_empty()).then_some(id));
+        if !class.terms.is_empty() {
+            self.classes_with_terms.insert(id);
+        }
         self.class_ids.insert(class.clone(), id);
         self.classes[id] = Some(ClassEntry { class, placed: BTreeMap::new(), users: 1 });
         id
@@ -252,11 +255,9 @@ impl Cluster {
             return;
         };
         for label in entry.class.labels.clone() {
-            if self
-                .classes_by_label
-                .get_mut(&label)
-                .is_some_and(|ids| ids.remove(&id) && ids.is_empty())
-            {
+            let Some(ids) = self.classes_by_label.get_mut(&label) else { continue };
+            ids.remove(&id);
+            if ids.is_empty() {
                 self.classes_by_label.remove(&label);
             }
         }
@@ -280,11 +281,13 @@ impl Cluster {
     pub(crate) fn unplace(&mut self, key: &Key, class_id: ClassId, id: NodeId) {
         let class = self.class(class_id).clone();
         let placed = &mut self.entry_mut(class_id).placed;
-        if *placed.entry(id).and_modify(|count| *count -= 1).or_default() == 0 {
+        let on_node = placed.entry(id).and_modify(|count| *count -= 1).or_default();
+        if *on_node == 0 {
             placed.remove(&id);
         }
-        if *self.priorities.entry(class.priority).and_modify(|count| *count -= 1).or_default() == 0
-        {
+        let of_priority =
+            self.priorities.entry(class.priority).and_modify(|count| *count -= 1).or_default();
+        if *of_priority == 0 {
             self.priorities.remove(&class.priority);
         }
 

@@ -100,7 +100,9 @@ impl Drivers {
         let claims = self.claims_on.entry(node).or_default();
         let users = claims.remove(&claim).unwrap_or(0);
         let users = if is_entered { users + 1 } else { users - 1 };
-        claims.extend((users > 0).then_some((claim, users)));
+        if users > 0 {
+            claims.insert(claim, users);
+        }
     }
 
     /// Returns the places with room for a claim's new volume, or `None` if the driver reports none.
@@ -109,7 +111,9 @@ impl Drivers {
         claim: &PersistentVolumeClaim,
         class: &StorageClass,
     ) -> Option<Vec<Rc<StorageCapacity>>> {
-        self.settings.get(&class.provisioner).filter(|driver| driver.tracks_capacity)?;
+        if !self.settings.get(&class.provisioner)?.tracks_capacity {
+            return None;
+        }
         let size = *claim.spec.resources.requests.get("storage")?;
 
         let is_enough = |own: &&Rc<StorageCapacity>| {

@@ -179,8 +179,8 @@ impl Planner {
     pub fn fail(&mut self, key: &Key, uid: &str, unwritten: &[VolumeWrite], now: i64) {
         unwritten.iter().for_each(|write| self.volumes.undo(write));
         let is_open =
-            |pod: &&Pod| *pod.uid == *uid && !matches!(pod.state, State::Bound(_) | State::Ignored);
-        if self.pods.get(key).filter(is_open).is_some() {
+            |pod: &Pod| *pod.uid == *uid && !matches!(pod.state, State::Bound(_) | State::Ignored);
+        if self.pods.get(key).is_some_and(is_open) {
             self.back_off(key, now);
         }
     }
@@ -209,18 +209,19 @@ impl Planner {
             object.map(|own| Pod::new(&own.pod, self.cluster.acquire_class(own), self.arrivals));
         let old = self.remove_pod(key);
 
-        let previous =
-            old.as_ref().filter(|old| new.as_ref().is_some_and(|new| new.uid == old.uid));
-        let is_unchanged =
-            previous.zip(new.as_ref()).is_some_and(|(old, new)| old.class == new.class);
+        // A pod with another UID only has the same name.
+        let (previous, is_unchanged) = match (&old, &new) {
+            (Some(old), Some(new)) if old.uid == new.uid => (Some(old), old.class == new.class),
+            _ => (None, false),
+        };
         let left = old.as_ref().and_then(Pod::node);
-        self.has_more_room |=
-            !is_unchanged && (left.is_some() || self.nominations.contains_key(key));
+        let held_room = left.is_some() || self.nominations.contains_key(key);
+        self.has_more_room |= held_room && !is_unchanged;
         if previous.is_none() {
             self.nominations.remove(key);
         }
 
-        if let Some((new, object)) = new.zip(object) {
+        if let (Some(new), Some(object)) = (new, object) {
             self.insert_pod(new, &object.pod, previous, is_unchanged);
         }
         if let Some(old) = old {
@@ -266,10 +267,10 @@ impl Planner {
             self.nominations.remove(&key);
         }
 
-        self.has_new_neighbors |= matches!(state, State::Bound(_))
-            && !(is_unchanged && previous.is_some_and(|own| own.state == state));
-        self.has_more_room |=
-            state == State::Ignored && previous.is_some_and(|own| own.node().is_some());
+        let is_known = is_unchanged && previous.is_some_and(|own| own.state == state);
+        self.has_new_neighbors |= matches!(state, State::Bound(_)) && !is_known;
+        let was_placed = previous.is_some_and(|own| own.node().is_some());
+        self.has_more_room |= state == State::Ignored && was_placed;
 
         if let Some(gang) = &pod.gang {
             self.gangs.entry(gang.key.clone()).or_default().insert(key.clone());
@@ -284,12 +285,12 @@ impl Planner {
         self.set_state(key, State::Ignored);
         let pod = self.pods.remove(key)?;
         if let Some(gang) = &pod.gang
-            && self
-                .gangs
-                .get_mut(&gang.key)
-                .is_some_and(|members| members.remove(key) && members.is_empty())
+            && let Some(members) = self.gangs.get_mut(&gang.key)
         {
-            self.gangs.remove(&gang.key);
+            members.remove(key);
+            if members.is_empty() {
+                self.gangs.remove(&gang.key);
+            }
         }
         Some(Pod { state, ..pod })
     }
@@ -332,7 +333,9 @@ impl Planner {
                 self.volumes.drivers.count_use(node, claim.clone(), is_entered);
                 let users = self.claim_users.remove(&claim).unwrap_or(0);
                 let users = if is_entered { users + 1 } else { users - 1 };
-                self.claim_users.extend((users > 0).then_some((claim, users)));
+                if users > 0 {
+                    self.claim_users.insert(claim, users);
+                }
             }
         }
     }
@@ -358,22 +361,30 @@ impl Planner {
                     || (has_new_volumes && !pod.claims.is_empty())
             };
             let helped: Vec<_> = self.parked.iter().filter(is_helped).cloned().collect();
-            // Shares can order only the pods that are in the queue at the same time.
-            let together = helped.iter().map(|key| self.pods[key].retry_at).min();
-            let together = together.filter(|_| self.cluster.shares.is_enabled());
-            for key in helped {
-                // A pod that has preempted others must not wait while its room stands empty.
-                let time = if self.nominations.contains_key(&key) {
-                    now
-                } else {
-                    together.unwrap_or(self.pods[&key].retry_at)
-                };
-                self.set_state(&key, State::BackingOff(time));
-            }
+            self.unpark(helped, now);
         }
 
         while let Some((_, key)) = self.timers.first().filter(|(time, _)| *time <= now).cloned() {
             self.set_state(&key, State::Queued);
+        }
+    }
+
+    /// Gives parked pods the time of their next attempt.
+    fn unpark(&mut self, keys: Vec<Rc<Key>>, now: i64) {
+        // Shares can order only the pods that are in the queue at the same time.
+        let together = if self.cluster.shares.is_enabled() {
+            keys.iter().map(|key| self.pods[key].retry_at).min()
+        } else {
+            None
+        };
+        for key in keys {
+            // A pod that has preempted others must not wait while its room stands empty.
+            let time = if self.nominations.contains_key(&key) {
+                now
+            } else {
+                together.unwrap_or(self.pods[&key].retry_at)
+            };
+            self.set_state(&key, State::BackingOff(time));
         }
     }
 

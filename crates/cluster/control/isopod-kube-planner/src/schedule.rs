@@ -63,7 +63,7 @@ impl Planner {
         }
         let nominees = self.seat_nominees(key);
         let mut seated = Vec::new();
-        let mut refused = Vec::new();
+        let mut refused: Vec<(Rc<Key>, String)> = Vec::new();
         for member in pending {
             match self.find_node(&member) {
                 Ok((node, needs)) => {
@@ -80,7 +80,9 @@ impl Planner {
                 self.commit(&member, writes, now);
             } else {
                 writes.iter().for_each(|write| self.volumes.undo(write));
-                refused.push((member, refused[0].1.clone()));
+                // The gang has enough members, so at least one was refused. Its cause stands for all.
+                let cause = refused[0].1.clone();
+                refused.push((member, cause));
             }
         }
         for (member, cause) in refused {
@@ -132,10 +134,9 @@ impl Planner {
 
         for claim in pod.claims.iter().map(|claim| Key::new(&key.namespace, &claim.name)) {
             let stored = self.volumes.claims.get(&claim);
-            if stored
-                .is_some_and(|own| own.spec.access_modes.contains(&AccessMode::ReadWriteOncePod))
-                && self.claim_users.contains_key(&claim)
-            {
+            let is_exclusive = stored
+                .is_some_and(|own| own.spec.access_modes.contains(&AccessMode::ReadWriteOncePod));
+            if is_exclusive && self.claim_users.contains_key(&claim) {
                 return Err(Obstacle::ClaimInUse);
             }
         }
@@ -165,32 +166,15 @@ impl Planner {
             class.node_rules.pinned_node().or(self.nominations.get(key).map(String::as_str));
         let named = named.and_then(|name| cluster.node_ids.get(name).copied());
         let named = named.filter(|id| cluster.nodes[*id].exists && cycle.check(*id).is_ok());
-        let mut feasible = Vec::from_iter(named);
-        if feasible.is_empty() {
-            // As upstream, a large cluster is sampled, and each search goes on where the last ended.
-            // The share falls from 50 % to 5 % of the nodes, and is at least 100 of them.
-            let wanted = (count * 50_usize.saturating_sub(count / 125).max(5) / 100).max(100);
-            let (before, after) = cluster.live.split_at(self.cursor % count);
-            let mut visited = 0;
-            let searched = after.iter().chain(before).copied().inspect(|_| visited += 1);
-            feasible.reserve(wanted.min(count));
-            feasible.extend(searched.filter(|id| cycle.check(*id).is_ok()).take(wanted));
-            self.cursor = (self.cursor + visited) % count;
-        }
+        let feasible = match named {
+            Some(id) => vec![id],
+            None => sample_feasible_nodes(&cycle, &mut self.cursor),
+        };
+
         if let Some(node) = cycle.best(&feasible) {
             return Ok((node, needs));
         }
-
-        let rejections: Vec<_> =
-            cluster.live.iter().filter_map(|id| Some((*id, cycle.check(*id).err()?))).collect();
-        let message = summarize(
-            count,
-            rejections.iter().flat_map(|(id, rejection)| cycle.explain(*id, *rejection)),
-        );
-        let crowded = rejections
-            .iter()
-            .filter(|(id, rejection)| rejection.is_due_to_pods() && !cycle.exceeds(*id));
-        Err(Refusal { message, crowded: crowded.map(|(id, _)| *id).collect() })
+        Err(explain_refusal(&cycle))
     }
 
     fn preempt_or_explain(&mut self, key: &Rc<Key>, refusal: Refusal) -> Action {
@@ -245,4 +229,45 @@ impl Planner {
         self.set_state(key, State::Parked);
         self.decide(key, action);
     }
+}
+
+/// Returns nodes that fit, from a cluster that has at least one node.
+///
+/// As upstream, a large cluster is sampled, and each search goes on at the `cursor` where the last
+/// ended. The share falls from 50 % to 5 % of the nodes, and is at least 100 of them.
+fn sample_feasible_nodes(cycle: &Cycle<'_>, cursor: &mut usize) -> Vec<NodeId> {
+    let nodes = &cycle.cluster.live;
+    let count = nodes.len();
+    let percent = 50_usize.saturating_sub(count / 125).max(5);
+    let wanted = (count * percent / 100).max(100);
+
+    let (before, after) = nodes.split_at(*cursor % count);
+    let mut feasible = Vec::with_capacity(wanted.min(count));
+    let mut visited = 0;
+    for &id in after.iter().chain(before) {
+        visited += 1;
+        if cycle.check(id).is_ok() {
+            feasible.push(id);
+            if feasible.len() == wanted {
+                break;
+            }
+        }
+    }
+    *cursor = (*cursor + visited) % count;
+    feasible
+}
+
+/// Sums up why each node rejects a pod.
+fn explain_refusal(cycle: &Cycle<'_>) -> Refusal {
+    let nodes = &cycle.cluster.live;
+    let mut reasons = Vec::new();
+    let mut crowded = Vec::new();
+    for &id in nodes {
+        let Err(rejection) = cycle.check(id) else { continue };
+        reasons.extend(cycle.explain(id, rejection));
+        if rejection.is_due_to_pods() && !cycle.exceeds(id) {
+            crowded.push(id);
+        }
+    }
+    Refusal { message: summarize(nodes.len(), reasons), crowded }
 }

@@ -4,7 +4,16 @@ use crate::cluster::NodeId;
 use crate::filter::Cycle;
 
 /// The summed image sizes, per container, between which image locality rises from 0 to 100.
-const IMAGE_BYTES: (f32, f32) = (23.0 * 1048576.0, 1000.0 * 1048576.0);
+const IMAGE_BYTES_MIN: f32 = 23.0 * 1048576.0;
+const IMAGE_BYTES_MAX: f32 = 1000.0 * 1048576.0;
+
+// The weights of the scoring plugins. The two scores for resources have the weight 1.
+const TAINT_WEIGHT: f32 = 3.0;
+const NODE_AFFINITY_WEIGHT: f32 = 2.0;
+const POD_AFFINITY_WEIGHT: f32 = 2.0;
+const SPREAD_WEIGHT: f32 = 2.0;
+const VOLUME_WEIGHT: f32 = 1.0;
+const IMAGE_WEIGHT: f32 = 1.0;
 
 impl Cycle<'_> {
     /// Returns the best of some nodes. Among equals it is the first.
@@ -21,39 +30,50 @@ impl Cycle<'_> {
 
         let fit = |id| self.fits.get(self.cluster, id);
         if nodes.iter().any(|id| fit(*id).soft_taints > 0 || fit(*id).preference > 0) {
-            add(-3.0, normalized(each(&|id| fit(id).soft_taints.into()), Some(0.0)));
-            add(2.0, normalized(each(&|id| fit(id).preference.into()), Some(0.0)));
+            add(-TAINT_WEIGHT, normalized(each(&|id| fit(id).soft_taints.into()), Some(0.0)));
+            add(NODE_AFFINITY_WEIGHT, normalized(each(&|id| fit(id).preference.into()), Some(0.0)));
         }
         if !self.affinity.preferred.is_empty() {
-            add(2.0, normalized(each(&|id| self.affinity.preferred.sum(id) as f32), None));
+            add(
+                POD_AFFINITY_WEIGHT,
+                normalized(each(&|id| self.affinity.preferred.sum(id) as f32), None),
+            );
         }
         if self.skews.iter().any(|skew| !skew.spread.is_required) {
-            add(2.0, self.spread_scores(nodes));
+            add(SPREAD_WEIGHT, self.spread_scores(nodes));
         }
         if !self.volumes.is_empty() {
             let nodes = &self.cluster.nodes;
-            add(1.0, each(&|id| self.volumes.capacity_score(&nodes[id].traits.metadata)));
+            add(VOLUME_WEIGHT, each(&|id| self.volumes.capacity_score(&nodes[id].traits.metadata)));
         }
-
-        let images: Vec<_> =
-            self.class.images.iter().filter_map(|image| self.cluster.images.get(image)).collect();
-        if !images.is_empty() {
-            // An image on few nodes counts less, so that it does not attract every pod to them.
-            let share = |holders: usize| holders as f32 / self.cluster.live.len() as f32;
-            let bytes = |id| {
-                images
-                    .iter()
-                    .filter_map(|own| Some(*own.get(&id)? as f32 * share(own.len())))
-                    .sum::<f32>()
-            };
-            let least = IMAGE_BYTES.0;
-            let most = IMAGE_BYTES.1 * self.class.images.len() as f32;
-            add(1.0, each(&|id| 100.0 * (bytes(id).clamp(least, most) - least) / (most - least)));
+        if let Some(scores) = self.image_scores(nodes) {
+            add(IMAGE_WEIGHT, scores);
         }
 
         let first_best = (0..nodes.len())
             .reduce(|best, next| if totals[next] > totals[best] { next } else { best });
         first_best.map(|index| nodes[index])
+    }
+
+    /// Returns the scores of ImageLocality, unless no node has any of the pod's images.
+    fn image_scores(&self, nodes: &[NodeId]) -> Option<Vec<f32>> {
+        let images: Vec<_> =
+            self.class.images.iter().filter_map(|image| self.cluster.images.get(image)).collect();
+        if images.is_empty() {
+            return None;
+        }
+
+        // An image on few nodes counts less, so that it does not attract every pod to them.
+        let share = |holders: usize| holders as f32 / self.cluster.live.len() as f32;
+        let least = IMAGE_BYTES_MIN;
+        let most = IMAGE_BYTES_MAX * self.class.images.len() as f32;
+        let score = |id: &NodeId| {
+            let sizes =
+                images.iter().filter_map(|own| Some(*own.get(id)? as f32 * share(own.len())));
+            let bytes: f32 = sizes.sum();
+            100.0 * (bytes.clamp(least, most) - least) / (most - least)
+        };
+        Some(nodes.iter().map(score).collect())
     }
 
     /// Returns the sum of the scores LeastAllocated and BalancedAllocation.
@@ -77,6 +97,7 @@ impl Cycle<'_> {
         least_allocated + 75.0 + 25.0 * improvement
     }
 
+    /// Returns the scores of PodTopologySpread, for the constraints that are only preferred.
     fn spread_scores(&self, nodes: &[NodeId]) -> Vec<f32> {
         // A node that lacks a key becomes NaN, which `min` and `max` pass over.
         let mut crowding = vec![0.0_f32; nodes.len()];

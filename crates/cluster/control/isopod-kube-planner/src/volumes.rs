@@ -117,12 +117,14 @@ impl Volumes {
     /// The volume that a lost claim names may exist, but it belongs to another claim.
     fn volume_of(&self, claim: &PersistentVolumeClaim) -> Result<&Rc<PersistentVolume>, Obstacle> {
         let name = &claim.spec.volume_name;
-        let volume =
-            self.volumes.get(name).filter(|_| claim.status.phase != Some(ClaimPhase::Lost));
-        volume.ok_or_else(|| Obstacle::MissingVolume {
-            claim: claim.name().to_owned(),
-            volume: name.clone(),
-        })
+        let is_lost = claim.status.phase == Some(ClaimPhase::Lost);
+        match self.volumes.get(name) {
+            Some(volume) if !is_lost => Ok(volume),
+            _ => Err(Obstacle::MissingVolume {
+                claim: claim.name().to_owned(),
+                volume: name.clone(),
+            }),
+        }
     }
 
     /// Returns `None` if binding the claim is up to the controller.
@@ -209,7 +211,9 @@ impl Volumes {
                     || claim.annotation(SELECTED_NODE) == Some(&node.name)
                     || self.volumes.values().any(|own| is_reserved_for(own, claim))
             };
-            match self.volumes.get(&claim.spec.volume_name).filter(|_| is_bound(claim)) {
+            let bound_volume =
+                if is_bound(claim) { self.volumes.get(&claim.spec.volume_name) } else { None };
+            match bound_volume {
                 Some(volume) if is_reachable(volume, node) => {}
                 None if is_under_way() => progress = Progress::Waiting,
                 _ => return Progress::Failed,
@@ -239,7 +243,7 @@ impl Needs {
                 let space = classes.entry(need.class.name()).or_default();
                 space.requested += requested;
                 space.offered += bytes(volume.spec.capacity.get("storage"));
-            } else if let Some(pool) = pool.filter(|_| provisions_all) {
+            } else if provisions_all && let Some(pool) = pool {
                 // The new volumes of a class share one pool.
                 let space = classes.entry(need.class.name()).or_default();
                 space.requested += requested;
