@@ -61,7 +61,9 @@ impl Engine {
 
     /// Pulls an image with the application's login, or else the user's. Returns whether that has worked.
     pub(super) async fn pull(&self, image: &str, platform: Option<&str>) -> Result<bool> {
-        if let Some(name) = self.application.as_ref().filter(|_| self.is_there()) {
+        if let Some(name) = &self.application
+            && self.is_there()
+        {
             match logins::pull(&self.client, name, image, platform.unwrap_or_default()).await {
                 Ok(logins::Pull::Done) => return Ok(true),
                 Ok(logins::Pull::NoLogin) => {}

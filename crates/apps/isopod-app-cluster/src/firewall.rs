@@ -73,6 +73,7 @@ pub(crate) async fn warning(address: &Address) -> Option<String> {
     }
 }
 
+/// Reports whether this machine has one of a node's addresses: a socket binds only to a local one.
 fn is_this_machine(node: &Node) -> bool {
     let mut addresses = node.status.addresses.iter().filter_map(|it| it.address.parse().ok());
     addresses.any(|address: IpAddr| UdpSocket::bind((address, 0)).is_ok())

@@ -18,7 +18,7 @@ use isopod_kube_types::storage::StorageClass;
 
 pub use self::driver::run_migrations;
 pub(super) use self::record::Migration;
-pub(super) use self::request::claim_directories;
+pub(super) use self::request::{Directories, claim_directories};
 use super::warn;
 use crate::lifecycle::view;
 

@@ -16,7 +16,7 @@ use isopod_client::api::apps::DataPaths;
 use isopod_compose::{Node, Project};
 use isopod_compose_executor::data::{self, Checkout};
 use isopod_kube_client::{Client, Key, Object, Patch, Query, Resource};
-use isopod_kube_compose::{Application, DataLocation, Target};
+use isopod_kube_compose::{Application, DataLocation, Target, claim_of_path};
 use isopod_kube_operations::status::Members;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{self, HostPathType, NodeSelectorOperator, Volume};
@@ -42,22 +42,7 @@ pub(crate) async fn place(
 ) -> Result<DataPaths> {
     let nodes = placement::list_if_allowed(client, &Query::default()).await?;
     let controllers = deployed.typed_controllers();
-    let is_local = target.local_node.is_some();
-    let mut mounts = project.services.values().flat_map(|service| service.items("volumes"));
-    let has_binds = mounts.any(|it| it.get("type").and_then(Node::as_str) == Some("bind"));
-    // A project that is down does not show what it has there.
-    let is_known = !controllers.is_empty() || !has_binds;
-    if let Some(name) = target.data_node.as_ref().filter(|it| has_binds && has_left(it, &nodes)) {
-        ensure_no_member(client, name).await?;
-    }
-    let obsolete = target
-        .data_node
-        .take_if(|name| is_known && is_obsolete(name, &nodes, &controllers, is_local));
-    if let Some(name) = obsolete.filter(|_| has_binds) {
-        warn(format!(
-            "{name} is drained or gone, so the project's bind mounts are no longer its paths"
-        ));
-    }
+    release_first_machine(client, project, &nodes, &controllers, target).await?;
 
     if !data::has_relative_data(project) {
         return Ok(DataPaths::new());
@@ -74,21 +59,63 @@ pub(crate) async fn place(
     let paths = data::place_data(project, &recorded, checkout)?;
 
     known.retain(|relative, location| paths.get(relative) == Some(&location.path));
-    // Files at the same path here may be the copy that a drain has left behind, so only the user
-    // can say that they are the data.
-    let binds = data::binds(project);
-    let mut used =
-        known.values().filter(|it| binds.iter().any(|bind| bind.source.starts_with(&it.path)));
-    if let Some(DataLocation { path, node, .. }) = used.find(|it| has_left(&it.node, &nodes)) {
-        ensure_no_member(client, node).await?;
-        bail!(
-            "{} was on {node}, which has left the cluster: `isopod cluster replace {node}` restores \
-             it from a backup, or with --adopt takes the files that a server has at that path",
-            path.display()
-        );
-    }
+    ensure_no_lost_location(client, project, &nodes, &known).await?;
     target.data_locations = known.into_values().collect();
     Ok(paths)
+}
+
+/// Clears [`Target::data_node`], the machine from whose engine the project came, if that is obsolete.
+async fn release_first_machine(
+    client: &Client,
+    project: &Project,
+    nodes: &[core::Node],
+    controllers: &[Controller],
+    target: &mut Target,
+) -> Result<()> {
+    let Some(name) = target.data_node.clone() else { return Ok(()) };
+    let mut mounts = project.services.values().flat_map(|service| service.items("volumes"));
+    let has_binds = mounts.any(|it| it.get("type").and_then(Node::as_str) == Some("bind"));
+    if has_binds && has_left(&name, nodes) {
+        ensure_no_member(client, &name).await?;
+    }
+
+    // A project that is down has no controllers that would show which paths it uses there.
+    let is_use_known = !controllers.is_empty() || !has_binds;
+    let is_local = target.local_node.is_some();
+    if is_use_known && is_obsolete(&name, nodes, controllers, is_local) {
+        target.data_node = None;
+        if has_binds {
+            warn(format!(
+                "{name} is drained or gone, so the project's bind mounts are no longer its paths"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the project mounts data whose node has left the cluster.
+///
+/// Files at the same path here may be the copy that a drain has left behind, so only the user can
+/// say that they are the data.
+async fn ensure_no_lost_location(
+    client: &Client,
+    project: &Project,
+    nodes: &[core::Node],
+    known: &Locations,
+) -> Result<()> {
+    let binds = data::binds(project);
+    for DataLocation { path, node, .. } in known.values() {
+        let is_mounted = binds.iter().any(|bind| bind.source.starts_with(path));
+        if is_mounted && has_left(node, nodes) {
+            ensure_no_member(client, node).await?;
+            bail!(
+                "{} was on {node}, which has left the cluster: `isopod cluster replace {node}` restores \
+                 it from a backup, or with --adopt takes the files that a server has at that path",
+                path.display()
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Returns the paths within a project that have a location: all those on a node, and those of
@@ -103,7 +130,7 @@ pub(crate) async fn paths(
     if data_node(client, project, query).await?.is_none() {
         let claims = client.list(&Resource::PERSISTENT_VOLUME_CLAIMS, query).await?;
         let has_claim = |path: &&PathBuf| {
-            let name = object_name(&format!("./{}", path.display()));
+            let name = claim_of_path(path);
             claims.iter().any(|claim| claim.name() == name)
         };
         paths.extend(candidates.iter().filter(has_claim).cloned());
@@ -132,8 +159,8 @@ fn has_left(hostname: &str, nodes: &[core::Node]) -> bool {
     !nodes.is_empty() && nodes.iter().all(|node| node.label(HOSTNAME_LABEL) != Some(hostname))
 }
 
-/// Reports whether the machine from whose engine a project came has nothing of it any more: it is
-/// drained and no service needs it, or it has left and the paths that they had are restored here.
+/// Reports whether a project no longer needs the machine from whose engine it came. Either that is
+/// drained and no service mounts its paths, or it has left and those paths are restored here.
 fn is_obsolete(
     hostname: &str,
     nodes: &[core::Node],

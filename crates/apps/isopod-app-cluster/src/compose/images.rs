@@ -10,7 +10,7 @@
 pub(crate) mod digests;
 pub(crate) mod logins;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -55,27 +55,29 @@ pub(super) async fn prepare(
             .try_for_each(|service| require_on_a_node(&project.image_of(service), nodes))?;
     } else if !built.is_empty() {
         let ids = build(engine, request, project, &built)?;
-        let mut reported = std::collections::HashSet::new();
+        let mut reported = HashSet::new();
         for service in built {
             let image = project.image_of(service);
             let id = ids.get(&image).unwrap_or(&image);
             let equivalent = find_equivalent(engine, connection, &query, service, id).await?;
-            let pinned = match equivalent.filter(|_| registry.is_none()) {
-                Some((running, config)) => {
-                    if reported.insert(image.clone()) {
-                        writeln!(
-                            stderr(),
-                            "Image {image}  Kept: the one that runs has the same inputs"
-                        )?;
-                    }
-                    target.image_configs.insert(service.name.clone(), config);
-                    running
+            if registry.is_none()
+                && let Some((running, config)) = equivalent
+            {
+                if reported.insert(image.clone()) {
+                    writeln!(
+                        stderr(),
+                        "Image {image}  Kept: the one that runs has the same inputs"
+                    )?;
                 }
-                None => pin(engine, &image, id, registry).await?,
-            };
-            target.images.insert(service.name.clone(), pinned);
+                target.image_configs.insert(service.name.clone(), config);
+                target.images.insert(service.name.clone(), running);
+            } else {
+                let pinned = pin(engine, &image, id, registry).await?;
+                target.images.insert(service.name.clone(), pinned);
+            }
         }
     }
+
     let unpinned = digests::pin(engine, connection, &query, project, target).await?;
     read_configs(engine, project, target).await;
     warn_of_unknown(project, target);

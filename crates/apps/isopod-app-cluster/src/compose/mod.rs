@@ -122,9 +122,9 @@ pub(super) async fn load(address: &Address, flags: &Parsed, is_existing: bool) -
     lookup.skip.env_files = is_existing;
     let files = ProjectFiles::read(&lookup, None);
     let engine = Engine::of(address)?;
-    let stored = match files.name().filter(|_| engine.is_there()) {
-        Some(name) => stored_variables(&engine.client, name).await?,
-        None => StoredVariables::new(),
+    let stored = match files.name() {
+        Some(name) if engine.is_there() => stored_variables(&engine.client, name).await?,
+        _ => StoredVariables::new(),
     };
     match files.load(stored) {
         Err(Error::NoComposeFile { name: name @ Some(_), .. }) if is_existing => {

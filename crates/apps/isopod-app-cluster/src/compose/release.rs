@@ -240,9 +240,10 @@ fn requester(command: &str) -> Requester {
 async fn stand_in(change: &VariableChange<'_>, history: &History) -> Result<Option<StandIn>> {
     let VariableChange { update, connection, engine } = change;
     let source = update.stand_in.as_ref().and_then(|stand_in| stand_in.source.clone());
-    let Some(source) = source.filter(|_| history.application.current.is_some()) else {
+    let Some(source) = source else { return Ok(None) };
+    if history.application.current.is_none() {
         return Ok(None);
-    };
+    }
 
     let store = variables::Store::new(&connection.client, &source.name, &history.query.namespace);
     let variables = store.read().await?.effective();

@@ -25,26 +25,74 @@ use crate::server::{self, Connection, Policy};
 /// A dry run works without a cluster, so it does not wait long for one.
 const DRY_RUN_PATIENCE: Duration = Duration::from_secs(5);
 
+/// A converted project, with the facts that its conversion has used.
+struct Draft {
+    project: Project,
+    source: Source,
+    query: Query,
+    target: Target,
+    application: Application,
+    /// The project's objects before this release.
+    deployed: volumes::Deployed,
+    directories: copies::Directories,
+    engine: Engine,
+    /// Whether the node's engine has just stored registry logins, which the cluster still lacks.
+    has_new_logins: bool,
+}
+
 /// Deploys a compose project, and returns when its release has ended.
 pub async fn deploy(request: &UpRequest) -> Result<()> {
-    let UpRequest { address, scale, .. } = request;
     if request.is_dry_run {
         // A dry run prints its objects, so it gets no stored variables.
         let loaded = ProjectFiles::read(&request.lookup, None).load(StoredVariables::new())?;
         let Loaded { mut project, named, .. } = announce(loaded);
-        inputs::narrow(&mut project, &named, scale)?;
+        inputs::narrow(&mut project, &named, &request.scale)?;
         return dry_run(request, project).await;
     }
 
-    let (connection, Loaded { mut project, named, mut source }) = connect_and_load(request).await?;
-    inputs::narrow(&mut project, &named, scale)?;
+    let (connection, loaded) = connect_and_load(request).await?;
+    let client = &connection.client;
+    let mut draft = Box::pin(build_and_convert(request, &connection, loaded)).await?;
+
+    // These checks come before the first change to the project's data and claims.
+    let Draft { project, target, application, deployed, directories, .. } = &mut draft;
+    lock::ensure_not_moving(client, &project.name).await?;
+    let migration =
+        copies::Migration::plan(client, project, deployed, target, application, directories)
+            .await?;
+    deployed.claims.extend(migration.iter().flat_map(copies::Migration::new_claims));
+    deployed.check_no_data_is_left_behind(application)?;
+    data::check(project, deployed, application)?;
+    placement::check_singletons(client, application).await?;
+    let takes_over = leftovers::check(request, &connection, project, application, deployed).await?;
+
+    if let Some(migration) = migration {
+        Box::pin(migration.submit(client)).await?;
+    }
+    Box::pin(prepare_namespace(request, &connection, &mut draft)).await?;
+
+    let Draft { project, source, query, target, application, .. } = draft;
+    if takes_over {
+        leftovers::record_place(&request.address, &project.name, &query).await;
+    }
+    let change = describe_change(request, &connection, application, &project, source, target)?;
+    submit(request, &connection, &project.name, &query, &change).await
+}
+
+/// Locates a project's data, builds and pins its images, and converts it to Kubernetes objects.
+async fn build_and_convert(
+    request: &UpRequest,
+    connection: &Connection,
+    Loaded { mut project, named, mut source }: Loaded,
+) -> Result<Draft> {
+    inputs::narrow(&mut project, &named, &request.scale)?;
     let client = &connection.client;
     let query = request.address.query(&project.name);
     let mut target = request.new_volumes.target(&query);
     target.local_node = connection.local_node();
     target.data_node = data_node(client, &project.name, &query).await?;
 
-    let mut deployed = volumes::Deployed::read(client, &query).await?;
+    let deployed = volumes::Deployed::read(client, &query).await?;
     if request.must_exist && deployed.controllers.is_empty() {
         return Err(isopod_app_service::Error::NotDeployed(project.name).into());
     }
@@ -54,46 +102,52 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     release::check_domains(client, &project.name, &convert(&project, &target)?).await?;
 
     certificates::read_stored(client, &project, &query, &mut target).await?;
-    let engine = Engine::of(address)?.for_application(&project.name);
+    let engine = Engine::of(&request.address)?.for_application(&project.name);
     let is_node = connection.node.is_some() && engine.is_there();
     let has_new_logins = is_node && !logins::remember(&engine.client, &project).await?.is_empty();
-    images::prepare(request, &engine, &project, &connection, &mut target).await?;
-    let mut application = convert(&project, &target)?;
+    images::prepare(request, &engine, &project, connection, &mut target).await?;
+    let application = convert(&project, &target)?;
     application.warnings.iter().for_each(warn);
 
-    lock::ensure_not_moving(client, &project.name).await?;
-    let migration =
-        copies::Migration::plan(client, &project, &deployed, &target, &application, &directories)
-            .await?;
-    deployed.claims.extend(migration.iter().flat_map(copies::Migration::new_claims));
-    deployed.check_no_data_is_left_behind(&application)?;
-    data::check(&project, &deployed, &application)?;
-    placement::check_singletons(client, &application).await?;
-    let takes_over =
-        leftovers::check(request, &connection, &project, &application, &deployed).await?;
-    if let Some(migration) = migration {
-        Box::pin(migration.submit(client)).await?;
-    }
+    Ok(Draft {
+        project,
+        source,
+        query,
+        target,
+        application,
+        deployed,
+        directories,
+        engine,
+        has_new_logins,
+    })
+}
 
-    placement::keep_together(client, &mut application, &query, connection.node.as_deref()).await?;
+/// Stores what outlives a release: the namespace, claims, logins, data locations and variables.
+async fn prepare_namespace(
+    request: &UpRequest,
+    connection: &Connection,
+    draft: &mut Draft,
+) -> Result<()> {
+    let client = &connection.client;
+    let node = connection.node.as_deref();
+    placement::keep_together(client, &mut draft.application, &draft.query, node).await?;
+
+    let Draft { project, source, query, target, application, deployed, engine, .. } = &*draft;
     let namespace = namespace_object(&query.namespace, &project.name);
-    rollout::prepare(client, &namespace, &application, &query).await?;
-    let logins = Logins::needed(&engine, &connection, &project.name, &application).await;
+    rollout::prepare(client, &namespace, application, query).await?;
+    let logins = Logins::needed(engine, connection, &project.name, application).await;
     logins.store(client, &project.name, &query.namespace).await?;
-    data::record_node(client, &query, &project.name, &target).await?;
-    deployed.record_names(client, &application).await?;
-    data::record(client, &query, &project, &source.data, &application).await?;
-    if deployed.controllers.is_empty() || has_new_logins {
+
+    data::record_node(client, query, &project.name, target).await?;
+    deployed.record_names(client, application).await?;
+    data::record(client, query, project, &source.data, application).await?;
+
+    if deployed.controllers.is_empty() || draft.has_new_logins {
         // The variables of a new project have only now got a namespace to be stored in.
         let store = variables::Store::new(client, &project.name, &query.namespace);
-        store.synchronize(variables::Peer::find(&request.address, &connection)?.as_ref()).await?;
+        store.synchronize(variables::Peer::find(&request.address, connection)?.as_ref()).await?;
     }
-    if takes_over {
-        leftovers::record_place(address, &project.name, &query).await;
-    }
-
-    let change = describe_change(request, &connection, application, &project, source, target)?;
-    submit(request, &connection, &project.name, &query, &change).await
+    Ok(())
 }
 
 /// Returns the release of a converted project, with the inputs of its conversion.
@@ -178,13 +232,9 @@ async fn connect_and_load(request: &UpRequest) -> Result<(Connection, Loaded)> {
 
 /// Refuses a file that cannot run, before a server is started for it.
 fn check_before_start(request: &UpRequest, files: &ProjectFiles, query: &Query) -> Result<()> {
-    // A fault that a stored variable may cure has to wait until those are known.
-    let is_curable = |error: &(dyn std::error::Error + 'static)| {
-        isopod_base::chain(error).to_string().contains("variable")
-    };
     let found = match files.without_variables() {
         Ok(found) => found,
-        Err(error) if is_curable(error) => return Ok(()),
+        Err(error) if may_need_variable(error) => return Ok(()),
         Err(error) => anyhow::bail!("{}", isopod_base::chain(error)),
     };
 
@@ -195,12 +245,22 @@ fn check_before_start(request: &UpRequest, files: &ProjectFiles, query: &Query) 
         if !request.address.is_local() {
             return Ok(());
         }
+        // This machine is about to become the node. Its name is not known yet, and does not matter,
+        // since the converted objects are thrown away.
         target.local_node = Some(String::new());
     }
     match convert(&project, &target) {
-        Err(error) if !is_curable(&error) => Err(error.into()),
+        Err(error) if !may_need_variable(&error) => Err(error.into()),
         _ => Ok(()),
     }
+}
+
+/// Reports whether a stored variable might cure a fault. Those are known only once the server runs.
+///
+/// The loader and the conversion give this cause only as text. A wrong "yes" merely starts the
+/// server, after which the project is loaded again and the same fault is reported.
+fn may_need_variable(error: &(dyn std::error::Error + 'static)) -> bool {
+    isopod_base::chain(error).to_string().contains("variable")
 }
 
 /// Prints the manifests. They are those for a remote cluster unless this machine is a node.

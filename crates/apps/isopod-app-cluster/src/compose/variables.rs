@@ -87,7 +87,10 @@ impl Document {
         }
 
         // A developer's own engine has logins that nobody has meant for this cluster.
-        for (repository, new) in theirs.logins.iter().filter(|_| replaces) {
+        if !replaces {
+            return;
+        }
+        for (repository, new) in &theirs.logins {
             let old = self.variables.logins.get(repository);
             if !self.superseded.contains(&new.revision)
                 && old.is_none_or(|old| time(new) > time(old))

@@ -80,7 +80,8 @@ impl Server<'_> {
                 // Volumes with one copy may be lost with their node, so the old ones must stay.
                 let is_switching =
                     matches!(seen.progress.phase, Phase::Starting | Phase::Committing);
-                if !self.stays_unchanged(&seen).await? || is_switching && !seen.adds_copy() {
+                let needs_its_server = is_switching && !seen.adds_copy();
+                if !self.stays_unchanged(&seen).await? || needs_its_server {
                     continue;
                 }
             }
@@ -144,8 +145,9 @@ impl Sides for Driver<'_> {
             || matches!(error.downcast_ref(), Some(isopod_kube_replicas::Error::Api(_)));
         let since = self.failing_since.get_or_insert_with(Instant::now);
         // The switch deletes the old claims, so it has no way back.
-        self.migration.progress.phase == Phase::Starting
-            || is_of_api && since.elapsed() < API_PATIENCE
+        let is_switching = self.migration.progress.phase == Phase::Starting;
+        let is_brief_outage = is_of_api && since.elapsed() < API_PATIENCE;
+        is_switching || is_brief_outage
     }
 
     async fn save(&mut self) -> Result<()> {
@@ -176,10 +178,10 @@ impl Driver<'_> {
             let name = controller.workload();
             let service = services.get(name);
             let is_job = controller.kind() == ControllerKind::Job;
+            let is_orphan = service.is_none() && !is_job;
+            let mounts_directory = mounts::has_directory(&self.migration, controller.pod());
             ensure!(
-                service.is_some()
-                    || is_job
-                    || !mounts::has_directory(&self.migration, controller.pod()),
+                !(is_orphan && mounts_directory),
                 "{name} belongs to no release; run `isopod down --cluster {name}` first"
             );
 
@@ -219,7 +221,8 @@ impl Driver<'_> {
         ensure!(transfer.is_none(), "a node is being drained or replaced");
         let mut volumes = self.migration.volumes.clone();
         for volume in &mut volumes {
-            // After a failover during the copy, this node's files count for nothing.
+            // `source` and `directory` fail if a volume has left this node, as in a failover during
+            // the copy. This node's files are then stale.
             self.source(volume).await?;
             let staging = objects::get(client, &self.migration.staging_key(volume)).await?;
             self.directory(&staging).await?;

@@ -58,7 +58,7 @@ pub(crate) fn claim_directories(
         }
 
         let recorded = target.data_locations.iter().find(|it| it.path.starts_with(path));
-        let local = target.local_node.as_ref().filter(|_| has_data(path));
+        let local = if has_data(path) { target.local_node.as_ref() } else { None };
         if let Some(node) = recorded.map(|it| &it.node).or(first_machine.as_ref()).or(local) {
             directories.insert(path.clone(), node.clone());
             target.data_locations.retain(|it| !it.path.starts_with(path));
@@ -85,13 +85,8 @@ impl Migration {
         }
 
         let controllers = deployed.typed_controllers();
-        let is_used = |name: &str| {
-            application.claims.contains_key(name)
-                || controllers.iter().any(|it| it.claims().any(|claim| claim == name))
-        };
-        let is_external = |name: &str| application.external.iter().any(|(_, it)| it == name);
         let changes = |old: &PersistentVolumeClaim| match wants_two {
-            true => !is_replicated(old) && is_used(old.name()) && !is_external(old.name()),
+            true => needs_second_copy(old, application, &controllers),
             false => old.annotation(COPIES).is_some(),
         };
 
@@ -118,13 +113,7 @@ impl Migration {
         for old in old_claims.iter().filter(|it| changes(it) || wants_two && is_replicated(it)) {
             holders.extend(claims::locate(client, old).await?.map(|place| place.node));
         }
-        if wants_two {
-            check_cluster(client).await?;
-        }
-        let node = choose_server(client, &holders).await?;
-        if let Some(lacking) = lack(&node).filter(|_| wants_two) {
-            bail!("{} has the data, and lacks {lacking} to keep one of two copies", node.name());
-        }
+        let node = choose_driver(client, &holders, wants_two).await?;
 
         Ok(Some(Self {
             id: isopod_base::id::full()[..12].to_owned(),
@@ -201,7 +190,9 @@ impl Migration {
             }
 
             let progress = now.progress;
-            if let Some(line) = describe(progress.phase).filter(|_| progress.phase != shown.phase) {
+            if progress.phase != shown.phase
+                && let Some(line) = describe(progress.phase)
+            {
                 writeln!(stdout(), "{line}")?;
             }
             if let Some(obstacle) = &progress.obstacle
@@ -213,6 +204,36 @@ impl Migration {
         }
         Ok(shown)
     }
+}
+
+/// Reports whether a claim has one copy, is in use, and is the project's own.
+fn needs_second_copy(
+    old: &PersistentVolumeClaim,
+    application: &Application,
+    controllers: &[Controller],
+) -> bool {
+    let name = old.name();
+    let is_used = application.claims.contains_key(name)
+        || controllers.iter().any(|it| it.claims().any(|claim| claim == name));
+    let is_external = application.external.iter().any(|(_, it)| it == name);
+    !is_replicated(old) && is_used && !is_external
+}
+
+/// Returns the server that is to drive the migration. Fails if two copies are wanted, and that server
+/// or the cluster cannot keep them.
+async fn choose_driver(
+    client: &Client,
+    holders: &BTreeSet<String>,
+    wants_two: bool,
+) -> Result<Node> {
+    if wants_two {
+        check_cluster(client).await?;
+    }
+    let node = choose_server(client, holders).await?;
+    if wants_two && let Some(lacking) = lack(&node) {
+        bail!("{} has the data, and lacks {lacking} to keep one of two copies", node.name());
+    }
+    Ok(node)
 }
 
 /// Fails if a service mounts a directory for which this `up` makes no claim.

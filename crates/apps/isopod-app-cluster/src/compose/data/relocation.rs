@@ -54,10 +54,14 @@ pub(crate) async fn movable(
         let (paths, users) = resident.describe(client, hostname).await?;
 
         let mut outermost = resident.locations.iter().filter(|it| resident.is_outermost(&it.path));
-        let odd = outermost.find(|it| !it.is_created || !destination::may_hold_data(&it.path));
-        let odd =
-            odd.map(|it| format!("{} is no directory that `up` has created", it.path.display()));
-        match odd.or_else(|| users.iter().find_map(|it| other_tie(it, &paths))) {
+        let foreign = outermost.find(|it| !it.is_created || !destination::may_hold_data(&it.path));
+        let obstacle = match foreign {
+            Some(it) => {
+                Some(format!("{} is no directory that `up` has created", it.path.display()))
+            }
+            None => users.iter().find_map(|it| other_tie(it, &paths)),
+        };
+        match obstacle {
             None => found.push(paths),
             Some(reason) => rows.push(format!("LEAVE\tpaths of {}\t{reason}", paths.project)),
         }
@@ -273,9 +277,11 @@ async fn tie_controllers(
 /// Ties a controller to another node, if it mounts one of the directories.
 fn tie(controller: &mut Value, paths: &ProjectPaths, hostname: &str) {
     let typed: Controller = view(controller);
+    if !mounts(&typed, paths) {
+        return;
+    }
     let prefix = if typed.kind() == ControllerKind::CronJob { "/spec/jobTemplate" } else { "" };
-    let field = controller.pointer_mut(&format!("{prefix}{SELECTOR}"));
-    let Some(field) = field.filter(|_| mounts(&typed, paths)) else { return };
+    let Some(field) = controller.pointer_mut(&format!("{prefix}{SELECTOR}")) else { return };
 
     let mut selector: NodeSelector = view(field);
     let rules = selector.node_selector_terms.iter_mut().flat_map(|it| &mut it.match_expressions);

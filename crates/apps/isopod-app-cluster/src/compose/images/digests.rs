@@ -52,11 +52,12 @@ pub(super) async fn pin(
             present.get(&name).map(|it| view(it.controller())).unwrap_or_default();
 
         let is_always = service.text("pull_policy") == Some("always");
+        // The digest that the service has now, if that is for the same tag.
         let running = old.image().strip_prefix(&with_digest(&image, ""));
 
         let pinned = if connection.node.is_none() {
             // This machine's engine says nothing about the nodes, so the digest stays.
-            running.filter(|_| !is_always).map(|digest| with_digest(&image, digest))
+            if is_always { None } else { running.map(|digest| with_digest(&image, digest)) }
         } else if image.contains('@') {
             obtain(engine, service, &image).await?;
             None

@@ -24,9 +24,10 @@ pub(super) enum Progress {
     Later,
 }
 
-/// The server's files as its last exchange has left them.
+/// A snapshot with its generation. On disk it holds the server's files as its last exchange has left
+/// them, which is the base of the next three-way merge.
 #[derive(Default, Serialize, Deserialize)]
-struct Base {
+struct Checkpoint {
     /// That of the shared copy, or 0 before the first exchange.
     generation: u64,
     snapshot: Snapshot,
@@ -38,7 +39,7 @@ struct Local {
     path: PathBuf,
     _lock: File,
     sources: Sources,
-    base: Base,
+    base: Checkpoint,
     now: Snapshot,
     /// The accounts that take part.
     accounts: Vec<Account>,
@@ -50,7 +51,9 @@ pub(super) async fn run(client: &Client, name: &str) -> Result<Progress> {
     ensure!(!name.is_empty() && normalize_name(name) == name, "invalid project name {name:?}");
     let path = default_data_directory().join("pushes").join(format!("{name}.json"));
     let is_deployed = has_record(client, name).await?;
-    if !is_deployed && !path.try_exists()? && !Shared::read(client, name).await?.is_stored() {
+    let is_known =
+        is_deployed || path.try_exists()? || Shared::read(client, name).await?.is_stored();
+    if !is_known {
         return Ok(Progress::Later);
     }
 
@@ -74,8 +77,10 @@ pub(super) async fn run(client: &Client, name: &str) -> Result<Progress> {
     }
 
     // The keys come first, so that no fault of the files delays a revocation.
-    let wanted =
-        Base { generation: shared.content.generation, snapshot: shared.content.snapshot.clone() };
+    let wanted = Checkpoint {
+        generation: shared.content.generation,
+        snapshot: shared.content.snapshot.clone(),
+    };
     let mut local = blocking(move || local.write_accounts(wanted)).await?;
     let faults = std::mem::take(&mut local.faults);
     let progress = fetch(client, local, shared).await?;
@@ -101,18 +106,13 @@ async fn publish(client: &Client, local: &Local, shared: &mut Shared) -> Result<
     }
 
     // The store keeps its objects in memory, so previews have their files only where they were pushed.
-    let version = |snapshot: &Snapshot| snapshot.pushes.last.as_ref().map(|it| it.version.clone());
-    let new = version(&shared.content.snapshot).filter(|it| Some(it) != version(&before).as_ref());
-    if let Some(version) = new.filter(|_| !local.name.contains(PREVIEW_INFIX)) {
-        let (sources, name) = (local.sources.clone(), local.name.clone());
-        let archive = blocking(move || sources.pack(&name, &version)).await?;
-        if archive.is_none() {
-            warn(format!(
-                "the files of {0} are over 16 MiB, so `up -p {0}` needs a push on other servers",
-                local.name
-            ));
-        }
-        shared.upload(client, &archive.unwrap_or_default()).await?;
+    let is_preview = local.name.contains(PREVIEW_INFIX);
+    if !is_preview
+        && let Some(version) = last_version(&shared.content.snapshot)
+        && Some(version) != last_version(&before)
+    {
+        let version = version.to_owned();
+        upload_files(client, local, shared, version).await?;
     }
     if !shared.is_stored() {
         // A preview that is made again must be ahead of its namesake on a server that was away.
@@ -122,12 +122,37 @@ async fn publish(client: &Client, local: &Local, shared: &mut Shared) -> Result<
     shared.save(client).await
 }
 
+fn last_version(snapshot: &Snapshot) -> Option<&str> {
+    snapshot.pushes.last.as_ref().map(|deployment| deployment.version.as_str())
+}
+
+/// Replaces the shared files by those of a version.
+async fn upload_files(
+    client: &Client,
+    local: &Local,
+    shared: &mut Shared,
+    version: String,
+) -> Result<()> {
+    let (sources, name) = (local.sources.clone(), local.name.clone());
+    if let Some(archive) = blocking(move || sources.pack(&name, &version)).await? {
+        return shared.upload(client, &archive).await;
+    }
+
+    warn(format!(
+        "the files of {0} are over 16 MiB, so `up -p {0}` needs a push on other servers",
+        local.name
+    ));
+    // An empty upload removes the files of the version before, which must not pass for this one's.
+    shared.upload(client, &[]).await
+}
+
 /// Gives this server the deployments that were pushed to others.
 async fn fetch(client: &Client, local: Local, shared: Shared) -> Result<Progress> {
     let pushes = &shared.content.snapshot.pushes;
-    let Some(last) = pushes.last.as_ref().filter(|_| *pushes != local.now.pushes) else {
+    if *pushes == local.now.pushes {
         return Ok(Progress::Done);
-    };
+    }
+    let Some(last) = &pushes.last else { return Ok(Progress::Done) };
     let Some(source) = local.open_unchanged_source()? else { return Ok(Progress::Later) };
 
     let has_files = source.version(&last.version).exists();
@@ -174,7 +199,7 @@ impl Local {
         Ok(self)
     }
 
-    fn write_accounts(mut self, mut shared: Base) -> Result<Self> {
+    fn write_accounts(mut self, mut shared: Checkpoint) -> Result<Self> {
         for account in &self.accounts {
             let Some(mut access) = self.now.accounts.remove(&account.name) else { continue };
             let wanted = shared.snapshot.accounts.remove(&account.name).unwrap_or_default();

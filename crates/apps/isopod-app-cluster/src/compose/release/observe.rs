@@ -195,34 +195,35 @@ pub(super) async fn probe(
     // Every node runs the proxy.
     let address = Pod::from_json(&pod)?.status.host_ip;
 
-    let ask = |Target { host, path, is_tls }| {
+    let ask_page = |page: Target| {
         // A redirect there may lead to another service, whose faults are not this one's.
-        let is_shared = others.iter().any(|it| urls(it).any(|(other, _)| other == host));
-        let address = &address;
-        async move {
-            let url = format!("{}://{host}{path}", if is_tls { "https" } else { "http" });
-            let problem = match visit::probe(address, &host, &path, is_tls, !is_shared).await {
-                // The program need not know the name that stands for a wildcard.
-                Ok(Err(Fault::RefusedHost)) if host.starts_with("probe.") => return Probe::Answers,
-                Ok(Err(fault)) => fault.to_string(),
-                Ok(Ok(status)) if !is_site_failure(status.as_u16()) => return Probe::Answers,
-                Ok(Ok(status)) => format!("it answers {}", status.as_u16()),
-                // No release repairs a missing certificate, or a network that does not lead there.
-                Err(error) => {
-                    return Probe::Unknown(format!(
-                        "{url} was not checked at {address}: {error:#}"
-                    ));
-                }
-            };
-            Probe::Fault(index, format!("does not serve {url}: {problem}"))
-        }
+        let is_shared = others.iter().any(|it| urls(it).any(|(other, _)| other == page.host));
+        ask(&address, page, !is_shared, index)
     };
     let pages = Vec::from_iter(ingresses.into_iter().flat_map(targets));
-    let probes = join_all(pages.into_iter().map(ask)).await;
+    let probes = join_all(pages.into_iter().map(ask_page)).await;
 
     let fault = probes.iter().find(|it| matches!(it, Probe::Fault(..)));
     let worst = fault.or(probes.iter().find(|it| **it != Probe::Answers));
     Ok(worst.cloned().unwrap_or(Probe::Answers))
+}
+
+/// Requests one page from the proxy at `address`. A fault is charged to the instance at `index`.
+async fn ask(address: &str, page: Target, follows_redirects: bool, index: usize) -> Probe {
+    let Target { host, path, is_tls } = page;
+    let url = format!("{}://{host}{path}", if is_tls { "https" } else { "http" });
+    let problem = match visit::probe(address, &host, &path, is_tls, follows_redirects).await {
+        // The program need not know the name that stands for a wildcard.
+        Ok(Err(Fault::RefusedHost)) if host.starts_with("probe.") => return Probe::Answers,
+        Ok(Err(fault)) => fault.to_string(),
+        Ok(Ok(status)) if !is_site_failure(status.as_u16()) => return Probe::Answers,
+        Ok(Ok(status)) => format!("it answers {}", status.as_u16()),
+        // No release repairs a missing certificate, or a network that does not lead there.
+        Err(error) => {
+            return Probe::Unknown(format!("{url} was not checked at {address}: {error:#}"));
+        }
+    };
+    Probe::Fault(index, format!("does not serve {url}: {problem}"))
 }
 
 /// A page to ask.
