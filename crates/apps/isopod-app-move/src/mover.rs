@@ -83,6 +83,7 @@ pub(crate) async fn advance(sides: &mut impl Sides) -> Result<Duration> {
             sides.progress().phase = phase.after_success(kind);
             Duration::ZERO
         }
+        // A partial step changes the record only if it has cleared an obstacle.
         Ok(Step::Partial(pause)) if had_obstacle => pause,
         Ok(Step::Partial(pause)) => return Ok(pause),
         Err(error) => note_failure(sides, phase, &error),
@@ -100,19 +101,16 @@ fn note_failure(sides: &mut impl Sides, phase: Phase, error: &Error) -> Duration
     let cause = format!("{error:#}");
     tracing::warn!(subject = sides.subject(), ?phase, "a step of the move has failed: {cause}");
 
-    let way_back = phase.after_failure(sides.kind()).filter(|_| !sides.tries_again(error));
-    let progress = sides.progress();
-    match way_back {
-        Some(next) => {
-            progress.phase = next;
-            progress.failure = Some(cause);
-            Duration::ZERO
-        }
-        None => {
-            progress.obstacle = Some(cause);
-            RETRY_DELAY
-        }
+    if let Some(way_back) = phase.after_failure(sides.kind())
+        && !sides.tries_again(error)
+    {
+        let progress = sides.progress();
+        progress.phase = way_back;
+        progress.failure = Some(cause);
+        return Duration::ZERO;
     }
+    sides.progress().obstacle = Some(cause);
+    RETRY_DELAY
 }
 
 #[cfg(test)]

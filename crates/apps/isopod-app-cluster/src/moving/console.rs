@@ -56,7 +56,7 @@ pub(super) async fn follow<R>(
     };
     let mut last_answer = Instant::now();
     let mut shown_phase = None;
-    let mut shown_obstacle = None;
+    let mut shown_obstacle: Option<String> = None;
     loop {
         let record = match read().await {
             Err(_) if last_answer.elapsed() < OUTAGE_TIMEOUT => {
@@ -72,10 +72,14 @@ pub(super) async fn follow<R>(
             notes.iter().try_for_each(|note| writeln!(stderr(), "{}", sanitize(note)))?;
             return Ok(record);
         }
-        if let Some(line) = phase.description(kind).filter(|_| shown_phase != Some(*phase)) {
+        if shown_phase != Some(*phase)
+            && let Some(line) = phase.description(kind)
+        {
             writeln!(stderr(), "{line}")?;
         }
-        if let Some(cause) = obstacle.as_ref().filter(|_| *obstacle != shown_obstacle) {
+        if *obstacle != shown_obstacle
+            && let Some(cause) = obstacle
+        {
             warn(format!("the server keeps trying: {}", sanitize(cause)));
         }
         shown_phase = Some(*phase);

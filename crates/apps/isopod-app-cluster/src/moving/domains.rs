@@ -204,7 +204,9 @@ pub(super) async fn await_answers(
 /// Reports whether an HTTP status after the move shows that a domain works as it did before.
 fn is_as_good(new: u16, old: u16) -> bool {
     // A proxy without the route answers 404, and one without its password lets all in.
-    new == old || new < 500 && new != 404 && old != 401
+    let is_served = new < 500 && new != 404;
+    let was_protected = old == 401;
+    new == old || is_served && !was_protected
 }
 
 async fn request(address: &str, host: &str, path: &str) -> Result<u16> {

@@ -25,14 +25,7 @@ pub async fn run(client: &Client, request: &Request, allows_empty: bool) -> Resu
     );
 
     let survey = Survey::read(client).await?;
-    ensure!(
-        survey.members.servers.iter().all(|server| server.name != *name),
-        "{name} is still a server: turn it off, and run `isopod cluster remove {name}`"
-    );
-    ensure!(
-        survey.nodes.iter().all(|node| node.label(HOSTNAME_LABEL) != Some(name)),
-        "{name} is still a node: turn it off, and run `isopod kubectl delete node {name}`"
-    );
+    ensure_removed(&survey, name)?;
     let own = own_node(&survey.nodes)?;
     let hostname = survey.node(own).and_then(|node| node.label(HOSTNAME_LABEL)).unwrap_or(own);
 
@@ -40,7 +33,7 @@ pub async fn run(client: &Client, request: &Request, allows_empty: bool) -> Resu
     let mut adopted = Vec::new();
     for (paths, data) in relocation::stranded(client, name).await? {
         let project = &paths.project;
-        if let Some(empty) = data.iter().find(|path| !allows_empty && !has_data(path)) {
+        if !allows_empty && let Some(empty) = data.iter().find(|path| !has_data(path)) {
             rows.push(format!(
                 "LEAVE\tpaths of {project}\t{own} has nothing in {}",
                 empty.display()
@@ -78,5 +71,18 @@ pub async fn run(client: &Client, request: &Request, allows_empty: bool) -> Resu
             paths.project
         ))?;
     }
+    Ok(())
+}
+
+/// Fails if the cluster still counts the machine as a server or a node.
+fn ensure_removed(survey: &Survey, name: &str) -> Result<()> {
+    ensure!(
+        survey.members.servers.iter().all(|server| server.name != name),
+        "{name} is still a server: turn it off, and run `isopod cluster remove {name}`"
+    );
+    ensure!(
+        survey.nodes.iter().all(|node| node.label(HOSTNAME_LABEL) != Some(name)),
+        "{name} is still a node: turn it off, and run `isopod kubectl delete node {name}`"
+    );
     Ok(())
 }

@@ -34,6 +34,16 @@ struct Plan {
     transfer: Option<Transfer>,
 }
 
+/// The pods of a node, by the step that moves them.
+struct PodGroups {
+    /// Pods with data, which the transfer stops.
+    stateful: Vec<Pod>,
+    /// Pods without data that depend on one with data, such as a web server. They move first.
+    fronts: Vec<Pod>,
+    /// The rest, which move last.
+    others: Vec<Pod>,
+}
+
 /// Drains a node. `to` is the server for its volumes, if the user has named one.
 pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result<()> {
     let name = &request.node;
@@ -61,15 +71,7 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
     inventory.pods.sort_by_key(|pod| std::cmp::Reverse(order.depth(pod)));
     await_runs(client, request, &inventory.runs).await?;
 
-    let (stateful, stateless): (Vec<_>, Vec<_>) =
-        inventory.pods.iter().cloned().partition(|pod| inventory.is_used_by(pod));
-    // A front is a pod without data that depends on one with data, such as a web server.
-    let is_front = |pod: &Pod| {
-        stateful
-            .iter()
-            .any(|it| it.namespace() == pod.namespace() && order.depth(it) < order.depth(pod))
-    };
-    let (fronts, others): (Vec<_>, Vec<_>) = stateless.into_iter().partition(is_front);
+    let PodGroups { stateful, fronts, others } = group_pods(&inventory, &order);
     if let Some(mut transfer) = transfer {
         move_fronts(client, request, &survey, &fronts).await?;
         mark_depths(client, &order, &stateful).await?;
@@ -85,8 +87,11 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
     .await?;
     await_successors(client, request, &survey.pods, &ready(&stateful)).await?;
     // An interrupted command has moved the data already, and its pods may still be starting.
-    let is_own = |it: &&Transfer| it.source == *name && it.progress.failure.is_none();
-    if let Some(done) = last.as_ref().filter(is_own).filter(|_| !inventory.has_data()) {
+    if let Some(done) = &last
+        && done.source == *name
+        && done.progress.failure.is_none()
+        && !inventory.has_data()
+    {
         await_users(client, request, done).await?;
     }
     await_runs(client, request, &Survey::read(client).await?.inventory(name).runs).await?;
@@ -97,6 +102,18 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
 
     ensure_empty(client, request, &fronts).await?;
     say(&format!("{name} is drained. `isopod kubectl uncordon {name}` lets it take pods again."))
+}
+
+fn group_pods(inventory: &Inventory, order: &StopOrder) -> PodGroups {
+    let (stateful, stateless): (Vec<_>, Vec<_>) =
+        inventory.pods.iter().cloned().partition(|pod| inventory.is_used_by(pod));
+    let is_front = |pod: &Pod| {
+        stateful
+            .iter()
+            .any(|it| it.namespace() == pod.namespace() && order.depth(it) < order.depth(pod))
+    };
+    let (fronts, others): (Vec<_>, Vec<_>) = stateless.into_iter().partition(is_front);
+    PodGroups { stateful, fronts, others }
 }
 
 /// Evicts the replicas of the `fronts` that have spread back during a long copy, and fails if the

@@ -24,6 +24,12 @@ use super::{
 /// The question that follows the plan.
 pub const QUESTION: &str = "The writes since those backups are lost. Replace it?";
 
+struct Plan {
+    /// The server that gets the data.
+    target: String,
+    chosen: Vec<ChosenBackup>,
+}
+
 /// The backup that fills a volume.
 struct ChosenBackup {
     /// The claim or the path.
@@ -60,34 +66,13 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
         survey.carry(paths);
     }
     let mut inventory = survey.inventory(name);
-    let member = survey.members.servers.iter().find(|server| server.name == *name);
-    let node = survey.node(name);
-    if node.is_none() && member.is_none() && !inventory.has_data() {
+    let is_in_cluster = survey.node(name).is_some() || is_server(&survey, name);
+    if !is_in_cluster && !inventory.has_data() {
         return run_without_machine(client, request, last, &rows).await;
     }
-    ensure!(
-        !node.is_some_and(is_up) && !member.is_some_and(|server| server.healthy),
-        "{name} is up, or was lost less than a minute ago; `isopod cluster drain {name}` moves \
-         the volumes of a running server, and loses no write"
-    );
+    ensure_down(&survey, name)?;
 
-    // Only this machine is known to have the repository's settings.
-    let wanted = inventory.has_data().then(|| own_node(&survey.nodes)).transpose()?;
-    let target = survey.target(name, &inventory, wanted)?;
-
-    rows.extend(member.map(|_| format!("remove\tserver {name}")));
-    rows.extend(node.map(|_| format!("remove\tnode {name}")));
-    let chosen = choose_backups(choice, &survey, &mut inventory, &target, &mut rows)?;
-    rows.extend(
-        inventory.runs.iter().map(|pod| format!("fail\tpod {}\ta scheduled run", pod.key())),
-    );
-    rows.extend(other_rows(&inventory));
-    let singletons = singletons_on(&survey, name);
-    for key in singletons.iter().map(|pod| pod.key()) {
-        rows.push(format!("TWICE\tpod {key}\tthis singleton may still run, unless {name} is off"));
-    }
-
-    print_plan(&format!("Replace {name}:"), &rows)?;
+    let Plan { target, chosen } = plan(name, choice, &survey, &mut inventory, rows)?;
     let advice = advice_on_secrets(client, &chosen).await;
     advice.iter().try_for_each(|line| say(line))?;
     if request.is_dry_run {
@@ -95,15 +80,7 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
     }
 
     let mut transfer = Transfer::new(Kind::Replace, name, &target, &inventory);
-    let is_whole = chosen.len() == transfer.volumes.len() + transfer.directories().count();
-    ensure!(
-        choice.allows_empty || is_whole,
-        "no backup has the data that is marked EMPTY; --allow-empty accepts that"
-    );
-    ensure!(
-        singletons.is_empty() || request.is_forced,
-        "the pods that are marked TWICE must run only once: turn {name} off, and confirm that with --force"
-    );
+    check_risks(request, choice, &survey, &transfer)?;
     ask(QUESTION, request.is_confirmed)?;
     preflight::check(client, request, &survey, &mut inventory, Some(&target)).await?;
 
@@ -114,12 +91,82 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
     }
     advice.iter().try_for_each(|line| say(line))?;
 
-    // After five minutes a plain manifest's pod is terminating, and its successor waits for the volume.
+    // By default a pod tolerates an unreachable node for five minutes (DefaultTolerationSeconds).
+    // After that it is terminating, and its successor waits for the volume.
     let was_evicted = |pod: &&Pod| {
         pod.spec.node_name == *name && pod.is_terminating() && transfer.is_used_by(pod)
     };
     inventory.pods.extend(survey.pods.iter().filter(was_evicted).cloned());
     await_successors(client, request, &survey.pods, &inventory.pods).await
+}
+
+fn is_server(survey: &Survey, name: &str) -> bool {
+    survey.members.servers.iter().any(|server| server.name == name)
+}
+
+/// Fails if the machine still answers, as a node or as a server.
+fn ensure_down(survey: &Survey, name: &str) -> Result<()> {
+    let is_node_up = survey.node(name).is_some_and(is_up);
+    let is_server_up = survey.members.servers.iter().any(|it| it.name == name && it.healthy);
+    ensure!(
+        !is_node_up && !is_server_up,
+        "{name} is up, or was lost less than a minute ago; `isopod cluster drain {name}` moves \
+         the volumes of a running server, and loses no write"
+    );
+    Ok(())
+}
+
+/// Makes the plan, and prints it after the `rows` of the paths that cannot be restored.
+fn plan(
+    name: &str,
+    choice: BackupChoice<'_>,
+    survey: &Survey,
+    inventory: &mut Inventory,
+    mut rows: Vec<String>,
+) -> Result<Plan> {
+    // Only this machine is known to have the repository's settings.
+    let wanted = if inventory.has_data() { Some(own_node(&survey.nodes)?) } else { None };
+    let target = survey.target(name, inventory, wanted)?;
+
+    if is_server(survey, name) {
+        rows.push(format!("remove\tserver {name}"));
+    }
+    if survey.node(name).is_some() {
+        rows.push(format!("remove\tnode {name}"));
+    }
+    let chosen = choose_backups(choice, survey, inventory, &target, &mut rows)?;
+    rows.extend(
+        inventory.runs.iter().map(|pod| format!("fail\tpod {}\ta scheduled run", pod.key())),
+    );
+    rows.extend(other_rows(inventory));
+    for pod in singletons_on(survey, name) {
+        let key = pod.key();
+        rows.push(format!("TWICE\tpod {key}\tthis singleton may still run, unless {name} is off"));
+    }
+
+    print_plan(&format!("Replace {name}:"), &rows)?;
+    Ok(Plan { target, chosen })
+}
+
+/// Fails if the plan has rows marked EMPTY or TWICE, and no flag accepts them.
+fn check_risks(
+    request: &Request,
+    choice: BackupChoice<'_>,
+    survey: &Survey,
+    transfer: &Transfer,
+) -> Result<()> {
+    let name = &request.node;
+    let has_all_backups = transfer.volumes.iter().all(|volume| volume.backup.is_some())
+        && transfer.directories().all(|directory| directory.backup.is_some());
+    ensure!(
+        choice.allows_empty || has_all_backups,
+        "no backup has the data that is marked EMPTY; --allow-empty accepts that"
+    );
+    ensure!(
+        singletons_on(survey, name).is_empty() || request.is_forced,
+        "the pods that are marked TWICE must run only once: turn {name} off, and confirm that with --force"
+    );
+    Ok(())
 }
 
 /// Handles a name of which the cluster has no node, no server and no data that can be restored.
@@ -140,7 +187,9 @@ async fn run_without_machine(
     }
 
     let done = last.filter(|it| it.kind == Kind::Replace && it.source == *name);
-    let done = done.with_context(|| format!("the cluster has nothing of a machine {name}"))?;
+    let done = done.with_context(|| {
+        format!("the cluster has no node, server or data of a machine named {name}")
+    })?;
     resume(client, request, &done).await
 }
 
@@ -187,7 +236,9 @@ fn choose_backups(
             uses(pod, std::slice::from_ref(volume))
         });
         // A volume with a size has its room already.
-        if let Some(backup) = backup.as_ref().filter(|_| volume.size_bytes.is_none()) {
+        if volume.size_bytes.is_none()
+            && let Some(backup) = &backup
+        {
             volume.backup_bytes = repository.size_bytes(backup, &path);
         }
         volume.backup = backup.map(|it| it.id);

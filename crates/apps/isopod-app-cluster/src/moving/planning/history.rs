@@ -94,9 +94,10 @@ impl Planner<'_> {
 
                 // A service that has not changed since must not restart at a rollback.
                 let now = record.current_release().and_then(|it| it.services.get(name));
-                if now.is_none_or(|now| {
-                    now.image_id != summary.image_id || now.image != summary.image
-                }) {
+                let is_unchanged = now.is_some_and(|now| {
+                    now.image_id == summary.image_id && now.image == summary.image
+                });
+                if !is_unchanged {
                     converted.tags.insert(pinned.clone(), summary.image_id.clone());
                     target.images.insert(name.clone(), pinned);
                 }
@@ -123,10 +124,10 @@ impl Planner<'_> {
     pub(super) async fn store_history(&self, earlier: Vec<EarlierRelease>) -> Result<()> {
         let client = &self.connection.client;
         let mut history = History::read(client, &self.query).await?;
-        let Some(record) = self.record.as_ref().filter(|_| history.application.releases.is_empty())
-        else {
+        let Some(record) = &self.record else { return Ok(()) };
+        if !history.application.releases.is_empty() {
             return Ok(());
-        };
+        }
         history.application.id.clone_from(&record.id);
 
         for EarlierRelease { entry, converted } in earlier {

@@ -86,13 +86,19 @@ impl Planner<'_> {
         let Proposal { rows, tags, missing_images, losses, .. } = proposal;
         let images = self.engine.client.images();
         let wanted = optional(images.inspect(image).await)?.map(|it| it.id);
-        missing_images.extend(wanted.is_none().then(|| image.to_owned()));
+        if wanted.is_none() {
+            missing_images.insert(image.to_owned());
+        }
 
         // The file's name may stand for another image here, which could refuse or upgrade the data.
         let name = self.project.image_of(service);
         let named = optional(images.inspect(&name).await)?.map(|it| it.id);
-        if name != image && !name.contains('@') && (named.is_none() || named != wanted) {
-            if let Some(id) = named.filter(|_| service.at("build").is_none()) {
+        let is_other_tag = name != image && !name.contains('@');
+        let leads_to_it = named.is_some() && named == wanted;
+        if is_other_tag && !leads_to_it {
+            if service.at("build").is_none()
+                && let Some(id) = named
+            {
                 rows.insert(format!("retag\timage {name}\tto the one that runs"));
                 losses.add_image_users(&self.engine.client, &name, &id).await?;
             }
@@ -110,7 +116,7 @@ impl Planner<'_> {
 
         let model = self.send_history_to_engine(left).await?;
 
-        let compose = |verb: &str, more: Vec<String>| {
+        let run_compose = |verb: &str, more: Vec<String>| {
             let mut words =
                 vec!["compose".to_owned(), verb.to_owned(), "--cluster=false".to_owned()];
             words.extend(compose::images::project_words(&compose::lookup(self.flags), project));
@@ -140,13 +146,16 @@ impl Planner<'_> {
                         .await?
                 }
                 None => {
-                    ensure!(compose("create", words)?, "cannot create the containers on the engine")
+                    ensure!(
+                        run_compose("create", words)?,
+                        "cannot create the containers on the engine"
+                    )
                 }
             }
             self.match_containers(&services, plan).await
         };
         let outcome = outcome.await;
-        if outcome.is_err() && !matches!(compose("down", Vec::new()), Ok(true)) {
+        if outcome.is_err() && !matches!(run_compose("down", Vec::new()), Ok(true)) {
             compose::warn("the new containers stay; `isopod down --cluster=false` removes them");
         }
         outcome
