@@ -49,9 +49,11 @@ impl Edit {
         };
 
         let edited = lines.concat();
-        self.is_only_change(text, &edited)
-            .is_ok_and(|it| it)
-            .then_some(Edited { text: edited, difference })
+        match self.is_only_change(text, &edited) {
+            Ok(true) => Some(Edited { text: edited, difference }),
+            // An error means that the edit has broken the YAML, as by a duplicate key.
+            Ok(false) | Err(_) => None,
+        }
     }
 
     fn is_only_change(&self, before: &str, after: &str) -> Result<bool, isopod_yaml::Error> {

@@ -81,29 +81,30 @@ fn run(flags: &Parsed) -> Result<i32> {
     }
     let Advice { edits, mut notes } = file.advise(front.as_ref());
     let (after, refused) = apply(&path, text, edits)?;
-    let mut files = Vec::from_iter((before.as_ref() != Some(&after)).then_some((path, after)));
+    let mut files = Vec::new();
+    if before.as_ref() != Some(&after) {
+        files.push((path, after));
+    }
     if let Some(server) = server {
-        show(
-            &format!(
-                "{}: `up`, `down` and other commands go to this server",
-                servers_path.display()
-            ),
-            &added(&server),
-        )?;
+        let effect = "`up`, `down` and other commands go to this server";
+        show(&format!("{}: {effect}", servers_path.display()), &added(&server))?;
         files.push((servers_path, format!("{server}\n")));
     }
 
     notes.extend(refused.iter().map(describe));
-    let overrides = FILE_NAMES
-        .iter()
-        .map(|name| name.replace(".y", ".override.y"))
-        .filter(|name| directory.join(name).exists());
-    notes.extend(overrides.map(|name| format!("{name} is deployed too, and was not examined")));
+    notes.extend(override_notes(directory));
     if !notes.is_empty() {
         show("Left to you", &notes)?;
     }
     conclude(flags, &files)?;
     Ok(i32::from(!refused.is_empty()))
+}
+
+/// Returns a note for each override file, such as `compose.override.yaml`, in a directory.
+fn override_notes(directory: &Path) -> Vec<String> {
+    let names = FILE_NAMES.iter().map(|name| name.replace(".y", ".override.y"));
+    let present = names.filter(|name| directory.join(name).exists());
+    present.map(|name| format!("{name} is deployed too, and was not examined")).collect()
 }
 
 /// Fails if a new compose file would hide the one that `up` finds in a parent directory.
@@ -126,7 +127,8 @@ fn apply(path: &Path, text: &str, edits: Vec<Edit>) -> Result<(String, Vec<Edit>
     for edit in edits {
         // A service's later edits may need its earlier ones: its ports go only if it has its domain.
         let follows_refusal = refused.iter().any(|it| it.service == edit.service);
-        match edit.apply(&text).filter(|_| !follows_refusal) {
+        let edited = if follows_refusal { None } else { edit.apply(&text) };
+        match edited {
             Some(edited) => {
                 show(
                     &format!("{}, {}: {}", path.display(), edit.service, edit.reason),

@@ -106,8 +106,10 @@ impl Service {
 
     fn database(&self) -> Option<&str> {
         // With its own entrypoint it is a client, such as a job that makes a dump.
-        let name = self.short_image().split([':', '@']).next().filter(|_| !self.has("entrypoint"));
-        name.filter(|name| DATABASES.contains(name))
+        if self.has("entrypoint") {
+            return None;
+        }
+        self.short_image().split([':', '@']).next().filter(|name| DATABASES.contains(name))
     }
 }
 
@@ -132,10 +134,11 @@ impl ServiceAdvice<'_> {
             || service.expose.is_some()
             || service.has("healthcheck");
         let keeps_data = service.database().is_some() && !service.has("command");
-        if !(listens || keeps_data) || service.has("extends") {
-            self.note("if it should keep running, give it `restart: unless-stopped`");
-        } else {
+        let is_server = listens || keeps_data;
+        if is_server && !service.has("extends") {
             self.add("restart", "unless-stopped", "return after a crash or a reboot");
+        } else {
+            self.note("if it should keep running, give it `restart: unless-stopped`");
         }
     }
 
@@ -253,6 +256,7 @@ fn is_on_every_address(entry: &Value) -> bool {
     }
 }
 
+/// Returns the item of an iterator that has exactly one.
 pub(super) fn only<T>(mut all: impl Iterator<Item = T>) -> Option<T> {
     all.next().filter(|_| all.next().is_none())
 }

@@ -96,23 +96,30 @@ pub(super) async fn admit(
     Ok(data)
 }
 
+/// Fails if a project sends files to a `data` path, or if data would be mounted in parts. `used` are
+/// the paths that the project mounts or reads, and `earlier` those that kept releases mount.
 fn check(tree: &Path, data: &[PathBuf], used: &[PathBuf], earlier: &[PathBuf]) -> Result<()> {
     let shown = |path: &Path| {
         Path::new(".").join(path.strip_prefix(tree).unwrap_or(path)).display().to_string()
     };
     for path in data {
+        let is_used = used.contains(path);
         let has_link = path.ancestors().any(Path::is_symlink);
         // `up` may prefer a checkout's content to the recorded location.
+        let brings_content = is_used && has_data(path);
         ensure!(
-            !(has_link || used.contains(path) && has_data(path)),
+            !has_link && !brings_content,
             "{} is the application's data, so a limited key may send nothing there: leave it out",
             shown(path)
         );
 
-        let nested = data.iter().chain(earlier).filter(|_| used.contains(path));
-        if let Some(inner) =
-            used.iter().chain(nested).find(|it| it.starts_with(path) && *it != path)
-        {
+        // A container that mounts the path could put a link where any other release mounts a part.
+        let is_part = |other: &&PathBuf| other.starts_with(path) && *other != path;
+        let mut part = used.iter().find(is_part);
+        if is_used && part.is_none() {
+            part = data.iter().chain(earlier).find(is_part);
+        }
+        if let Some(inner) = part {
             bail!(
                 "{} lies in {}, and a limited key mounts data only as a whole: use a volume",
                 shown(inner),

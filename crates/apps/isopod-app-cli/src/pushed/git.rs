@@ -92,9 +92,7 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     };
     // An application that has a record follows it, also after a move back to the engine.
     let has_record = crate::releases::find_record(&session, &project).await?.is_some();
-    let mut words = Vec::from_iter((is_on_cluster && !has_record).then(|| "--cluster".to_owned()));
-    words.extend(settings.files.iter().map(|file| format!("--file={file}")));
-    words.extend(settings.profiles.iter().map(|profile| format!("--profile={profile}")));
+    let words = up_flags(&settings, is_on_cluster && !has_record);
 
     share(&session, &project).await;
     let Some(commit) = &update.commit else {
@@ -134,6 +132,17 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
     }
     outcome
+}
+
+/// Returns the flags of `up` that the repository's settings ask for.
+fn up_flags(settings: &Settings, starts_on_cluster: bool) -> Vec<String> {
+    let mut words = Vec::new();
+    if starts_on_cluster {
+        words.push("--cluster".to_owned());
+    }
+    words.extend(settings.files.iter().map(|file| format!("--file={file}")));
+    words.extend(settings.profiles.iter().map(|profile| format!("--profile={profile}")));
+    words
 }
 
 /// Returns the one branch that a push changes, if any, with its name.

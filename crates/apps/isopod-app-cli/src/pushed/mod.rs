@@ -55,9 +55,9 @@ pub(super) async fn up(session: &Rc<Session>, flags: &Parsed) -> Result<Option<i
         return deploy_archive(session, flags, words).await.map(Some);
     }
     let was_pushed = tree_without_file(&lookup(flags, &flags.operands))?.is_some();
-    match flags.get("project-name").filter(|_| was_pushed) {
-        Some(name) => deploy_again(session, flags, name, words).await.map(Some),
-        None => Ok(None),
+    match flags.get("project-name") {
+        Some(name) if was_pushed => deploy_again(session, flags, name, words).await.map(Some),
+        _ => Ok(None),
     }
 }
 
@@ -127,9 +127,10 @@ async fn share(session: &Session, name: &str) {
 
 /// Returns the tree of a pushed project that the command line names, and that has no file here.
 pub(super) fn tree_without_file(lookup: &ProjectLookup) -> Result<Option<PathBuf>> {
-    let Some(name) = lookup.name.as_ref().filter(|_| lookup.files.is_empty()) else {
+    let Some(name) = &lookup.name else { return Ok(None) };
+    if !lookup.files.is_empty() {
         return Ok(None);
-    };
+    }
     // An account without a home has had no push.
     let Ok(sources) = Sources::own() else { return Ok(None) };
     let Some(tree) = sources.files(name)? else { return Ok(None) };
@@ -283,5 +284,6 @@ fn name_in(version: &Version) -> Result<String> {
     let lookup = ProjectLookup { operands, no_interpolate: true, ..ProjectLookup::default() };
 
     let name = has_file.then(|| find_project(&lookup)).transpose()?.map(|found| found.project.name);
+    // A file without `name` gets that of its directory, which the user has not chosen.
     name.filter(|name| !directory.ends_with(name)).context("name the project with -p")
 }
