@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use isopod_app::{
     Application, Author, Origin, Outcome, PendingVariables, Release, ServiceSummary, Source,
-    VariableChanges,
+    StoredVariables, VariableChanges,
 };
 use isopod_base::times::Timestamp;
 use isopod_compose::Project;
@@ -33,7 +33,7 @@ pub struct Proposal<Model, Work> {
     pub work: Work,
     /// The services that it starts, or replaces if they differ.
     pub applied: BTreeSet<String>,
-    /// The projects that define services anew. Any other service is as in an earlier release.
+    /// The projects that define or redefine services. Any other service is as in an earlier release.
     pub deployments: Vec<Deployment>,
     /// `--wait-timeout`
     pub timeout_s: Option<u64>,
@@ -88,7 +88,7 @@ pub async fn assess<R: Runtime>(
     let replicas = site.replicas().await?;
     let findings = Findings { observation, replicas, unreachable, slow };
     history::judge_current(application, &findings.healths());
-    // Only its end shows that a service which has outlasted the verification is a long migration.
+    // A long migration outlasts the verification, and is recognized as a job only once it has exited.
     if R::TELLS_EXIT_FROM_STOP
         && let Some(last) = application.releases.last_mut().filter(|it| it.outcome == Outcome::Good)
     {
@@ -131,9 +131,13 @@ pub async fn begin<R: Runtime>(
     let preferred = base.map(|it| it.number);
     describe(site, application, preferred, &mut release.services, deployments).await?;
 
-    // A return starts no service that somebody has removed, so with all gone there is none.
-    let fallback = history::fallback(application, &findings.healths())
-        .filter(|_| !findings.observation.is_empty());
+    // A return does not start services that a user has removed, so an application without any
+    // instance has nothing to return to.
+    let fallback = if findings.observation.is_empty() {
+        None
+    } else {
+        history::fallback(application, &findings.healths())
+    };
     let mut baseline = baseline::take(application, findings, &release.services, &applied, fallback);
     baseline.timeout_s = timeout_s;
 
@@ -166,15 +170,19 @@ async fn check_variables<S: Store>(
     deployments: &[Deployment],
 ) -> Result<(), S::Error> {
     for source in deployments.iter().filter_map(|deployment| deployment.source.as_ref()) {
-        // An earlier isopod drops the mark of a password, so only the revisions are compared.
         let present = effective_variables(store).await?;
-        let [read, present] = [&source.stored, &present]
-            .map(|all| all.iter().map(|(name, it)| (name, &it.revision, &it.value)));
-        if !read.eq(present) {
+        if !has_same_values(&source.stored, &present) {
             return Err(Error::VariablesChanged(application.name.clone()).into());
         }
     }
     Ok(())
+}
+
+/// Compares names, revisions and values. An earlier isopod drops `is_password`, so that is left out.
+fn has_same_values(one: &StoredVariables, other: &StoredVariables) -> bool {
+    let one = one.iter().map(|(name, it)| (name, &it.revision, &it.value));
+    let other = other.iter().map(|(name, it)| (name, &it.revision, &it.value));
+    one.eq(other)
 }
 
 /// Gives each service its policy and its source: those of its deployment, or else those that the
@@ -234,5 +242,6 @@ async fn keep_source<S: Store>(
     }
 
     let id = isopod_base::id::full()[..16].to_owned();
-    Ok(store.add_source(&id, source).await?.then_some(id))
+    let is_stored = store.add_source(&id, source).await?;
+    Ok(is_stored.then_some(id))
 }

@@ -4,7 +4,9 @@ mod reinstate;
 
 use std::collections::BTreeSet;
 
-use isopod_app::{Application, Baseline, Phase, Release, Scrutiny, ServiceBaseline, Transaction};
+use isopod_app::{
+    Application, Baseline, Phase, Plan, Release, Scrutiny, ServiceBaseline, Transaction,
+};
 use isopod_transaction::machine::{self, Next, Remains, Return, Verdict};
 use isopod_transaction::plan::{self, Before};
 use isopod_transaction::verdict::{Health, Instance, Observation, RECOVERY_TIME, healths};
@@ -75,6 +77,16 @@ pub async fn conclude<R: Runtime>(
         }
     };
 
+    record_end(site, application, &mut conclusion).await?;
+    Ok(Some(conclusion))
+}
+
+/// Stores the verdict of a transaction, and stores or drops the variables that have waited for it.
+async fn record_end<R: Runtime>(
+    site: &mut R,
+    application: &mut Application,
+    conclusion: &mut Conclusion,
+) -> Result<(), R::Error> {
     if let Verdict::Committed(committed) = conclusion.verdict {
         // A release that has merged with its predecessor may still have new values of secrets.
         if committed != conclusion.number {
@@ -82,6 +94,7 @@ pub async fn conclude<R: Runtime>(
         }
         site.commit(application);
     }
+
     // After a partial return all services may work, which says nothing of the new values.
     if let Verdict::Returned { spared, .. } = &conclusion.verdict
         && site.pending().await?.is_some()
@@ -94,10 +107,10 @@ pub async fn conclude<R: Runtime>(
         }
         site.set_pending(None).await?;
     }
+
     conclusion.unused_copies = history::expire(application);
     site.save(application).await?;
-    settle_variables(site, application).await?;
-    Ok(Some(conclusion))
+    settle_variables(site, application).await
 }
 
 async fn apply<R: Runtime>(
@@ -127,7 +140,8 @@ async fn verify<R: Runtime>(
     let baseline = baseline_of(release, open);
     let mut services = with_scrutiny(&baseline, &[Scrutiny::Required, Scrutiny::Attempted]);
     if open.baseline.is_none() {
-        // Nothing says which services an earlier isopod meant to start, so those count that it has.
+        // An earlier isopod did not record which services it meant to start, so only those count
+        // that it has started.
         let healths = healths(&site.observe().await?);
         services.retain(|name| healths.get(name).is_some_and(|it| *it != Health::Stopped));
     }
@@ -168,10 +182,11 @@ async fn remains<R: Runtime>(
     conclusion: &mut Conclusion,
 ) -> Result<Remains, R::Error> {
     let (release, open) = parts(application);
-    // Whoever cancels a release has asked for its return.
+    // A user who cancels a release wants all of it to return.
     let may_stay = open.fallback.is_some() && !site.is_canceled(&release.request_id).await;
-    let Some(baseline) = open.baseline.as_ref().filter(|_| may_stay) else {
-        return Ok(Remains::Services(BTreeSet::new()));
+    let baseline = match &open.baseline {
+        Some(baseline) if may_stay => baseline,
+        _ => return Ok(Remains::Services(BTreeSet::new())),
     };
 
     // An instance that is about to crash at its start is not worth sparing. One that has waited for
@@ -192,10 +207,15 @@ async fn remains<R: Runtime>(
 
     let staying =
         &conclusion.spared | &baseline::attempted_repairs(release, baseline, &observation);
-    Ok(Remains::Services(match may_rename(application) {
-        true => staying,
-        false => baseline::with_added_dependencies(release, baseline, &observation, staying),
-    }))
+    if may_rename(application) {
+        return Ok(Remains::Services(staying));
+    }
+    Ok(Remains::Services(baseline::with_added_dependencies(
+        release,
+        baseline,
+        &observation,
+        staying,
+    )))
 }
 
 fn may_rename(application: &Application) -> bool {
@@ -266,15 +286,7 @@ async fn revert<R: Runtime>(
         outlasts_failures: true,
         ..guidance::<R>(fallback, open, &baseline)
     };
-    let mut plan = match &open.return_plan {
-        Some(plan) => plan.clone(),
-        None => {
-            let before = Before::recall(fallback, open.baseline.as_ref(), site.earlier_journal());
-            plan::way_back(application, fallback, &before)
-        }
-    };
-    plan.removed.retain(|name| !open.spared.contains(name));
-    plan.services.retain(|name, _| !open.spared.contains(name));
+    let plan = return_plan(&*site, application, fallback, open);
 
     // These go first: a renamed service has the ports and volumes of its former self.
     let removal = site.remove(&plan.removed).await?;
@@ -285,21 +297,7 @@ async fn revert<R: Runtime>(
         return Ok((Return::Incomplete, cause));
     }
 
-    // The return answers for the services that had containers, and had neither failed nor ended.
-    let healths = healths(&site.observe().await?);
-    let must_work =
-        |name: &String| match open.baseline.as_ref().and_then(|it| it.services.get(name)) {
-            Some(before) => {
-                before.scrutiny == Scrutiny::Required
-                    && !before.runs.is_empty()
-                    && !before.has_completed
-            }
-            None => healths.get(name).is_some_and(|health| *health != Health::Stopped),
-        };
-    let is_serving = |name: &String| !fallback.services[name].is_job && !open.spared.contains(name);
-    let services = fallback.services.keys().filter(|name| is_serving(name) && must_work(name));
-    let services = services.cloned().collect();
-
+    let services = services_to_verify(fallback, open, &site.observe().await?);
     for name in guidance.broken.iter().filter(|name| fallback.services.contains_key(*name)) {
         let text =
             format!("service {name} was failing before this release, and is not checked again");
@@ -314,13 +312,57 @@ async fn revert<R: Runtime>(
     })
 }
 
+/// Returns the plan for the return to `fallback`, without the services that are spared.
+fn return_plan<R: Runtime>(
+    site: &R,
+    application: &Application,
+    fallback: &Release,
+    open: &Transaction,
+) -> Plan {
+    let mut plan = match &open.return_plan {
+        Some(plan) => plan.clone(),
+        None => {
+            let before = Before::recall(fallback, open.baseline.as_ref(), site.earlier_journal());
+            plan::way_back(application, fallback, &before)
+        }
+    };
+    plan.removed.retain(|name| !open.spared.contains(name));
+    plan.services.retain(|name, _| !open.spared.contains(name));
+    plan
+}
+
+/// Returns the services that must work after a return: those that had containers before the
+/// release, and had neither failed nor ended.
+fn services_to_verify(
+    fallback: &Release,
+    open: &Transaction,
+    observation: &Observation,
+) -> BTreeSet<String> {
+    let healths = healths(observation);
+    let must_work =
+        |name: &String| match open.baseline.as_ref().and_then(|it| it.services.get(name)) {
+            Some(before) => {
+                before.scrutiny == Scrutiny::Required
+                    && !before.runs.is_empty()
+                    && !before.has_completed
+            }
+            None => healths.get(name).is_some_and(|health| *health != Health::Stopped),
+        };
+    let is_serving = |name: &String| !fallback.services[name].is_job && !open.spared.contains(name);
+
+    fallback.services.keys().filter(|name| is_serving(name) && must_work(name)).cloned().collect()
+}
+
 /// Makes the failed release's model describe what runs after a return that has spared services.
 fn keep_spared_definitions<R: Runtime>(
     site: &mut R,
     application: &Application,
 ) -> Result<(), R::Error> {
     let (failed, open) = parts(application);
-    let Some(fallback) = open.fallback.filter(|_| !open.spared.is_empty()) else { return Ok(()) };
+    let Some(fallback) = open.fallback else { return Ok(()) };
+    if open.spared.is_empty() {
+        return Ok(());
+    }
 
     let mixed = R::mix(site.model(fallback)?, &site.model(failed.number)?, &open.spared);
     site.set_model(failed.number, mixed)

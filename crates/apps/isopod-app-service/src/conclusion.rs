@@ -47,8 +47,10 @@ pub fn recorded_result(releases: &[Release], request_id: &str) -> Result<(), Str
 /// # Errors
 /// None is under way.
 pub fn open_release(application: &Application) -> Result<&Release, String> {
-    let open = application.releases.last().filter(|_| application.transaction.is_some());
-    open.ok_or_else(|| format!("no release of {} is under way", application.name))
+    match application.releases.last() {
+        Some(release) if application.transaction.is_some() => Ok(release),
+        _ => Err(format!("no release of {} is under way", application.name)),
+    }
 }
 
 /// Returns the last line of `rollback --cancel`, from the record after its release has ended.

@@ -96,12 +96,16 @@ pub async fn restore<S: Store>(
     )))
 }
 
-/// Restored data has its passwords, whether or not its release then works.
+/// Stores the passwords that belong to the restored data, whether or not its release then works.
 async fn finish<S: Store>(store: &mut S, application: &mut Application) -> Result<(), S::Error> {
     let request_id = application.releases.last().map(|release| &release.request_id);
     if let Some(pending) = store.pending().await?.filter(|it| Some(&it.request_id) == request_id) {
         store.change_variables(&pending.changes).await?;
     }
-    application.transaction.iter_mut().for_each(|open| open.attempts = 0);
+
+    // The first phase gets attempts of its own.
+    if let Some(open) = &mut application.transaction {
+        open.attempts = 0;
+    }
     Ok(())
 }

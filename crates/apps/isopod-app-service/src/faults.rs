@@ -25,8 +25,10 @@ pub async fn faults<R: Runtime>(
     site: &R,
     application: &Application,
 ) -> Result<BTreeMap<String, Option<String>>, R::Error> {
-    let settled = application.current_release().filter(|_| application.transaction.is_none());
-    let Some(release) = settled else { return Ok(BTreeMap::new()) };
+    if application.transaction.is_some() {
+        return Ok(BTreeMap::new());
+    }
+    let Some(release) = application.current_release() else { return Ok(BTreeMap::new()) };
     let observation = site.observe().await?;
 
     let mut faults = BTreeMap::new();
@@ -40,7 +42,9 @@ pub async fn faults<R: Runtime>(
             |it: &Instance| matches!(it.health(), Health::Starting | Health::Stopped);
 
         match instances.iter().find_map(|it| it.fault(kind, &application.recovered_runs)) {
-            Some(problem) => _ = faults.insert(name.clone(), Some(without_checks(&problem).into())),
+            Some(problem) => {
+                faults.insert(name.clone(), Some(without_checks(&problem).to_owned()));
+            }
             None if instances.iter().any(is_undecided) => {}
             None => working.push((name, instances)),
         }

@@ -16,6 +16,8 @@ use isopod_registry::{AuthConfig, Credentials, DockerConfig, Reference};
 
 /// A release of images that the server has must not wait long for their registry.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The JSON of `X-Registry-Auth` without credentials.
+const ANONYMOUS: &str = "{}";
 
 /// The result of [`pull`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,8 +75,9 @@ pub async fn remember(engine: &Client, project: &Project) -> Result<Vec<String>,
             continue;
         }
 
-        // A colleague's expired login must not replace one that works.
-        if !is_readable(engine, &image, "{}").await && is_readable(engine, &image, &value).await {
+        // Only a private image needs a login, and an expired one must not replace one that works.
+        let is_public = is_readable(engine, &image, ANONYMOUS).await;
+        if !is_public && is_readable(engine, &image, &value).await {
             let time = Timestamp::now().rfc3339();
             let revision = isopod_base::id::full()[..16].to_owned();
             new.insert(repository, Variable { value, revision, time, is_password: false });
@@ -82,7 +85,7 @@ pub async fn remember(engine: &Client, project: &Project) -> Result<Vec<String>,
     }
 
     let is_stored = engine.apps().store_logins(&project.name, &new).await?;
-    Ok(new.into_keys().filter(|_| is_stored).collect())
+    Ok(if is_stored { new.into_keys().collect() } else { Vec::new() })
 }
 
 /// Returns `REGISTRY/PATH`, unless the image is an official one, or its name is invalid.

@@ -22,7 +22,7 @@ pub(crate) fn policy(project: &Project, service: &Service) -> Policy {
         ServiceKind::Worker
     };
 
-    // Whoever lets two releases use one volume at once has said that both can read it.
+    // `x-share-volumes` declares that both releases can read the data, so a return is safe.
     let shares_volumes = service.at("deploy.update_config.x-share-volumes").and_then(Node::as_bool);
     let on_failure = match service.text("deploy.update_config.failure_action") {
         Some("rollback") => OnFailure::Return,

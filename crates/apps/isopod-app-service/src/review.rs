@@ -34,32 +34,23 @@ pub async fn review<R: Runtime>(
     let mut late_failure = None;
     for (name, service) in &release.services {
         let earlier = previous.and_then(|previous| previous.services.get(name));
-        let is_judged = !service.is_job && earlier.is_none_or(|earlier| !earlier.is_same(service));
-        let Some(instances) = observation.get(name).filter(|_| is_judged) else { continue };
+        let is_unchanged = earlier.is_some_and(|earlier| earlier.is_same(service));
+        if service.is_job || is_unchanged {
+            continue;
+        }
+        let Some(instances) = observation.get(name) else { continue };
 
         let kind = service.policy.kind;
         let mut current = instances.iter().filter(|it| !it.is_outdated);
         let mut problem =
             current.find_map(|it| fault(it, kind, &application.recovered_runs, elapsed));
-        // One that a person has restarted may not listen yet, and a slow page fails no release.
-        let has_lasted = |it: &Instance| {
-            it.health() == Health::Ready
-                && matches!(it.state, State::Running(age) if age >= elapsed)
-        };
-        if problem.is_none()
-            && instances.iter().all(has_lasted)
-            && let Some(Probe::Fault(_, fault)) =
-                probe_within(site, name, instances, ANSWER_TIMEOUT).await?
-        {
-            problem = Some(fault);
+        if problem.is_none() {
+            problem = route_fault(site, name, instances, elapsed).await?;
         }
 
         if let Some(problem) = problem {
-            late_failure = Some(format!(
-                "within {} s, {name} {}",
-                elapsed.as_secs(),
-                without_checks(&problem)
-            ));
+            let seconds = elapsed.as_secs();
+            late_failure = Some(format!("within {seconds} s, {name} {}", without_checks(&problem)));
             break;
         }
     }
@@ -72,6 +63,28 @@ pub async fn review<R: Runtime>(
     Ok(true)
 }
 
+/// Probes the routes of a service whose instances have all been running for `elapsed`.
+async fn route_fault<R: Runtime>(
+    site: &R,
+    service: &str,
+    instances: &[Instance],
+    elapsed: Duration,
+) -> Result<Option<String>, R::Error> {
+    // An instance that a user has restarted since may not listen yet.
+    let has_lasted = |it: &Instance| {
+        it.health() == Health::Ready && matches!(it.state, State::Running(age) if age >= elapsed)
+    };
+    if !instances.iter().all(has_lasted) {
+        return Ok(None);
+    }
+
+    Ok(match probe_within(site, service, instances, ANSWER_TIMEOUT).await? {
+        Some(Probe::Fault(_, problem)) => Some(problem),
+        // A page that is only slow fails no release.
+        Some(Probe::Answers | Probe::Unknown(_)) | None => None,
+    })
+}
+
 fn fault(
     instance: &Instance,
     kind: ServiceKind,
@@ -80,7 +93,7 @@ fn fault(
 ) -> Option<String> {
     let is_new_run = matches!(instance.state, State::Running(age) if age < elapsed);
     if is_new_run && instance.restarts > 0 {
-        // For any other, the restart policy may only repeat a command that succeeds.
+        // A worker without a health check may exit on purpose, for its restart policy to repeat it.
         let runs_for_good = kind == ServiceKind::Server || instance.check != Check::Absent;
         return runs_for_good.then(|| "exited and was restarted".to_owned());
     }

@@ -83,8 +83,9 @@ pub async fn plan_rollback<'a, R: Runtime>(
     for (source, services) in sources {
         let mut variables = source.stored.clone();
         variables.extend(passwords.clone());
-        // A limited key may have stored the value, whoever asks now, so it may grant no privilege.
-        match Revision::new(source, services.clone(), &variables, true) {
+        // A limited key may have stored a password, so none may grant a privilege.
+        let is_confined = true;
+        match Revision::new(source, services.clone(), &variables, is_confined) {
             Ok(revision) if revision.changed.is_empty() => {}
             Ok(revision) => plan.revisions.push(revision),
             Err(_) => warn_of_earlier(site, &services, "the present ones need a deployment"),
@@ -93,6 +94,7 @@ pub async fn plan_rollback<'a, R: Runtime>(
     Ok(plan)
 }
 
+/// Warns that services get the passwords of their release, and not the present ones.
 fn warn_of_earlier<R: Runtime>(site: &R, services: &BTreeSet<String>, reason: &str) {
     let names = Vec::from_iter(services.iter().map(String::as_str)).join(", ");
     site.report(Event::Warning(&format!("the release gives {names} its own passwords: {reason}")));
@@ -131,17 +133,18 @@ async fn choose_target<'a, S: Store>(
         let number = target.map_err(Error::from)?.number;
         let target = application.release(number).expect("each candidate is one of the releases");
 
-        let Some(current) = application.current_release().filter(|_| must_differ) else {
-            return Ok(target);
+        let current = match application.current_release() {
+            Some(current) if must_differ => current,
+            _ => return Ok(target),
         };
         if differs_beyond(store, [current, target], request.services, passwords).await? {
             return Ok(target);
         }
-        candidates
-            .releases
-            .iter_mut()
-            .filter(|it| it.number == number)
-            .for_each(|it| it.is_kept = false);
+
+        // With the present passwords it equals the current release, so the search goes on without it.
+        for skipped in candidates.releases.iter_mut().filter(|it| it.number == number) {
+            skipped.is_kept = false;
+        }
     }
 }
 

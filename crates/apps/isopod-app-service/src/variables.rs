@@ -1,13 +1,13 @@
 //! `env set` and `env unset`: a change of variables as a transaction on the release that runs.
 //!
-//! The change is journaled with its release, and stored only after that has succeeded. Whoever is
-//! killed meanwhile, a value that breaks the application is never kept.
+//! The change is journaled with its release, and stored only after that has succeeded. A value
+//! that breaks the application is thus never kept, even if the client or the server dies meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_app::{
     Application, Outcome, PREVIEW_INFIX, Release, Source, StoredVariables, VariableChanges,
-    VariableUpdate,
+    VariableUpdate, Variables,
 };
 use isopod_transaction::baseline::Findings;
 use isopod_transaction::{history, plan};
@@ -38,40 +38,25 @@ pub async fn plan_variables<R: Runtime>(
     stand_in: Option<StandIn>,
 ) -> Result<Option<Proposal<R::Model, R::Work>>, R::Error> {
     let mut variables = site.variables().await?;
-    let stored = if update.changes.is_for_previews { &variables.previews } else { &variables.own };
-    if update.keeps_values && !update.changes.is_for_previews {
-        for name in update.changes.values.keys().filter(|name| !stored.contains_key(*name)) {
-            check_unused(site, application, name).await?;
-        }
-    }
-    let requested = with_stored(update, stored);
-    // A release that was left running has values that are not stored, and those must go too.
-    let changes = match site.pending().await? {
-        Some(pending) => {
-            let mut others = requested.clone();
-            others.values.retain(|name, _| !pending.changes.values.contains_key(name));
-            real_changes(&application.name, &others, stored)?;
-            requested
-        }
-        None => real_changes(&application.name, &requested, stored)?,
-    };
+    let changes = changes_to_make(&*site, application, update, &variables).await?;
     if changes.values.is_empty() {
         site.report(Event::Note("Nothing has changed."));
         return Ok(None);
     }
     let names = Vec::from_iter(changes.values.keys().map(String::as_str)).join(", ");
 
-    let Some(current) =
-        application.current_release().filter(|it| update.is_released() && it.is_kept)
-    else {
-        store_now(site, &changes).await?;
-        site.report(Event::Note(&format!("Changed {names}, for the next deployment.")));
-        return Ok(None);
+    let current = match application.current_release() {
+        Some(current) if update.is_released() && current.is_kept => current,
+        _ => {
+            store_now(site, &changes).await?;
+            site.report(Event::Note(&format!("Changed {names}, for the next deployment.")));
+            return Ok(None);
+        }
     };
 
     variables.change(changes.clone());
     let wanted = variables.effective(site.inherited_variables().await?);
-    // A preview is held to its own data as a limited key is, whoever asks.
+    // A preview is confined as a limited key is, even if the user has full access.
     let is_confined = update.is_limited || application.name.contains(PREVIEW_INFIX);
 
     let mut revisions = Vec::new();
@@ -93,12 +78,39 @@ pub async fn plan_variables<R: Runtime>(
         plan::revision(current, findings, &revisions.iter().flat_map(Revision::changes).collect());
     let mut proposal = site.translate(application, current.number, &revisions, &plan).await?;
     for (name, summary) in &mut proposal.release.services {
-        // Only its earlier end may have shown that it is one.
+        // A job that nothing waits for is known as one only from its exit in an earlier release.
         summary.is_job |= current.services.get(name).is_some_and(|it| it.is_job);
     }
     proposal.variables = Some(changes);
     proposal.deployments.extend(revisions.into_iter().map(Revision::into_deployment));
     Ok(Some(proposal))
+}
+
+/// Checks an update against the stored and the pending variables, and returns its changes.
+async fn changes_to_make<S: Store>(
+    store: &S,
+    application: &Application,
+    update: &VariableUpdate,
+    variables: &Variables,
+) -> Result<VariableChanges, S::Error> {
+    let stored = if update.changes.is_for_previews { &variables.previews } else { &variables.own };
+    if update.keeps_values && !update.changes.is_for_previews {
+        for name in update.changes.values.keys().filter(|name| !stored.contains_key(*name)) {
+            check_unused(store, application, name).await?;
+        }
+    }
+
+    let requested = with_stored(update, stored);
+    let Some(pending) = store.pending().await? else {
+        return Ok(real_changes(&application.name, &requested, stored)?);
+    };
+
+    // A release that was left running has values that are not stored, so even a request that equals
+    // the stored state is a change. Only the removal of a name that neither has is refused.
+    let mut others = requested.clone();
+    others.values.retain(|name, _| !pending.changes.values.contains_key(name));
+    real_changes(&application.name, &others, stored)?;
+    Ok(requested)
 }
 
 /// Fails if the release that runs may have a value for a variable from its files or its shell. A
@@ -125,7 +137,9 @@ async fn check_unused<S: Store>(
 
 /// Stores changes, and keeps those that still wait for a release from undoing them later.
 async fn store_now<S: Store>(store: &mut S, changes: &VariableChanges) -> Result<(), S::Error> {
-    if let Some(mut pending) = store.pending().await?.filter(|_| !changes.is_for_previews) {
+    if let Some(mut pending) = store.pending().await?
+        && !changes.is_for_previews
+    {
         pending.changes.values.retain(|name, _| !changes.values.contains_key(name));
         store.set_pending(Some(pending)).await?;
     }

@@ -31,7 +31,7 @@ pub(crate) struct Watch<'a> {
 
 /// The result of a watch.
 pub(crate) enum Outcome {
-    /// Every service works. They were last seen so.
+    /// Every service works, as this observation shows.
     Works(Observation),
     /// A service has failed.
     Failed(String),
@@ -156,8 +156,8 @@ impl Watch<'_> {
                         round.is_waiting = true;
                     }
                     Judgement::NotReady(problem) => {
-                        let problem = Some(problem).filter(|_| waited > EXPLAIN_AFTER);
-                        progress.note_waiting(site, instance, problem);
+                        let is_slow = waited > EXPLAIN_AFTER;
+                        progress.note_waiting(site, instance, is_slow.then_some(problem));
                         round.is_waiting = true;
                     }
                     // Its dependents have been warned, and have started without it.
@@ -204,7 +204,8 @@ impl Watch<'_> {
                     });
                 }
                 Probe::Fault(index, problem) => {
-                    if let Some(instance) = instances.get(index).filter(|_| waited > EXPLAIN_AFTER)
+                    if waited > EXPLAIN_AFTER
+                        && let Some(instance) = instances.get(index)
                     {
                         progress.note_waiting(site, instance, Some(problem));
                     }

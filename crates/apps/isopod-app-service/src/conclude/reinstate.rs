@@ -61,7 +61,7 @@ pub(super) async fn reinstate<R: Runtime>(
             Watch { release: failed, baseline: &baseline, patience, services, is_new: false };
         let works = matches!(watch.run(site).await?, Outcome::Works(_));
 
-        let stays = |it: &Instance| works || it.writes_data && it.runs_steadily() && !it.is_young();
+        let stays = |it: &Instance| works || may_be_migrating(it);
         if only_in(&site.observe().await?, &returned, &name).any(stays) {
             staying.insert(name);
         }
@@ -69,7 +69,7 @@ pub(super) async fn reinstate<R: Runtime>(
     Ok(Some(baseline::with_added_dependencies(failed, &baseline, attempt, staying)))
 }
 
-/// Returns the instances that count for a service in one observation, and not in the `other`.
+/// Returns a service's up-to-date instances that are in `observation` but not in `other`.
 fn only_in<'a>(
     observation: &'a Observation,
     other: &'a Observation,
@@ -79,6 +79,11 @@ fn only_in<'a>(
         observation.get(service).into_iter().flatten().filter(|it| !it.is_outdated)
     };
     current(observation).filter(move |instance| current(other).all(|it| it.id != instance.id))
+}
+
+/// Reports whether an instance has settled on data that it can write, so that stopping it is unsafe.
+fn may_be_migrating(instance: &Instance) -> bool {
+    instance.writes_data && instance.runs_steadily() && !instance.is_young()
 }
 
 fn is_running(instance: &Instance) -> bool {
