@@ -32,8 +32,8 @@ impl BuildStamp {
         Some(Self { inputs: inputs.to_owned(), refreshed_ns: time.parse().ok()? })
     }
 
-    /// Reports whether this image can stay in place of a `new` one. Whoever builds without the cache
-    /// wants what the same commands fetch today.
+    /// Reports whether this image can stay in place of a `new` one. A later build without the
+    /// cache replaces it despite equal inputs, since the same commands may fetch newer files.
     #[must_use]
     pub fn stands_for(&self, new: &Self) -> bool {
         self.inputs == new.inputs && self.refreshed_ns >= new.refreshed_ns

@@ -48,6 +48,15 @@ pub struct RuntimeLimits {
     pub restart_times: &'static [Duration],
 }
 
+/// The evidence that a service was broken before a release.
+enum Trouble {
+    Absent,
+    /// Its routes were slow, or it is a worker that has a fault but is not crashing now.
+    Suspected,
+    /// It is crashing, or does not answer its routes.
+    Certain,
+}
+
 impl RuntimeLimits {
     /// Returns the restarts that go with a time to recover.
     fn restarts(&self, crashing: Duration) -> u32 {
@@ -91,7 +100,7 @@ pub fn take(
         release.services.get(name).is_some_and(|known| known.is_same(&services[name]))
     };
     let is_changed = |name: &String| application.current_release().is_none_or(|it| !has(it, name));
-    // An `up` that changes nothing is asked only for its verdict, which must then be whole.
+    // An `up` that changes nothing only asks whether the application works, so it has no bystanders.
     let changes_something = services.keys().any(is_changed);
     // A return to any other release than the present one may well repair a broken service.
     let returns_to_present = fallback.is_some() && fallback == application.current;
@@ -102,16 +111,15 @@ pub fn take(
         let instances = findings.observation.get(name).map_or(&[][..], Vec::as_slice);
         let kind = application.current_release().and_then(|it| it.services.get(name));
         let kind = kind.unwrap_or(&services[name]).policy.kind;
-        let has_fault = |it: &Instance| it.fault(kind, &application.recovered_runs).is_some();
-        let is_crashing =
-            |it: &Instance| it.health() == Health::Crashing && (has_fault(it) || it.is_young());
 
-        // A mere suspicion excuses a bystander, and costs no changed service its return.
-        let is_suspect = findings.slow.contains(name)
-            || kind == ServiceKind::Worker && instances.iter().any(has_fault);
-        let is_broken = instances.iter().any(is_crashing)
-            || findings.unreachable.contains(name)
-            || is_suspect && !is_changed(name) && changes_something;
+        // The release is about other services.
+        let is_bystander = !is_changed(name) && changes_something;
+        let is_broken = match trouble(application, findings, name, kind) {
+            Trouble::Certain => true,
+            // A mere suspicion excuses a bystander, and costs no changed service its return.
+            Trouble::Suspected => is_bystander,
+            Trouble::Absent => false,
+        };
         let is_applied = applied.contains(name);
         let has_worked =
             || application.releases.iter().any(|it| it.outcome == Outcome::Good && has(it, name));
@@ -125,7 +133,7 @@ pub fn take(
             true if !is_applied => Scrutiny::Excused,
             // A job that has failed before is run again, and its dependents need it.
             true if services[name].is_job => Scrutiny::Required,
-            true if !is_changed(name) && changes_something && has_worked() => Scrutiny::Excused,
+            true if is_bystander && has_worked() => Scrutiny::Excused,
             true if returns_to_present => Scrutiny::Attempted,
             true => Scrutiny::Required,
         };
@@ -142,6 +150,28 @@ pub fn take(
     baseline
 }
 
+/// Judges a service by what was found before the release.
+fn trouble(
+    application: &Application,
+    findings: &Findings,
+    name: &str,
+    kind: ServiceKind,
+) -> Trouble {
+    let instances = findings.observation.get(name).map_or(&[][..], Vec::as_slice);
+    let has_fault = |it: &Instance| it.fault(kind, &application.recovered_runs).is_some();
+    let is_crashing =
+        |it: &Instance| it.health() == Health::Crashing && (has_fault(it) || it.is_young());
+    let is_faulty_worker = kind == ServiceKind::Worker && instances.iter().any(has_fault);
+
+    if instances.iter().any(is_crashing) || findings.unreachable.contains(name) {
+        Trouble::Certain
+    } else if findings.slow.contains(name) || is_faulty_worker {
+        Trouble::Suspected
+    } else {
+        Trouble::Absent
+    }
+}
+
 /// Returns the time that each service of a release gets.
 ///
 /// `--wait-timeout` replaces the defaults, and a service's `monitor` extends either.
@@ -153,47 +183,21 @@ pub fn patience(
     limits: RuntimeLimits,
 ) -> BTreeMap<String, Patience> {
     let timeout = baseline.timeout_s.map(Duration::from_secs);
-    let is_new = |name: &String| baseline.services.get(name).is_some_and(|it| it.is_changed);
-    // A job has ended before its dependents start.
-    let is_job = |name: &String| release.services.get(name).is_some_and(|it| it.is_job);
-    let has_data = |name: &String| baseline.services.get(name).is_some_and(|it| it.writes_data);
-    let uses_database = |name: &String| {
-        let dependencies = release.services.get(name).map(|it| &it.policy.dependencies);
-        dependencies.into_iter().flatten().any(|it| has_data(it) && !is_job(it))
-    };
-    let may_migrate = |name: &String| {
-        let Some(before) = baseline.services.get(name) else { return false };
-        // One that has never worked may still be at the migration that an earlier release began.
-        let is_starting_anew = before.is_changed || before.scrutiny == Scrutiny::Attempted;
-        is_starting_anew && (has_data(name) || uses_database(name)) && !is_job(name)
-    };
-
     let of = |name: &String, service: &ServiceSummary| {
         let own = Duration::from_secs(service.policy.patience_s);
         let limit = |default: Duration| timeout.unwrap_or(default).max(own);
-        let dependencies = &service.policy.dependencies;
+        let crashing = limit(crash_patience(release, baseline, name, has_fallback));
 
-        let may_wait_for = |other: &String| {
-            other != name
-                && is_new(other)
-                && release.services[other].policy.kind != ServiceKind::Job
-        };
-        let crashing = if dependencies.iter().any(is_new) {
-            limit(DEFAULT_PATIENCE)
-        } else if !has_fallback || release.services.keys().any(may_wait_for) {
-            limit(CRASH_PATIENCE_IN_COMPANY)
-        } else {
-            // All that it could wait for is as it was, and the site is down meanwhile.
-            limit(CRASH_PATIENCE_ALONE)
-        };
         // Many images report "unhealthy", or an error page, while they migrate their data.
-        let is_migrating = may_migrate(name) || dependencies.iter().any(may_migrate);
+        let is_migrating = may_migrate(release, baseline, name)
+            || service.policy.dependencies.iter().any(|it| may_migrate(release, baseline, it));
         // Giving up on a fix early would only bring back the broken service.
         let is_repair = baseline
             .services
             .get(name)
             .is_some_and(|it| it.is_changed && it.scrutiny == Scrutiny::Attempted);
         let may_be_slow = is_migrating || is_repair;
+
         Patience {
             starting: limit(limits.starting),
             unhealthy: limit(if may_be_slow { DEFAULT_PATIENCE } else { limits.unhealthy }),
@@ -204,6 +208,47 @@ pub fn patience(
         }
     };
     release.services.iter().map(|(name, service)| (name.clone(), of(name, service))).collect()
+}
+
+/// Returns the default time to recover for a service of `release` that crashes. It may be waiting
+/// for another service by restarting.
+fn crash_patience(
+    release: &Release,
+    baseline: &Baseline,
+    name: &str,
+    has_fallback: bool,
+) -> Duration {
+    let is_new = |other: &String| baseline.services.get(other).is_some_and(|it| it.is_changed);
+    let may_wait_for = |other: &String| {
+        other.as_str() != name
+            && is_new(other)
+            && release.services[other].policy.kind != ServiceKind::Job
+    };
+
+    if release.services[name].policy.dependencies.iter().any(is_new) {
+        DEFAULT_PATIENCE
+    } else if !has_fallback || release.services.keys().any(may_wait_for) {
+        CRASH_PATIENCE_IN_COMPANY
+    } else {
+        // All that it could wait for is as it was, and the site is down meanwhile.
+        CRASH_PATIENCE_ALONE
+    }
+}
+
+/// Reports whether a service may migrate its own data, or that of a dependency, when it starts.
+fn may_migrate(release: &Release, baseline: &Baseline, name: &str) -> bool {
+    let Some(before) = baseline.services.get(name) else { return false };
+    // A job has ended before its dependents start.
+    let is_job = |other: &str| release.services.get(other).is_some_and(|it| it.is_job);
+    let is_database = |other: &String| {
+        baseline.services.get(other).is_some_and(|it| it.writes_data) && !is_job(other.as_str())
+    };
+    let uses_database =
+        release.services.get(name).is_some_and(|it| it.policy.dependencies.iter().any(is_database));
+
+    // One that has never worked may still be at the migration that an earlier release began.
+    let is_first_start = before.is_changed || before.scrutiny == Scrutiny::Attempted;
+    is_first_start && (before.writes_data || uses_database) && !is_job(name)
 }
 
 /// Returns the time that each service gets before its release is verified.
@@ -218,9 +263,10 @@ pub fn patience_while_applying(
     for (name, patience) in &mut all {
         patience.unhealthy = patience.unhealthy.max(limits.first_check);
 
-        // Giving up early gains nothing then, and it may wait long for its database by restarting.
-        let before = baseline.services.get(name).filter(|_| release.origin == Origin::Up);
-        let has_predecessor = before.is_some_and(|it| it.is_changed && !it.runs.is_empty());
+        // With nothing to return to, giving up early gains nothing, and a new service may wait long
+        // for its database by restarting.
+        let has_predecessor = release.origin == Origin::Up
+            && baseline.services.get(name).is_some_and(|it| it.is_changed && !it.runs.is_empty());
         if !has_predecessor && !has_fallback {
             patience.crashing = patience.crashing.max(limits.first_start);
             patience.restarts = limits.restarts(patience.crashing);
@@ -377,10 +423,8 @@ pub fn finished_jobs(
     };
     // An init service that nobody awaits is recorded as a job only after its first release.
     let is_init = |name: &String| {
-        let Some((release, before)) = application.releases.last().zip(baseline.services.get(name))
-        else {
-            return false;
-        };
+        let Some(release) = application.releases.last() else { return false };
+        let Some(before) = baseline.services.get(name) else { return false };
         (before.has_completed || before.runs.is_empty())
             && release.services.get(name).is_some_and(|it| it.policy.kind == ServiceKind::Worker)
             && release.services.values().all(|it| !it.policy.dependencies.contains(name))

@@ -194,9 +194,10 @@ pub fn rollback_target<'a>(
 /// Returns the services whose containers go when the application returns from one release to another.
 pub fn added_since(from: &Release, to: &Release) -> BTreeSet<String> {
     // An adopted release lacks the services that another tool had made.
-    let is_complete = to.origin != Origin::Adopted;
-    let added = from.services.keys().filter(|name| !to.services.contains_key(*name));
-    added.filter(|_| is_complete).cloned().collect()
+    if to.origin == Origin::Adopted {
+        return BTreeSet::new();
+    }
+    from.services.keys().filter(|name| !to.services.contains_key(*name)).cloned().collect()
 }
 
 /// Returns the warning for a rollback to release `number` that changes the secrets of some services.

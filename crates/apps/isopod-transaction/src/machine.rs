@@ -92,8 +92,9 @@ pub fn start(application: &mut Application) -> Option<Next> {
     let transaction = application.transaction.as_mut()?;
     transaction.attempts += 1;
 
+    let phase = transaction.phase;
     let is_exhausted = transaction.attempts > ATTEMPTS_MAX;
-    Some(if is_exhausted { Next::GiveUp } else { Next::Perform }(transaction.phase))
+    Some(if is_exhausted { Next::GiveUp(phase) } else { Next::Perform(phase) })
 }
 
 /// Takes the success of `Apply` or `Verify`, and returns the verdict if the transaction has ended.

@@ -136,7 +136,7 @@ pub fn way_back(application: &Application, fallback: &Release, before: &Before) 
         let was_wanted = before.applied.contains(name) || lacks(attempt);
 
         let action = match before.services.get(name) {
-            // A failed release has removed it, and no person.
+            // It was removed by a failed release, and not by a user.
             None if application.current_release().is_some_and(lacks) => Action::Run,
             None | Some(Presence::Completed) => continue,
             Some(Presence::Stopped) if was_wanted => Action::Run,
