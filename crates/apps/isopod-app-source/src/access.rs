@@ -62,14 +62,17 @@ impl Access {
                 .try_for_each(|key| file.withdraw(key, application))?;
             for key in wanted.keys.difference(&self.keys) {
                 file.grant(key, application)?;
-                refused.extend((!file.of(application).contains(key)).then(|| key.clone()));
+                // A key that has full access to the account is not turned into a limited one.
+                if !file.of(application).contains(key) {
+                    refused.insert(key.clone());
+                }
             }
             Ok(())
         })?;
         self.keys = &wanted.keys - &refused;
 
-        if let Some(settings) =
-            wanted.settings.as_ref().filter(|_| self.settings != wanted.settings)
+        if self.settings != wanted.settings
+            && let Some(settings) = &wanted.settings
         {
             let repository = Repository::create(account, application)?;
             let present = self.settings.get_or_insert_default();

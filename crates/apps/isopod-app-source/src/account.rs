@@ -63,7 +63,8 @@ impl Account {
     }
 
     /// Reports whether it is root, or runs isopod as root without a password. Only then may root act
-    /// on its files: any other could gain rights by a link, or by a namesake on another server.
+    /// on its files: any other account could gain privileges through a symbolic link, or through an
+    /// account of the same name on another server.
     #[must_use]
     pub fn is_administrator(&self) -> bool {
         if self.is_root() {
@@ -123,6 +124,7 @@ pub(crate) fn read_text(path: &Path) -> Result<Option<String>> {
             "it is no file of at most 16 MiB"
         );
 
+        // Reopening the `O_PATH` descriptor gives the very file that was checked.
         let file =
             File::open(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&place)))?;
         Ok(Some(std::io::read_to_string(file.take(metadata.len()))?))

@@ -72,25 +72,9 @@ impl Bundle {
             wanted.merge(&Snapshot::default(), &Snapshot { accounts, ..Snapshot::default() });
         }
 
-        // The keys of an earlier stay may have been revoked since, so those go.
         for account in &accounts {
             let access = wanted.accounts.remove(&account.name);
-            if access.is_none() {
-                match has_earlier_access(account, application) {
-                    Ok(true) => {}
-                    Ok(false) => continue,
-                    Err(error) => {
-                        notes.push(format!("{} may still have old keys: {error:#}", account.name));
-                        continue;
-                    }
-                }
-            }
-
-            let mut present = Access::read(account, application)?;
-            if let Err(error) = present.change_to(&access.unwrap_or_default(), account, application)
-            {
-                notes.push(format!("{} is not ready for pushes: {error:#}", account.name));
-            }
+            notes.extend(install_access(account, application, access)?);
         }
 
         if snapshot.pushes.last.is_some() {
@@ -101,6 +85,29 @@ impl Bundle {
         }
         Ok(notes)
     }
+}
+
+/// Gives an account the `wanted` access to an application, and returns a note if that has failed.
+///
+/// Without any, the keys from the application's last time on this machine are removed, since they
+/// may have been revoked meanwhile.
+fn install_access(
+    account: &Account,
+    application: &str,
+    wanted: Option<Access>,
+) -> Result<Option<String>> {
+    let name = &account.name;
+    if wanted.is_none() {
+        match has_earlier_access(account, application) {
+            Ok(true) => {}
+            Ok(false) => return Ok(None),
+            Err(error) => return Ok(Some(format!("{name} may still have old keys: {error:#}"))),
+        }
+    }
+
+    let mut present = Access::read(account, application)?;
+    let changed = present.change_to(&wanted.unwrap_or_default(), account, application);
+    Ok(changed.err().map(|error| format!("{name} is not ready for pushes: {error:#}")))
 }
 
 /// Reports whether an administrator has keys or a repository for the application.

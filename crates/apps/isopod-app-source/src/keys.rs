@@ -113,7 +113,8 @@ impl AuthorizedKeys {
 
     /// Changes the file, one command at a time.
     pub fn edit<T>(account: &Account, change: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        // The file is replaced, so it cannot hold the lock itself. NFS locks no directory.
+        // The file is replaced, so the lock is on the home directory. NFS cannot lock a directory,
+        // and there the edit goes on without a lock.
         let home = File::open(&account.home).context("open the account's home directory")?;
         home.lock().ok();
 

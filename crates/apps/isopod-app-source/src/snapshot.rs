@@ -23,6 +23,11 @@ pub struct Snapshot {
 impl Snapshot {
     /// Takes over the changes that have led a server from `base` to `now`.
     pub fn merge(&mut self, base: &Self, now: &Self) {
+        self.merge_accounts(base, now);
+        self.merge_pushes(&base.pushes, &now.pushes);
+    }
+
+    fn merge_accounts(&mut self, base: &Self, now: &Self) {
         for (name, now) in &now.accounts {
             let is_first = !base.accounts.contains_key(name);
             let base = base.accounts.get(name).cloned().unwrap_or_default();
@@ -41,20 +46,23 @@ impl Snapshot {
             }
         }
         self.accounts.retain(|_, access| *access != Access::default());
+    }
 
-        // A server that has lost its files gets them back.
-        if now.pushes.last.is_none() {
+    fn merge_pushes(&mut self, base: &Pushes, now: &Pushes) {
+        // A server that has lost its files must not erase them for the others. It gets them back.
+        if now.last.is_none() {
             return;
         }
-        merge_map(&mut self.pushes.releases, &base.pushes.releases, &now.pushes.releases);
+        let shared = &mut self.pushes;
+        merge_map(&mut shared.releases, &base.releases, &now.releases);
+
         // Of two servers that have both changed, as before their first exchange, the later one wins.
-        let is_unchallenged = self.pushes.time_s == base.pushes.time_s;
-        if now.pushes != base.pushes && (is_unchallenged || now.pushes.time_s >= self.pushes.time_s)
-        {
-            self.pushes.last.clone_from(&now.pushes.last);
-            self.pushes.time_s = now.pushes.time_s;
-            if now.pushes.tip != base.pushes.tip {
-                self.pushes.tip.clone_from(&now.pushes.tip);
+        let is_unchallenged = shared.time_s == base.time_s;
+        if now != base && (is_unchallenged || now.time_s >= shared.time_s) {
+            shared.last.clone_from(&now.last);
+            shared.time_s = now.time_s;
+            if now.tip != base.tip {
+                shared.tip.clone_from(&now.tip);
             }
         }
     }

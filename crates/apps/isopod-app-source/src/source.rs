@@ -163,7 +163,7 @@ impl Sources {
 
     /// Like [`Self::open`], for a project that was pushed.
     pub fn open_existing(&self, name: &str) -> Result<Option<Source>> {
-        self.has(name)?.then(|| self.open(name)).transpose()
+        if self.has(name)? { self.open(name).map(Some) } else { Ok(None) }
     }
 
     fn create(&self, name: &str) -> Result<Source> {
@@ -250,7 +250,7 @@ impl Source {
     pub fn add(&self, version: Version) -> Result<String> {
         let id = tree::identify(&tree::manifest(&version.directory())?);
         if !self.version(&id).exists() {
-            // A version that a power cut has emptied would be taken for whole.
+            // The files must be on the disk before the rename, or a power cut could leave them empty.
             rustix::fs::syncfs(File::open(&self.home)?)?;
             fs::rename(version.directory(), self.version(&id)).context("store the project")?;
         }
@@ -307,7 +307,7 @@ impl Source {
     /// Takes another machine's deployments, with the `archive` of the last one. The tree may hold data,
     /// and changes only with a deployment here.
     pub fn adopt(&self, pushes: Pushes, archive: Option<&[u8]>) -> Result<()> {
-        if let Some((archive, last)) = archive.zip(pushes.last.as_ref()) {
+        if let (Some(archive), Some(last)) = (archive, &pushes.last) {
             let id = self.add(Version::unpack(&self.sources, archive)?)?;
             ensure!(id == last.version, "the pushed files of {} have arrived damaged", self.name);
         }
