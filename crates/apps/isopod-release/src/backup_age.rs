@@ -1,4 +1,4 @@
-//! Reminds whoever deploys to this server of backups that are missing or late.
+//! The warning after a deployment to a server whose backups are missing or late.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -28,9 +28,9 @@ struct Run {
 /// Returns the warning for the engine with this data directory, if it needs one.
 pub fn backup_warning(data_root: &Path) -> Option<String> {
     let path = data_root.join("backup/status.json");
-    let is_late = std::fs::read(&path).and_then(|json| Ok(is_late(&json, Timestamp::now())?));
-    match is_late {
-        Ok(is_late) => is_late.then(|| LATE.to_owned()),
+    match std::fs::read(&path).and_then(|json| Ok(is_late(&json, Timestamp::now())?)) {
+        Ok(true) => Some(LATE.to_owned()),
+        Ok(false) => None,
         Err(error) if error.kind() == ErrorKind::NotFound => {
             (!Path::new(SETTINGS).exists()).then(|| NOT_SET_UP.to_owned())
         }

@@ -47,7 +47,7 @@ impl Peer {
             _ => {}
         }
 
-        let mut line = serde_json::to_vec(message).unwrap_or_default();
+        let mut line = serde_json::to_vec(message).expect("a message holds only strings");
         line.push(b'\n');
         // A write fails once the engine has gone, which the next request to it reports.
         std::io::stdout().write_all(&line).ok();

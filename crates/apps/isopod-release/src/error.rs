@@ -42,8 +42,7 @@ impl Error {
     pub(crate) fn summary(&self) -> String {
         match self {
             // A parser's message may quote a value.
-            Self::Damaged { .. } | Self::Request(_) => self.to_string(),
-            Self::Refused(_) => self.to_string(),
+            Self::Damaged { .. } | Self::Request(_) | Self::Refused(_) => self.to_string(),
             _ => without_checks(&isopod_base::chain(self).to_string()).to_owned(),
         }
     }

@@ -121,25 +121,36 @@ impl Engine<'_> {
             PHASE_TIMEOUT.max(Duration::from_secs(goal.options.wait_timeout_s.unwrap_or(0)));
         let began = Instant::now();
         for service in replaced {
-            if self.runs_under_way().await?.contains(service) {
-                self.peer.note(format_args!("Job {service}  Waiting for its run to end"));
-            }
-            while self.runs_under_way().await?.contains(service) {
-                if is_canceled() {
-                    return Err(isopod_compose_executor::Error::Canceled.into());
-                }
-                if began.elapsed() > limit {
-                    self.peer.warn(format!(
-                        "the run of {service} has not ended in time, and is stopped"
-                    ));
-                    break;
-                }
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
+            self.await_run(service, began, limit, is_canceled).await?;
         }
 
         let progress = self.progress(goal);
         Ok(self.executor(&project, goal, &progress).execute(&plan).await?)
+    }
+
+    /// Waits for the end of a scheduled service's run, but no longer than `limit` after `began`.
+    async fn await_run(
+        &self,
+        service: &str,
+        began: Instant,
+        limit: Duration,
+        is_canceled: &dyn Fn() -> bool,
+    ) -> Result<()> {
+        if self.runs_under_way().await?.contains(service) {
+            self.peer.note(format_args!("Job {service}  Waiting for its run to end"));
+        }
+        while self.runs_under_way().await?.contains(service) {
+            if is_canceled() {
+                return Err(isopod_compose_executor::Error::Canceled.into());
+            }
+            if began.elapsed() > limit {
+                self.peer
+                    .warn(format!("the run of {service} has not ended in time, and is stopped"));
+                break;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Returns the scheduled services that run at this moment.

@@ -50,7 +50,8 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// systemd ends a user's processes some seconds after her last session, unless she lingers.
+    /// Fails for a rootless engine without `loginctl enable-linger`, which systemd ends some seconds
+    /// after its user's last session.
     async fn check_lingering(&self) -> Result<()> {
         // This is only advice, so a machine whose cgroups cannot be read passes.
         let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
@@ -191,7 +192,8 @@ fn check_binds(service: &Service, submission: &Submission) -> Result<()> {
 /// Returns the fixed ports of a service. From a range, the engine picks a free one.
 fn publications(service: &Service) -> impl Iterator<Item = Publication<'_>> {
     let is_attached = service.text("network_mode").is_none_or(|mode| mode == "bridge");
-    service.items("ports").iter().filter(move |_| is_attached).filter_map(|node| {
+    let ports: &[Node] = if is_attached { service.items("ports") } else { &[] };
+    ports.iter().filter_map(|node| {
         let text = |field: &str| node.get(field).and_then(Node::as_str);
         Some(Publication {
             service: &service.name,
@@ -206,10 +208,14 @@ fn publications(service: &Service) -> impl Iterator<Item = Publication<'_>> {
 impl Publication<'_> {
     /// Reports whether it collides with another port of the host.
     fn meets(&self, address: Option<IpAddr>, port: u16, protocol: &str) -> bool {
-        let shares_address = self.address.zip(address).is_none_or(|(own, other)| {
-            own.is_ipv4() == other.is_ipv4()
-                && (own == other || own.is_unspecified() || other.is_unspecified())
-        });
+        let shares_address = match (self.address, address) {
+            (Some(own), Some(other)) => {
+                own.is_ipv4() == other.is_ipv4()
+                    && (own == other || own.is_unspecified() || other.is_unspecified())
+            }
+            // One of them is bound to all addresses.
+            _ => true,
+        };
         shares_address && self.port == port && self.protocol == protocol
     }
 

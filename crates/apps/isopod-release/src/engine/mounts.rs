@@ -43,7 +43,7 @@ impl Engine<'_> {
         Ok(check_mounts(self.name, &running, &planned)?)
     }
 
-    /// Describes a mount of the compose file, unless it cannot be told to be empty.
+    /// Describes a mount of the compose file. Returns `None` if it is unknown whether that is empty.
     async fn planned_mount(
         &self,
         project: &Project,
@@ -51,11 +51,11 @@ impl Engine<'_> {
         node: &Node,
     ) -> Result<Option<Mount>> {
         let text = |node: &Node, field: &str| node.get(field)?.as_str().map(str::to_owned);
-        // An anonymous volume passes from a container to its successor.
-        let Some(source) = text(node, "source").filter(|_| node.get("x-isopod-copy").is_none())
-        else {
+        if node.get("x-isopod-copy").is_some() {
             return Ok(None);
-        };
+        }
+        // An anonymous volume passes from a container to its successor.
+        let Some(source) = text(node, "source") else { return Ok(None) };
 
         let (source, has_data) = match (text(node, "type").as_deref(), project.volumes.get(&source))
         {

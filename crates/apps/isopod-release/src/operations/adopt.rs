@@ -74,7 +74,7 @@ impl Worker<'_> {
         let mut services = current.services.clone();
         // The release before it has described the services that have not changed since.
         let before = application.releases.iter().rfind(|it| it.number < number && it.is_kept);
-        let preferred = before.map(|it| it.number).filter(|_| deployments.is_empty());
+        let preferred = if deployments.is_empty() { before.map(|it| it.number) } else { None };
 
         let mut site = EngineSite::new(self);
         service::describe(&mut site, application, preferred, &mut services, deployments).await?;
@@ -110,35 +110,23 @@ impl Worker<'_> {
         let known = current.as_ref().map(|it| self.store.model(it.number)).transpose()?;
         let known = known.unwrap_or_default();
 
-        let base = if hints.services.is_empty() { &recorded.current } else { hints };
-        let mut model = Model { services: BTreeMap::new(), ..base.clone() };
-        for (name, observed) in survey {
-            // The annotation comes last: it lacks the order of the fields, on which the hash depends.
-            let mut definitions =
-                [&known, hints].into_iter().filter_map(|it| it.services.get(name));
-            let exact = definitions.find(|it| it.config_hash == observed.config_hash);
-            let Some(definition) = exact.or(recorded.current.services.get(name)) else { continue };
-
-            let mut definition = definition.clone();
-            definition.config_hash.clone_from(&observed.config_hash);
-            definition.image_id.clone_from(&observed.image_id);
-            definition.is_enabled = true;
-            model.services.insert(name.clone(), definition);
-        }
+        let model = model_of_containers(survey, &known, hints, &recorded.current);
 
         // Containers that another tool has made, or that are gone, make no release.
         if model.services.is_empty() {
             application.current = None;
             return Ok(());
         }
-        if current.is_some_and(|release| {
+        let is_recorded = current.is_some_and(|release| {
             describes(&release, survey)
                 && model.services.keys().all(|name| release.services.contains_key(name))
-        }) {
+        });
+        if is_recorded {
             return Ok(());
         }
 
-        let previous = recorded.previous.filter(|_| application.releases.is_empty());
+        // The containers' predecessors become a release only at the start of a history.
+        let previous = if application.releases.is_empty() { recorded.previous } else { None };
         for mut model in previous.into_iter().chain([model]) {
             add_missing_variables(&mut model, hints);
             add_missing_variables(&mut model, &known);
@@ -159,6 +147,27 @@ impl Worker<'_> {
         }
         self.describe_current(application, Vec::new()).await
     }
+}
+
+/// Returns the definitions of the services that have containers.
+///
+/// They come from the `known` release or the client's `hints` if the hash matches, and otherwise from
+/// the containers' annotations. Those lack the order of the fields, on which the hash depends.
+fn model_of_containers(survey: &Survey, known: &Model, hints: &Model, annotated: &Model) -> Model {
+    let base = if hints.services.is_empty() { annotated } else { hints };
+    let mut model = Model { services: BTreeMap::new(), ..base.clone() };
+    for (name, observed) in survey {
+        let mut definitions = [known, hints].into_iter().filter_map(|it| it.services.get(name));
+        let exact = definitions.find(|it| it.config_hash == observed.config_hash);
+        let Some(definition) = exact.or(annotated.services.get(name)) else { continue };
+
+        let mut definition = definition.clone();
+        definition.config_hash.clone_from(&observed.config_hash);
+        definition.image_id.clone_from(&observed.image_id);
+        definition.is_enabled = true;
+        model.services.insert(name.clone(), definition);
+    }
+    model
 }
 
 /// Gives a model the values of secrets that it needs and lacks, as far as `source` has them.

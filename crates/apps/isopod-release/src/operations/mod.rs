@@ -66,18 +66,7 @@ impl Worker<'_> {
                 self.review(&author, &request_id, elapsed).await
             }
             Operation::Cancel => self.cancel(&author).await,
-            Operation::Lock => {
-                let _lock = self.lock(&author).await?;
-                // `down` must work with a damaged record, and on a full disk.
-                if let Err(error) = self.assess_for_client().await {
-                    tracing::warn!(error = error.summary(), "cannot update the record");
-                }
-                self.peer.send(&Message::Locked);
-                while !self.peer.has_left() {
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                }
-                Ok(())
-            }
+            Operation::Lock => self.lock_for_client(&author).await,
             Operation::Record(submission) => {
                 let _lock = self.lock(&author).await?;
                 self.record(&author, submission.map(|it| *it)).await
@@ -126,6 +115,21 @@ impl Worker<'_> {
             )));
         }
         Ok(lock)
+    }
+
+    /// Holds the lock until the client leaves.
+    async fn lock_for_client(&self, author: &Author) -> Result<()> {
+        let _lock = self.lock(author).await?;
+        // `down` must work with a damaged record, and on a full disk.
+        if let Err(error) = self.assess_for_client().await {
+            tracing::warn!(error = error.summary(), "cannot update the record");
+        }
+
+        self.peer.send(&Message::Locked);
+        while !self.peer.has_left() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Checks a submission against the server, and returns its goal.
@@ -225,7 +229,7 @@ impl Worker<'_> {
 
     async fn review(&self, author: &Author, request_id: &str, elapsed: Duration) -> Result<()> {
         let site = EngineSite::new(self);
-        // Nobody has to wait for a look that finds nothing.
+        // The first review takes no lock, so that one which finds nothing blocks no command.
         if !service::review(&site, &mut self.store.load()?, request_id, elapsed).await? {
             return Ok(());
         }

@@ -66,7 +66,9 @@ impl Worker<'_> {
         for (name, count) in &mut goal.options.scale {
             *count = survey.get(name).map_or(*count, |deployed| deployed.replicas);
         }
-        if let Some(current) = application.current_release().filter(|_| named.is_empty()) {
+        if named.is_empty()
+            && let Some(current) = application.current_release()
+        {
             goal.removed = history::added_since(current, target);
         }
         add_missing_variables(&mut goal.model, hints);
@@ -283,10 +285,12 @@ impl Worker<'_> {
             let Options { no_recreate, remove_orphans, .. } = goal.options;
             inherit(current, &|name| {
                 let is_orphan = !goal.model.services.contains_key(name);
-                let goes = goal.removed.contains(name) || remove_orphans && is_orphan;
+                let is_removed = goal.removed.contains(name) || (remove_orphans && is_orphan);
                 // Scaling keeps a service that has no containers too.
-                let is_there = survey.contains_key(name) || goal.is_return && no_recreate;
-                is_there && !goes && (no_recreate || !replicas.contains_key(name))
+                let is_scaling = goal.is_return && no_recreate;
+                let exists = survey.contains_key(name) || is_scaling;
+                let is_redefined = !no_recreate && replicas.contains_key(name);
+                exists && !is_removed && !is_redefined
             })?;
         }
         // A whole rollback equals its target, though it runs none of its jobs.
