@@ -78,7 +78,7 @@ pub(crate) static TEST: Action = Action {
 fn add(site: &Site, flags: &Parsed) -> Result<()> {
     let name = &flags.operands[0];
     let is_word = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-    // It is not repeated, since it may be the secret URL in the wrong place.
+    // The message does not quote the name, which may be the secret URL in the wrong place.
     ensure!(
         is_word && !name.is_empty(),
         "a channel's name may have only letters, digits, -, _ and ."

@@ -113,19 +113,23 @@ fn set(site: &Site, flags: &Parsed) -> Result<()> {
     let summary = format!("Backups go to {} {}", backups.access.location()?, backups.times());
     let base = stored.map(|it| it.revision);
     let mut failures: Vec<String> = site.call(Call::SetBackups { base, backups })?;
-    file.map(RecoveryFile::commit).transpose()?;
+    if let Some(file) = file {
+        file.commit()?;
+    }
 
     if flags.given("remote") {
         let list = flags.list("remote").iter().filter(|it| !it.is_empty()).cloned().collect();
-        let failure = site.call::<()>(Call::SetRemotes(list)).err();
-        failures.extend(failure.map(|error| format!("--remote is not changed: {error:#}")));
+        if let Err(error) = site.call::<()>(Call::SetRemotes(list)) {
+            failures.push(format!("--remote is not changed: {error:#}"));
+        }
     }
 
     ensure!(failures.is_empty(), "the settings are stored, but:\n  {}", failures.join("\n  "));
     say(summary)
 }
 
-/// A password of the user's may open a repository with backups, and none of those is deleted unasked.
+/// Returns the settings of a first set-up. With `--password-file` the repository may hold backups
+/// already, so it gets no default retention, which would delete some.
 fn first_backups(flags: &Parsed) -> Backups {
     let mut backups = Backups::new(Access::default());
     if !flags.given("password-file") {

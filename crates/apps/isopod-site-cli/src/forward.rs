@@ -10,6 +10,7 @@ use isopod_site::note;
 use crate::route::{self, INGRESS_COMMANDS, Route, Way};
 use crate::server::{NO_ISOPOD, SSH_FAILURE, Server, Session};
 
+/// The exit code of `status` for an unknown state.
 const STATUS_UNKNOWN: i32 = 3;
 
 enum Outcome {
@@ -44,8 +45,9 @@ pub fn forward(arguments: &mut Vec<OsString>) -> Option<i32> {
 /// Returns the engine that the environment names, unless a client has chosen this machine.
 pub(crate) fn default_host() -> Option<String> {
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-    // The second holds global flags that name an engine.
-    if variable(isopod_status::monitor::REMOTE_NAME).or(variable("ISOPOD_ENGINE_FLAGS")).is_some() {
+    let is_forwarded = variable(isopod_status::monitor::REMOTE_NAME).is_some();
+    let has_engine_flags = variable("ISOPOD_ENGINE_FLAGS").is_some();
+    if is_forwarded || has_engine_flags {
         return None;
     }
     variable("ISOPOD_HOST").or(variable("DOCKER_HOST"))

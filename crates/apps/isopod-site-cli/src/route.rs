@@ -77,7 +77,8 @@ pub(crate) fn route(
         hosts.extend(default_host());
     }
 
-    // `proxy` has no such flag of its own, and `site` would miss one that stands before it.
+    // These two are routed for any `--host`, and not only for a machine's: `proxy` has no such flag
+    // of its own, and `site` would miss one that stands before it.
     let takes_any = is_named && (way == Way::Proxy || words[0] == "site");
     let Some(host) = hosts.iter().find(|host| takes_any || names_machine(host)) else {
         return Ok(None);

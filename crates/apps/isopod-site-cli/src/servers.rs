@@ -80,7 +80,8 @@ fn is_users_command() -> bool {
     // The dashboard runs `up` in checkouts, whose files must not send it elsewhere.
     let parent = format!("/proc/{}/exe", std::os::unix::process::parent_id());
     let is_internal = is_same("/proc/self/exe", parent.as_ref());
-    // A command that arrives over SSH starts there, and must not be sent on. `sudo` changes $HOME.
+    // A command that arrives over SSH starts in the home directory, and must not be sent on. `sudo`
+    // changes $HOME, so `.ssh` also marks a home directory.
     let is_home =
         std::env::home_dir().is_some_and(|home| is_same(".", &home)) || Path::new(".ssh").is_dir();
     let names_engine = ["ISOPOD_HOST", "ISOPOD_ENGINE_FLAGS", REMOTE_NAME].into_iter().any(is_set);
@@ -92,10 +93,11 @@ fn find_doubt(words: &[String], scope: Scope) -> Option<String> {
     if scope == Scope::Unclear {
         return Some("this command must name its machine".to_owned());
     }
-    let uses_cluster = has_flag(words, &["--cluster"]);
-    let mut variables =
-        ["DOCKER_HOST", "DOCKER_CONTEXT"].into_iter().chain(uses_cluster.then_some("KUBECONFIG"));
-    if let Some(name) = variables.find(|name| is_set(name)) {
+    let mut variables = vec!["DOCKER_HOST", "DOCKER_CONTEXT"];
+    if has_flag(words, &["--cluster"]) {
+        variables.push("KUBECONFIG");
+    }
+    if let Some(name) = variables.into_iter().find(|name| is_set(name)) {
         return Some(format!("${name} is set too"));
     }
 
@@ -105,6 +107,11 @@ fn find_doubt(words: &[String], scope: Scope) -> Option<String> {
         return Some("another account owns that".to_owned());
     }
 
+    find_outside_path(words).map(|path| format!("{path} lies outside it"))
+}
+
+/// Returns a compose file or project directory of the command that is outside the working directory.
+fn find_outside_path(words: &[String]) -> Option<String> {
     let mut operands = words.to_vec();
     let files = take_values(&mut operands, "--file", "-f");
     let directories = take_values(&mut operands, "--project-directory", "--project-directory");
@@ -113,8 +120,7 @@ fn find_doubt(words: &[String], scope: Scope) -> Option<String> {
     let here = Path::new(".").canonicalize();
     let is_here = |path: &Path| here.as_ref().is_ok_and(|here| path.starts_with(here));
     let is_outside = |path: &String| Path::new(path).canonicalize().is_ok_and(|it| !is_here(&it));
-    let outside = [files, directories, operands].into_iter().flatten().find(is_outside);
-    outside.map(|path| format!("{path} lies outside it"))
+    [files, directories, operands].into_iter().flatten().find(is_outside)
 }
 
 fn is_set(variable: &str) -> bool {

@@ -23,7 +23,7 @@ const FAILURES_MAX: usize = 2;
 
 type Channels = BTreeMap<String, Channel>;
 
-/// The things that each channel has been told.
+/// The alerts and pings that each channel has received.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Outbox {
@@ -50,9 +50,19 @@ impl Outbox {
             let ledger = self.ledgers.entry(name.clone()).or_default();
             let due = findings.due(ledger, now_s(), channel.hold_s.into());
 
-            let deliver = |alert| channel.send(&alert, subject).map(|()| ledger.confirm(&alert));
-            let errors = due.into_iter().map(deliver).filter_map(Result::err).take(FAILURES_MAX);
-            failures.extend(errors.last().map(|error| undelivered(name, &error)));
+            let mut errors = Vec::new();
+            for alert in due {
+                match channel.send(&alert, subject) {
+                    Ok(()) => ledger.confirm(&alert),
+                    Err(error) => errors.push(error),
+                }
+                if errors.len() == FAILURES_MAX {
+                    break;
+                }
+            }
+            if let Some(error) = errors.last() {
+                failures.push(undelivered(name, error));
+            }
         }
         failures
     }
@@ -88,7 +98,7 @@ fn due_ping(kind: &Kind, reports: &[Report], last_s: i64, now_s: i64) -> Option<
         Kind::BackupPing => {
             let times = reports.iter().map(|report| report.good_backup_s);
             let are_all_new = times.clone().all(|time_s| time_s > Some(last_s));
-            times.max().flatten().filter(|_| are_all_new)
+            if are_all_new { times.max().flatten() } else { None }
         }
         Kind::Webhook { .. } | Kind::Email { .. } => None,
     }
@@ -154,6 +164,7 @@ impl Announcer {
         Ok(failures)
     }
 
+    /// Returns the time for which this server has seen the announcer stay at `round`.
     fn silence(&mut self, round: u64) -> Duration {
         self.seen.take_if(|(seen, _)| *seen != round);
         self.seen.get_or_insert_with(|| (round, Instant::now())).1.elapsed()

@@ -68,21 +68,25 @@ pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<
 
     // The settings are stored, so the client must keep their recovery file whatever fails now.
     let failures = launcher::await_agent().and_then(|()| await_servers(&revision));
-    crate::agent::rival_note().into_iter().for_each(note);
+    if let Some(text) = crate::agent::rival_note() {
+        note(text);
+    }
     Ok(failures.unwrap_or_else(|error| vec![format!("{error:#}")]))
 }
 
 /// Sets the ages from which a backup counts as late, from the schedule.
 fn derive_age_limits(backups: &mut Backups) -> Result<()> {
-    // A timer has times of its own, which the ages in force were chosen for.
     let timetable = backups.timetable()?;
-    if crate::agent::rival_note().is_none() {
-        let pause_hours = timetable
-            .map_or(DEFAULT_PAUSE_HOURS, |it| schedule::longest_pause_hours(&it, crate::now_s()));
-        // One missed run is not late yet, and another node's backup may be that of the last run.
-        for (key, hours) in [("max-age", 2 * pause_hours), ("max-node-age", pause_hours + 2)] {
-            backups.options.insert(key.to_owned(), format!("{hours}h").into());
-        }
+    // A systemd timer or `backup --every` has a schedule of its own, which the present ages fit.
+    if crate::agent::rival_note().is_some() {
+        return Ok(());
+    }
+
+    let pause_hours = timetable
+        .map_or(DEFAULT_PAUSE_HOURS, |it| schedule::longest_pause_hours(&it, crate::now_s()));
+    // One missed run is not late yet, and another node's backup may be that of the last run.
+    for (key, hours) in [("max-age", 2 * pause_hours), ("max-node-age", pause_hours + 2)] {
+        backups.options.insert(key.to_owned(), format!("{hours}h").into());
     }
     Ok(())
 }

@@ -36,8 +36,9 @@ pub(crate) fn recover(access: Access, arguments: &[String]) -> Result<()> {
     repository::test(&access, Need::Read)?;
     block_on(engine(true).version())?;
 
-    // The agent starts as soon as the record is back, and must wait for the rest.
-    // A site that is set up keeps its backups if this command was a mistake, which the restore refuses.
+    // The agent starts as soon as the record is restored, and the journal holds its backups until the
+    // restore has ended. A site that is set up gets no journal: if this command was a mistake, the
+    // restore refuses it, and the site's backups must go on.
     if store::local()?.is_none() {
         document::write(&path(), &Journal { access: access.clone(), is_restored: false })?;
     }

@@ -8,6 +8,7 @@ use isopod_status::monitor::{Problem, SitePart};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Cluster, Stored};
+use crate::record::Record;
 use crate::{RUN_DIRECTORY, document, launcher, now_s, store};
 
 pub(crate) const SILENT: &str = "it does not report; it may be down, or run an older isopod";
@@ -84,15 +85,24 @@ pub fn status_part() -> Option<SitePart> {
 
     let mut part = SitePart::default();
     let examined = store::local().transpose()?.and_then(|record| {
-        let times = record.backups.as_ref().map_or("not set up".to_owned(), |it| it.times());
-        let channels = Vec::from_iter(record.channels.into_keys()).join(", ");
-        let channels = if channels.is_empty() { "nobody" } else { &channels };
-        part.summary = format!("backups {times}; alerts to {channels}");
-        part.notes.extend(record.backups.and_then(|_| crate::agent::rival_note()));
+        describe(&record, &mut part);
         examine(&mut part)
     });
-    part.problems.extend(examined.err().map(|error| Problem::new("", format!("{error:#}"))));
+    if let Err(error) = examined {
+        part.problems.push(Problem::new("", format!("{error:#}")));
+    }
     Some(part)
+}
+
+fn describe(record: &Record, part: &mut SitePart) {
+    let times = record.backups.as_ref().map_or("not set up".to_owned(), |it| it.times());
+    let channels = Vec::from_iter(record.channels.keys().map(String::as_str)).join(", ");
+    let channels = if channels.is_empty() { "nobody" } else { channels.as_str() };
+    part.summary = format!("backups {times}; alerts to {channels}");
+
+    if record.backups.is_some() {
+        part.notes.extend(crate::agent::rival_note());
+    }
 }
 
 fn examine(part: &mut SitePart) -> Result<()> {

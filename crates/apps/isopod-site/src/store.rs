@@ -52,8 +52,8 @@ pub(crate) fn update(
         stored.content.id = isopod_base::id::full();
     }
 
-    let is_shared = stored.revision.is_some() && stored.content == before;
-    if let Some(cluster) = cluster.filter(|_| !is_shared) {
+    let is_in_cluster = stored.revision.is_some() && stored.content == before;
+    if !is_in_cluster && let Some(cluster) = cluster {
         cluster.write(SECRET, &mut stored)?;
     }
 
@@ -70,7 +70,8 @@ pub(crate) fn update(
     }
     document::write(&path(), &stored.content)?;
 
-    // The agent reports a disagreement, and starts no backup while it lasts.
+    // Only a change of the backups on this machine overwrites a hand-written file that disagrees.
+    // Otherwise the agent reports the disagreement, and starts no backup while it lasts.
     let directory = Path::new(CONFIG_DIRECTORY);
     let is_requested = stored.content.backups != before.backups;
     if let Some(backups) = &stored.content.backups

@@ -48,6 +48,7 @@ struct Item {
     mode: u32,
 }
 
+/// Carries out the request, and returns the names of the cluster's other machines.
 pub(crate) fn run(request: Upgrade) -> Result<Vec<String>> {
     // Every user must be able to run the programs, whatever the login's own mask.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
@@ -86,7 +87,7 @@ fn change_release(request: Upgrade) -> Result<Vec<String>> {
         None if is_member => bail!(
             "this machine is a node of a cluster; name a server that has the default data directory"
         ),
-        None => return change_single_server(request).map(|()| others),
+        None => return change_single_server(request).map(|()| Vec::new()),
     }
 
     if !request.is_dry_run {
@@ -100,9 +101,15 @@ fn upgrade_cluster(request: Upgrade) -> Result<()> {
     let kubeconfig = isopod_kube_client::default_data_directory().join("kubeconfig");
     let mut command = Command::new(stage()?.join("bin/isopod"));
     command.args(["cluster", "upgrade", "--kubeconfig"]).arg(kubeconfig);
-    command.args(request.is_rollback.then_some("--rollback"));
-    command.args(request.is_dry_run.then_some("--dry-run"));
-    command.args(request.allows_downgrade.then_some("--allow-downgrade"));
+    for (is_set, flag) in [
+        (request.is_rollback, "--rollback"),
+        (request.is_dry_run, "--dry-run"),
+        (request.allows_downgrade, "--allow-downgrade"),
+    ] {
+        if is_set {
+            command.arg(flag);
+        }
+    }
     execute(&mut command)
 }
 
@@ -272,7 +279,9 @@ fn save_installed(is_wanted: fn(&Item) -> bool) -> Result<()> {
 
 fn install(release: &Path, is_wanted: fn(&Item) -> bool) -> Result<()> {
     for item in items(release)?.into_iter().filter(is_wanted) {
-        item.installed.parent().map(fs::create_dir_all).transpose()?;
+        if let Some(parent) = item.installed.parent() {
+            fs::create_dir_all(parent)?;
+        }
         copy(&release.join(item.name), &item.installed, item.mode)?;
     }
     Ok(())

@@ -32,8 +32,8 @@ struct PodCount {
 }
 
 fn default_directory() -> PathBuf {
-    let own = isopod_base::user_places::data_directory()
-        .filter(|_| !rustix::process::geteuid().is_root());
+    let is_root = rustix::process::geteuid().is_root();
+    let own = if is_root { None } else { isopod_base::user_places::data_directory() };
     own.unwrap_or_else(|| "/var/lib".into()).join("isopod/cluster")
 }
 
@@ -111,8 +111,10 @@ pub(crate) fn full_report(all: &[Process]) -> Report {
 
 /// Adds the fault that this server's ufw closes the ports of its Ingress.
 fn with_firewall(mut report: Report, all: &[Process]) -> Report {
-    let server = all.iter().find(|it| it.runs("server"));
-    let Some(server) = server.filter(|_| report.state != State::Unknown) else { return report };
+    if report.state == State::Unknown {
+        return report;
+    }
+    let Some(server) = all.iter().find(|it| it.runs("server")) else { return report };
 
     match in_time(BlockedIngress::find_at(&address(server))) {
         Ok(None) => {}
@@ -129,7 +131,7 @@ fn with_firewall(mut report: Report, all: &[Process]) -> Report {
     report
 }
 
-/// Reports what every server sees alike.
+/// Reports the cluster-wide state, which is the same from every server.
 pub(crate) fn report(all: &[Process]) -> Report {
     let Some(server) = all.iter().find(|it| it.runs("server")) else { return node_report(all) };
     let flag = kubeconfig_flag(server);
@@ -297,12 +299,16 @@ fn count_pods(flag: &str) -> Result<PodCount> {
     // The column READY shows the last report of a lost node, and only the condition is corrected.
     let format = r#"--output=jsonpath={range .items[*]}{.status.conditions[?(@.type=="Ready")].status},{.metadata.deletionTimestamp}{"\n"}{end}"#;
     let lines = ask(&["kubectl", "get", "pods", "-A", format, active, flag])?;
-    let is_ready = |line: &str| {
-        let (ready, deleted_at) = line.split_once(',')?;
-        deleted_at.is_empty().then_some(ready == "True")
-    };
-    let pods = Vec::from_iter(lines.lines().filter_map(is_ready));
-    Ok(PodCount { ready: pods.iter().filter(|is_ready| **is_ready).count(), total: pods.len() })
+
+    let mut pods = PodCount { ready: 0, total: 0 };
+    for (ready, deleted_at) in lines.lines().filter_map(|line| line.split_once(',')) {
+        // A pod that is terminating is not meant to be ready.
+        if deleted_at.is_empty() {
+            pods.total += 1;
+            pods.ready += usize::from(ready == "True");
+        }
+    }
+    Ok(pods)
 }
 
 #[cfg(test)]

@@ -25,7 +25,10 @@ pub(super) struct Runner {
 impl Runner {
     pub(super) fn tick(&mut self, backups: &Backups, progress: &mut Progress) -> Result<()> {
         self.test_repository(backups);
-        self.backup.take_if(|backup| !matches!(backup.try_wait(), Ok(None)));
+        let has_ended = self.backup.as_mut().is_some_and(|it| !matches!(it.try_wait(), Ok(None)));
+        if has_ended {
+            self.backup = None;
+        }
 
         let Some(timetable) = backups.timetable()? else {
             *progress = Progress::default();
@@ -74,7 +77,9 @@ fn start(backups: &Backups) -> Result<Child> {
     check_agreement(backups)?;
     let mut command = repository::command("backup", &backups.access)?;
     command.arg("create").stdin(Stdio::null());
-    command.args(backups.verifies.then_some("--verify-own"));
+    if backups.verifies {
+        command.arg("--verify-own");
+    }
 
     tracing::info!("starting the scheduled backup");
     Ok(command.spawn()?)

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use self::backups::Runner;
 pub(crate) use self::backups::rival_note;
 use crate::alerts::{Announcer, Outbox};
+use crate::channel::Channel;
 use crate::cluster::Cluster;
 use crate::launcher::Tenure;
 use crate::record::Record;
@@ -91,7 +92,7 @@ pub fn main(_: Vec<OsString>) -> i32 {
     0
 }
 
-/// Settings that have vanished must not pass for a wish to end all backups and alerts.
+/// Reads the record, and fails if it is missing. A deleted file must not end all backups and alerts.
 fn read_record(cluster: Option<&Cluster>) -> Result<Record> {
     let record = store::read(cluster)?.content;
     ensure!(
@@ -110,10 +111,10 @@ impl Agent {
         // The machine may join a cluster at any time, and its credentials are renewed.
         let cluster = self.check(Step::Credentials, Cluster::of_this_machine()).flatten();
         let cluster = cluster.as_ref();
-        let is_whole = self.check(Step::Recovery, recovery::conclude(cluster)).is_some();
-        let read = self.check(Step::Record, read_record(cluster));
-        if let Some(record) = read {
-            if is_whole {
+        let is_half_restored = self.check(Step::Recovery, recovery::conclude(cluster)).is_none();
+        if let Some(record) = self.check(Step::Record, read_record(cluster)) {
+            if !is_half_restored {
+                // An empty change brings this machine's files into line with the record.
                 self.check(Step::Files, store::update(cluster, |_| Ok(())));
             }
             if record != self.record {
@@ -122,7 +123,7 @@ impl Agent {
             }
         }
 
-        if is_whole && let Some(backups) = &self.record.backups {
+        if !is_half_restored && let Some(backups) = &self.record.backups {
             let result = self.runner.tick(backups, &mut self.state.progress);
             self.check(Step::Schedule, result);
         }
@@ -158,16 +159,25 @@ impl Agent {
         let report = Report {
             time_s: now_s(),
             problems: findings.problems(),
-            good_backup_s: monitor::last_backup_s().filter(|_| is_good),
+            good_backup_s: if is_good { monitor::last_backup_s() } else { None },
             repository_test: self.runner.test().cloned(),
             has_remotes: remotes.is_some_and(|list| !list.is_empty()),
         };
         self.undelivered = self.state.outbox.announce(&channels, &findings, &host_name());
 
-        let Some(cluster) = cluster else {
-            self.undelivered.extend(self.state.outbox.ping(&channels, &[report]));
-            return;
-        };
+        match cluster {
+            Some(cluster) => self.cluster_round(cluster, &channels, report),
+            None => self.undelivered.extend(self.state.outbox.ping(&channels, &[report])),
+        }
+    }
+
+    /// Exchanges reports with the other servers, and announces the cluster's problems.
+    fn cluster_round(
+        &mut self,
+        cluster: &Cluster,
+        channels: &BTreeMap<String, Channel>,
+        report: Report,
+    ) {
         // An API that is down is one problem, which has been noted.
         if self.failures.contains_key(&Step::Record) {
             return;
@@ -176,12 +186,14 @@ impl Agent {
         let Some(others) = self.check(Step::Servers, report::of_other_servers(cluster)) else {
             return;
         };
-        let is_led = !report.has_remotes && others.values().flatten().any(|it| it.has_remotes);
-        self.runner.start = if is_led { Start::AfterOthers } else { Start::OnTime };
+        let may_be_backed_up_remotely =
+            !report.has_remotes && others.values().flatten().any(|it| it.has_remotes);
+        self.runner.start =
+            if may_be_backed_up_remotely { Start::AfterOthers } else { Start::OnTime };
 
         if !channels.is_empty() {
             let result =
-                self.announcer.round(cluster, &channels, report, others, self.round_pause());
+                self.announcer.round(cluster, channels, report, others, self.round_pause());
             let undelivered = self.check(Step::Announcements, result);
             self.undelivered.extend(undelivered.into_iter().flatten());
         }
