@@ -167,6 +167,8 @@ impl Agent {
 
         match cluster {
             Some(cluster) => self.cluster_round(cluster, &channels, report),
+            // Unreadable credentials do not make this a single server, and a ping speaks for all.
+            None if self.failures.contains_key(&Step::Credentials) => {}
             None => self.undelivered.extend(self.state.outbox.ping(&channels, &[report])),
         }
     }
