@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use crate::{RUN_DIRECTORY, agent, document, store};
 
@@ -56,10 +56,17 @@ impl Tenure {
         let tenure = Self { lock: store::lock_file("agent")?, token: isopod_base::id::full() };
         document::write_text(&token_path(), &tenure.token)?;
 
-        while tenure.lock.try_lock().is_err() && tenure.lasts() {
-            std::thread::sleep(LOCK_POLL_INTERVAL);
+        loop {
+            match tenure.lock.try_lock() {
+                Err(TryLockError::WouldBlock) if tenure.lasts() => {
+                    std::thread::sleep(LOCK_POLL_INTERVAL);
+                }
+                Ok(()) | Err(TryLockError::WouldBlock) => return Ok(tenure),
+                Err(TryLockError::Error(error)) => {
+                    return Err(error).context("cannot take the agent's lock");
+                }
+            }
         }
-        Ok(tenure)
     }
 
     pub(crate) fn lasts(&self) -> bool {
