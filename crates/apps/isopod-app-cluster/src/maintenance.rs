@@ -9,8 +9,11 @@ use isopod_kube_operations::objects;
 use isopod_kube_types::Meta;
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_workload::{WORKLOAD_LABEL, label_value, object_name};
+use isopod_proxy::settings::RouteOptions;
+use isopod_proxy::{Middleware, PathMatch, Route};
 
 pub(crate) const ANNOTATION: &str = "proxy.isopod.io/maintenance";
+const HTTPS_PORT: u16 = 443;
 
 /// Gives the Ingresses of `target` a page, or takes it away. Returns each as `NAMESPACE/NAME`.
 pub async fn set(client: &Client, target: &str, page: Option<&str>) -> Result<BTreeSet<String>> {
@@ -33,6 +36,19 @@ pub async fn set(client: &Client, target: &str, page: Option<&str>) -> Result<BT
     }
 
     Ok(ingresses.iter().map(|ingress| ingress.key().to_string()).collect())
+}
+
+/// Reports whether a value of [`ANNOTATION`] shows a page. The proxy's own parser decides, since
+/// several words mean "off", and any other text is the page.
+pub(crate) fn shows_page(value: &str) -> bool {
+    let mut options = RouteOptions::default();
+    if options.set("maintenance", value).is_err() {
+        return false;
+    }
+
+    let mut route = Route::new("", "", PathMatch::Fallback);
+    options.apply(&mut route, HTTPS_PORT);
+    route.middlewares.iter().any(|step| matches!(step, Middleware::Maintenance(_)))
 }
 
 fn is_named(ingress: &Ingress, target: &str) -> bool {

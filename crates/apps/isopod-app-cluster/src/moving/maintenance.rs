@@ -15,7 +15,7 @@ use super::record::Plan;
 use crate::compose::history::{ServiceRelease, Services};
 use crate::compose::rollout;
 use crate::lifecycle::view;
-use crate::maintenance::ANNOTATION;
+use crate::maintenance::{ANNOTATION, shows_page};
 
 /// The annotation's value for the built-in page, which the engine has as an empty text.
 const BUILT_IN: &str = "true";
@@ -53,7 +53,7 @@ impl Pages {
             let live: Option<Ingress> = objects::find(client, &released.key()).await?;
             if let Some(page) = live.as_ref().and_then(|it| it.annotation(ANNOTATION))
                 && released.annotation(ANNOTATION) != Some(page)
-                && !matches!(page, "" | "off" | "false")
+                && shows_page(page)
             {
                 pages.0.insert(released.name().to_owned(), page.to_owned());
             }

@@ -24,7 +24,7 @@ use super::super::history::History;
 use super::super::{removal, rollout};
 use super::domains::urls;
 use crate::lifecycle::{Controller, ControllerKind, claim_name, host_path, view};
-use crate::{readiness, visit};
+use crate::{maintenance, readiness, visit};
 
 pub(in crate::compose) const UNSCHEDULED: &str = "no node takes it";
 const ANNOTATION_PREFIX: &str = "proxy.isopod.io/";
@@ -236,7 +236,7 @@ struct Target {
 /// Returns the pages to ask. A route in maintenance, or whose probe is off, has none.
 fn targets(ingress: &Ingress) -> Vec<Target> {
     let annotation = |key: &str| ingress.annotation(&format!("{ANNOTATION_PREFIX}{key}"));
-    if annotation("maintenance").is_some_and(|value| value != "false") {
+    if annotation("maintenance").is_some_and(maintenance::shows_page) {
         return Vec::new();
     }
 
@@ -253,4 +253,24 @@ fn targets(ingress: &Ingress) -> Vec<Target> {
         Some(Target { host: host.replace('*', "probe"), path, is_tls })
     };
     urls(ingress).filter_map(target).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_route_that_shows_its_maintenance_page_is_spared_the_probe() {
+        let cases =
+            [("true", 0), ("Back at noon.", 0), ("false", 1), ("off", 1), ("0", 1), ("", 1)];
+        for (value, page_count) in cases {
+            let ingress: Ingress = view(&json!({
+                "metadata": {"annotations": {"proxy.isopod.io/maintenance": value}},
+                "spec": {"rules": [{"host": "shop.test", "http": {"paths": [{"path": "/"}]}}]},
+            }));
+            assert_eq!(targets(&ingress).len(), page_count, "{value:?}");
+        }
+    }
 }
