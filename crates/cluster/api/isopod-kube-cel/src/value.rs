@@ -171,7 +171,9 @@ impl<'a> Value<'a> {
         }
     }
 
-    pub(crate) fn type_name(&self) -> &'static str {
+    /// Returns the name of the value's CEL type.
+    #[doc(hidden)]
+    pub fn type_name(&self) -> &'static str {
         match self {
             Self::Null => "null_type",
             Self::Bool(_) => "bool",

@@ -68,14 +68,22 @@ impl Expression {
         result.map_err(|cause| self.error(cause))
     }
 
-    /// Returns the result, if that is one short line.
-    pub(super) fn line<'a>(
+    /// Evaluates an expression of any type.
+    pub(super) fn value<'a>(
+        &'a self,
+        evaluator: &mut Evaluator<'a>,
+    ) -> Result<Cel<'a>, ExpressionError> {
+        let result = self.program().and_then(|program| evaluator.run(program));
+        result.map_err(|cause| self.error(cause))
+    }
+
+    /// Evaluates a `messageExpression`. Returns `None` unless the result is one short line.
+    pub(super) fn message<'a>(
         &'a self,
         evaluator: &mut Evaluator<'a>,
     ) -> Result<Option<String>, ExpressionError> {
         const BYTES_MAX: usize = 5 << 10;
-        let result = self.program().and_then(|program| evaluator.run(program));
-        let value = result.map_err(|cause| self.error(cause))?;
+        let value = self.value(evaluator)?;
 
         let is_line = |text: &&str| (1..=BYTES_MAX).contains(&text.len()) && !text.contains('\n');
         Ok(value.as_str().map(str::trim).filter(is_line).map(String::from))

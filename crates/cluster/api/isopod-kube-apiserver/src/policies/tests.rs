@@ -168,6 +168,58 @@ async fn the_error_of_an_audit_annotation_follows_the_failure_policy() {
 }
 
 #[tokio::test]
+async fn an_audit_annotation_must_be_a_string_or_null() {
+    let fixture = Fixture::new().await;
+    let map = "auditAnnotations: [{key: k, valueExpression: object.metadata}]";
+    let denied = "valueExpression 'object.metadata' resulted in unsupported return type: map.";
+
+    fixture.bind(validating::KIND, map, "validationActions: [Audit]").await;
+    fixture.check("ConfigMap", denied, map).await;
+
+    fixture.bind(validating::KIND, &format!("{map}, failurePolicy: Ignore"), "").await;
+    fixture.check("ConfigMap", ALLOWED, map).await;
+}
+
+#[tokio::test]
+async fn an_audit_annotation_keeps_its_newlines_and_is_cut_to_10_kib() {
+    let fixture = Fixture::new().await;
+    let long = "x".repeat(11 << 10);
+    let long_literal = format!("'{long}'");
+
+    for (expression, expected) in [
+        (r"' a\nb '", Some("a\nb")),
+        ("' '", None),
+        (long_literal.as_str(), Some(&long[..10 << 10])),
+    ] {
+        let annotation = json!({"key": "k", "valueExpression": expression});
+        fixture.bind(validating::KIND, &format!("auditAnnotations: [{annotation}]"), "").await;
+
+        let call = fixture.call("ConfigMap");
+        assert_eq!(fixture.create(&call).await, ALLOWED);
+        assert_eq!(call.warnings.annotations().get("p/k").map(String::as_str), expected);
+    }
+}
+
+#[tokio::test]
+async fn the_distinct_values_of_an_audit_annotation_are_joined() {
+    let fixture = Fixture::new().await;
+    for name in ["east", "west"] {
+        fixture.put("Namespace", name, json!({})).await;
+    }
+
+    // The first binding selects both parameters, and the second repeats one.
+    let policy = "paramKind: {apiVersion: v1, kind: Namespace}, \
+        auditAnnotations: [{key: k, valueExpression: params.metadata.name}]";
+    fixture.bind(validating::KIND, policy, "paramRef: {selector: {}}").await;
+    let spec = overlay("policyName: p, validationActions: [Deny]", "paramRef: {name: east}");
+    fixture.put("ValidatingAdmissionPolicyBinding", "c", json!({"spec": spec})).await;
+
+    let call = fixture.call("ConfigMap");
+    assert_eq!(fixture.create(&call).await, ALLOWED);
+    assert_eq!(call.warnings.annotations()["p/k"], "east, west");
+}
+
+#[tokio::test]
 async fn a_failed_validation_has_its_reason_and_message() {
     let fixture = Fixture::new().await;
     for (validation, code, message) in [

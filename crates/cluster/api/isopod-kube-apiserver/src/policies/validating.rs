@@ -1,12 +1,14 @@
 //! ValidatingAdmissionPolicy.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use isopod_kube_cel::Evaluator;
+use isopod_kube_cel::{Evaluator, Value as Cel};
 use isopod_yaml::lenient::text;
 use serde_json::{Value, json};
 
-use super::expressions::{Environment, conditions_hold};
+use super::expressions::{Environment, ExpressionError, conditions_hold};
+use super::programs::Expression;
 use super::spec::{Policy, Reason, Validation, ValidationAction};
 use super::{Match, Policies};
 use crate::call::Call;
@@ -16,7 +18,10 @@ use crate::{ApiError, Result};
 pub(super) const KIND: &str = "ValidatingAdmissionPolicy";
 const BINDINGS: &str = "validatingadmissionpolicybindings.admissionregistration.k8s.io";
 const AUDIT_ANNOTATION: &str = "validation.policy.admission.k8s.io/validation_failure";
+/// Kubernetes' `maxValidationFailures`.
 const AUDITED_FAILURES_MAX: usize = 50;
+/// Kubernetes' `maxAuditAnnotationValueLength`. It applies to each value before they are joined.
+const ANNOTATION_BYTES_MAX: usize = 10 << 10;
 
 /// A failed validation.
 struct Failure {
@@ -35,27 +40,43 @@ struct Evaluation {
     annotation_error: Option<Failure>,
 }
 
+/// The additions of all policies to a write's audit event.
+#[derive(Default)]
+struct AuditRecord {
+    /// The failures under bindings with the action `Audit`.
+    failures: Vec<Value>,
+    /// The distinct values of each `POLICY/KEY`. They can differ between bindings and parameters.
+    annotations: BTreeMap<String, Vec<String>>,
+}
+
+/// An audit annotation that could not be evaluated.
+#[derive(Debug, thiserror::Error)]
+enum AnnotationError {
+    #[error(transparent)]
+    Expression(#[from] ExpressionError),
+    /// Kubernetes finds this when it compiles the expression, so `failurePolicy` applies to it too.
+    #[error(
+        "valueExpression '{expression}' resulted in unsupported return type: {type_name}. Return type must be either string or null."
+    )]
+    Type { expression: String, type_name: &'static str },
+}
+
 impl Policies {
     /// Applies every binding whose policy matches a write, and returns the first refusal.
     pub(crate) async fn enforce(&self, write: Write<'_>, object: &Value) -> Result<()> {
         let mut verdict = Ok(());
-        let mut audited = Vec::new();
+        let mut audit = AuditRecord::default();
         for matched in self.matches(KIND, BINDINGS, write, object)? {
             let request = admission_request(&self.converter, &matched.target, write, object).await;
             let outcome = match request {
-                Ok(request) => {
-                    self.apply_binding(&matched, write.call, &request, &mut audited).await
-                }
+                Ok(request) => self.apply_binding(&matched, write.call, &request, &mut audit).await,
                 Err(_) if matched.policy.ignores_failures() => Ok(()),
                 Err(error) => Err(error),
             };
             verdict = verdict.and(outcome);
         }
 
-        if !audited.is_empty() {
-            audited.truncate(AUDITED_FAILURES_MAX);
-            write.call.warnings.annotate(AUDIT_ANNOTATION, Value::Array(audited).to_string());
-        }
+        audit.publish(write.call);
         verdict
     }
 
@@ -64,7 +85,7 @@ impl Policies {
         matched: &Match,
         call: &Call,
         request: &Value,
-        audited: &mut Vec<Value>,
+        audit: &mut AuditRecord,
     ) -> Result<()> {
         let Match { policy, binding, .. } = matched;
         let deny = |failure: Failure| Err(denial(matched, call, request, &failure));
@@ -76,10 +97,10 @@ impl Policies {
         let actions = &binding.validation_actions;
         let mut denied = None;
         for parameter in &parameters {
-            let evaluation = self.evaluate_policy(policy, parameter, call, request);
+            let evaluation = self.evaluate_policy(policy, parameter, call, request, audit);
             for failure in evaluation.failures {
                 if actions.contains(&ValidationAction::Audit) {
-                    audited.push(json!({
+                    audit.failures.push(json!({
                         "message": failure.message,
                         "policy": policy.name,
                         "binding": binding.name,
@@ -108,6 +129,7 @@ impl Policies {
         parameter: &Value,
         call: &Call,
         request: &Value,
+        audit: &mut AuditRecord,
     ) -> Evaluation {
         let logic = &policy.logic;
         let environment = Environment::new(self, &logic.variables, parameter, call);
@@ -139,9 +161,30 @@ impl Policies {
         // The annotations have a budget of their own, as in Kubernetes.
         if !logic.audit_annotations.is_empty() {
             evaluation.annotation_error =
-                annotate(policy, &mut environment.evaluator(request), call);
+                annotate(policy, &mut environment.evaluator(request), audit);
         }
         evaluation
+    }
+}
+
+impl AuditRecord {
+    fn annotate(&mut self, key: String, value: String) {
+        let values = self.annotations.entry(key).or_default();
+        if !values.contains(&value) {
+            values.push(value);
+        }
+    }
+
+    fn publish(self, call: &Call) {
+        let Self { mut failures, annotations } = self;
+        for (key, values) in annotations {
+            call.warnings.annotate(key, values.join(", "));
+        }
+
+        if !failures.is_empty() {
+            failures.truncate(AUDITED_FAILURES_MAX);
+            call.warnings.annotate(AUDIT_ANNOTATION, Value::Array(failures).to_string());
+        }
     }
 }
 
@@ -156,7 +199,7 @@ impl Failure {
 fn failure_message<'a>(validation: &'a Validation, evaluator: &mut Evaluator<'a>) -> String {
     // An error here changes only the wording, and Kubernetes falls back in the same way.
     if let Some(expression) = &validation.message_expression
-        && let Ok(Some(message)) = expression.line(evaluator)
+        && let Ok(Some(message)) = expression.message(evaluator)
     {
         return message;
     }
@@ -167,18 +210,40 @@ fn failure_message<'a>(validation: &'a Validation, evaluator: &mut Evaluator<'a>
 }
 
 /// Records a policy's audit annotations, and returns the first error that counts.
-fn annotate<'a>(policy: &'a Policy, evaluator: &mut Evaluator<'a>, call: &Call) -> Option<Failure> {
+fn annotate<'a>(
+    policy: &'a Policy,
+    evaluator: &mut Evaluator<'a>,
+    audit: &mut AuditRecord,
+) -> Option<Failure> {
     let mut first = None;
     for annotation in &policy.logic.audit_annotations {
-        match annotation.value_expression.line(evaluator) {
-            Ok(Some(value)) => {
-                call.warnings.annotate(format!("{}/{}", policy.name, annotation.key), value);
-            }
+        match annotation_value(&annotation.value_expression, evaluator) {
+            Ok(Some(value)) => audit.annotate(format!("{}/{}", policy.name, annotation.key), value),
             Ok(None) => {}
             Err(cause) => first = first.or_else(|| Failure::from_error(policy, &cause)),
         }
     }
     first
+}
+
+/// Evaluates a `valueExpression`. Returns `None` for null and for a blank string.
+fn annotation_value<'a>(
+    expression: &'a Expression,
+    evaluator: &mut Evaluator<'a>,
+) -> std::result::Result<Option<String>, AnnotationError> {
+    let result = expression.value(evaluator)?;
+    if matches!(result, Cel::Null) {
+        return Ok(None);
+    }
+    let Some(value) = result.as_str().map(str::trim) else {
+        let expression = expression.source.clone();
+        return Err(AnnotationError::Type { expression, type_name: result.type_name() });
+    };
+
+    if value.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(value[..value.floor_char_boundary(ANNOTATION_BYTES_MAX)].to_owned()))
 }
 
 fn denial(matched: &Match, call: &Call, request: &Value, failure: &Failure) -> ApiError {
