@@ -297,3 +297,27 @@ async fn a_webhook_of_unknown_reach_follows_its_failure_policy() {
         fixture.check("ConfigMap", expected, hook).await;
     }
 }
+
+#[tokio::test]
+async fn a_webhook_that_its_conditions_skipped_is_not_reinvoked() {
+    let fixture = Fixture::new().await;
+    // The URL does not parse, so any call of the webhook fails.
+    let hook = json!({
+        "name": "w",
+        "rules": [rule("")],
+        "clientConfig": {"url": "invalid"},
+        "reinvocationPolicy": "IfNeeded",
+        "matchConditions": [{"name": "c", "expression": "has(object.data)"}],
+    });
+    fixture.put("MutatingWebhookConfiguration", "w", json!({"webhooks": [hook]})).await;
+
+    let webhooks = &fixture.admission.webhooks;
+    let call = fixture.call("ConfigMap");
+    let write = Write { call: &call, operation: Operation::Create, old: None };
+    let mut object = json!({"metadata": {"name": "a"}});
+    let first = webhooks.mutate(write, &mut object).await.unwrap();
+
+    object["data"] = json!({"added": "later"});
+    assert!(webhooks.reinvoke(write, &mut object, first).await.is_ok());
+    assert!(webhooks.mutate(write, &mut object).await.is_err(), "the condition now holds");
+}

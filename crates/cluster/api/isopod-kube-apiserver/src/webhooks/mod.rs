@@ -94,6 +94,15 @@ struct Match<'a> {
     target: Arc<Served>,
 }
 
+/// The effect of a mutating webhook on a write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    /// Its rules, selectors or match conditions exclude the write, so it was not called.
+    Skipped,
+    Unchanged,
+    Changed,
+}
+
 /// A call of a webhook that gave no valid answer.
 #[derive(Debug, thiserror::Error)]
 enum WebhookError {
@@ -120,8 +129,12 @@ impl Webhooks {
     pub(crate) async fn mutate(&self, write: Write<'_>, object: &mut Value) -> Result<Round> {
         let mut round = Round::default();
         for hook in self.hooks(write.call, Phase::Mutating) {
-            let Some(changed) = self.call_mutating(&hook, write, object).await? else { continue };
-            round.is_changed |= changed;
+            let outcome = self.call_mutating(&hook, write, object).await?;
+            // As in Kubernetes, only a webhook that was called can be called again.
+            if outcome == Outcome::Skipped {
+                continue;
+            }
+            round.is_changed |= outcome == Outcome::Changed;
             if hook.json["reinvocationPolicy"] == "IfNeeded" {
                 round.repeats.push(Repeat { hook, seen: object.clone() });
             }
@@ -153,6 +166,9 @@ impl Webhooks {
                 calls.push(async move {
                     let request =
                         admission_request(&self.converter, &matched.target, write, object).await?;
+                    if !self.conditions_hold(&matched, write.call, &request)? {
+                        return Ok(());
+                    }
                     self.consult(&matched, Phase::Validating, write.call, &request).await.map(drop)
                 });
             }
@@ -192,25 +208,50 @@ impl Webhooks {
         Ok(target.map(|target| Match { hook, conditions, target }))
     }
 
-    /// Returns whether the webhook changed the object; `None` if it does not apply.
+    /// Evaluates a webhook's `matchConditions`. An error skips a webhook that fails open.
+    fn conditions_hold(&self, matched: &Match<'_>, call: &Call, request: &Value) -> Result<bool> {
+        match meets_conditions(&self.authorizer, matched.conditions, &call.user, request) {
+            Ok(holds) => Ok(holds),
+            Err(_) if fails_open(matched.hook) => {
+                // The cause may quote the object, which may be a Secret.
+                let name = &matched.hook["name"];
+                tracing::warn!(%name, "skipping a webhook whose match conditions failed");
+                Ok(false)
+            }
+            Err(cause) => {
+                let Served { group, plural, .. } = &*call.served;
+                Err(ApiError::forbidden(group, plural, text(&request["name"]), &cause.to_string()))
+            }
+        }
+    }
+
+    /// Calls a mutating webhook if it matches, and applies its patch.
     async fn call_mutating(
         &self,
         hook: &Hook,
         write: Write<'_>,
         object: &mut Value,
-    ) -> Result<Option<bool>> {
-        let Some(matched) = self.match_hook(hook, write, object)? else { return Ok(None) };
+    ) -> Result<Outcome> {
+        let Some(matched) = self.match_hook(hook, write, object)? else {
+            return Ok(Outcome::Skipped);
+        };
         let mut request =
             admission_request(&self.converter, &matched.target, write, object).await?;
+        if !self.conditions_hold(&matched, write.call, &request)? {
+            return Ok(Outcome::Skipped);
+        }
+
         let patch = self.consult(&matched, Phase::Mutating, write.call, &request).await?;
         if patch.is_empty() {
-            return Ok(Some(false));
+            return Ok(Outcome::Unchanged);
         }
 
         let seen = request["object"].take();
         let patched =
             self.apply_patch(matched.hook, write.call, matched.target, seen, patch).await?;
-        Ok(Some(std::mem::replace(object, patched) != *object))
+        let outcome = if patched == *object { Outcome::Unchanged } else { Outcome::Changed };
+        *object = patched;
+        Ok(outcome)
     }
 
     /// Patches the object that a webhook saw in the version `target`. Returns the result in the
@@ -250,24 +291,9 @@ impl Webhooks {
     ) -> Result<Vec<Value>> {
         let hook = matched.hook;
         let name = &hook["name"];
-        let fails_open = fails_open(hook);
-        match meets_conditions(&self.authorizer, matched.conditions, &call.user, request) {
-            Ok(true) => {}
-            Err(cause) if !fails_open => {
-                let Served { group, plural, .. } = &*call.served;
-                return Err(ApiError::forbidden(
-                    group,
-                    plural,
-                    text(&request["name"]),
-                    &cause.to_string(),
-                ));
-            }
-            _ => return Ok(Vec::new()),
-        }
-
         let Answer { response, patch } = match self.send_review(hook, phase, request).await {
             Ok(answer) => answer,
-            Err(cause) if fails_open => {
+            Err(cause) if fails_open(hook) => {
                 tracing::warn!(%name, %cause, "ignoring a failed webhook");
                 return Ok(Vec::new());
             }
