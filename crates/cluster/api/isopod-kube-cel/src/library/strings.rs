@@ -87,10 +87,7 @@ pub(super) fn call<'a>(
         }
         ("split", [Text(separator), rest @ ..]) => {
             evaluator.charge(text.matches(&***separator).count())?;
-            match separator.is_empty() {
-                true => Value::list(text.chars().map(|c| Value::text(c.to_string()))),
-                false => Value::list(text.splitn(limit(rest), &***separator).map(owned)),
-            }
+            Value::list(split(text, separator, limit(rest)).into_iter().map(owned))
         }
         ("format", [list @ List(values, _)]) => {
             evaluator.traverse(list, FORMAT_DEPTH_MAX)?;
@@ -98,6 +95,17 @@ pub(super) fn call<'a>(
         }
         _ => return Err(Error::Overload),
     })
+}
+
+/// Splits as Go's `strings.SplitN` does: an empty separator stands between any two code points.
+fn split<'t>(text: &'t str, separator: &str, parts_max: usize) -> Vec<&'t str> {
+    if !separator.is_empty() {
+        return text.splitn(parts_max, separator).collect();
+    }
+
+    let starts: Vec<usize> = text.char_indices().map(|(start, _)| start).take(parts_max).collect();
+    let ends = starts.iter().copied().skip(1).chain([text.len()]);
+    starts.iter().zip(ends).map(|(&start, end)| &text[start..end]).collect()
 }
 
 /// Converts an index of code points, which may be the length, to one of bytes.
@@ -127,16 +135,27 @@ fn regex(evaluator: &mut Evaluator<'_>, pattern: &str, text: &str) -> Result<Rc<
     Ok(compiled)
 }
 
-/// In RE2, the Perl classes cover only ASCII.
+/// Spells out the Perl classes and the word boundary, which in RE2 cover only ASCII.
 fn ascii_classes(pattern: &str) -> String {
     let mut out = String::new();
     let mut chars = pattern.chars();
     while let Some(c) = chars.next() {
-        match (c == '\\').then(|| chars.next()).flatten() {
+        if c != '\\' {
+            out.push(c);
+            continue;
+        }
+        match chars.next() {
             Some('d') => out.push_str("[0-9]"),
+            Some('D') => out.push_str("[^0-9]"),
             Some('w') => out.push_str("[0-9A-Za-z_]"),
+            Some('W') => out.push_str("[^0-9A-Za-z_]"),
             Some('s') => out.push_str(r"[\t\n\f\r ]"),
-            escaped => out.extend([c].into_iter().chain(escaped)),
+            Some('S') => out.push_str(r"[^\t\n\f\r ]"),
+            Some('b') => out.push_str(r"(?-u:\b)"),
+            escaped => {
+                out.push(c);
+                out.extend(escaped);
+            }
         }
     }
     out
