@@ -32,7 +32,7 @@ pub(crate) async fn run(agent: Arc<Agent>) -> Infallible {
     // Static pods do not wait for the API, but an adopted one takes its status from its mirror.
     timeout_at(Instant::now() + MIRROR_PATIENCE, agent.pods.synced()).await.ok();
     let mut next_sweep = Instant::now();
-    let mut burstable_millicores = None;
+    let mut classes = QosCgroups::default();
     loop {
         // Without both lists, a pod that is missing from them has not been deleted.
         let knows_pods = agent.pods.is_synced() || agent.is_revoked.load(Ordering::Relaxed);
@@ -42,16 +42,10 @@ pub(crate) async fn run(agent: Arc<Agent>) -> Infallible {
             static_pods::mirror(&agent).await;
         }
 
-        let millicores = burstable_request(&agent);
-        if burstable_millicores.replace(millicores) != Some(millicores)
-            && let Err(error) =
-                agent.cgroups.apply_classes(&agent.machine.facts().allocatable, millicores).await
-        {
-            tracing::warn!("cannot set up the QoS cgroups: {}", describe(&error));
-        }
+        classes.update(&agent).await;
 
         if Instant::now() >= next_sweep {
-            let swept = is_complete && adopt_orphans(&agent).await.is_ok();
+            let swept = is_complete && sweep(&agent).await;
             next_sweep = Instant::now() + if swept { SWEEP_INTERVAL } else { RETRY_PAUSE };
         }
         // A change and the time of the sweep both start the next round.
@@ -154,10 +148,48 @@ fn with_admission(
     })
 }
 
+/// The cgroups of the QoS classes, whose weights follow the pods' requests.
+#[derive(Default)]
+struct QosCgroups {
+    /// The burstable pods' CPU request that the cgroups are known to have.
+    applied_millicores: Option<i64>,
+    /// The last attempt failed. Each round tries again, but only the first failure is a warning.
+    has_failed: bool,
+}
+
+impl QosCgroups {
+    async fn update(&mut self, agent: &Agent) {
+        let millicores = burstable_request(agent);
+        if self.applied_millicores == Some(millicores) {
+            return;
+        }
+
+        let facts = agent.machine.facts();
+        match agent.cgroups.apply_classes(&facts.allocatable, millicores).await {
+            Ok(()) => *self = Self { applied_millicores: Some(millicores), has_failed: false },
+            Err(error) => {
+                if !self.has_failed {
+                    tracing::warn!("cannot set up the QoS cgroups: {}", describe(&error));
+                }
+                *self = Self { applied_millicores: None, has_failed: true };
+            }
+        }
+    }
+}
+
 fn burstable_request(agent: &Agent) -> i64 {
     let pods = agent.all_workers().into_iter().filter_map(|worker| worker.allocation());
     let burstable = pods.filter(|pod| pod.qos() == Qos::Burstable);
     burstable.filter_map(|pod| pod.requests().remove("cpu")).fold(0, i64::saturating_add)
+}
+
+/// Looks for the leftovers of deleted pods, and returns whether the runtime has answered.
+async fn sweep(agent: &Arc<Agent>) -> bool {
+    let result = adopt_orphans(agent).await;
+    if let Err(error) = &result {
+        tracing::debug!("cannot look for the leftovers of deleted pods: {error}");
+    }
+    result.is_ok()
 }
 
 /// Starts workers that remove the sandboxes and directories of pods that no longer exist.
