@@ -28,6 +28,8 @@ pub(super) enum StepError {
          current usage ({used_bytes})"
     )]
     PodMemoryInUse { limit_bytes: u64, used_bytes: u64 },
+    #[error("cannot decrease memory limits: cannot read the usage of container {container:?}")]
+    MemoryUnknown { container: String, source: CallError },
     #[error(transparent)]
     Runtime(#[from] CallError),
     #[error(transparent)]

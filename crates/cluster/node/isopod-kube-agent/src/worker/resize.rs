@@ -1,7 +1,7 @@
 //! The limits of a pod's cgroup, and in-place resizes of its containers.
 
 use isopod_cri::v1;
-use isopod_kube_pods::resources::CgroupLimits;
+use isopod_kube_pods::resources::{CgroupLimits, to_amount};
 use isopod_kube_pods::typed::{Container, ContainerSpec, Observation, Pod};
 use isopod_kube_types::core::ResourceRequirements;
 use isopod_kube_types::{Json, Meta, message};
@@ -89,27 +89,46 @@ impl PodCgroup {
 pub(super) async fn resize(worker: &Worker, pod: &Pod, run: &Container) -> Result<(), StepError> {
     let (_, spec) = pod.container(&run.name).ok_or(StepError::NoContainer)?;
     let linux = config::container_resources(&worker.agent, pod, spec);
-    let mut runtime = worker.agent.runtime.pods();
-
-    // With cgroup v2, a limit below the usage would kill the container.
-    let limit_bytes = linux.memory_limit_in_bytes.unsigned_abs();
-    let request = v1::ContainerStatsRequest { container_id: run.id.clone() };
-    if let Ok(response) = call(runtime.container_stats(request)).await
-        && let Some(usage) = response.stats.and_then(|stats| stats.memory?.working_set_bytes)
-        && (1..=usage.value).contains(&limit_bytes)
-    {
-        let container = run.name.clone();
-        return Err(StepError::MemoryInUse { container, limit_bytes, used_bytes: usage.value });
-    }
+    check_memory_usage(worker, run, linux.memory_limit_in_bytes).await?;
 
     let request = v1::UpdateContainerResourcesRequest {
         container_id: run.id.clone(),
         linux: Some(linux),
         ..Default::default()
     };
+    let mut runtime = worker.agent.runtime.pods();
     call(runtime.update_container_resources(request)).await?;
     worker.state().set_resized(&run.id, &pod.effective_resources(&spec.resources));
     Ok(())
+}
+
+/// Refuses a memory limit below a container's usage, at which cgroup v2 would kill it. As in CRI,
+/// a limit of zero is no limit.
+async fn check_memory_usage(worker: &Worker, run: &Container, limit: i64) -> Result<(), StepError> {
+    let container = run.name.clone();
+    let mut runtime = worker.agent.runtime.pods();
+    let request = v1::ContainerStatsRequest { container_id: run.id.clone() };
+    let stats = match call(runtime.container_stats(request)).await {
+        Ok(response) => response.stats,
+        // The kubelet does not lower a limit without knowing the usage either.
+        Err(source) if lowers_memory_limit(&run.resources, limit) => {
+            return Err(StepError::MemoryUnknown { container, source });
+        }
+        Err(_) => None,
+    };
+
+    let limit_bytes = limit.unsigned_abs();
+    if let Some(usage) = stats.and_then(|stats| stats.memory?.working_set_bytes)
+        && (1..=usage.value).contains(&limit_bytes)
+    {
+        return Err(StepError::MemoryInUse { container, limit_bytes, used_bytes: usage.value });
+    }
+    Ok(())
+}
+
+fn lowers_memory_limit(in_force: &ResourceRequirements, limit_bytes: i64) -> bool {
+    let old_bytes = to_amount(&in_force.limits, "memory").filter(|bytes| *bytes > 0);
+    limit_bytes > 0 && old_bytes.is_none_or(|old_bytes| limit_bytes < old_bytes)
 }
 
 /// Reports why a resize does not go on, in the pod's condition and once as an Event.
@@ -152,5 +171,26 @@ message! {
     struct ContainerSummary {
         name: String = always("name"),
         resources: ResourceRequirements = always("resources"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_first_or_smaller_memory_limit_is_a_decrease() {
+        for (limits, new_bytes, expected) in [
+            (json!({"memory": "100"}), 99, true),
+            (json!({"memory": "100"}), 100, false),
+            (json!({"memory": "100"}), 0, false),
+            (json!({}), 100, true),
+            (json!({}), 0, false),
+        ] {
+            let in_force = ResourceRequirements::from_json(&json!({"limits": limits})).unwrap();
+            assert_eq!(lowers_memory_limit(&in_force, new_bytes), expected, "{limits} {new_bytes}");
+        }
     }
 }
