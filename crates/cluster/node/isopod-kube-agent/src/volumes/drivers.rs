@@ -1,6 +1,7 @@
 //! The CSI drivers on the node, which announce themselves with a socket in `plugins_registry`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -122,7 +123,14 @@ pub(crate) async fn register_plugins(agent: Arc<Agent>) {
             tokio::time::sleep(RETRY_FIRST).await;
         }
 
-        let present = sockets(&directory);
+        let present = match sockets(&directory) {
+            Ok(present) => present,
+            Err(error) => {
+                tracing::warn!(%error, "cannot list the plugins in {}", directory.display());
+                watch.changed(backoff.next_wait()).await;
+                continue;
+            }
+        };
         let registered = &agent.drivers.registered;
         let removed = lock(registered).extract_if(|socket, _| !present.contains(socket)).count();
         is_published &= removed == 0;
@@ -153,13 +161,24 @@ pub(crate) async fn register_plugins(agent: Arc<Agent>) {
     }
 }
 
-fn sockets(directory: &Path) -> Vec<Socket> {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let sockets = entries.filter_map(|entry| {
-        let metadata = entry.metadata().ok().filter(|it| it.file_type().is_socket())?;
-        Some((entry.path(), metadata.ino(), metadata.mtime_nsec()))
-    });
-    sockets.collect()
+fn sockets(directory: &Path) -> io::Result<Vec<Socket>> {
+    let entries = match std::fs::read_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+
+    let mut sockets = Vec::new();
+    for entry in entries {
+        let entry = entry?;
+        let metadata = match entry.metadata() {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            metadata => metadata?,
+        };
+        if metadata.file_type().is_socket() {
+            sockets.push((entry.path(), metadata.ino(), metadata.mtime_nsec()));
+        }
+    }
+    Ok(sockets)
 }
 
 async fn register(agent: &Agent, socket: &Socket) -> Result<(), RegistrationError> {
@@ -277,4 +296,19 @@ async fn publish(agent: &Agent) -> Result<(), RegistrationError> {
         agent.client.patch(&path, Patch::Merge, &patch.to_json()).await?;
     }
     Ok(api::merge_or_create(&agent.client, &Resource::CSI_NODES, &csi_node).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_registry_that_cannot_be_listed_does_not_count_as_empty() {
+        let directory = tempfile::tempdir().unwrap();
+        let unreadable = directory.path().join("loop");
+        std::os::unix::fs::symlink(&unreadable, &unreadable).unwrap();
+
+        assert!(sockets(&unreadable).is_err());
+        assert!(sockets(&directory.path().join("missing")).unwrap().is_empty());
+    }
 }
