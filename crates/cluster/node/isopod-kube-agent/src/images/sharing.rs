@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use http::Method;
 use isopod_base::lock;
-use isopod_cri::v1;
+use isopod_cri::{Code, v1};
 use isopod_kube_client::{Body, Client};
 use isopod_kube_types::core::Node;
 use isopod_kube_types::{ConditionStatus, ConditionType, Meta};
@@ -106,8 +106,11 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
     let (Some(peers), Some(own_node)) = (&agent.peers, agent.node()) else {
         return Ok(Outcome::Unshared);
     };
-    let own = own_offer(agent, &own_node, reference).await;
-    if reference.contains('@') || (own.is_none() && stage == Stage::BeforeRegistry) {
+    if reference.contains('@') {
+        return Ok(Outcome::Unshared);
+    }
+    let own = own_offer(agent, &own_node, reference).await?;
+    if own.is_none() && stage == Stage::BeforeRegistry {
         return Ok(Outcome::Unshared);
     }
 
@@ -154,12 +157,28 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
     }
 }
 
-async fn own_offer(agent: &Agent, node: &Arc<Node>, reference: &str) -> Option<Offer> {
+/// Returns the image that this node shares under a name, if it has one.
+async fn own_offer(
+    agent: &Agent,
+    node: &Arc<Node>,
+    reference: &str,
+) -> Result<Option<Offer>, Error> {
     let spec = super::image_spec(reference);
-    let image = call(agent.runtime.images().isopod_describe_image(spec)).await.ok()?;
+    let image = match call(agent.runtime.images().isopod_describe_image(spec)).await {
+        Ok(image) => image,
+        // The node may have a newer build, whose name a copy must not take.
+        Err(source) if matches!(source.code(), Code::Unavailable | Code::DeadlineExceeded) => {
+            return Err(Error::Inspect { name: reference.to_owned(), source });
+        }
+        Err(error) => {
+            tracing::debug!(image = reference, "this node does not share the image: {error}");
+            return Ok(None);
+        }
+    };
+
     let mut offer = Offer::new(node, image);
     offer.is_trusted |= offer.image.origin.as_ref().is_some_and(|origin| origin.is_trusted);
-    Some(offer)
+    Ok(Some(offer))
 }
 
 /// Returns the nodes to ask: the trusted ones, and of the others those likeliest to have the image.
