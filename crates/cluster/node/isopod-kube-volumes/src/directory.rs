@@ -31,8 +31,8 @@ impl PodDirectory {
 
     /// Returns the UIDs of the pods that have a directory.
     pub fn list(root: &Path) -> Vec<String> {
-        let entries = fs::read_dir(root.join("pods")).into_iter().flatten().flatten();
-        entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
+        let paths = entries_or_warn(&root.join("pods"));
+        paths.iter().filter_map(|path| path.file_name()?.to_str().map(str::to_owned)).collect()
     }
 
     /// Returns the path.
@@ -89,12 +89,12 @@ impl PodDirectory {
     /// Removes the mount points of persistent data without entering them. The kernel refuses that
     /// for one that was mounted after all, as by a `mount.nfs` that outlasted its pod.
     fn remove_mount_points(&self) -> Result<(), Error> {
-        let plugins = [local::PLUGIN, device::STAGING, "nfs"];
-        let folders = plugins.map(|plugin| fs::read_dir(self.volume(plugin, "")));
-        for entry in folders.into_iter().flatten().flatten().flatten() {
-            let removed = fs::remove_dir(entry.path());
-            if removed.is_err_and(|error| error.kind() == ErrorKind::ResourceBusy) {
-                return Err(Error::StillMounted(entry.path()));
+        for plugin in [local::PLUGIN, device::STAGING, "nfs"] {
+            for mount_point in entries(&self.volume(plugin, ""))? {
+                let removed = fs::remove_dir(&mount_point);
+                if removed.is_err_and(|error| error.kind() == ErrorKind::ResourceBusy) {
+                    return Err(Error::StillMounted(mount_point));
+                }
             }
         }
         Ok(())
@@ -109,6 +109,23 @@ impl PodDirectory {
 
 pub(crate) fn exists(path: &Path) -> Result<bool, Error> {
     path.try_exists().map_err(at("inspect", path))
+}
+
+/// Returns the paths in a directory. A missing one has none.
+fn entries(directory: &Path) -> Result<Vec<PathBuf>, Error> {
+    let listing = match fs::read_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        listing => listing.map_err(at("list", directory))?,
+    };
+    listing.map(|entry| entry.map(|it| it.path()).map_err(at("list", directory))).collect()
+}
+
+/// Like [`entries`], for a caller that cannot report a failure.
+pub(crate) fn entries_or_warn(directory: &Path) -> Vec<PathBuf> {
+    entries(directory).unwrap_or_else(|error| {
+        tracing::warn!("{}", isopod_base::chain(&error));
+        Vec::new()
+    })
 }
 
 pub(crate) fn remove_tree(path: &Path) -> Result<(), Error> {
@@ -152,6 +169,19 @@ mod tests {
         let volume = pod.volume("empty-dir", "data");
         fs::create_dir_all(&volume).unwrap();
         let unreadable = pod.path().join("volume-subpaths");
+        std::os::unix::fs::symlink(&unreadable, &unreadable).unwrap();
+
+        assert!(pod.remove_volumes().is_err());
+        assert!(volume.exists());
+    }
+
+    #[test]
+    fn nothing_is_deleted_while_the_mount_points_cannot_be_listed() {
+        let root = tempfile::tempdir().unwrap();
+        let pod = PodDirectory::new(root.path(), "uid");
+        let volume = pod.volume("empty-dir", "data");
+        fs::create_dir_all(&volume).unwrap();
+        let unreadable = pod.path().join("volumes/kubernetes.io~nfs");
         std::os::unix::fs::symlink(&unreadable, &unreadable).unwrap();
 
         assert!(pod.remove_volumes().is_err());

@@ -35,7 +35,7 @@ pub struct Record {
 impl Record {
     /// Reads the records of a pod.
     pub fn list(pod: &PodDirectory) -> Vec<Self> {
-        let entries = fs::read_dir(pod.volume("csi", "")).into_iter().flatten().flatten();
+        let directories = crate::directory::entries_or_warn(&pod.volume("csi", ""));
         let read = |directory: PathBuf| match Self::read(&directory) {
             Ok(record) => Some(Self { directory, ..record }),
             // The directory is created before its record, and removed after it.
@@ -45,7 +45,7 @@ impl Record {
                 None
             }
         };
-        entries.filter_map(|entry| read(entry.path())).collect()
+        directories.into_iter().filter_map(read).collect()
     }
 
     fn read(directory: &Path) -> io::Result<Self> {
@@ -112,7 +112,9 @@ impl Record {
     /// Deletes the record, unless the driver has left files or a mount at the target.
     pub fn remove(&self) -> Result<(), Error> {
         self.remove_target()?;
-        if let Some(shared) = self.target().parent().filter(|_| self.is_block()) {
+        if self.is_block()
+            && let Some(shared) = self.target().parent()
+        {
             // This fails while another pod has the device.
             fs::remove_dir(shared).ok();
         }
