@@ -169,20 +169,30 @@ fn locate(root: &Path, path: &str) -> io::Result<(OwnedFd, PathBuf)> {
 fn list(root: &Path, path: &str) -> io::Result<Listing> {
     let (_handle, directory) = locate(root, path)?;
     let mut all = fs::read_dir(directory)?;
-    let describe = |entry: io::Result<fs::DirEntry>| {
-        let entry = entry.ok()?;
-        let metadata = entry.metadata().ok()?;
-        let kind = match metadata.file_type() {
-            kind if kind.is_dir() => Kind::Directory,
-            kind if kind.is_file() => Kind::File,
-            kind if kind.is_symlink() => Kind::Link,
-            _ => Kind::Special,
-        };
-        let name = entry.file_name().to_string_lossy().into_owned();
-        Some(Entry { name, kind, size: metadata.len(), modified: metadata.mtime() })
+    let mut listing = Listing { entries: Vec::new(), is_truncated: false };
+    for entry in all.by_ref().take(ENTRIES_MAX) {
+        match entry.and_then(|entry| describe(&entry)) {
+            Ok(entry) => listing.entries.push(entry),
+            // The container has deleted it meanwhile.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            // The other entries are still of use, but must not pass for all.
+            Err(_) => listing.is_truncated = true,
+        }
+    }
+    listing.is_truncated |= all.next().is_some();
+    Ok(listing)
+}
+
+fn describe(entry: &fs::DirEntry) -> io::Result<Entry> {
+    let metadata = entry.metadata()?;
+    let kind = match metadata.file_type() {
+        kind if kind.is_dir() => Kind::Directory,
+        kind if kind.is_file() => Kind::File,
+        kind if kind.is_symlink() => Kind::Link,
+        _ => Kind::Special,
     };
-    let entries = all.by_ref().take(ENTRIES_MAX).filter_map(describe).collect();
-    Ok(Listing { entries, is_truncated: all.next().is_some() })
+    let name = entry.file_name().to_string_lossy().into_owned();
+    Ok(Entry { name, kind, size: metadata.len(), modified: metadata.mtime() })
 }
 
 fn piece(root: &Path, path: &str, offset: u64) -> io::Result<Vec<u8>> {
