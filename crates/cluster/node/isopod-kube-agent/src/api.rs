@@ -40,6 +40,12 @@ pub(crate) async fn find<T: Kind>(
     Ok(client.find(resource, key).await?.as_ref().map(T::from_json).transpose()?)
 }
 
+/// Returns whether the server has answered with an error, other than a conflict.
+pub(crate) fn is_refusal(error: &isopod_kube_client::Error) -> bool {
+    let has_answer = error.code() != 0;
+    has_answer && !error.is_conflict()
+}
+
 /// Merges an object into the stored one, or creates it.
 pub(crate) async fn merge_or_create(
     client: &Client,

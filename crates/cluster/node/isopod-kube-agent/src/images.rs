@@ -412,14 +412,21 @@ pub(crate) async fn collect(agent: &Agent, bytes: u64) -> Result<u64, CallError>
             unused.push((last_use, image.id, image.size));
         }
     }
+
     unused.sort();
     let mut freed = 0;
     for (_, id, size) in unused {
+        if freed >= bytes {
+            break;
+        }
         let request = v1::RemoveImageRequest { image: Some(image_spec(&id)) };
-        if freed < bytes && call(agent.runtime.images().remove_image(request)).await.is_ok() {
-            tracing::info!(image = id, size, "removed an unused image");
-            agent.images.markers.remove(&id);
-            freed += size;
+        match call(agent.runtime.images().remove_image(request)).await {
+            Ok(_) => {
+                tracing::info!(image = id, size, "removed an unused image");
+                agent.images.markers.remove(&id);
+                freed += size;
+            }
+            Err(error) => tracing::debug!(image = id, "cannot remove an unused image: {error}"),
         }
     }
     Ok(freed)

@@ -135,6 +135,16 @@ async fn blocking<T: Send + 'static>(
     Ok(tokio::task::spawn_blocking(move || span.in_scope(work)).await??)
 }
 
+/// Reads a file of the host that pods inherit. They start without it if it cannot be read.
+fn read_host_file(path: &std::path::Path) -> String {
+    std::fs::read_to_string(path).unwrap_or_else(|error| {
+        if error.kind() != std::io::ErrorKind::NotFound {
+            tracing::warn!(path = %path.display(), %error, "cannot read a file that pods inherit");
+        }
+        String::new()
+    })
+}
+
 /// Deletes a file that may be missing. One that stays costs only its space, so a failure is logged.
 fn remove_file(path: &std::path::Path) {
     log_leftover(path, std::fs::remove_file(path));

@@ -130,7 +130,7 @@ pub(crate) async fn report(agent: Arc<Agent>) {
             }
         }
 
-        let result = async {
+        let update = async {
             let node = match agent.node() {
                 Some(node) if is_registered => node,
                 None if is_registered => return Ok(false),
@@ -140,16 +140,15 @@ pub(crate) async fn report(agent: Arc<Agent>) {
             generation.observe(&agent, &node).await?;
             reporter.report(&agent, &node).await
         };
-        let result: Result<bool, Error> = result.await;
-        match &result {
-            Err(error) if error.code() != 0 && !error.is_conflict() => {
-                tracing::warn!("cannot update the node: {error}")
-            }
-            _ => {}
+        let is_ready: Result<bool, Error> = update.await;
+        if let Err(error) = &is_ready
+            && api::is_refusal(error)
+        {
+            tracing::warn!("cannot update the node: {error}");
         }
 
         let mut pause = backoff.next_wait();
-        if matches!(result, Ok(true)) {
+        if matches!(is_ready, Ok(true)) {
             backoff.reset();
             pause = CHECK_INTERVAL;
         }
@@ -176,7 +175,10 @@ async fn register(agent: &Arc<Agent>, existing: Option<&Node>) -> Result<Node, E
         let patch = merge_patch(existing, &updated).unwrap_or_else(|| serde_json::json!({}));
         agent.client.patch(&Resource::NODES.path(&agent.node_key()), Patch::Merge, &patch).await?
     } else {
-        let earlier = agent.runtime.sandboxes(None).await.unwrap_or_default();
+        let earlier = agent.runtime.sandboxes(None).await.unwrap_or_else(|error| {
+            tracing::warn!("cannot check the addresses of the pods that run already: {error}");
+            Vec::new()
+        });
         let created = agent.client.create(&Resource::NODES, &node.to_json()).await?;
         for pod in earlier.into_iter().filter_map(|sandbox| sandbox.metadata) {
             tokio::spawn(replaced::evict_if_misaddressed(Arc::clone(agent), pod.uid));
@@ -217,12 +219,8 @@ pub(crate) async fn renew_lease(agent: Arc<Agent>) {
         // The pods of the only node have nowhere to move, so frequent writes would gain nothing.
         let can_fail_over = has_project && !agent.peers.as_ref().is_some_and(Peers::is_alone);
         let timing = if can_fail_over { SHORT_LEASE } else { USUAL_LEASE };
-        let renew = async {
-            let lease = lease(&*agent.node()?, timing.duration_s);
-            api::merge_or_create(&agent.client, &Resource::LEASES, &lease).await.ok()
-        };
         let sent = Instant::now();
-        let is_renewed = matches!(timeout(timing.timeout, renew).await, Ok(Some(())));
+        let is_renewed = renew_once(&agent, &timing).await;
         agent.has_lease.store(is_renewed, Ordering::Relaxed);
 
         if is_renewed {
@@ -238,6 +236,20 @@ pub(crate) async fn renew_lease(agent: Arc<Agent>) {
             sleep(backoff.next_wait()).await;
         }
     }
+}
+
+/// Returns whether the Lease was written in time.
+async fn renew_once(agent: &Agent, timing: &LeaseTiming) -> bool {
+    let Some(lease) = agent.node().map(|node| lease(&node, timing.duration_s)) else {
+        return false;
+    };
+    let write = api::merge_or_create(&agent.client, &Resource::LEASES, &lease);
+    match timeout(timing.timeout, write).await {
+        Ok(Ok(())) => return true,
+        Ok(Err(error)) => tracing::debug!("cannot renew the Lease: {error}"),
+        Err(_) => tracing::debug!("the renewal of the Lease has timed out"),
+    }
+    false
 }
 
 fn lease(node: &Node, duration_s: i64) -> Lease {

@@ -102,7 +102,10 @@ fn load(
     match manifest::read(path, node_name) {
         Ok(manifest::Manifest { pod, unknown_fields }) => {
             pods.insert(path.to_owned(), pod);
-            let fields = Some(unknown_fields.join(", ")).filter(|it| !it.is_empty())?;
+            if unknown_fields.is_empty() {
+                return None;
+            }
+            let fields = unknown_fields.join(", ");
             Some(("IgnoredFields", format!("The static pod in {file} runs without: {fields}")))
         }
         Err(error) => {
@@ -128,11 +131,10 @@ pub(crate) async fn mirror(agent: &Agent) {
         let Some(node) = agent.node() else { return };
         for pod in pods.iter().filter(|pod| agent.pods.get(&pod.key()).is_none()) {
             let mirror = mirror_of(pod, &node).to_json();
-            match agent.client.create(&Resource::PODS, &mirror).await {
-                Err(error) if error.code() != 0 && !error.is_conflict() => {
-                    tracing::warn!(parent: span_of(pod), "cannot create the mirror pod: {error}");
-                }
-                _ => {}
+            if let Err(error) = agent.client.create(&Resource::PODS, &mirror).await
+                && api::is_refusal(&error)
+            {
+                tracing::warn!(parent: span_of(pod), "cannot create the mirror pod: {error}");
             }
         }
     };

@@ -383,7 +383,7 @@ impl ContainerRequest<'_> {
 
         let mut mounts = Vec::new();
         if !has_own_hosts {
-            let node_hosts = fs::read_to_string("/etc/hosts").unwrap_or_default();
+            let node_hosts = crate::read_host_file(Path::new("/etc/hosts"));
             let domain = &worker.agent.options.cluster_domain;
             let mut hosts = self.pod.hosts_file(&worker.pod_ips(), domain, &node_hosts);
             hosts.push_str(&super::docker::gateway_hosts(self.pod, &worker.agent.host_ips));

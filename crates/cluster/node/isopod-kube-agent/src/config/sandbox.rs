@@ -96,7 +96,7 @@ fn port_mapping(port: &ContainerPort) -> Option<v1::PortMapping> {
 
 /// Returns the node's resolver settings. A pod with its own network cannot reach a loopback stub.
 fn host_resolver(options: &Options, on_host: bool) -> Resolver {
-    let read = |path: &Path| Resolver::parse(&std::fs::read_to_string(path).unwrap_or_default());
+    let read = |path: &Path| Resolver::parse(&crate::read_host_file(path));
     if let Some(path) = &options.resolv_conf {
         return read(path);
     }

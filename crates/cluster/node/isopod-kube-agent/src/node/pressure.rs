@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_base::lock;
+use isopod_cri::v1;
 use isopod_kube_client::{Key, Resource};
 use isopod_kube_pods::typed::{ContainerSpec, Pod, Reason, Signal, can_run_on, eviction_victim};
 use isopod_kube_types::core::{EventType, PersistentVolume, PersistentVolumeClaim, Volume};
@@ -30,6 +31,12 @@ struct Shortage {
     available: u64,
 }
 
+impl Shortage {
+    fn is_of_disk(&self) -> bool {
+        self.signal.condition() == "DiskPressure"
+    }
+}
+
 pub(crate) async fn relieve_pressure(agent: Arc<Agent>) {
     let mut last_crossed = BTreeMap::new();
     let mut collected_at = Instant::now();
@@ -41,11 +48,9 @@ pub(crate) async fn relieve_pressure(agent: Arc<Agent>) {
 
         // Unused images go before any pod does.
         let image_fs = || image_directory.as_deref().and_then(FileSystem::at);
-        let mut shortages = shortages(&agent, image_fs());
-        if shortages.iter().any(|shortage| shortage.signal.condition() == "DiskPressure")
-            && images::collect(&agent, u64::MAX).await.is_ok_and(|freed| freed > 0)
-        {
-            shortages = self::shortages(&agent, image_fs());
+        let mut shortages = find_shortages(&agent, image_fs());
+        if shortages.iter().any(Shortage::is_of_disk) && remove_unused_images(&agent).await {
+            shortages = find_shortages(&agent, image_fs());
         }
 
         last_crossed
@@ -73,7 +78,7 @@ pub(crate) async fn relieve_pressure(agent: Arc<Agent>) {
     }
 }
 
-fn shortages(agent: &Agent, images: Option<FileSystem>) -> Vec<Shortage> {
+fn find_shortages(agent: &Agent, images: Option<FileSystem>) -> Vec<Shortage> {
     let node = FileSystem::at(&agent.options.root_directory);
     let crossed = agent.options.eviction_thresholds.iter().filter_map(|threshold| {
         let (available, capacity) = match threshold.signal {
@@ -92,6 +97,25 @@ fn shortages(agent: &Agent, images: Option<FileSystem>) -> Vec<Shortage> {
         })
     });
     crossed.collect()
+}
+
+/// Removes all images that may be collected, and returns whether that has freed any space.
+async fn remove_unused_images(agent: &Agent) -> bool {
+    match images::collect(agent, u64::MAX).await {
+        Ok(freed_bytes) => freed_bytes > 0,
+        Err(error) => {
+            tracing::warn!("cannot collect unused images: {}", describe(&error));
+            false
+        }
+    }
+}
+
+/// Returns the containers' usage. If the runtime fails, each counts as using nothing.
+async fn container_stats(agent: &Agent) -> Vec<v1::ContainerStats> {
+    agent.runtime.container_stats().await.unwrap_or_else(|error| {
+        tracing::warn!("cannot read the containers' usage for eviction: {error}");
+        Vec::new()
+    })
 }
 
 async fn collect_images(agent: &Agent, disk: FileSystem) {
@@ -117,7 +141,7 @@ async fn evict_one(agent: &Agent, shortage: &Shortage) {
         &format!("Attempting to reclaim {resource}"),
     );
 
-    let containers = agent.runtime.container_stats().await.unwrap_or_default();
+    let containers = container_stats(agent).await;
     let mut usage = Vec::new();
     for worker in agent.all_workers() {
         let Some(pod) = worker.allocation() else { continue };
@@ -151,9 +175,11 @@ async fn evict_one(agent: &Agent, shortage: &Shortage) {
 /// The exception is a pod whose own files are the shortage, since it can then start here again. A
 /// project's pod is spared even then, as it is on the engine.
 async fn is_worth_evicting(agent: &Agent, shortage: &Shortage, pod: &Pod, used: u64) -> bool {
+    if !shortage.is_of_disk() {
+        return true;
+    }
     // Without peers this is another cluster's node, which evicts as the kubelet does.
-    let is_disk = shortage.signal.condition() == "DiskPressure";
-    let Some(peers) = agent.peers.as_ref().filter(|_| is_disk) else { return true };
+    let Some(peers) = &agent.peers else { return true };
     if pod.label(PROJECT_LABEL).is_none() && used >= shortage.minimum - shortage.available {
         return true;
     }
@@ -208,7 +234,7 @@ async fn enforce_storage_limits(agent: &Agent) {
         return;
     }
 
-    let containers = agent.runtime.container_stats().await.unwrap_or_default();
+    let containers = container_stats(agent).await;
     for worker in workers {
         if let Some(message) = excess(&worker.pod(), &PodUsage::measure(&worker, &containers).await)
         {

@@ -363,11 +363,15 @@ async fn attachment(
     let identity =
         format!("{}{}{}", record.volume_handle, record.driver_name, agent.options.node_name);
     let key = Key::new("", &format!("csi-{}", Digest::sha256(identity.as_bytes()).hex()));
-    // The node may not read an attachment that does not exist yet.
-    let Ok(found) =
-        api::get::<VolumeAttachment>(&agent.client, &Resource::VOLUME_ATTACHMENTS, &key).await
-    else {
-        return Err(Error::NotAttached(key.name));
+    let found =
+        api::get::<VolumeAttachment>(&agent.client, &Resource::VOLUME_ATTACHMENTS, &key).await;
+    let found = match found {
+        Ok(found) => found,
+        // The node may not read an attachment that does not exist yet.
+        Err(error) => {
+            tracing::debug!(attachment = key.name, "cannot read the attachment: {error}");
+            return Err(Error::NotAttached(key.name));
+        }
     };
 
     let is_detaching = found.is_terminating() || found.annotation(DETACHING).is_some();
