@@ -8,7 +8,7 @@ use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_kube_pods::typed::{Container, ContainerSpec, ProbeKind};
 use isopod_kube_types::Meta;
-use isopod_kube_types::core::EventType;
+use isopod_kube_types::core::{EventType, Probe};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
@@ -69,6 +69,90 @@ struct Probes {
     is_first_run: bool,
 }
 
+/// The times of one probe's tries.
+///
+/// The first try that counts is a period after the start. Before it, a container that is not yet
+/// passing gets early tries whose failures are ignored, so that it is ready sooner. A compose
+/// project's container gets them between the later tries too, until it first passes.
+struct Schedule {
+    period: Duration,
+    /// The time of the next try that counts.
+    due: Instant,
+    /// The time of the next early try. There is none unless this is before `due`.
+    early: Instant,
+    early_pause: Duration,
+    /// A compose project waits for the container's first pass.
+    is_awaited: bool,
+    awaited_until: Instant,
+}
+
+/// The last result that counted, and the number of equal ones in a row.
+#[derive(Default)]
+struct Streak {
+    passed: bool,
+    length: i64,
+}
+
+impl Schedule {
+    fn new(probe: &Probe, age: Duration, is_awaited: bool) -> Self {
+        let period = Duration::from_secs(probe.period_seconds.unsigned_abs().max(1));
+        let delay = Duration::from_secs(probe.initial_delay_seconds.unsigned_abs());
+        let early = Instant::now() + delay.saturating_sub(age);
+        Self {
+            period,
+            due: early.max(Instant::now() + period.saturating_sub(age)),
+            early,
+            early_pause: EARLY_PAUSE,
+            is_awaited,
+            awaited_until: Instant::now() + PROJECT_EARLY_TIME.saturating_sub(age),
+        }
+    }
+
+    /// Sleeps until the next try, and returns whether that is an early one.
+    async fn wait(&mut self, is_passing: bool, streak: &Streak) -> bool {
+        self.is_awaited &= Instant::now() < self.awaited_until;
+        let gets_early_tries = !is_passing && (streak.length == 0 || self.is_awaited);
+        let is_early = gets_early_tries && self.early < self.due;
+        sleep_until(if is_early { self.early } else { self.due }).await;
+        is_early
+    }
+
+    /// Plans another early try, after one whose result is ignored.
+    fn retry_early(&mut self, try_duration: Duration) {
+        // A costly probe on a busy machine must leave the starting program most of the time.
+        let rest = (try_duration * REST_FACTOR).min(REST_MAX);
+        self.early = Instant::now() + self.early_pause.max(rest);
+        self.early_pause *= 2;
+        if self.is_awaited {
+            self.early_pause = self.early_pause.min(PROJECT_PAUSE_MAX);
+        }
+    }
+
+    /// Puts the next try a whole period from now.
+    fn postpone(&mut self) {
+        self.due = Instant::now() + self.period;
+        self.early = self.due;
+    }
+
+    /// Plans the next tries, after one whose result counts.
+    fn advance(&mut self, was_early: bool, passed: bool) {
+        let now = Instant::now();
+        self.due = if was_early { now + self.period } else { now.max(self.due + self.period) };
+        self.is_awaited &= !passed;
+        self.early = if self.is_awaited { now + PROJECT_PAUSE_MAX } else { self.due };
+    }
+}
+
+impl Streak {
+    /// Adds a result, and returns whether the probe's threshold for it is reached.
+    fn add(&mut self, passed: bool, probe: &Probe) -> bool {
+        self.length = if passed == self.passed { self.length + 1 } else { 1 };
+        self.passed = passed;
+        let threshold = if passed { probe.success_threshold } else { probe.failure_threshold };
+        self.length >= threshold
+    }
+}
+
 impl Prober {
     pub(super) fn start(worker: &Arc<Worker>, container: &Container, spec: &ContainerSpec) -> Self {
         let kinds = [ProbeKind::Startup, ProbeKind::Liveness, ProbeKind::Readiness];
@@ -100,100 +184,81 @@ impl Prober {
 
 impl Probes {
     /// Probes until there is a final result, which a readiness probe never has.
-    ///
-    /// The first try that counts is a period after the start. Before it, a container that is not
-    /// yet passing gets early tries whose failures are ignored, so that it is ready sooner. A compose
-    /// project's container gets them between the later tries too, until it first passes.
     async fn run(&self, kind: ProbeKind, mut is_passing: bool) -> bool {
         let Some(probe) = kind.of(&self.spec) else { return true };
-        let period = Duration::from_secs(probe.period_seconds.unsigned_abs().max(1));
-        let delay = Duration::from_secs(probe.initial_delay_seconds.unsigned_abs());
         let age = self.started_at.elapsed_at(Timestamp::now());
-
-        let mut early = Instant::now() + delay.saturating_sub(age);
-        let mut early_pause = EARLY_PAUSE;
-        let mut due = early.max(Instant::now() + period.saturating_sub(age));
-        // The last result that counted, and the number of equal ones in a row.
-        let mut last = is_passing;
-        let mut streak = 0;
-        // The probe that makes the container ready also checks it from outside, until it first passes.
-        let has_readiness = ProbeKind::Readiness.of(&self.spec).is_some();
-        let gate = if has_readiness { ProbeKind::Readiness } else { ProbeKind::Startup };
-        let mut awaits_first_pass = kind == gate && !is_passing;
         let is_of_project = self.worker.pod().label(PROJECT_LABEL).is_some();
-        let mut is_awaited = is_of_project && !is_passing;
-        let awaited_until = Instant::now() + PROJECT_EARLY_TIME.saturating_sub(age);
+        let mut schedule = Schedule::new(probe, age, is_of_project && !is_passing);
+        let mut streak = Streak::default();
+        let mut checks_from_outside = kind == self.readiness_gate() && !is_passing;
         loop {
-            is_awaited &= Instant::now() < awaited_until;
-            let counts = is_passing || early >= due || streak > 0 && !is_awaited;
-            sleep_until(if counts { due } else { early }).await;
+            let is_early = schedule.wait(is_passing, &streak).await;
             // A container that is being stopped anyway must get its whole grace period.
             if kind != ProbeKind::Readiness && self.worker.termination.is_requested() {
                 return is_passing;
             }
 
             let began = Instant::now();
-            let mut outcome =
-                Box::pin(handlers::run_probe(&self.worker, &self.id, &self.spec, probe)).await;
-            if awaits_first_pass
-                && matches!(outcome, Outcome::Success | Outcome::Warning(_))
-                && let Some(fault) = Box::pin(reachability::fault(&self.worker, &self.id)).await
-            {
-                outcome = Outcome::Failure(fault);
-            }
-            let passed = matches!(outcome, Outcome::Success | Outcome::Warning(_));
-            if !counts && (!passed || is_awaited && self.may_initialize_data().await) {
-                // A costly probe on a busy machine must leave the starting program most of the time.
-                let rest = (began.elapsed() * REST_FACTOR).min(REST_MAX);
-                early = Instant::now() + early_pause.max(rest);
-                early_pause *= 2;
-                if is_awaited {
-                    early_pause = early_pause.min(PROJECT_PAUSE_MAX);
-                }
+            let outcome = self.try_once(probe, checks_from_outside).await;
+            let passed = has_passed(&outcome);
+            if is_early && (!passed || schedule.is_awaited && self.may_initialize_data().await) {
+                schedule.retry_early(began.elapsed());
                 continue;
             }
-
             // A backup pauses containers, and a paused one can answer no probe.
             if !passed && self.wait_while_paused().await {
-                due = Instant::now() + period;
-                early = due;
+                schedule.postpone();
                 continue;
             }
 
-            due = Instant::now().max(if counts { due + period } else { Instant::now() + period });
-            is_awaited &= !passed;
-            early = if is_awaited { Instant::now() + PROJECT_PAUSE_MAX } else { due };
+            schedule.advance(is_early, passed);
             self.report(kind, &outcome);
-            if matches!(outcome, Outcome::Error(_)) {
-                continue;
-            }
-
-            streak = if passed == last { streak + 1 } else { 1 };
-            last = passed;
-            if streak < if passed { probe.success_threshold } else { probe.failure_threshold } {
+            if matches!(outcome, Outcome::Error(_)) || !streak.add(passed, probe) {
                 continue;
             }
 
             if passed != is_passing || kind == ProbeKind::Startup {
-                tracing::debug!(?kind, passed, streak, "a probe has reached its threshold");
-            }
-            match (kind, passed) {
-                (ProbeKind::Readiness | ProbeKind::Liveness, _) if passed == is_passing => {}
-                (ProbeKind::Readiness, _) => {
-                    self.worker.set_health(&self.id, |health| health.ready = passed)
-                }
-                (_, true) => {
-                    self.worker.set_health(&self.id, |health| health.started = true);
-                    return true;
-                }
-                (_, false) => {
-                    self.worker.set_health(&self.id, |health| health.failed = Some(kind));
-                    return false;
+                tracing::debug!(
+                    ?kind,
+                    passed,
+                    streak = streak.length,
+                    "a probe has reached its threshold"
+                );
+                self.set_result(kind, passed);
+                if kind != ProbeKind::Readiness {
+                    return passed;
                 }
             }
             is_passing = passed;
-            awaits_first_pass &= !passed;
+            checks_from_outside &= !passed;
         }
+    }
+
+    /// Returns the probe that makes the container ready. Until it first passes, it also checks the
+    /// container from outside.
+    fn readiness_gate(&self) -> ProbeKind {
+        if self.spec.readiness_probe.is_some() { ProbeKind::Readiness } else { ProbeKind::Startup }
+    }
+
+    async fn try_once(&self, probe: &Probe, checks_from_outside: bool) -> Outcome {
+        let outcome =
+            Box::pin(handlers::run_probe(&self.worker, &self.id, &self.spec, probe)).await;
+        if checks_from_outside
+            && has_passed(&outcome)
+            && let Some(fault) = Box::pin(reachability::fault(&self.worker, &self.id)).await
+        {
+            return Outcome::Failure(fault);
+        }
+        outcome
+    }
+
+    /// Puts a result that has reached its threshold into the container's health.
+    fn set_result(&self, kind: ProbeKind, passed: bool) {
+        self.worker.set_health(&self.id, |health| match kind {
+            ProbeKind::Readiness => health.ready = passed,
+            _ if passed => health.started = true,
+            _ => health.failed = Some(kind),
+        });
     }
 
     /// Returns whether a probe may have met the temporary server that initializes a database.
@@ -247,6 +312,10 @@ impl Probes {
             _ => tracing::warn!(?kind, "a probe {what}: {:.900}", without_query(text)),
         }
     }
+}
+
+fn has_passed(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Success | Outcome::Warning(_))
 }
 
 /// Cuts the query out of the quoted URL in a probe's error, since it may hold a token.
