@@ -73,8 +73,9 @@ impl<'a> ImageRequest<'a> {
         let own = Self { container: &spec.name, image: &spec.image, volume: None, policy };
 
         let is_mounted = |name: &str| spec.volume_mounts.iter().any(|mount| mount.name == name);
-        let mounted = pod.spec().volumes.iter().filter_map(|volume| {
-            let source = volume.image.as_deref().filter(|_| is_mounted(&volume.name))?;
+        let volumes = pod.spec().volumes.iter().filter(|volume| is_mounted(&volume.name));
+        let mounted = volumes.filter_map(|volume| {
+            let source = volume.image.as_deref()?;
             let policy = source.pull_policy.as_ref();
             Some(Self { image: &source.reference, volume: Some(&volume.name), policy, ..own })
         });
@@ -128,18 +129,11 @@ pub(crate) async fn ensure(
         return present.ok_or_else(|| Reason::new("ImagePullBackOff", message));
     }
 
-    // Any name without a host counts as Docker Hub's, so there a build on a node comes first.
-    let is_registry_first =
-        policy == PullPolicy::Always && !repository(text).starts_with("docker.io/");
-    let is_current_copy = match (&policy, is_registry_first) {
-        (PullPolicy::Never, _) => Ok(false),
-        (_, true) => search.ask_nodes(Stage::BeforeRegistry).await.map(|_| false),
-        (_, false) => search.ask_nodes(Stage::First).await,
-    };
+    let is_current_copy = search.ask_nodes_first().await;
     let is_current_copy = is_current_copy.map_err(|error| search.fail(failures, &error, true))?;
     if let Some(image) = search.present(is_current_copy).await? {
         // Docker Hub may have a stranger's image under the name of one that a node has built.
-        let is_own = is_current_copy && repository(text).starts_with("docker.io/");
+        let is_own = is_current_copy && search.is_on_docker_hub();
         let is_tag = !text.contains('@');
         if policy == PullPolicy::IfNotPresent && is_swarm_task(sandbox) && is_tag && !is_own {
             return Ok(search.refresh(sandbox).await.unwrap_or(image));
@@ -167,6 +161,24 @@ fn is_swarm_task(sandbox: &v1::PodSandboxConfig) -> bool {
 }
 
 impl Search<'_> {
+    fn is_on_docker_hub(&self) -> bool {
+        repository(self.text).starts_with("docker.io/")
+    }
+
+    /// Asks the other nodes before any pull. Returns whether the name is now a current copy that
+    /// takes the place of the registry's image.
+    async fn ask_nodes_first(&self) -> Result<bool, Error> {
+        if self.policy == PullPolicy::Never {
+            return Ok(false);
+        }
+        // Any name without a host counts as Docker Hub's, so there a build on a node comes first.
+        if self.policy == PullPolicy::Always && !self.is_on_docker_hub() {
+            self.ask_nodes(Stage::BeforeRegistry).await?;
+            return Ok(false);
+        }
+        self.ask_nodes(Stage::First).await
+    }
+
     /// Pulls a tag that the node has. Returns `None` if that fails.
     async fn refresh(&self, sandbox: &v1::PodSandboxConfig) -> Option<v1::Image> {
         let error = match Box::pin(self.fetch(sandbox)).await {
@@ -214,7 +226,7 @@ impl Search<'_> {
         let is_enough = self.policy != PullPolicy::Always
             || is_current_copy
             || is_local(&image, &self.reference)
-            || repository(self.text).starts_with("docker.io/") && self.was_built_here().await;
+            || self.is_on_docker_hub() && self.was_built_here().await;
         if !is_enough {
             return Ok(None);
         }
@@ -279,15 +291,7 @@ impl Search<'_> {
         self.worker.normal(self.container, "Pulling", &format!("Pulling image {:?}", self.text));
         let (id, login, waited) = match self.pull(sandbox).await {
             Ok(pulled) => pulled,
-            Err(error) => {
-                let is_copy = self.ask_nodes(Stage::AfterRegistry { has_image: before.is_some() });
-                let is_copy = match is_copy.await {
-                    Ok(is_copy) => is_copy,
-                    Err(other) => return Err(Error::Nowhere(Box::new([error, other]))),
-                };
-                let copy = if is_copy { self.present(true).await.ok().flatten() } else { None };
-                return copy.ok_or(error);
-            }
+            Err(error) => return self.copy_after_failed_pull(error, before.is_some()).await,
         };
 
         let image = self.image(&id).await?.ok_or(Error::PullRemoved)?;
@@ -310,17 +314,34 @@ impl Search<'_> {
             markers.record_name(&image.id, &self.reference)?;
         }
 
+        self.report_pull(&image, began.elapsed(), waited);
+        Ok(image)
+    }
+
+    /// Copies the image from any node. If none has it, the result is the pull's error.
+    async fn copy_after_failed_pull(
+        &self,
+        error: Error,
+        has_image: bool,
+    ) -> Result<v1::Image, Error> {
+        match self.ask_nodes(Stage::AfterRegistry { has_image }).await {
+            Ok(true) => self.present(true).await.ok().flatten().ok_or(error),
+            Ok(false) => Err(error),
+            Err(other) => Err(Error::Nowhere(Box::new([error, other]))),
+        }
+    }
+
+    fn report_pull(&self, image: &v1::Image, elapsed: Duration, waited: Duration) {
         let millis = |time: Duration| {
             go_duration(Duration::new(time.as_secs(), time.subsec_millis() * 1_000_000))
         };
-        let own = millis(began.elapsed().saturating_sub(waited));
-        let total = millis(began.elapsed());
+        let own = millis(elapsed.saturating_sub(waited));
+        let total = millis(elapsed);
         let message = format!(
             "Successfully pulled image {:?} in {own} ({total} including waiting). Image size: {} bytes.",
             self.text, image.size
         );
         self.worker.normal(self.container, "Pulled", &message);
-        Ok(image)
     }
 
     /// Tries each matching login. Returns the image's ID, the login and the time spent in the queue.

@@ -151,19 +151,28 @@ impl Volumes {
 
         self.are_ready = used.iter().all(|volume| self.ready.contains_key(&volume.name));
         if has_failed {
-            let is_patient = !awaits_path || self.failures >= QUICK_RETRIES;
-            let longest = if is_patient { RETRY_MAX } else { QUICK_RETRY_MAX };
-            let pause = Backoff::doubled(RETRY_FIRST, longest, self.failures);
-            self.refresh_at = Some(Instant::now() + pause);
-            self.failures += 1;
+            self.schedule_retry(awaits_path);
         } else {
-            let is_republished = self.ready.values().any(|volume| volume.may_need_republish);
-            let republish_at = is_republished.then(|| Instant::now() + REPUBLISH_INTERVAL);
-            let times =
-                [self.tokens.next_refresh(), self.certificates.next_refresh(), republish_at];
-            self.refresh_at = times.into_iter().flatten().min();
-            self.failures = 0;
+            self.schedule_refresh();
         }
+    }
+
+    /// Counts a failure, and backs off. `awaits_path` says that a volume is yet to appear here.
+    fn schedule_retry(&mut self, awaits_path: bool) {
+        let is_quick = awaits_path && self.failures < QUICK_RETRIES;
+        let longest = if is_quick { QUICK_RETRY_MAX } else { RETRY_MAX };
+        let pause = Backoff::doubled(RETRY_FIRST, longest, self.failures);
+        self.refresh_at = Some(Instant::now() + pause);
+        self.failures += 1;
+    }
+
+    /// Plans the next set-up after a success, for when a credential or a CSI volume needs one.
+    fn schedule_refresh(&mut self) {
+        let is_republished = self.ready.values().any(|volume| volume.may_need_republish);
+        let republish_at = is_republished.then(|| Instant::now() + REPUBLISH_INTERVAL);
+        let times = [self.tokens.next_refresh(), self.certificates.next_refresh(), republish_at];
+        self.refresh_at = times.into_iter().flatten().min();
+        self.failures = 0;
     }
 
     /// Fails a pod whose volumes stay beyond the node's limit, so that its controller replaces it
@@ -313,7 +322,10 @@ impl Consumer<'_> {
 
     /// Gives a persistent volume to the pod's `fsGroup`, if it has one.
     async fn apply_fs_group(&self, volume: &Volume) -> Result<(), Error> {
-        let Some(group) = self.fs_group().filter(|_| !volume.is_read_only) else { return Ok(()) };
+        if volume.is_read_only {
+            return Ok(());
+        }
+        let Some(group) = self.fs_group() else { return Ok(()) };
         let policy =
             self.pod.security_context().and_then(|context| context.fs_group_change_policy.as_ref());
         let is_lazy = policy == Some(&FsGroupChangePolicy::OnRootMismatch);

@@ -54,7 +54,7 @@ pub(crate) struct ContainerRequest<'a> {
 
 impl ContainerRequest<'_> {
     pub(crate) async fn build(&self) -> Result<v1::ContainerConfig, Error> {
-        let Self { worker, pod, spec, image, attempt, crashes, .. } = *self;
+        let Self { worker, pod, spec, image, attempt, .. } = *self;
         let ContainerSpec {
             name,
             image: image_name,
@@ -90,15 +90,8 @@ impl ContainerRequest<'_> {
         let environment = self.environment().await?;
         let expand = |words: &[String]| words.iter().map(|word| environment.expand(word)).collect();
 
-        let mut mounts = Vec::new();
-        for (index, request) in volume_mounts.iter().enumerate() {
-            mounts.push(self.volume_mount(name, index, request, &environment).await?);
-        }
-        self.add_stock_paths(&mut mounts)?;
-        let has_own_hosts = volume_mounts.iter().any(|it| it.mount_path == "/etc/hosts");
-        mounts.extend(self.managed_mounts(name, has_own_hosts, termination_message_path)?);
-        self.create_nested_mount_points(&mounts)?;
-
+        let mounts =
+            self.mounts(name, volume_mounts, termination_message_path, &environment).await?;
         // The kubelet checks this last, which decides the error of a container with two faults.
         let security = self.security()?;
 
@@ -122,7 +115,7 @@ impl ContainerRequest<'_> {
             mounts,
             devices: volume_devices.iter().map(|it| self.device(it)).collect::<Result<_, _>>()?,
             labels,
-            annotations: annotations::of_run(pod, spec, &worker.pod_ips(), attempt, crashes),
+            annotations: self.annotations(),
             log_path: log_path(name, attempt),
             stdin: *stdin,
             stdin_once: *stdin_once,
@@ -133,13 +126,7 @@ impl ContainerRequest<'_> {
             }),
             ..Default::default()
         };
-        if !self.image_volumes.is_empty() {
-            let ids = Vec::from_iter(self.image_volumes.values().map(|it| it.image.as_str()));
-            config.annotations.insert(annotations::MOUNTED_IMAGES.into(), ids.join(","));
-        }
-        if let epoch @ 1.. = self.observed.epoch(pod) {
-            config.annotations.insert(annotations::EPOCH.into(), epoch.to_string());
-        }
+
         self.devices.iter().for_each(|edits| edits.apply(&mut config));
         super::docker::apply(pod, spec, &mut config)?;
         // With these, a file has the same owner in the pod as on the node.
@@ -148,6 +135,40 @@ impl ContainerRequest<'_> {
             mount.gid_mappings.clone_from(&self.users.gids);
         }
         Ok(config)
+    }
+
+    fn annotations(&self) -> BTreeMap<String, String> {
+        let Self { worker, pod, spec, attempt, crashes, .. } = *self;
+        let mut entries = annotations::of_run(pod, spec, &worker.pod_ips(), attempt, crashes);
+        if !self.image_volumes.is_empty() {
+            let ids = Vec::from_iter(self.image_volumes.values().map(|it| it.image.as_str()));
+            entries.insert(annotations::MOUNTED_IMAGES.into(), ids.join(","));
+        }
+        if let epoch @ 1.. = self.observed.epoch(pod) {
+            entries.insert(annotations::EPOCH.into(), epoch.to_string());
+        }
+        entries
+    }
+
+    /// Returns the mounts that a container asks for and those that the agent adds, and prepares
+    /// their files on the node.
+    async fn mounts(
+        &self,
+        container: &str,
+        requests: &[VolumeMount],
+        termination_path: &str,
+        environment: &Environment,
+    ) -> Result<Vec<v1::Mount>, Error> {
+        let mut mounts = Vec::new();
+        for (index, request) in requests.iter().enumerate() {
+            mounts.push(self.volume_mount(container, index, request, environment).await?);
+        }
+        self.add_stock_paths(&mut mounts)?;
+
+        let has_own_hosts = requests.iter().any(|it| it.mount_path == "/etc/hosts");
+        mounts.extend(self.managed_mounts(container, has_own_hosts, termination_path)?);
+        self.create_nested_mount_points(&mounts)?;
+        Ok(mounts)
     }
 
     fn security(&self) -> Result<v1::LinuxContainerSecurityContext, Error> {

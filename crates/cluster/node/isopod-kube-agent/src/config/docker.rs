@@ -29,10 +29,11 @@ pub(super) fn apply(
     let non_root =
         context.and_then(|it| it.run_as_non_root).or(shared.and_then(|it| it.run_as_non_root));
     // A name cannot be checked against `runAsNonRoot`.
-    let is_free = user_id.is_none() && non_root != Some(true);
+    let accepts_name = user_id.is_none() && non_root != Some(true);
 
     let own = pod.annotation(&format!("{USER}.{}", spec.name));
-    if let Some(user) = own.or(pod.annotation(USER)).filter(|user| is_free && !user.is_empty())
+    if accepts_name
+        && let Some(user) = own.or(pod.annotation(USER)).filter(|user| !user.is_empty())
         && let Some(security) = config.linux.as_mut().and_then(|it| it.security_context.as_mut())
     {
         security.run_as_user = None;

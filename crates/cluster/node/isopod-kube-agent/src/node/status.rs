@@ -18,9 +18,9 @@ use tokio::time::Instant;
 
 use super::{machine, wireguard};
 use crate::agent::Agent;
-use crate::api;
 use crate::runtime::{CallError, call, call_within};
 use crate::volumes::Drivers;
+use crate::{Options, api};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(300);
 /// The node stays Ready this long without its runtime, which is enough for a restart.
@@ -77,13 +77,14 @@ impl Reporter {
 
         let mut problem = match self.check_runtime(agent, node).await {
             Ok(problem) => problem,
-            Err(_)
-                if self.runtime_down_since.get_or_insert_with(Instant::now).elapsed()
-                    < RUNTIME_PATIENCE =>
-            {
-                return Ok(false);
+            Err(error) => {
+                tracing::debug!("cannot read the runtime's status: {error}");
+                let down_since = self.runtime_down_since.get_or_insert_with(Instant::now);
+                if down_since.elapsed() < RUNTIME_PATIENCE {
+                    return Ok(false);
+                }
+                Some("container runtime is down".to_owned())
             }
-            Err(_) => Some("container runtime is down".to_owned()),
         };
         if let Err(error) = key {
             problem = Some(error.to_string());
@@ -99,10 +100,8 @@ impl Reporter {
         for condition in &own {
             let old = node.status.conditions.get(condition.r#type.clone());
             let last_heartbeat_time = old.and_then(|old| old.last_heartbeat_time);
-            updated
-                .status
-                .conditions
-                .set(Condition { last_heartbeat_time, ..condition.clone() }, now);
+            let condition = Condition { last_heartbeat_time, ..condition.clone() };
+            updated.status.conditions.set(condition, now);
         }
 
         let is_due = self.written_at.is_none_or(|time| time.elapsed() >= HEARTBEAT_INTERVAL);
@@ -122,26 +121,22 @@ impl Reporter {
                     condition.last_heartbeat_time = Some(now);
                 }
             }
-
-            // An update from a stale Node would be refused for its labels, and not as a conflict.
-            let written =
-                api::patch_status(&agent.client, &Resource::NODES, node, &updated).await?;
-            let (stored, _) = decode_lossy::<Node>(&written);
-            self.server_drops_fields = stored.status.other != updated.status.other
-                || stored.status.node_info.other != updated.status.node_info.other;
-            agent.nodes.observe(written);
-            self.written_at = Some(Instant::now());
+            self.write(agent, node, &updated).await?;
         }
 
-        for condition in own {
-            let old = node.status.conditions.get(condition.r#type);
-            if old.is_none_or(|old| old.status != condition.status) {
-                let reason = condition.reason.replace("Kubelet", "Node");
-                let message = format!("Node {} status is now: {reason}", node.name());
-                agent.node_event(EventType::Normal, &reason, &message);
-            }
-        }
+        record_transitions(agent, node, own);
         Ok(problem.is_none())
+    }
+
+    async fn write(&mut self, agent: &Agent, node: &Node, updated: &Node) -> Result<(), Error> {
+        // An update from a stale Node would be refused for its labels, and not as a conflict.
+        let written = api::patch_status(&agent.client, &Resource::NODES, node, updated).await?;
+        let (stored, _) = decode_lossy::<Node>(&written);
+        self.server_drops_fields = stored.status.other != updated.status.other
+            || stored.status.node_info.other != updated.status.node_info.other;
+        agent.nodes.observe(written);
+        self.written_at = Some(Instant::now());
+        Ok(())
     }
 
     /// Returns whether a status must be written. Fields that the server drops would cause a write
@@ -163,42 +158,7 @@ impl Reporter {
         node: &Node,
     ) -> Result<Option<String>, CallError> {
         let runtime = &agent.runtime;
-        let cidrs = node.spec.pod_cidrs.join(",");
-        // A restarted runtime may have forgotten them.
-        let is_forgotten =
-            runtime.network_problem.borrow().is_some() || self.runtime_down_since.is_some();
-        let backend = agent.options.network_backend;
-        let mtu =
-            backend.zip(agent.options.node_ips.first()).and_then(|(backend, &address)| match agent
-                .options
-                .wireguard
-            {
-                true => isopod_kube_overlay::wireguard::pod_mtu(address).ok(),
-                false => backend.pod_mtu(address).ok(),
-            });
-
-        if !cidrs.is_empty() && (is_forgotten || (cidrs.clone(), mtu) != self.configured) {
-            let network_config = Some(v1::NetworkConfig { pod_cidr: cidrs.clone() });
-            let runtime_config = Some(v1::RuntimeConfig { network_config });
-            let mut request =
-                isopod_cri::Request::new(v1::UpdateRuntimeConfigRequest { runtime_config });
-            if let Ok(value) = agent.options.cluster_cidrs.join(",").parse() {
-                request.metadata_mut().insert(isopod_cri::CLUSTER_CIDR_KEY, value);
-            }
-            if backend == Some(isopod_kube_overlay::Backend::None) {
-                request.metadata_mut().insert(isopod_cri::REQUIRE_CNI_KEY, 1.into());
-            } else if let Some(mtu) = mtu {
-                request.metadata_mut().insert(isopod_cri::POD_MTU_KEY, mtu.into());
-            }
-            match call_within(RUNTIME_PATIENCE, runtime.pods().update_runtime_config(request)).await
-            {
-                Ok(_) => self.configured = (cidrs, mtu),
-                Err(error) if error.code() == isopod_cri::Code::Unavailable => {}
-                Err(error) => {
-                    tracing::warn!("the runtime refuses the pod CIDR {cidrs}: {error}")
-                }
-            }
-        }
+        self.configure_network(agent, node).await;
 
         let conditions = runtime.status().await?.status.unwrap_or_default().conditions;
         self.runtime_down_since = None;
@@ -212,6 +172,70 @@ impl Reporter {
         let network = failed("NetworkReady", "runtime network");
         runtime.network_problem.send_replace(network.clone());
         Ok(failed("RuntimeReady", "runtime").or(network))
+    }
+
+    /// Gives the runtime the pod CIDRs and the MTU, unless it has them.
+    async fn configure_network(&mut self, agent: &Agent, node: &Node) {
+        let runtime = &agent.runtime;
+        let cidrs = node.spec.pod_cidrs.join(",");
+        // A restarted runtime may have forgotten them.
+        let is_forgotten =
+            runtime.network_problem.borrow().is_some() || self.runtime_down_since.is_some();
+        let mtu = pod_mtu(&agent.options);
+        let is_current = !is_forgotten && (cidrs.clone(), mtu) == self.configured;
+        if cidrs.is_empty() || is_current {
+            return;
+        }
+
+        let request = network_request(&agent.options, &cidrs, mtu);
+        match call_within(RUNTIME_PATIENCE, runtime.pods().update_runtime_config(request)).await {
+            Ok(_) => self.configured = (cidrs, mtu),
+            Err(error) if error.code() == isopod_cri::Code::Unavailable => {}
+            Err(error) => tracing::warn!("the runtime refuses the pod CIDR {cidrs}: {error}"),
+        }
+    }
+}
+
+/// Returns the MTU of pods, if the node knows its pod network.
+fn pod_mtu(options: &Options) -> Option<u32> {
+    let backend = options.network_backend?;
+    let address = *options.node_ips.first()?;
+    if options.wireguard {
+        isopod_kube_overlay::wireguard::pod_mtu(address).ok()
+    } else {
+        backend.pod_mtu(address).ok()
+    }
+}
+
+/// Returns the request for the pod CIDRs. The settings that CRI has no field for are its metadata.
+fn network_request(
+    options: &Options,
+    cidrs: &str,
+    mtu: Option<u32>,
+) -> isopod_cri::Request<v1::UpdateRuntimeConfigRequest> {
+    let network_config = Some(v1::NetworkConfig { pod_cidr: cidrs.to_owned() });
+    let runtime_config = Some(v1::RuntimeConfig { network_config });
+    let mut request = isopod_cri::Request::new(v1::UpdateRuntimeConfigRequest { runtime_config });
+    if let Ok(value) = options.cluster_cidrs.join(",").parse() {
+        request.metadata_mut().insert(isopod_cri::CLUSTER_CIDR_KEY, value);
+    }
+    if options.network_backend == Some(isopod_kube_overlay::Backend::None) {
+        request.metadata_mut().insert(isopod_cri::REQUIRE_CNI_KEY, 1.into());
+    } else if let Some(mtu) = mtu {
+        request.metadata_mut().insert(isopod_cri::POD_MTU_KEY, mtu.into());
+    }
+    request
+}
+
+/// Records an Event for each condition whose status differs from that in `before`.
+fn record_transitions(agent: &Agent, before: &Node, conditions: Vec<Condition>) {
+    for condition in conditions {
+        let old = before.status.conditions.get(condition.r#type);
+        if old.is_none_or(|old| old.status != condition.status) {
+            let reason = condition.reason.replace("Kubelet", "Node");
+            let message = format!("Node {} status is now: {reason}", before.name());
+            agent.node_event(EventType::Normal, &reason, &message);
+        }
     }
 }
 

@@ -152,28 +152,7 @@ impl Request<'_> {
         record.create(is_block(self.persistent))?;
         let volume = Volume { may_need_republish, ..self.volume() };
 
-        let mut publish_context = Strings::new();
-        if record.is_persistent() && driver.attach_required != Some(false) {
-            publish_context = attachment(agent, record, &driver).await?;
-        }
-        let group = consumer.fs_group().filter(|_| capabilities.applies_group);
-        let mut request = NodePublishVolume {
-            volume_id: record.volume_handle.clone(),
-            publish_context,
-            staging_target_path: String::new(),
-            target_path: volume.path.display().to_string(),
-            volume_capability: Some(mount_capability(
-                capabilities,
-                self.persistent,
-                self.fs_type,
-                group,
-            )),
-            readonly: self.is_read_only,
-            secrets: secrets(agent, self.publish_secret.clone()).await?,
-            volume_context: self.volume_context(consumer, &driver),
-        };
-        add_tokens(&mut request, consumer, &driver).await?;
-
+        let mut request = self.publish_request(consumer, &driver, capabilities, &volume).await?;
         if record.is_persistent() && capabilities.stages {
             let staging = record.staging(&agent.options.root_directory);
             request.staging_target_path = staging.display().to_string();
@@ -189,6 +168,37 @@ impl Request<'_> {
             consumer.apply_fs_group(&volume).await?;
         }
         Ok(volume)
+    }
+
+    /// Waits for the attachment, and returns the request without its staging path.
+    async fn publish_request(
+        &self,
+        consumer: &Consumer<'_>,
+        driver: &CSIDriverSpec,
+        capabilities: Capabilities,
+        volume: &Volume,
+    ) -> Result<NodePublishVolume, Error> {
+        let record = &self.record;
+        let agent = &consumer.worker.agent;
+        let mut publish_context = Strings::new();
+        if record.is_persistent() && driver.attach_required != Some(false) {
+            publish_context = attachment(agent, record, driver).await?;
+        }
+
+        let group = if capabilities.applies_group { consumer.fs_group() } else { None };
+        let capability = mount_capability(capabilities, self.persistent, self.fs_type, group);
+        let mut request = NodePublishVolume {
+            volume_id: record.volume_handle.clone(),
+            publish_context,
+            staging_target_path: String::new(),
+            target_path: volume.path.display().to_string(),
+            volume_capability: Some(capability),
+            readonly: self.is_read_only,
+            secrets: secrets(agent, self.publish_secret.clone()).await?,
+            volume_context: self.volume_context(consumer, driver),
+        };
+        add_tokens(&mut request, consumer, driver).await?;
+        Ok(request)
     }
 
     fn volume(&self) -> Volume {

@@ -267,6 +267,6 @@ impl<'a> Projection<'a> {
 
         let mut users = contexts.map(|own| own.and_then(|it| it.run_as_user).or(shared));
         let first = users.next()??;
-        users.all(|user| user == Some(first)).then_some(first)?.try_into().ok()
+        if users.all(|user| user == Some(first)) { first.try_into().ok() } else { None }
     }
 }

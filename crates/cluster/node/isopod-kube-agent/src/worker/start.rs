@@ -166,6 +166,19 @@ impl<'a> Starter<'a> {
             config: Some(config),
             sandbox_config: Some(sandbox_config),
         };
+        Box::pin(self.create_and_start(pod, spec, request, attempt)).await
+    }
+
+    /// Has the runtime create and start a container, and runs its postStart hook.
+    async fn create_and_start(
+        &self,
+        pod: &Pod,
+        spec: &ContainerSpec,
+        request: v1::CreateContainerRequest,
+        attempt: u32,
+    ) -> Result<(), StepError> {
+        let worker = self.worker;
+        let name = spec.name.as_str();
         let mut runtime = worker.agent.runtime.pods();
         let created =
             call(runtime.create_container(request)).inspect(runtime_call("create_container")).await;
