@@ -169,12 +169,15 @@ impl Options {
     /// Returns the sysctls, as `NAME=VALUE`, that `protect_kernel_defaults` wants and the kernel
     /// does not have. The agent itself never changes them.
     pub fn missing_kernel_defaults(&self) -> Vec<String> {
+        if !self.protect_kernel_defaults {
+            return Vec::new();
+        }
         let is_missing = |(name, wanted): &&(&str, &str)| {
             let file = Path::new("/proc/sys").join(name.replace('.', "/"));
             !std::fs::read_to_string(file).is_ok_and(|value| value.trim() == *wanted)
         };
-        let wanted = KERNEL_DEFAULTS.iter().filter(|_| self.protect_kernel_defaults);
-        wanted.filter(is_missing).map(|(name, value)| format!("{name}={value}")).collect()
+        let missing = KERNEL_DEFAULTS.iter().filter(is_missing);
+        missing.map(|(name, value)| format!("{name}={value}")).collect()
     }
 
     pub(crate) fn taints(&self) -> Vec<Taint> {

@@ -186,7 +186,7 @@ impl Worker {
         let granted = if refusal.is_some() { unresized } else { pod.clone() };
 
         let is_news = self.state().progress.resize_pending != refusal;
-        if let Some(why) = refusal.as_ref().filter(|_| is_news) {
+        if is_news && let Some(why) = &refusal {
             let message = resize::event_message(pod, &why.reason, &why.message);
             self.warning("", &format!("Resize{}", why.reason), &message);
         } else if is_resize && refusal.is_none() {

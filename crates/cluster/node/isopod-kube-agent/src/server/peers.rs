@@ -85,8 +85,13 @@ pub(super) async fn paths(agent: &Agent, parameters: &Parameters) -> Result<Path
         let own = member(&nodes[0])?;
         let peer = member(node)?;
         let mut ports = vec![kubelet_port(node)];
-        ports.extend(api_port.filter(|_| is_server(node)));
-        ports.extend((has_raft && is_server(node)).then_some(RAFT_PORT));
+        if is_server(node) {
+            ports.extend(api_port);
+            if has_raft {
+                ports.push(RAFT_PORT);
+            }
+        }
+
         let is_wireguard = agent.options.wireguard;
         let external = NodeView::from(&**node).addresses(NodeAddressType::ExternalIp);
         let mut advertised = parameters.all("api-address").filter_map(|text| text.parse().ok());

@@ -143,25 +143,37 @@ struct VolumeStats {
     stats: FsStats,
 }
 
-/// The last CPU sample of the node and of each container: its time, counter and rate.
+/// The last CPU sample of the node and of each container.
 #[derive(Default)]
-pub(crate) struct CpuRates(Mutex<HashMap<String, (Timestamp, u64, u64)>>);
+pub(crate) struct CpuRates(Mutex<HashMap<String, CpuSample>>);
+
+struct CpuSample {
+    taken_at: Timestamp,
+    used_ns: u64,
+    /// The rate since the sample before.
+    nano_cores: u64,
+}
 
 impl CpuRates {
     /// Takes a sample. The first rate is the average since `started`.
     fn sample(&self, id: &str, started: Timestamp, used_ns: u64) -> CpuStats {
         let now = Timestamp::now();
+        let at_start = CpuSample { taken_at: started, used_ns: 0, nano_cores: 0 };
         let mut samples = lock(&self.0);
-        let (then, before, rate) = samples.entry(id.to_owned()).or_insert((started, 0, 0));
+        let last = samples.entry(id.to_owned()).or_insert(at_start);
 
-        let elapsed = then.elapsed_at(now);
-        if elapsed >= RATE_WINDOW || *before == 0 {
+        let elapsed = last.taken_at.elapsed_at(now);
+        let is_first = last.used_ns == 0;
+        if is_first || elapsed >= RATE_WINDOW {
             let seconds = elapsed.max(RATE_WINDOW).as_secs_f64();
-            *rate = (used_ns.saturating_sub(*before) as f64 / seconds) as u64;
-            *then = now;
-            *before = used_ns;
+            let nano_cores = (used_ns.saturating_sub(last.used_ns) as f64 / seconds) as u64;
+            *last = CpuSample { taken_at: now, used_ns, nano_cores };
         }
-        CpuStats { time: api_time(now), usage_nano_cores: *rate, usage_core_nano_seconds: used_ns }
+        CpuStats {
+            time: api_time(now),
+            usage_nano_cores: last.nano_cores,
+            usage_core_nano_seconds: used_ns,
+        }
     }
 }
 

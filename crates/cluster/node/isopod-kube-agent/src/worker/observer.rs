@@ -132,13 +132,13 @@ async fn read_runtime(worker: &Worker) -> Result<Observation, CallError> {
 fn log_state(run: Container) -> Container {
     let has_exited = run.state == State::Exited;
     tracing::debug!(
-    container = run.name,
-    id = %format_args!("{:.12}", run.id),
-    state = ?run.state,
-    restarts = run.attempt,
-    exit_code = has_exited.then_some(run.exit_code),
-    reason = has_exited.then_some(run.reason.as_str()),
-    "a container's state has changed"
+        container = run.name,
+        id = %format_args!("{:.12}", run.id),
+        state = ?run.state,
+        restarts = run.attempt,
+        exit_code = has_exited.then_some(run.exit_code),
+        reason = has_exited.then_some(run.reason.as_str()),
+        "a container's state has changed"
     );
     run
 }

@@ -87,7 +87,10 @@ impl<'a> GracefulStop<'a> {
 
         let Some((_, spec)) = self.pod.container(name) else { return };
         let hook = spec.lifecycle.as_ref().and_then(|hooks| hooks.pre_stop.as_deref());
-        let Some(hook) = hook.filter(|_| self.grace_s != 0) else { return };
+        let Some(hook) = hook else { return };
+        if self.grace_s == 0 {
+            return;
+        }
 
         let result = tokio::select! {
             () = self.expiry() => Ok(()),
@@ -110,12 +113,12 @@ impl<'a> GracefulStop<'a> {
             tokio::join!(self.expiry(), sleep(Duration::from_secs(least_s.unsigned_abs())));
         };
         tokio::select! {
-                    result = stop(left_s.clamp(least_s, i32::MAX.into())) => result,
-                    () = overdue => {
-        tracing::debug!(container = container.name, "the grace period is over: killing it");
-        stop(0).await
+            result = stop(left_s.clamp(least_s, i32::MAX.into())) => result,
+            () = overdue => {
+                tracing::debug!(container = container.name, "the grace period is over: killing it");
+                stop(0).await
+            }
         }
-                }
     }
 
     async fn expiry(&self) {
