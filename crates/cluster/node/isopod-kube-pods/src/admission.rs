@@ -29,6 +29,22 @@ pub struct Admission<'a> {
     pub unsafe_sysctls: &'a [String],
 }
 
+/// A resource of which the node has less left than a pod requests.
+struct Shortage {
+    resource: String,
+    requested: i64,
+    used: i64,
+    capacity: i64,
+}
+
+impl Shortage {
+    fn message(&self) -> String {
+        let Self { resource, requested, used, capacity } = self;
+        let amounts = format!("requested: {requested}, used: {used}, capacity: {capacity}");
+        format!("Node didn't have enough resource: {resource}, {amounts}")
+    }
+}
+
 impl Admission<'_> {
     /// Checks a new pod.
     pub fn admit(&self, pod: &Pod) -> Result<(), Reason> {
@@ -36,9 +52,8 @@ impl Admission<'_> {
         self.check_sysctls(pod)?;
         check_support(pod)?;
 
-        if let Some((name, message)) = self.shortage(pod, self.others) {
-            let message = format!("Node didn't have enough resource: {name}, {message}");
-            return Err(Reason::new(format!("OutOf{name}"), message));
+        if let Some(shortage) = self.shortage(pod, self.others) {
+            return Err(Reason::new(format!("OutOf{}", shortage.resource), shortage.message()));
         }
         if !matches_node(pod, self.node) {
             let message =
@@ -56,21 +71,21 @@ impl Admission<'_> {
 
     /// Checks a running pod's new resources. The reason is `Infeasible` or `Deferred`.
     pub fn admit_resize(&self, pod: &Pod) -> Result<(), Reason> {
-        if let Some((name, message)) = self.shortage(pod, &[]) {
-            let message = message.replace(" used: 0,", "");
-            let message = format!("Node didn't have enough capacity: {name}, {message}");
+        if let Some(Shortage { resource, requested, capacity, used: _ }) = self.shortage(pod, &[]) {
+            let amounts = format!("requested: {requested}, capacity: {capacity}");
+            let message = format!("Node didn't have enough capacity: {resource}, {amounts}");
             return Err(Reason::new("Infeasible", message));
         }
-        self.shortage(pod, self.others).map_or(Ok(()), |(name, message)| {
-            Err(Reason::new(
-                "Deferred",
-                format!("Node didn't have enough resource: {name}, {message}"),
-            ))
-        })
+        match self.shortage(pod, self.others) {
+            Some(shortage) => Err(Reason::new("Deferred", shortage.message())),
+            None => Ok(()),
+        }
     }
 
-    fn shortage(&self, pod: &Pod, others: &[Pod]) -> Option<(String, String)> {
-        let mut used = Amounts::from([("pods".into(), i64::try_from(others.len()).ok()?)]);
+    /// Returns the first resource of which `others` leave too little for a pod.
+    fn shortage(&self, pod: &Pod, others: &[Pod]) -> Option<Shortage> {
+        let count = i64::try_from(others.len()).unwrap_or(i64::MAX);
+        let mut used = Amounts::from([("pods".into(), count)]);
         others.iter().for_each(|other| resources::add(&mut used, &other.requests()));
 
         let mut requests = [("pods".to_owned(), 1)].into_iter().chain(pod.requests());
@@ -81,8 +96,8 @@ impl Admission<'_> {
                 None if name.contains('/') => return None,
                 capacity => capacity.copied().unwrap_or(0),
             };
-            let message = format!("requested: {requested}, used: {used}, capacity: {capacity}");
-            (requested > 0 && requested > capacity - used).then_some((name, message))
+            let is_short = requested > 0 && requested > capacity - used;
+            is_short.then_some(Shortage { resource: name, requested, used, capacity })
         })
     }
 
@@ -119,7 +134,9 @@ impl Admission<'_> {
             let is_ipc = IPC_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
 
             // A sysctl without a namespace would change the whole node, whatever the list says.
-            let problem = if !(is_safe || is_listed && (is_net || is_ipc)) {
+            let is_namespaced = is_net || is_ipc;
+            let is_allowed = is_safe || (is_listed && is_namespaced);
+            let problem = if !is_allowed {
                 "not allowlisted"
             } else if is_net && pod.spec().host_network {
                 "not allowed with host net enabled"

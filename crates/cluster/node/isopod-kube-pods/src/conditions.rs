@@ -24,7 +24,9 @@ type Verdict = (bool, Reason);
 pub(crate) fn owned(input: &StatusInput<'_>, status: &PodStatus) -> Conditions {
     let progress = input.progress;
     let mut verdicts = Vec::new();
-    if let Some(failure) = progress.failure.as_ref().filter(|_| progress.disrupted) {
+    if progress.disrupted
+        && let Some(failure) = &progress.failure
+    {
         let reason = Reason::new("TerminationByKubelet", &failure.message);
         verdicts.push((ConditionType::DisruptionTarget, (true, reason)));
     }

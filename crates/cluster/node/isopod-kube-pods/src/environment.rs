@@ -294,7 +294,9 @@ impl Environment {
                 continue;
             };
             let value = self.0.iter().find(|(known, _)| known == name).map(|(_, value)| value);
-            missing.extend(value.is_none_or(String::is_empty).then_some(name));
+            if value.is_none_or(String::is_empty) {
+                missing.push(name);
+            }
             expanded.push_str(&value.cloned().unwrap_or_else(|| format!("$({name})")));
             text = after;
         }

@@ -104,9 +104,11 @@ impl Pod {
     /// Returns the name for the pod's UTS namespace.
     pub fn hostname(&self, domain: &str) -> Result<String, HostnameTooLong> {
         let (short, full) = self.host_names(domain);
-        match full.filter(|_| self.spec().set_hostname_as_fqdn == Some(true)) {
-            Some(full) if full.len() > 64 => Err(HostnameTooLong(full)),
-            full => Ok(full.unwrap_or(short)),
+        let wants_full = self.spec().set_hostname_as_fqdn == Some(true);
+        match full {
+            Some(full) if wants_full && full.len() > 64 => Err(HostnameTooLong(full)),
+            Some(full) if wants_full => Ok(full),
+            _ => Ok(short),
         }
     }
 

@@ -127,7 +127,9 @@ pub fn pod_status(input: &StatusInput<'_>) -> PodStatus {
         observed_generation: pod.meta().generation,
         ..PodStatus::default()
     };
-    if let Some(failure) = progress.failure.as_ref().filter(|_| progress.stopped) {
+    if progress.stopped
+        && let Some(failure) = &progress.failure
+    {
         status.reason = failure.reason.clone();
         status.message = failure.message.clone();
     } else if is_terminal(previous) {
@@ -191,8 +193,8 @@ pub fn is_stored(ours: &PodStatus, stored: &PodStatus) -> bool {
     if stored.observed_generation == 0 {
         expected.observed_generation = 0;
     }
-    for (condition, stored) in expected.conditions.0.iter_mut().zip(stored.conditions.iter()) {
-        if stored.observed_generation == 0 {
+    for (condition, kept) in expected.conditions.0.iter_mut().zip(stored.conditions.iter()) {
+        if kept.observed_generation == 0 {
             condition.observed_generation = 0;
         }
     }
@@ -206,17 +208,17 @@ pub fn is_stored(ours: &PodStatus, stored: &PodStatus) -> bool {
 
     let init = expected.init_container_statuses.iter_mut().zip(&stored.init_container_statuses);
     let regular = expected.container_statuses.iter_mut().zip(&stored.container_statuses);
-    for (container, stored) in init.chain(regular) {
-        if stored.volume_mounts.is_empty() {
+    for (container, kept) in init.chain(regular) {
+        if kept.volume_mounts.is_empty() {
             container.volume_mounts.clear();
         }
-        if stored.allocated_resources_status.is_empty() {
+        if kept.allocated_resources_status.is_empty() {
             container.allocated_resources_status.clear();
         }
-        if stored.user.is_none() {
+        if kept.user.is_none() {
             container.user = None;
         }
-        if stored.allocated_resources.is_empty() {
+        if kept.allocated_resources.is_empty() {
             container.allocated_resources = Map::new();
         }
     }
@@ -239,7 +241,9 @@ fn pod_ips(input: &StatusInput<'_>) -> Vec<String> {
 /// A terminal phase is reported only once nothing runs, because it frees the pod's resources.
 fn phase(input: &StatusInput<'_>) -> PodPhase {
     let StatusInput { pod, observed, progress, previous, .. } = *input;
-    if let Some(phase) = previous.phase.as_ref().filter(|_| is_terminal(previous)) {
+    if is_terminal(previous)
+        && let Some(phase) = &previous.phase
+    {
         return phase.clone();
     }
 
@@ -270,7 +274,7 @@ fn container_statuses(input: &StatusInput<'_>, roles: &[Role]) -> Vec<ContainerS
 }
 
 fn container_status(input: &StatusInput<'_>, role: Role, spec: &ContainerSpec) -> ContainerStatus {
-    let StatusInput { observed, progress, previous, runtime, .. } = *input;
+    let StatusInput { observed, progress, runtime, .. } = *input;
     let mut runs = observed.runs(&spec.name).filter(|run| run.state != State::Created);
     let latest = runs.next();
     let earlier = runs.next();
@@ -304,16 +308,8 @@ fn container_status(input: &StatusInput<'_>, role: Role, spec: &ContainerSpec) -
         }
     }
 
-    // If the runtime no longer has the run before the latest, the last status may still show it.
-    if let Some(run) = earlier.filter(|run| run.state == State::Exited) {
-        status.last_state = terminated(run, runtime);
-    } else if let Some(ContainerStatus { last_state, .. }) = reported_status(previous, &spec.name)
-        && last_state.terminated.as_ref().map_or("", |it| &it.container_id) != status.container_id
-    {
-        status.last_state = last_state.clone();
-    }
-
-    let obstacle = progress.waiting.get(&spec.name).filter(|_| !progress.stopping);
+    status.last_state = last_state(input, &spec.name, earlier, &status.container_id);
+    let obstacle = if progress.stopping { None } else { progress.waiting.get(&spec.name) };
     status.state = match (latest, obstacle) {
         (Some(run), _) if run.state == State::Running && !run.health.in_post_start => running(run),
         (Some(run), Some(obstacle))
@@ -334,6 +330,26 @@ fn container_status(input: &StatusInput<'_>, role: Role, spec: &ContainerSpec) -
         _ => waiting("PodInitializing", ""),
     };
     status
+}
+
+/// Returns the end of the run before the latest. If the runtime no longer has that run, the last
+/// status may still show it.
+fn last_state(
+    input: &StatusInput<'_>,
+    name: &str,
+    earlier: Option<&Container>,
+    latest_id: &str,
+) -> ContainerState {
+    if let Some(run) = earlier.filter(|run| run.state == State::Exited) {
+        return terminated(run, input.runtime);
+    }
+
+    let Some(reported) = reported_status(input.previous, name) else {
+        return ContainerState::default();
+    };
+    let shown = &reported.last_state;
+    let shown_id = shown.terminated.as_ref().map_or("", |it| it.container_id.as_str());
+    if shown_id == latest_id { ContainerState::default() } else { shown.clone() }
 }
 
 /// Returns whether a stopped pod shows a container that never ran as lost, and not as waiting.

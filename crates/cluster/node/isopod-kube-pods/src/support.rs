@@ -129,7 +129,9 @@ impl Unsupported {
     }
 
     fn ignore_if(&mut self, is_set: bool, path: &str, field: &str) {
-        self.ignored.extend(is_set.then(|| format!("{path}.{field}")));
+        if is_set {
+            self.ignored.push(format!("{path}.{field}"));
+        }
     }
 
     /// Refuses the fields of a newer Kubernetes, where they are likely to guard something.
