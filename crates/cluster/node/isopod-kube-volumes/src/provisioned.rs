@@ -5,11 +5,12 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
 use isopod_images::Disk;
-use rustix::fs::{AtFlags, Mode};
+use rustix::fs::{AtFlags, Mode, OFlags};
 
 /// The directory that pods mount, below a volume's own.
 pub const DATA: &str = "mount/data";
@@ -20,32 +21,41 @@ pub fn create(directory: &Path, bytes: Option<u64>) -> io::Result<()> {
     if directory.try_exists()? {
         return mount(directory);
     }
+
     let temporary = directory.with_extension("new");
     remove(&temporary)?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(temporary.join("mount"))?;
-    let root = bytes.map(|bytes| Disk::at(temporary.join("mount")).create_reserved(bytes));
-    let root = root.transpose().inspect_err(|_| drop(remove(&temporary)))?;
-    match &root {
-        Some(root) => {
-            rustix::fs::mkdirat(root, "data", Mode::RWXU)?;
-            rustix::fs::chmodat(root, "data", Mode::from(0o777), AtFlags::empty())?;
-            rustix::fs::syncfs(rustix::fs::openat(
-                root,
-                "data",
-                rustix::fs::OFlags::CLOEXEC,
-                Mode::empty(),
-            )?)?;
-        }
+    let disk_root = match bytes {
+        Some(bytes) => Some(create_disk(&temporary, bytes)?),
         None => {
-            fs::create_dir(temporary.join(DATA))?;
-            fs::set_permissions(temporary.join(DATA), fs::Permissions::from_mode(0o777))?;
-            File::open(temporary.join("mount"))?.sync_all()?;
+            create_plain(&temporary)?;
+            None
         }
-    }
+    };
+
     File::open(&temporary)?.sync_all()?;
     fs::rename(&temporary, directory)?;
     File::open(directory.join(".."))?.sync_all()?;
-    root.map_or(Ok(()), |root| Disk::at(directory.join("mount")).attach(root))
+    disk_root.map_or(Ok(()), |root| Disk::at(directory.join("mount")).attach(root))
+}
+
+/// Creates a volume's disk with `data` in it. Returns its root, a mount that is not attached yet.
+fn create_disk(directory: &Path, bytes: u64) -> io::Result<OwnedFd> {
+    let created = Disk::at(directory.join("mount")).create_reserved(bytes);
+    let root = created.inspect_err(|_| drop(remove(directory)))?;
+
+    rustix::fs::mkdirat(&root, "data", Mode::RWXU)?;
+    rustix::fs::chmodat(&root, "data", Mode::from(0o777), AtFlags::empty())?;
+    let data = rustix::fs::openat(&root, "data", OFlags::CLOEXEC, Mode::empty())?;
+    rustix::fs::syncfs(data)?;
+    Ok(root)
+}
+
+/// Creates `data` on the host's own file system.
+fn create_plain(directory: &Path) -> io::Result<()> {
+    fs::create_dir(directory.join(DATA))?;
+    fs::set_permissions(directory.join(DATA), fs::Permissions::from_mode(0o777))?;
+    File::open(directory.join("mount"))?.sync_all()
 }
 
 /// Returns the disk of a volume that has a size.
