@@ -108,18 +108,31 @@ impl Invocation {
     fn subject(&self) -> Result<Subject, Failure> {
         let permits = |(command, subject, flags): &&(&str, Subject, &[&str])| {
             *command == self.command
-                && self.flags.keys().all(|flag| flags.contains(&flag.as_str()))
-                && (*subject != Subject::Plan || self.operands.is_empty())
-                && (!matches!(subject, Subject::Project | Subject::ProjectQuery)
-                    || self.names_project_and_no_path())
-                && self.flags.get("output").is_none_or(|it| ["json", "yaml"].contains(&&**it))
-                && (*subject == Subject::Store
-                    || !self.operands.iter().any(|it| it.contains("://")))
+                && self.has_only_flags(flags)
+                && self.has_operands_for(*subject)
         };
         ALLOWED.iter().find(permits).map(|entry| entry.1).ok_or_else(|| {
             let message = format!("the dashboard does not run {:?} in this form", self.command);
             Failure::new(StatusCode::FORBIDDEN, message)
         })
+    }
+
+    /// Other output formats, such as `go-template-file`, would name a file.
+    fn has_only_flags(&self, allowed: &[&str]) -> bool {
+        self.flags.keys().all(|flag| allowed.contains(&flag.as_str()))
+            && self.flags.get("output").is_none_or(|it| ["json", "yaml"].contains(&it.as_str()))
+    }
+
+    /// Returns whether no operand could name a file or an address.
+    fn has_operands_for(&self, subject: Subject) -> bool {
+        let has_url = self.operands.iter().any(|it| it.contains("://"));
+        match subject {
+            // The operands are keys.
+            Subject::Store => true,
+            Subject::Plan => self.operands.is_empty(),
+            Subject::Project | Subject::ProjectQuery => self.names_project_and_no_path(),
+            Subject::Machine | Subject::Backup | Subject::Cluster => !has_url,
+        }
     }
 
     /// Compose commands also take a directory or a Git URL, and would read the project from there.
@@ -185,6 +198,11 @@ pub(crate) fn isopod(dashboard: &Dashboard) -> Command {
     command
 }
 
+/// Returns whether a command with this limit is a long one, which outlives the dashboard.
+fn is_long(timeout: Duration) -> bool {
+    timeout >= LONG_TIMEOUT
+}
+
 /// Runs a command to its end. `name` stands for it in an error.
 pub(crate) async fn execute(
     name: &str,
@@ -194,11 +212,11 @@ pub(crate) async fn execute(
 ) -> Result<Output, Failure> {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // A restore or a deployment never gets SIGKILL, which would leave it no time to clean up.
-    command.kill_on_drop(timeout < LONG_TIMEOUT);
+    command.kill_on_drop(!is_long(timeout));
     let failed = |error: io::Error| {
         Failure::new(StatusCode::SERVICE_UNAVAILABLE, format!("cannot run {name}: {error}"))
     };
-    let files = if timeout < LONG_TIMEOUT { None } else { Some(detach(command).map_err(failed)?) };
+    let files = if is_long(timeout) { Some(detach(command).map_err(failed)?) } else { None };
     let mut child = command.spawn().map_err(failed)?;
 
     let stdin = child.stdin.take();
@@ -303,16 +321,12 @@ async fn run_within(
     }
 
     // A long command must not keep the page's polling waiting.
-    let _slot = match timeout < LONG_TIMEOUT {
-        true => dashboard.command_slots.acquire().await.ok(),
-        false => None,
-    };
+    let _slot = if is_long(timeout) { None } else { dashboard.command_slots.acquire().await.ok() };
     let name = format!("isopod {}", invocation.command);
     let output = execute(&name, &mut command, &invocation.input, timeout).await?;
     // A status command exits with an error for an unhealthy cluster, and still prints its report.
-    if output.status.success()
-        || invocation.command.ends_with("status") && !output.stdout.is_empty()
-    {
+    let has_report = invocation.command.ends_with("status") && !output.stdout.is_empty();
+    if output.status.success() || has_report {
         return Ok(output.stdout.into());
     }
     let message = String::from_utf8_lossy(&output.stderr);
