@@ -92,7 +92,7 @@ pub(crate) fn confirmed_address(flags: &Parsed) -> Result<Option<IpAddr>> {
 pub(crate) fn confirm(flags: &Parsed, addresses: &[IpAddr], evidence: Evidence) {
     // The contact may be due to a better address that has just arrived.
     let is_best = component::node_ips(flags).is_ok_and(|best| best == addresses);
-    let address = addresses.first().copied().filter(|_| is_best);
+    let address = if is_best { addresses.first().copied() } else { None };
     if let Err(error) = write(flags, address, evidence) {
         tracing::warn!("cannot remember this machine's name and address: {error:#}");
     }

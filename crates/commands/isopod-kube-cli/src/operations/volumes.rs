@@ -96,8 +96,10 @@ pub(super) async fn problems(client: &Client) -> Result<Vec<String>> {
     match Group::list(client).await {
         Ok(groups) => Ok(groups.iter().flat_map(Group::problems).collect()),
         Err(Error::Api(error)) if error.code() == 403 => {
-            let unknown = "this user may not read the state of the replicated volumes";
-            Ok(Vec::from_iter(has_visible_claim(client).await?.then(|| unknown.to_owned())))
+            if !has_visible_claim(client).await? {
+                return Ok(Vec::new());
+            }
+            Ok(vec!["this user may not read the state of the replicated volumes".to_owned()])
         }
         Err(error) => Ok(vec![isopod_base::chain(&error).to_string()]),
     }

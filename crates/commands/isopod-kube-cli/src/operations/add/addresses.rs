@@ -159,10 +159,12 @@ pub(super) fn choose(networks: &[Network]) -> Vec<Choice> {
         None => machines.iter().filter_map(|it| it.network.fixed.or(it.login())).collect(),
     };
     let is_common = |anchor: &IpAddr| machines.iter().all(|it| it.beside(*anchor).is_some());
-    let common = anchors.iter().copied().find(is_common).or_else(|| {
-        let first = machines.first().filter(|_| anchors.is_empty())?;
-        first.default_address().into_iter().chain(first.ipv4()).find(is_common)
-    });
+    let common = match machines.first() {
+        Some(first) if anchors.is_empty() => {
+            first.default_address().into_iter().chain(first.ipv4()).find(is_common)
+        }
+        _ => anchors.iter().copied().find(is_common),
+    };
 
     // Across subnets, newcomers follow a first server that uses its default route.
     let follows_default = networks
@@ -198,23 +200,25 @@ impl<'a> Candidates<'a> {
             return Choice::Unchanged;
         }
 
-        let only = Vec::from_iter(self.ipv4());
-        let choices = [
+        let ipv4 = Vec::from_iter(self.ipv4());
+        let sole_ipv4 = if let [only] = ipv4[..] { Some(only) } else { None };
+        let followed_default = if follows_default { self.default_address() } else { None };
+        let by_preference = [
             common.and_then(|anchor| self.beside(anchor)),
-            self.default_address().filter(|_| follows_default),
+            followed_default,
             self.login(),
             self.default_address(),
-            only.first().copied().filter(|_| only.len() == 1),
+            sole_ipv4,
         ];
-        choices.into_iter().flatten().next().map_or(Choice::Impossible, Choice::Address)
+        by_preference.into_iter().flatten().next().map_or(Choice::Impossible, Choice::Address)
     }
 
     /// Returns the login's address. A name may have led to IPv6, but a cluster's default is IPv4.
     fn login(&self) -> Option<IpAddr> {
         let login = self.network.login?;
-        let sibling = self.network.first_ipv4_on(self.network.interface_of(login)?);
-        let mut in_order = sibling.filter(|_| login.is_ipv6()).into_iter().chain([login]);
-        in_order.find(|ip| self.is_unique(*ip))
+        let interface = self.network.interface_of(login)?;
+        let sibling = if login.is_ipv6() { self.network.first_ipv4_on(interface) } else { None };
+        sibling.into_iter().chain([login]).find(|ip| self.is_unique(*ip))
     }
 
     fn default_address(&self) -> Option<IpAddr> {
