@@ -235,8 +235,23 @@ pub fn list(directory: &Path) -> Result<Vec<Summary>, Error> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.map_err(FileError::at("list", directory))?,
     };
-    let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-    let mut all: Vec<_> = names.filter_map(|name| find(directory, &name).ok()).collect();
+
+    let mut all = Vec::new();
+    for entry in entries {
+        let name = match entry {
+            Ok(entry) => entry.file_name(),
+            Err(error) => {
+                tracing::warn!("cannot list all of {}: {error}", directory.display());
+                continue;
+            }
+        };
+        match name.to_str().map(|name| find(directory, name)) {
+            Some(Ok(summary)) => all.push(summary),
+            // One unreadable file must not hide the other snapshots.
+            Some(Err(Error::File(error))) => tracing::warn!("{}", chain(&error)),
+            Some(Err(_)) | None => {}
+        }
+    }
     sort(&mut all);
     Ok(all)
 }

@@ -64,7 +64,7 @@ pub async fn follow(client: Client, options: MachineOptions) {
         Ok(Err(error)) => {
             return tracing::warn!("this machine takes no upgrades: {}", chain(&error));
         }
-        Err(_) => return,
+        Err(error) => return tracing::warn!("this machine takes no upgrades: {error}"),
     };
     let report =
         Report { binary, obstacle: obstacle(&installed), os: os::release().await, outcome: None };
@@ -198,7 +198,12 @@ impl Follower<'_> {
             sleep(pause).await;
         }
         self.step_aside().await;
-        std::process::exit(i32::from(self.save(step, Progress::Confirmed).is_err()))
+
+        if let Err(error) = self.save(step, Progress::Confirmed) {
+            tracing::error!("upgrade: cannot confirm the new binary: {}", chain(&error));
+            std::process::exit(1);
+        }
+        std::process::exit(0)
     }
 
     /// Restarts the engine on the installed binary. Its containers keep running.
