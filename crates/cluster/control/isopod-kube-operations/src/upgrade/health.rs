@@ -2,9 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use isopod_kube_client::{Client, Error, Key, Object, Patch, Query, Resource};
+use isopod_kube_client::{Client, Error, Key, Patch, Query, Resource};
+use isopod_kube_types::coordination::Lease;
+use isopod_kube_types::core::{Node, PodPhase};
+use isopod_kube_types::{ConditionType, Meta, MicroTime};
 use serde_json::{Value, json};
 
+use super::pod::Pod;
+use crate::objects;
 use crate::status::Members;
 
 /// Marks a node that an upgrade has cordoned, so that one that was cordoned before stays so.
@@ -18,8 +23,12 @@ pub(super) struct Checks<'a> {
     /// The UIDs of its pods that were ready before the step.
     ready_pods: BTreeSet<String>,
     /// The node's heartbeat at the first check. Only a later one comes from the new binary.
-    heartbeat: Option<Value>,
+    heartbeat: Option<Heartbeat>,
 }
+
+/// The last renewal of a node's Lease, if there was one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Heartbeat(Option<MicroTime>);
 
 impl<'a> Checks<'a> {
     /// Records the state before a step.
@@ -29,7 +38,7 @@ impl<'a> Checks<'a> {
         is_server: bool,
     ) -> Result<Self, Error> {
         let pods = pods(client, name).await?;
-        let ready = pods.iter().filter(|pod| pod.is_condition_true("Ready"));
+        let ready = pods.iter().filter(|pod| pod.is_ready());
         let ready_pods = ready.map(|pod| pod.uid().to_owned()).collect();
         Ok(Self { client, name, is_server, ready_pods, heartbeat: None })
     }
@@ -40,41 +49,34 @@ impl<'a> Checks<'a> {
         let name = self.name;
         if self.is_server {
             let members = Members::fetch(client).await?;
-            if !members.has_quorum
-                || members.servers.iter().any(|it| it.name == name && !it.healthy)
-            {
+            let is_down = members.servers.iter().any(|it| it.name == name && !it.healthy);
+            if !members.has_quorum || is_down {
                 return Ok(members.problems().into_iter().next());
             }
         }
-        let Some(node) = client.find(&Resource::NODES, &Key::new("", name)).await? else {
+
+        let Some(node) = find_node(client, name).await? else {
             return Ok(None);
         };
-        let lease = client.find(&Resource::LEASES, &Key::new("kube-node-lease", name)).await?;
-        let renewed = lease.map(|mut lease| lease["spec"]["renewTime"].take()).unwrap_or_default();
-        if *self.heartbeat.get_or_insert_with(|| renewed.clone()) == renewed {
+        let lease: Option<Lease> =
+            objects::find(client, &Key::new("kube-node-lease", name)).await?;
+        let heartbeat = Heartbeat(lease.and_then(|lease| lease.spec.renew_time));
+        if *self.heartbeat.get_or_insert(heartbeat) == heartbeat {
             return Ok(Some("the node sends no heartbeat".into()));
         }
-        if !node.is_condition_true("Ready") {
+        if !node.status.conditions.is_true(ConditionType::Ready) {
             return Ok(Some("the node is not Ready".into()));
         }
-        let is_broken = |pod: &&Value| {
-            let has_left = pod.is_terminating() || pod["status"]["phase"] == "Succeeded";
-            self.ready_pods.contains(pod.uid())
-                && !has_left
-                && !pod.is_condition_true("Ready")
-                && !is_job(pod)
-        };
-        Ok(pods(client, name)
-            .await?
-            .iter()
-            .find(is_broken)
-            .map(|pod| format!("pod {} is no longer ready", pod.key())))
-    }
-}
 
-/// Returns whether a pod is meant to end, and may do so by failing.
-pub(super) fn is_job(pod: &Value) -> bool {
-    pod["spec"]["restartPolicy"] != "Always"
+        let pods = pods(client, name).await?;
+        let broken = pods.iter().find(|pod| self.has_lost_readiness(pod));
+        Ok(broken.map(|pod| format!("pod {} is no longer ready", pod.key())))
+    }
+
+    fn has_lost_readiness(&self, pod: &Pod) -> bool {
+        let has_left = pod.is_terminating() || pod.status.phase == Some(PodPhase::Succeeded);
+        self.ready_pods.contains(pod.uid()) && !has_left && !pod.is_ready() && !pod.is_job()
+    }
 }
 
 /// Returns a fault of the other servers, which must all be up before one is restarted.
@@ -89,32 +91,32 @@ pub(super) async fn control_plane_problem(
 
 /// Cordons a node, unless it is cordoned.
 pub(super) async fn cordon(client: &Client, name: &str) -> Result<(), Error> {
-    match client.find(&Resource::NODES, &Key::new("", name)).await? {
-        Some(node) if node["spec"]["unschedulable"] != true => {
-            set_cordon(client, name, true.into()).await
-        }
-        _ => Ok(()),
+    if find_node(client, name).await?.is_none_or(|node| node.spec.unschedulable) {
+        return Ok(());
     }
+    let patch =
+        json!({"metadata": {"annotations": {CORDONED: "true"}}, "spec": {"unschedulable": true}});
+    patch_node(client, name, &patch).await
 }
 
 /// Undoes [`cordon`].
 pub(super) async fn uncordon(client: &Client, name: &str) -> Result<(), Error> {
-    match client.find(&Resource::NODES, &Key::new("", name)).await? {
-        Some(node) if node.annotation(CORDONED).is_some() => {
-            set_cordon(client, name, Value::Null).await
-        }
-        _ => Ok(()),
+    if find_node(client, name).await?.is_none_or(|node| node.annotation(CORDONED).is_none()) {
+        return Ok(());
     }
-}
-
-/// Sets the cordon with `true`, or removes it with null.
-async fn set_cordon(client: &Client, name: &str, value: Value) -> Result<(), Error> {
-    let mark = value.as_bool().map(|value| value.to_string());
     let patch =
-        json!({"metadata": {"annotations": {CORDONED: mark}}, "spec": {"unschedulable": value}});
-    client.patch(&Resource::NODES.path(&Key::new("", name)), Patch::Merge, &patch).await.map(drop)
+        json!({"metadata": {"annotations": {CORDONED: null}}, "spec": {"unschedulable": null}});
+    patch_node(client, name, &patch).await
 }
 
-async fn pods(client: &Client, node: &str) -> Result<Vec<Value>, Error> {
-    client.list(&Resource::PODS, &Query::with_fields(format!("spec.nodeName={node}"))).await
+pub(super) async fn find_node(client: &Client, name: &str) -> Result<Option<Node>, Error> {
+    objects::find(client, &Key::new("", name)).await
+}
+
+pub(super) async fn patch_node(client: &Client, name: &str, patch: &Value) -> Result<(), Error> {
+    client.patch(&Resource::NODES.path(&Key::new("", name)), Patch::Merge, patch).await.map(drop)
+}
+
+async fn pods(client: &Client, node: &str) -> Result<Vec<Pod>, Error> {
+    objects::list(client, &Query::with_fields(format!("spec.nodeName={node}"))).await
 }

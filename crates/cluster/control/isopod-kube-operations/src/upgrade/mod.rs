@@ -14,6 +14,7 @@ mod health;
 mod machine;
 mod os;
 mod planner;
+mod pod;
 pub(crate) mod records;
 mod replicas;
 mod trial;

@@ -5,11 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use isopod_kube_client::{Client, Error, Key, Object, Patch, Query, Resource};
+use isopod_kube_client::{Client, Error, Key, Query, Resource};
+use isopod_kube_types::{ConditionType, Meta};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::health::is_job;
+use super::health::{find_node, patch_node};
+use super::pod::Pod;
+use crate::objects;
 
 /// The node's annotation with the record, in which a resumed upgrade finds it after the drain.
 const RECORD: &str = "isopod.io/workloads-before-upgrade";
@@ -35,7 +38,7 @@ pub(super) struct Workloads {
 impl Workloads {
     /// Records a node's workloads, or returns those that an interrupted run has recorded.
     pub(super) async fn record(client: &Client, name: &str, upgrade: &str) -> Result<Self, Error> {
-        let Some(node) = client.find(&Resource::NODES, &Key::new("", name)).await? else {
+        let Some(node) = find_node(client, name).await? else {
             return Ok(Self::default());
         };
         let earlier = node.annotation(RECORD).and_then(|text| serde_json::from_str(text).ok());
@@ -47,7 +50,7 @@ impl Workloads {
         let mut workloads = Self::of_node(name, &all_pods(client).await?);
         workloads.upgrade = upgrade.to_owned();
         // A node that the user has cordoned stays so, and its pods cannot return to it.
-        if node["spec"]["unschedulable"] == true {
+        if node.spec.unschedulable {
             workloads.ready_pods.clear();
         }
         annotate(client, name, json!(workloads).to_string().into()).await?;
@@ -56,7 +59,7 @@ impl Workloads {
 
     /// Removes the record and the probe.
     pub(super) async fn forget(client: &Client, name: &str) -> Result<(), Error> {
-        let node = client.find(&Resource::NODES, &Key::new("", name)).await?;
+        let node = find_node(client, name).await?;
         if node.is_none_or(|node| node.annotation(RECORD).is_none()) {
             return Ok(());
         }
@@ -90,11 +93,11 @@ impl Workloads {
             .map(|pod| format!("pod {} is not ready after the reboot", pod.key())))
     }
 
-    fn of_node(name: &str, pods: &[Value]) -> Self {
-        let own = pods.iter().filter(|pod| pod["spec"]["nodeName"] == name && is_serving(pod));
+    fn of_node(name: &str, pods: &[Pod]) -> Self {
+        let own = pods.iter().filter(|pod| pod.spec.node_name == name && is_serving(pod));
         let owners = own.filter_map(controller_uid);
         // An empty node is probed too, since it gets the pods of the next one.
-        let has_network = |pod: &Value| is_serving(pod) && pod["spec"]["hostNetwork"] != true;
+        let has_network = |pod: &Pod| is_serving(pod) && !pod.spec.host_network;
         Self {
             version: RECORD_VERSION,
             ready_pods: owners.map(|uid| (uid.to_owned(), count_ready(pods, uid))).collect(),
@@ -105,11 +108,9 @@ impl Workloads {
 
     /// Returns a waiting pod of a controller that has fewer ready pods than before. A controller
     /// without such a pod has been scaled down or deleted.
-    fn missing<'a>(&self, pods: &'a [Value]) -> Option<&'a Value> {
-        let is_waiting = |pod: &&Value| {
-            let has_ended = matches!(pod["status"]["phase"].text(), "Succeeded" | "Failed");
-            !has_ended && !pod.is_terminating() && !pod.is_condition_true("Ready")
-        };
+    fn missing<'a>(&self, pods: &'a [Pod]) -> Option<&'a Pod> {
+        let is_waiting =
+            |pod: &&Pod| !pod.is_terminal() && !pod.is_terminating() && !pod.is_ready();
         let is_short = |uid: &str| {
             self.ready_pods.get(uid).is_some_and(|before| count_ready(pods, uid) < *before)
         };
@@ -117,15 +118,15 @@ impl Workloads {
     }
 }
 
-fn is_serving(pod: &Value) -> bool {
-    pod.is_condition_true("Ready") && !pod.is_terminating() && !is_job(pod)
+fn is_serving(pod: &Pod) -> bool {
+    pod.is_ready() && !pod.is_terminating() && !pod.is_job()
 }
 
-fn controller_uid(pod: &Value) -> Option<&str> {
-    pod.controller()?["uid"].as_str()
+fn controller_uid(pod: &Pod) -> Option<&str> {
+    pod.controller().map(|owner| owner.uid.as_str())
 }
 
-fn count_ready(pods: &[Value], owner: &str) -> usize {
+fn count_ready(pods: &[Pod], owner: &str) -> usize {
     pods.iter().filter(|pod| controller_uid(pod) == Some(owner) && is_serving(pod)).count()
 }
 
@@ -134,8 +135,8 @@ fn count_ready(pods: &[Value], owner: &str) -> usize {
 /// A node sets up the sandbox and its network before it looks for an image, so the probe needs none.
 async fn probe(client: &Client, node: &str) -> Result<bool, Error> {
     let key = probe_key(node);
-    if let Some(pod) = client.find(&Resource::PODS, &key).await? {
-        return Ok(pod.is_condition_true("PodReadyToStartContainers"));
+    if let Some(pod) = objects::find::<Pod>(client, &key).await? {
+        return Ok(pod.status.conditions.is_true(ConditionType::PodReadyToStartContainers));
     }
 
     let pod = json!({
@@ -164,24 +165,26 @@ fn probe_key(node: &str) -> Key {
 
 async fn annotate(client: &Client, node: &str, record: Value) -> Result<(), Error> {
     let patch = json!({"metadata": {"annotations": {RECORD: record}}});
-    client.patch(&Resource::NODES.path(&Key::new("", node)), Patch::Merge, &patch).await.map(drop)
+    patch_node(client, node, &patch).await
 }
 
-async fn all_pods(client: &Client) -> Result<Vec<Value>, Error> {
-    client.list(&Resource::PODS, &Query::default()).await
+async fn all_pods(client: &Client) -> Result<Vec<Pod>, Error> {
+    objects::list(client, &Query::default()).await
 }
 
 #[cfg(test)]
 mod tests {
+    use isopod_kube_types::Json;
+
     use super::*;
 
     /// Parses `OWNER-N@NODE`, with `?` behind a pod that is not ready.
-    fn pods(text: &str) -> Vec<Value> {
+    fn pods(text: &str) -> Vec<Pod> {
         let pod = |word: &str| {
             let (name, node) = word.trim_end_matches('?').split_once('@').unwrap();
             let owner = name.split('-').next().unwrap();
             let ready = if word.ends_with('?') { "False" } else { "True" };
-            json!({
+            let object = json!({
                 "metadata": {"name": name, "ownerReferences": [{"uid": owner, "controller": true}]},
                 "spec": {
                     "nodeName": node,
@@ -189,7 +192,8 @@ mod tests {
                     "hostNetwork": owner == "host",
                 },
                 "status": {"conditions": [{"type": "Ready", "status": ready}]},
-            })
+            });
+            Pod::from_json(&object).unwrap()
         };
         text.split_whitespace().map(pod).collect()
     }
