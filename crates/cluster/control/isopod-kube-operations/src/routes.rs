@@ -33,6 +33,7 @@ pub(crate) const LEASES: &str = "leases.coordination.k8s.io";
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 /// The size of one part of a snapshot's download.
 const PART_BYTES: usize = 8 << 20;
+const REPORT_BYTES_MAX: usize = 16 << 10;
 
 /// A request below [`PREFIX`].
 #[derive(Debug, Clone, Copy)]
@@ -108,18 +109,20 @@ impl Routes {
         let lease = leases.iter().find(|lease| status::server_name(&lease.parse()) == Some(name));
         let members = self.store.iter().flat_map(Store::members).collect::<Vec<_>>();
         let member = members.iter().find(|member| status::member_name(member) == name);
+
         if member.is_none() && lease.is_none() {
             return Err(refusal(404, format!("the cluster has no server {name}")));
         }
         if member.is_some() && members.len() == 1 {
             return Err(refusal(409, format!("{name} is the only server")));
         }
-        // A server that removes itself can write nothing afterwards.
+
+        // The Lease goes first, because a server that removes itself can write nothing afterwards.
         if let Some(lease) = lease {
             let key = Key::new(LEASES, lease.namespace(), lease.name());
             storage.delete(Write::new(&key, lease.revision, user)).await?;
         }
-        if let Some((store, member)) = self.store.as_ref().zip(member) {
+        if let (Some(store), Some(member)) = (&self.store, member) {
             let removed = store.member_remove(member.id).await;
             removed.map_err(|error| refusal(409, format!("cannot remove {name}: {error}")))?;
         }
@@ -184,7 +187,7 @@ async fn upgrades(storage: &Storage, request: Request<'_>, path: &[&str]) -> Rep
             if request.node.is_some_and(|own| own != *name) {
                 return Err(refusal(403, format!("{} cannot report for {name}", request.user)));
             }
-            if body.len() > 1 << 14 {
+            if body.len() > REPORT_BYTES_MAX {
                 return Err(refusal(413, "a report must be smaller than 16 KiB".into()));
             }
             records.set_report(name, decode(body)?).await?;

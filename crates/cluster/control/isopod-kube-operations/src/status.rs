@@ -132,6 +132,21 @@ pub(crate) async fn servers(
     leases: &[Value],
     access: &Config,
 ) -> Vec<Server> {
+    let mut servers = announced_servers(leases);
+    if let Some(store) = store {
+        servers = store_members(store, &servers);
+    }
+
+    let check = async |mut server: Server| {
+        server.healthy = server.name == own_name
+            || tokio::time::timeout(PROBE_TIMEOUT, is_up(&server, access)).await.unwrap_or(false);
+        server
+    };
+    join_all(servers.into_values().map(check)).await
+}
+
+/// Returns the servers that have a Lease, by name.
+fn announced_servers(leases: &[Value]) -> BTreeMap<String, Server> {
     let mut servers = BTreeMap::new();
     for lease in leases {
         let Some(name) = server_name(lease) else { continue };
@@ -142,32 +157,40 @@ pub(crate) async fn servers(
             Server { name: name.into(), role: Role::Server, address, version, healthy: false };
         servers.insert(name.to_owned(), server);
     }
-    if let Some(store) = store {
-        let leader = store.status().leader;
-        let announced = std::mem::take(&mut servers);
-        for member in store.members() {
-            let name = member_name(&member);
-            let role = match &member {
-                member if member.witness => Role::Witness,
-                member if member.learner => Role::Learner,
-                member if member.id == leader => Role::Leader,
-                _ => Role::Follower,
-            };
-            let lease = announced.get(&name).filter(|lease| !lease.address.is_empty());
-            let urls = member.client_urls.iter().chain(&member.peer_urls);
-            let address = lease.map(|lease| &lease.address).into_iter().chain(urls).next();
-            let version =
-                announced.get(&name).map(|lease| lease.version.clone()).unwrap_or_default();
-            let address = address.cloned().unwrap_or_default();
-            servers.insert(name.clone(), Server { name, role, address, version, healthy: false });
-        }
+    servers
+}
+
+/// Returns the store's members by name, with the addresses and versions that they have announced.
+fn store_members(
+    store: &isopod_store::Store,
+    announced: &BTreeMap<String, Server>,
+) -> BTreeMap<String, Server> {
+    let leader = store.status().leader;
+    let mut servers = BTreeMap::new();
+    for member in store.members() {
+        let name = member_name(&member);
+        let role = match &member {
+            member if member.witness => Role::Witness,
+            member if member.learner => Role::Learner,
+            member if member.id == leader => Role::Leader,
+            _ => Role::Follower,
+        };
+
+        let own = announced.get(&name);
+        let version = own.map(|server| server.version.clone()).unwrap_or_default();
+        let address = match own {
+            Some(server) if !server.address.is_empty() => server.address.clone(),
+            _ => member
+                .client_urls
+                .iter()
+                .chain(&member.peer_urls)
+                .next()
+                .cloned()
+                .unwrap_or_default(),
+        };
+        servers.insert(name.clone(), Server { name, role, address, version, healthy: false });
     }
-    let check = async |mut server: Server| {
-        server.healthy = server.name == own_name
-            || tokio::time::timeout(PROBE_TIMEOUT, is_up(&server, access)).await.unwrap_or(false);
-        server
-    };
-    join_all(servers.into_values().map(check)).await
+    servers
 }
 
 /// Returns the name of the server that a Lease announces.

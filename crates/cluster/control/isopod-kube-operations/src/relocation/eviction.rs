@@ -1,4 +1,4 @@
-//! Ends a pod within its disruption budget.
+//! Evicts a pod through the Eviction API, which respects its disruption budget.
 
 use http::Method;
 use isopod_kube_client::{Client, Error, Resource};
@@ -7,7 +7,7 @@ use isopod_kube_types::meta::{DeleteOptions, ObjectMeta, Preconditions};
 use isopod_kube_types::policy::Eviction;
 use isopod_kube_types::{Json, Meta};
 
-/// Asks a pod to end. Returns `false` if its disruption budget does not allow that now.
+/// Evicts a pod. Returns `false` if its disruption budget does not allow that now.
 pub async fn evict(client: &Client, pod: &Pod) -> Result<bool, Error> {
     let eviction = Eviction {
         metadata: ObjectMeta::named(pod.namespace(), pod.name()),

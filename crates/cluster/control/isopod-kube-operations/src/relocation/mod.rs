@@ -1,5 +1,5 @@
-//! The checks before a pod is taken off its node: that it has a place, and that it is no run of a
-//! schedule, which nothing would repeat.
+//! The checks before a pod is evicted: that another node can run it, and that it does not belong
+//! to a scheduled Job, which nothing would repeat.
 
 mod eviction;
 mod nodes;
@@ -27,7 +27,7 @@ const RUN_LABEL: &str = "isopod.io/run-of";
 /// The most nodes that fetch one pod's images. On a larger cluster they stand for the others.
 const NODES_MAX: usize = 10;
 
-/// The length of the chain of services that pods depend on, by the UID of their controller. The
+/// The depth of each workload in the graph of dependencies, by the UID of its controller. The
 /// deepest stop first, so that an application does not answer without its database.
 #[derive(Default)]
 pub struct StopOrder(BTreeMap<String, usize>);
@@ -35,7 +35,9 @@ pub struct StopOrder(BTreeMap<String, usize>);
 impl StopOrder {
     /// Sets the depth of a pod, and so of its successors.
     pub fn insert(&mut self, pod: &Pod, depth: usize) {
-        self.0.extend(pod.controller().map(|owner| (owner.uid.clone(), depth)));
+        if let Some(owner) = pod.controller() {
+            self.0.insert(owner.uid.clone(), depth);
+        }
     }
 
     /// Returns the depth of a pod.
@@ -81,8 +83,8 @@ impl<'a> ImageCheck<'a> {
         Self { client, timeout, known: BTreeMap::new(), warnings: BTreeSet::new() }
     }
 
-    /// Returns the reason why one of some nodes cannot get a pod's images. The scheduler knows
-    /// nothing of that, and may choose any of them.
+    /// Returns why one of `nodes` cannot pull a pod's images. All of them must be able to, because
+    /// the scheduler does not check that and may choose any.
     pub async fn obstacle(&mut self, pod: &Pod, nodes: &[&Node]) -> Result<Option<String>, Error> {
         let Some(whole) = objects::find::<core::Pod>(self.client, &pod.key()).await? else {
             return Ok(None);

@@ -1,6 +1,6 @@
 //! Makes a node fetch an image, through a pod whose command does not exist.
 //!
-//! The node takes the same way as for the real pod: its mirrors, its peers and the pod's logins.
+//! The node pulls as for the real pod: from its mirrors and peers, with the pod's pull secrets.
 
 use std::time::{Duration, Instant};
 
@@ -64,7 +64,7 @@ impl Probe {
         model.init_containers.iter().chain(&model.containers).map(probe).collect()
     }
 
-    /// Returns one with the logins of a namespace's default account, and no privileges.
+    /// Returns an unprivileged probe with the pull secrets of the default ServiceAccount.
     pub fn of_image(namespace: &str, image: &str) -> Self {
         let container = Container {
             image: image.into(),
@@ -107,7 +107,8 @@ impl Probe {
         node.clone_into(&mut spec.node_name);
         spec.active_deadline_seconds = i64::try_from(timeout.as_secs() + 1).ok();
 
-        // The model has the logins that its account had then, and a successor gets those of now.
+        // The pod has the pull secrets that its ServiceAccount had when it was created. Its
+        // successor will get the current ones.
         if !spec.image_pull_secrets.is_empty() {
             let key = Key::new(&self.namespace, &spec.service_account_name);
             let account: Option<ServiceAccount> = objects::find(client, &key).await?;
@@ -125,7 +126,8 @@ impl Probe {
     }
 }
 
-/// Deletes the probes of commands that have died: those that had `ended` at the last call already.
+/// Deletes the probes that interrupted commands have left behind. Each call deletes those in `ended`,
+/// and refills it with the probes that have ended by now.
 pub async fn sweep(client: &Client, ended: &mut Vec<Key>) -> Result<(), Error> {
     for key in ended.drain(..) {
         delete(client, &key).await?;

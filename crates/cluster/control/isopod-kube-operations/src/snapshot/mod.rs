@@ -272,13 +272,17 @@ pub fn surplus<'a>(
     server: &str,
     retention: usize,
 ) -> Vec<&'a Summary> {
+    if retention == 0 {
+        return Vec::new();
+    }
+
     let start = format!("{prefix}-{server}-");
     let latest_s = Timestamp::now().seconds() + CLOCK_SKEW_S;
     let counts = |summary: &&Summary| {
         summary.name.strip_prefix(&start).is_some_and(|seconds| seconds.parse::<u64>().is_ok())
             && Timestamp::parse(&summary.created).is_ok_and(|time| time.seconds() <= latest_s)
     };
-    all.iter().rev().filter(|_| retention > 0).filter(counts).skip(retention).collect()
+    all.iter().rev().filter(counts).skip(retention).collect()
 }
 
 /// Sleeps until `due_s`. Returns false as soon as the clock has gone back before `planned_s`.
@@ -286,8 +290,11 @@ async fn sleep_until(planned_s: i64, due_s: i64) -> bool {
     // Short sleeps follow the wall clock when it is set or the machine is suspended.
     loop {
         let now_s = Timestamp::now().seconds();
-        if now_s >= due_s || now_s < planned_s - CLOCK_SKEW_S {
-            return now_s >= due_s;
+        if now_s >= due_s {
+            return true;
+        }
+        if now_s < planned_s - CLOCK_SKEW_S {
+            return false;
         }
         tokio::time::sleep(Duration::from_secs((due_s - now_s).min(60).unsigned_abs())).await;
     }

@@ -9,8 +9,8 @@ use crate::objects;
 use crate::relocation::room::Room;
 use crate::relocation::{ImageCheck, ScheduledRuns, StopOrder, evict};
 
-/// Returns a pod whose successor could get a node on which it cannot start. One that has no other
-/// place waits for this node.
+/// Returns why a pod cannot move: a node that could take its successor cannot get its image. A pod
+/// that fits no other node is no obstacle, since it waits for this one.
 pub(super) async fn obstacle(
     client: &Client,
     name: &str,

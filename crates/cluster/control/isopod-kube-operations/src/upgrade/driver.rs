@@ -14,8 +14,8 @@ use super::api::{Api, patiently};
 use super::health::{self, Checks};
 use super::workloads::Workloads;
 use super::{
-    Action, CURRENT, Cluster, Phase, Plan, PlanOptions, PlannedStep, Step, Target, Upgrade, binary,
-    drain, replicas,
+    Action, CURRENT, Cluster, Machine, Phase, Plan, PlanOptions, PlannedStep, Report, Step, Target,
+    Upgrade, binary, drain, replicas,
 };
 use crate::relocation::{ImageCheck, StopOrder};
 use crate::status::{Members, Node};
@@ -111,6 +111,7 @@ impl<'a> Driver<'a> {
             (self.say)("Uploading the binary");
             binary::upload(self.api(), file, &new.digest).await?;
         }
+
         let failure = match self.stage_all(&upgrade, plan, timing).await {
             Ok(()) => self.run_steps(&upgrade, plan, timing).await?,
             Err(Stop::Failed(cause)) => Some(cause),
@@ -119,8 +120,10 @@ impl<'a> Driver<'a> {
         let Some(failure) = failure else {
             return self.end(upgrade, Phase::Complete).await;
         };
+
         (self.say)(&format!("{failure}; rolling back"));
-        (upgrade.phase, upgrade.error) = (Phase::RollingBack, Some(failure.clone()));
+        upgrade.phase = Phase::RollingBack;
+        upgrade.error = Some(failure.clone());
         self.record(&upgrade).await?;
         // The machines are those of the first plan, since the cluster may be unwell by now.
         let machines = patiently(|| self.api().overview()).await?.machines;
@@ -154,8 +157,10 @@ impl<'a> Driver<'a> {
             Err(error) if error.is_conflict() => {
                 // An earlier attempt may have been written although its response was lost.
                 let overview = patiently(|| self.api().overview()).await?;
-                let is_ours = overview.upgrade.as_ref() == Some(upgrade);
-                is_ours.then_some(overview.revision).ok_or(Error::Superseded)?
+                if overview.upgrade.as_ref() != Some(upgrade) {
+                    return Err(Error::Superseded);
+                }
+                overview.revision
             }
             written => written?,
         };
@@ -178,7 +183,10 @@ impl<'a> Driver<'a> {
             let has_begun = machine
                 .step
                 .is_some_and(|step| step.upgrade == upgrade.id && step.staged_image().is_none());
-            let Some(os) = machine.report.os.filter(|_| !has_begun) else { continue };
+            if has_begun {
+                continue;
+            }
+            let Some(os) = machine.report.os else { continue };
 
             (self.say)(&format!("{name}: staging {image}"));
             let step = Step::staging(&upgrade.id, image, &os.version, timing.timeout.as_secs());
@@ -205,26 +213,19 @@ impl<'a> Driver<'a> {
                 return Err(Stop::Failed(obstacle));
             }
             images.warnings.iter().for_each(|warning| (self.say)(warning));
-            until(timeout, Duration::ZERO, async || replicas::missing_standby(client, name).await)
-                .await?;
+            wait_for(timeout, async || replicas::missing_standby(client, name).await).await?;
         }
 
-        until(timeout, Duration::ZERO, async || health::cordon(client, name).await.map(|()| None))
-            .await?;
-        match until(timeout, Duration::ZERO, async || drain::scheduled_run(client, name).await)
-            .await
-        {
+        wait_for(timeout, async || health::cordon(client, name).await.map(|()| None)).await?;
+        match wait_for(timeout, async || drain::scheduled_run(client, name).await).await {
             Err(Stop::Failed(run)) => (self.say)(&format!("{name}: {run}; evicting it")),
             waited => waited?,
         }
-        until(timeout, Duration::ZERO, async || {
-            drain::evict_next(client, name, &self.stop_order).await
-        })
-        .await?;
+        wait_for(timeout, async || drain::evict_next(client, name, &self.stop_order).await).await?;
 
         // A reboot before the switch loses nothing, but the standby must then wait to notice it.
         let pending = async || replicas::pending_handover(client, name).await;
-        match until(timeout.min(HANDOVER_TIMEOUT), Duration::ZERO, pending).await {
+        match wait_for(timeout.min(HANDOVER_TIMEOUT), pending).await {
             Err(Stop::Failed(volumes)) => (self.say)(&format!("{name}: {volumes}; going on")),
             waited => waited?,
         }
@@ -279,27 +280,10 @@ impl<'a> Driver<'a> {
         let name = planned.machine.as_str();
         let Timing { timeout, settle } = timing;
         let machine = patiently(|| api.machine(name)).await?;
-        let is_same = |step: &Step| {
-            step.upgrade == upgrade.id
-                && step.action == planned.action
-                && step.staged_image().is_none()
-        };
-        let has_failed = |step: &Step| {
-            machine
-                .report
-                .outcome
-                .as_ref()
-                .is_some_and(|it| it.step == step.id && it.error.is_some())
-        };
-        let begun = machine.step.clone().filter(|step| is_same(step) && !has_failed(step));
+        let begun = resumable_step(&machine, &upgrade.id, &planned.action);
         // A rollback of a step that failed changes nothing, and needs no precautions.
-        let is_noop = match &planned.action {
-            Action::Install(new) => new.digest == machine.report.binary.digest,
-            Action::RollBackOs(version) => {
-                machine.report.os.as_ref().is_some_and(|os| os.version == *version)
-            }
-            Action::UpdateOs(_) => machine.report.os.as_ref().is_some_and(|os| os.state == CURRENT),
-        };
+        let is_noop = changes_nothing(&planned.action, &machine.report);
+
         let mut workloads = match planned.action {
             Action::UpdateOs(_) if !is_noop => {
                 patiently(|| Workloads::record(client, name, &upgrade.id)).await?
@@ -307,16 +291,9 @@ impl<'a> Driver<'a> {
             _ => Workloads::default(),
         };
         if begun.is_none() && !is_noop {
-            if planned.is_server && planned.undo.is_some() {
-                until(timeout, Duration::ZERO, async || {
-                    health::control_plane_problem(client, name).await
-                })
-                .await?;
-            }
-            if !matches!(planned.action, Action::Install(_)) {
-                self.drain(name, &planned.action, timeout).await?;
-            }
+            self.prepare(planned, timeout).await?;
         }
+
         let mut checks = patiently(|| Checks::begin(client, name, planned.is_server)).await?;
         let step = begun.unwrap_or_else(|| Step {
             id: isopod_base::id::full(),
@@ -327,25 +304,37 @@ impl<'a> Driver<'a> {
             is_verified: false,
         });
         self.assign(name, &step).await?;
-
         self.await_outcome(name, &step, timeout).await?;
 
         // Pods that are tied to the node, as by a volume, can only show that they run once it takes them.
         patiently(|| health::uncordon(client, name)).await?;
-        until(timeout, if is_noop { Duration::ZERO } else { settle }, async || {
-            match checks.problem().await? {
-                None => workloads.problem(client, name).await,
-                problem => Ok(problem),
-            }
+        let settle = if is_noop { Duration::ZERO } else { settle };
+        wait_until_settled(timeout, settle, async || match checks.problem().await? {
+            None => workloads.problem(client, name).await,
+            problem => Ok(problem),
         })
         .await?;
         self.assign(name, &Step { is_verified: true, ..step }).await
     }
 
+    /// Waits until the cluster can do without a machine, and drains it if the step reboots it.
+    async fn prepare(&self, planned: &PlannedStep, timeout: Duration) -> Result<(), Stop> {
+        let client = self.client;
+        let name = planned.machine.as_str();
+        let is_rollback = planned.undo.is_none();
+        if planned.is_server && !is_rollback {
+            wait_for(timeout, async || health::control_plane_problem(client, name).await).await?;
+        }
+        if !matches!(planned.action, Action::Install(_)) {
+            self.drain(name, &planned.action, timeout).await?;
+        }
+        Ok(())
+    }
+
     /// Waits until a machine reports the end of its step.
     async fn await_outcome(&self, name: &str, step: &Step, timeout: Duration) -> Result<(), Stop> {
         let mut error = None;
-        until(timeout + STEP_MARGIN, Duration::ZERO, async || {
+        wait_for(timeout + STEP_MARGIN, async || {
             let machine = self.api().machine(name).await;
             if machine.is_err() && !matches!(step.action, Action::Install(_)) {
                 sleep(REBOOT_PAUSE).await;
@@ -383,8 +372,35 @@ impl From<isopod_kube_client::Error> for Stop {
     }
 }
 
+/// Returns the step that an interrupted run has assigned for the same action, unless it has failed.
+fn resumable_step(machine: &Machine, upgrade_id: &str, action: &Action) -> Option<Step> {
+    let step = machine.step.as_ref()?;
+    let is_same =
+        step.upgrade == upgrade_id && step.action == *action && step.staged_image().is_none();
+    let outcome = machine.report.outcome.as_ref();
+    let has_failed = outcome.is_some_and(|it| it.step == step.id && it.error.is_some());
+    (is_same && !has_failed).then(|| step.clone())
+}
+
+/// Reports whether a machine already runs the release that an action would give it.
+fn changes_nothing(action: &Action, report: &Report) -> bool {
+    match action {
+        Action::Install(new) => new.digest == report.binary.digest,
+        Action::RollBackOs(version) => report.os.as_ref().is_some_and(|os| os.version == *version),
+        Action::UpdateOs(_) => report.os.as_ref().is_some_and(|os| os.state == CURRENT),
+    }
+}
+
+/// Waits until a check finds no problem. Fails with a problem found after `timeout`.
+async fn wait_for(
+    timeout: Duration,
+    check: impl AsyncFnMut() -> Result<Option<String>, isopod_kube_client::Error>,
+) -> Result<(), Stop> {
+    wait_until_settled(timeout, Duration::ZERO, check).await
+}
+
 /// Waits until a check has found no problem for `settle`. Fails with a problem found after `timeout`.
-async fn until(
+async fn wait_until_settled(
     timeout: Duration,
     settle: Duration,
     mut check: impl AsyncFnMut() -> Result<Option<String>, isopod_kube_client::Error>,

@@ -21,13 +21,16 @@ use super::trial::{self, Progress, State};
 use super::{Action, Binary, CURRENT, Outcome, Report, Step, binary, os};
 
 const OWN_BINARY: &str = "/proc/self/exe";
-/// The binary in the read-only root of the host OS, and the file in which its build records its digest.
-const HOST_OS_BINARY: (&str, &str) = ("/usr/bin/isopod", "/usr/lib/isopod/binary-digest");
+/// The binary in the read-only root of the host OS.
+const HOST_OS_BINARY: &str = "/usr/bin/isopod";
+/// The file in which the build of the host OS records that binary's digest.
+const HOST_OS_DIGEST: &str = "/usr/lib/isopod/binary-digest";
 /// The first report waits this long, so that hashing the binary does not slow the start.
 const START_DELAY: Duration = Duration::from_secs(2);
 /// A new binary must stay up for this long after it has reached the cluster.
 const TRIAL_TIME: Duration = Duration::from_secs(2);
-const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(3));
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(200);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(3);
 /// The copy of the binary from before the last upgrade, in the state's directory.
 const PREVIOUS: &str = "previous";
 
@@ -52,6 +55,7 @@ pub async fn follow(client: Client, options: MachineOptions) {
     if state.as_ref().is_none_or(|state| matches!(state.progress, Progress::Finished(_))) {
         sleep(START_DELAY).await;
     }
+
     let recorded = recorded_digest(&installed).or_else(digest_from_test_runner);
     let identify = || match recorded {
         Some(digest) => {
@@ -66,6 +70,7 @@ pub async fn follow(client: Client, options: MachineOptions) {
         }
         Err(error) => return tracing::warn!("this machine takes no upgrades: {error}"),
     };
+
     let report =
         Report { binary, obstacle: obstacle(&installed), os: os::release().await, outcome: None };
     let mut machine = Follower { api: Api(&client), options: &options, installed, report };
@@ -73,7 +78,8 @@ pub async fn follow(client: Client, options: MachineOptions) {
         let result = machine.resume(&state).await;
         machine.finish(state.step, result).await;
     }
-    let mut backoff = Backoff::new(RETRY_PAUSES.0, RETRY_PAUSES.1, 0);
+
+    let mut backoff = Backoff::new(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX, 0);
     loop {
         machine.report.obstacle = obstacle(&machine.installed);
         match machine.api.poll(&options.name, &machine.report).await {
@@ -104,7 +110,8 @@ impl Follower<'_> {
     async fn resume(&self, state: &State) -> Result<(), StepError> {
         let runs_target = matches!(&state.step.action, Action::Install(it) if it.digest == self.report.binary.digest);
         match &state.progress {
-            Progress::Finished(error) => error.clone().map(StepError::Recorded).map_or(Ok(()), Err),
+            Progress::Finished(None) => Ok(()),
+            Progress::Finished(Some(error)) => Err(StepError::Recorded(error.clone())),
             Progress::Trial if runs_target => self.pass_trial(&state.step).await,
             Progress::Confirmed if runs_target => self.restart_engine().await,
             Progress::Trial | Progress::Confirmed => {
@@ -127,7 +134,7 @@ impl Follower<'_> {
         let is_current = matches!(staged, Ok(os::Staged::AlreadyRunning));
 
         self.finish(step, staged.map(drop)).await;
-        if let Some(os) = self.report.os.as_mut().filter(|_| is_current) {
+        if is_current && let Some(os) = &mut self.report.os {
             os.state = CURRENT.into();
         }
     }
@@ -191,9 +198,11 @@ impl Follower<'_> {
     async fn pass_trial(&self, step: &Step) -> Result<(), StepError> {
         // Otherwise this process would hold the ports against the one that follows a killed parent.
         rustix::process::set_parent_process_death_signal(Some(Signal::KILL)).ok();
+
+        // It must reach the cluster both before and after the trial time.
         for pause in [TRIAL_TIME, Duration::ZERO] {
             while self.api.report(&self.options.name, &self.report).await.is_err() {
-                sleep(RETRY_PAUSES.0).await;
+                sleep(RETRY_PAUSE_MIN).await;
             }
             sleep(pause).await;
         }
@@ -291,11 +300,12 @@ fn installed_path() -> PathBuf {
 
 /// Returns the digest of the host OS's binary. Hashing it would read and unpack most of the root.
 fn recorded_digest(installed: &Path) -> Option<Digest> {
-    let (binary, record) = HOST_OS_BINARY;
     let is_read_only = rustix::fs::statvfs(OWN_BINARY)
         .is_ok_and(|it| it.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY));
-    let applies = is_read_only && installed == Path::new(binary);
-    applies.then(|| fs::read_to_string(record).ok()?.parse().ok())?
+    if !is_read_only || installed != Path::new(HOST_OS_BINARY) {
+        return None;
+    }
+    fs::read_to_string(HOST_OS_DIGEST).ok()?.parse().ok()
 }
 
 /// Returns the digest that `cargo xtask test` has computed, if it is of this very file. Hashing an

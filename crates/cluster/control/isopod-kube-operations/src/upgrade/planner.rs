@@ -107,43 +107,60 @@ pub fn plan(cluster: &Cluster, target: &Target, options: &PlanOptions) -> Plan {
     for name in options.skip.iter().filter(|name| candidates.iter().all(|it| it.name != *name)) {
         plan.blockers.push(format!("--skip: the cluster has no machine {name}"));
     }
+
     for candidate in &candidates {
-        let machine = cluster.machines.get(candidate.name);
-        let earlier = machine.zip(resumed).and_then(|(machine, upgrade)| step_of(machine, upgrade));
-        // A staged release has changed nothing yet.
-        let earlier = earlier.filter(|step| step.staged_image().is_none());
-        // The machine that was being upgraded may be down because of that.
-        let is_in_progress = earlier.is_some_and(|step| !step.is_verified);
-        let change = match (machine, earlier) {
-            _ if options.skip.iter().any(|name| name == candidate.name) => {
-                Err(SkipReason::Requested)
-            }
-            (_, Some(step)) if step.is_verified => Err(SkipReason::Upgraded),
-            (_, Some(step)) => Ok((step.action.clone(), step.undo.clone())),
-            (None, _) if candidate.is_witness => Err(SkipReason::Witness),
-            (None, _) => Err(SkipReason::NoReport),
-            (Some(machine), None) => change(machine, target),
-        };
-        let is_required = candidate.is_server || change.is_ok();
-        if !candidate.is_healthy && is_required && !is_in_progress {
-            plan.blockers.push(match candidate.is_server {
-                true => format!("server {} is not healthy; repair or remove it", candidate.name),
-                false => {
-                    format!("node {0} is not Ready; repair it, or pass --skip {0}", candidate.name)
-                }
-            });
-        }
-        let machine = candidate.name.to_owned();
-        let is_server = candidate.is_server;
-        match change {
-            Ok((action, undo)) => plan.steps.push(PlannedStep { machine, is_server, action, undo }),
-            Err(reason) => plan.skipped.push(Skipped { machine, reason: reason.to_string() }),
-        }
+        add_machine(&mut plan, candidate, cluster, target, options);
     }
+
     check_versions(cluster, options, &mut plan);
-    plan.warnings
-        .extend(outage(&cluster.members).filter(|_| plan.steps.iter().any(|step| step.is_server)));
+    if plan.steps.iter().any(|step| step.is_server) {
+        plan.warnings.extend(outage(&cluster.members));
+    }
     plan
+}
+
+/// Adds a machine's step or the reason to skip it, and a blocker if it is needed but unhealthy.
+fn add_machine(
+    plan: &mut Plan,
+    candidate: &Candidate<'_>,
+    cluster: &Cluster,
+    target: &Target,
+    options: &PlanOptions,
+) {
+    let machine = cluster.machines.get(candidate.name);
+    let earlier = match (machine, &cluster.upgrade) {
+        (Some(machine), Some(upgrade)) if upgrade.phase.is_active() => step_of(machine, upgrade),
+        _ => None,
+    };
+    // A staged release has changed nothing yet.
+    let earlier = earlier.filter(|step| step.staged_image().is_none());
+    let change = match (machine, earlier) {
+        _ if options.skip.iter().any(|name| name == candidate.name) => Err(SkipReason::Requested),
+        (_, Some(step)) if step.is_verified => Err(SkipReason::Upgraded),
+        (_, Some(step)) => Ok((step.action.clone(), step.undo.clone())),
+        (None, _) if candidate.is_witness => Err(SkipReason::Witness),
+        (None, _) => Err(SkipReason::NoReport),
+        (Some(machine), None) => change(machine, target),
+    };
+
+    // The machine that was being upgraded may be down because of that.
+    let is_in_progress = earlier.is_some_and(|step| !step.is_verified);
+    let is_required = candidate.is_server || change.is_ok();
+    if !candidate.is_healthy && is_required && !is_in_progress {
+        plan.blockers.push(match candidate.is_server {
+            true => format!("server {} is not healthy; repair or remove it", candidate.name),
+            false => {
+                format!("node {0} is not Ready; repair it, or pass --skip {0}", candidate.name)
+            }
+        });
+    }
+
+    let machine = candidate.name.to_owned();
+    let is_server = candidate.is_server;
+    match change {
+        Ok((action, undo)) => plan.steps.push(PlannedStep { machine, is_server, action, undo }),
+        Err(reason) => plan.skipped.push(Skipped { machine, reason: reason.to_string() }),
+    }
 }
 
 /// Plans to undo the latest upgrade, in the opposite order.
@@ -190,6 +207,7 @@ fn candidates(cluster: &Cluster) -> Vec<Candidate<'_>> {
     servers.sort_by_key(|server| (server.role == Role::Leader, &server.name));
     let mut candidates = Vec::new();
     for server in servers {
+        // A server or witness need not be a node too.
         let is_healthy = nodes.remove(&*server.name).unwrap_or(true) && server.healthy;
         let is_witness = server.role == Role::Witness;
         candidates.push(Candidate { name: &server.name, is_server: true, is_witness, is_healthy });
@@ -243,6 +261,7 @@ fn check_versions(cluster: &Cluster, options: &PlanOptions, plan: &mut Plan) {
             ));
         }
     }
+
     let Some(Action::Install(new)) =
         plan.steps.iter().find(|it| !it.is_server).map(|it| &it.action)
     else {
@@ -269,7 +288,9 @@ fn is_older(version: &str, other: &str) -> bool {
     parse(version).zip(parse(other)).is_some_and(|(version, other)| version < other)
 }
 
+/// Returns a warning if the API does not survive the restart of one server.
 fn outage(members: &Members) -> Option<String> {
+    // On an external datastore, no server votes.
     let survives =
         if members.voters() == 0 { members.servers.len() > 1 } else { members.voters() > 2 };
     (!survives).then(|| "the API is unavailable while a server restarts; pods keep running".into())
