@@ -277,6 +277,8 @@ impl Manager {
         let state = self.tasks.entry(task.clone()).or_default();
         state.is_running = false;
         state.answers.extend(answers);
+
+        // `enqueue` marks the task as dirty, but an answer is no change of the cluster.
         let was_dirty = state.is_dirty;
         self.enqueue(task.clone());
         self.tasks.entry(task).or_default().is_dirty = was_dirty;
@@ -305,11 +307,8 @@ impl Manager {
                 }
                 Err(failure) => {
                     let is_unanswered = failure.code == 0 || failure.code >= 500;
-                    delay = delay.max(Some(if is_unanswered {
-                        backoff.max(UNANSWERED_DELAY)
-                    } else {
-                        backoff
-                    }));
+                    let wait = if is_unanswered { backoff.max(UNANSWERED_DELAY) } else { backoff };
+                    delay = delay.max(Some(wait));
                     if !is_lost_race(write.verb, &failure) {
                         events.extend(fill(write.on_failure, &failure.message));
                         state.last_failure = Some((write.verb, failure));
@@ -456,11 +455,8 @@ impl Manager {
     }
 
     fn forget_if_idle(&mut self, task: &Task) {
-        if self
-            .tasks
-            .get(task)
-            .is_some_and(|own| own.timer.is_none() && own.memory.is_none() && !own.is_queued)
-        {
+        let is_idle = |own: &State| own.timer.is_none() && own.memory.is_none() && !own.is_queued;
+        if self.tasks.get(task).is_some_and(is_idle) {
             self.tasks.remove(task);
         }
     }

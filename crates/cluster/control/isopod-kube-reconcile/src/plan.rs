@@ -269,8 +269,10 @@ impl Plan<'_> {
     where
         K: Typed + HasStatus,
     {
-        let is_changed = status != object.status();
-        let Some(patch) = is_changed.then(|| merge_patch(object.status(), status)).flatten() else {
+        if status == object.status() {
+            return self.nothing();
+        }
+        let Some(patch) = merge_patch(object.status(), status) else {
             return self.nothing();
         };
         let version = &object.meta().resource_version;

@@ -104,7 +104,7 @@ pub(crate) fn sort_for_deletion(pods: &mut [&Pod]) {
         is_ready: pod.is_ready(),
         declared_cost: pod.annotation(DELETION_COST).and_then(|own| own.parse().ok()).unwrap_or(0),
         neighbors: Reverse(per_node[pod.spec.node_name.as_str()]),
-        ready_since: Reverse(readiness_changed(pod).filter(|_| pod.is_ready())),
+        ready_since: Reverse(if pod.is_ready() { readiness_changed(pod) } else { None }),
         restarts: Reverse(pod.status.container_statuses.iter().map(|own| own.restart_count).max()),
         created: Reverse(pod.created()),
     });

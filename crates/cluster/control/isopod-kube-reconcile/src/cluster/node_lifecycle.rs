@@ -96,6 +96,7 @@ fn reconcile<'a>(plan: &mut Plan<'a>, node: &'a Node, heartbeat: &mut Option<Hea
         plan.wake(plan.now + OUTAGE_CHECK);
     }
     let may_evict = !is_spared && cache.every().any(is_ready);
+
     let Heartbeat { lease_renewed, seen, is_inherited, suspicion, .. } = heartbeat;
     let is_silent = !is_spared && failover::is_silent(plan, node, *lease_renewed, *seen, suspicion);
     let mut taints = taints(node, readiness, may_evict, plan.time());
@@ -109,15 +110,22 @@ fn reconcile<'a>(plan: &mut Plan<'a>, node: &'a Node, heartbeat: &mut Option<Hea
         failover::evict(plan, node, *seen);
     }
 
-    // The node cannot say so itself, and Services must stop sending its pods traffic.
     if is_unknown {
-        let stays = |pod: &&_| !(is_silent && failover::can_move(cache, node, pod));
-        for pod in cache.pods_on(node.name()).into_iter().filter(|pod| pod.is_ready()).filter(stays)
-        {
-            let mut status = pod.status.clone();
-            status.conditions.set(Condition::new(Ready, false, "", ""), plan.time());
-            plan.set_status(pod, &status);
+        mark_pods_unready(plan, node, is_silent);
+    }
+}
+
+/// Marks the pods that stay on an unreachable node as not ready. The node cannot do so itself, and
+/// Services must stop sending them traffic.
+fn mark_pods_unready(plan: &mut Plan<'_>, node: &Node, is_silent: bool) {
+    let cache = plan.cache;
+    for pod in cache.pods_on(node.name()).into_iter().filter(|pod| pod.is_ready()) {
+        if is_silent && failover::can_move(cache, node, pod) {
+            continue;
         }
+        let mut status = pod.status.clone();
+        status.conditions.set(Condition::new(Ready, false, "", ""), plan.time());
+        plan.set_status(pod, &status);
     }
 }
 
@@ -188,7 +196,9 @@ fn taints(
         (UNSCHEDULABLE, NoSchedule, node.spec.unschedulable),
     ];
     // A node that has not reported yet keeps the taint that admission gave it.
-    rules.extend(readiness.map(|_| (NOT_READY, NoSchedule, is_not_ready)));
+    if readiness.is_some() {
+        rules.push((NOT_READY, NoSchedule, is_not_ready));
+    }
     rules.extend(
         PRESSURES.map(|(r#type, key)| (key, NoSchedule, node.status.conditions.is_true(r#type))),
     );

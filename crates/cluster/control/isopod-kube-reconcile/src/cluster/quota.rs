@@ -71,9 +71,9 @@ fn count<'q>(plan: &mut Plan<'_>, quota: &'q ResourceQuota) -> BTreeMap<&'q str,
             let object = &*entry.object;
             let consumes = object.downcast().is_none_or(|pod| holds_resources(plan, pod));
             for (key, amount) in quota_usage(&scopes, &kind, &resource, &charged_part(object)) {
-                let sum =
-                    used.get_mut(key.as_str()).filter(|_| consumes || key.starts_with("count/"));
-                if let Some(sum) = sum {
+                // A pod that holds no resources still counts as an object.
+                let is_charged = consumes || key.starts_with("count/");
+                if is_charged && let Some(sum) = used.get_mut(key.as_str()) {
                     *sum = *sum + amount;
                 }
             }

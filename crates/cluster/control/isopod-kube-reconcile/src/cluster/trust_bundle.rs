@@ -24,7 +24,7 @@ const SUBJECT: &str = "kube-system";
 
 fn triggers(_: &Cache, change: &Change<'_>) -> Vec<Key> {
     let is_ours = change.is::<ClusterTrustBundle>() && change.name().starts_with(NAME_PREFIX);
-    Vec::from_iter(is_ours.then(|| Namespace::key_of("", SUBJECT)))
+    if is_ours { vec![Namespace::key_of("", SUBJECT)] } else { Vec::new() }
 }
 
 fn publish<'a>(plan: &mut Plan<'a>, _: &'a Namespace) {

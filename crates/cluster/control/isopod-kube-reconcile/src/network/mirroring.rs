@@ -46,7 +46,9 @@ fn reconcile<'a>(plan: &mut Plan<'a>, endpoints: &'a Endpoints) {
     let mut publication = Publication::new(MANAGER, endpoints.metadata.labels.clone());
     publication.annotations = Some(annotations);
 
-    for subset in endpoints.subsets.iter().filter(|_| is_mirrored) {
+    // A publication without endpoints removes the slices that were mirrored before.
+    let subsets = if is_mirrored { endpoints.subsets.as_slice() } else { &[] };
+    for subset in subsets {
         let ready = subset.addresses.iter().map(|address| mirror(address, true));
         let unready = subset.not_ready_addresses.iter().map(|address| mirror(address, false));
         for endpoint in ready.chain(unready).take(ADDRESSES_MAX) {

@@ -206,11 +206,15 @@ fn changes<'a>(
             live.into_iter().partition(|pod| !is_rolling || pod.label(REVISION_LABEL) == hash);
         changes.surplus.extend(new.iter().skip(1).chain(old.iter().skip(1)));
 
+        // A node in the middle of an update draws on the budget: without a surge while it has no
+        // available pod, and with one while it has two pods.
         let mut is_available = |pod| pods::is_available(plan, pod, set.spec.min_ready_seconds);
         match (new.first().copied(), old.first().copied()) {
             (None, None) if slot.should_run => {
                 let may_overlap = surge > 0 && slot.pods.iter().all(|pod| pod.is_terminating());
-                changes.missing.extend((slot.pods.is_empty() || may_overlap).then_some(node));
+                if slot.pods.is_empty() || may_overlap {
+                    changes.missing.push(node);
+                }
                 budget -= i64::from(surge == 0);
             }
             (None, None) => {}
@@ -226,15 +230,22 @@ fn changes<'a>(
         }
     }
 
-    outdated.sort_by_key(|own| own.is_available);
-    for Outdated { node, pod, is_available, surges } in outdated {
-        if is_available && budget <= 0 {
-            break;
-        }
-        budget -= 1;
-        if surges { changes.missing.push(node) } else { changes.surplus.push(pod) }
-    }
+    changes.replace_outdated(outdated, budget);
     changes
+}
+
+impl<'a> Changes<'a> {
+    /// Replaces all outdated pods that are unavailable, and then others while the budget lasts.
+    fn replace_outdated(&mut self, mut outdated: Vec<Outdated<'a>>, mut budget: i64) {
+        outdated.sort_by_key(|own| own.is_available);
+        for Outdated { node, pod, is_available, surges } in outdated {
+            if is_available && budget <= 0 {
+                break;
+            }
+            budget -= 1;
+            if surges { self.missing.push(node) } else { self.surplus.push(pod) }
+        }
+    }
 }
 
 /// Each node counts once, by its oldest pod.

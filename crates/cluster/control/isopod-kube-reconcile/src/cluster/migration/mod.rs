@@ -178,7 +178,8 @@ fn retry_or_fail(
     progress: &mut Progress,
 ) {
     let cause = &failure.message;
-    if !matches!(failure.code, 0 | 404 | 429 | 500..) {
+    let is_transient = matches!(failure.code, 0 | 404 | 429 | 500..);
+    if !is_transient {
         let message = format!("migration encountered unhandled error: {cause}");
         return finish(plan, migration, Err(&message));
     }

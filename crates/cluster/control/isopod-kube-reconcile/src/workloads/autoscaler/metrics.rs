@@ -168,58 +168,46 @@ impl Target<'_> {
             other: _,
         } = spec;
         let other = OtherFields::default();
-        let (reason, metric, result) = if let Some(source) = resource {
-            let reading = self.read_resource(plan, &source.name, None, &source.target);
-            let result = reading.map(|Reading { replicas, current }| {
-                let name = source.name.clone();
-                shown.resource = Some(Box::new(ResourceMetricStatus { name, current, other }));
-                replicas
-            });
-            ("FailedGetResourceMetric", describe_resource(&source.name, &source.target), result)
+        let (reason, metric) = describe(spec).ok_or(Error::NoMetrics)?;
+        let failed = |cause: ReadError| Error::Read { reason, metric: metric.clone(), cause };
+
+        let replicas = if let Some(source) = resource {
+            let Reading { replicas, current } =
+                self.read_resource(plan, &source.name, None, &source.target).map_err(failed)?;
+            let name = source.name.clone();
+            shown.resource = Some(Box::new(ResourceMetricStatus { name, current, other }));
+            replicas
         } else if let Some(source) = container_resource {
             let container = source.container.clone();
             let reading = self.read_resource(plan, &source.name, Some(&container), &source.target);
-            let result = reading.map(|Reading { replicas, current }| {
-                let name = source.name.clone();
-                let status = ContainerResourceMetricStatus { name, container, current, other };
-                shown.container_resource = Some(Box::new(status));
-                replicas
-            });
-            let metric = describe_resource(&source.name, &source.target);
-            ("FailedGetContainerResourceMetric", metric, result)
+            let Reading { replicas, current } = reading.map_err(failed)?;
+            let name = source.name.clone();
+            let status = ContainerResourceMetricStatus { name, container, current, other };
+            shown.container_resource = Some(Box::new(status));
+            replicas
         } else if let Some(source) = pods {
-            let reading = self.read_pods(plan, &source.metric, &source.target);
-            let result = reading.map(|Reading { replicas, current }| {
-                let metric = source.metric.clone();
-                shown.pods = Some(Box::new(PodsMetricStatus { metric, current, other }));
-                replicas
-            });
-            ("FailedGetPodsMetric", format!("pods metric {}", source.metric.name), result)
+            let Reading { replicas, current } =
+                self.read_pods(plan, &source.metric, &source.target).map_err(failed)?;
+            let metric = source.metric.clone();
+            shown.pods = Some(Box::new(PodsMetricStatus { metric, current, other }));
+            replicas
         } else if let Some(source) = object {
-            let result = self.read_object(plan, source).map(|Reading { replicas, current }| {
-                let metric = source.metric.clone();
-                let described_object = source.described_object.clone();
-                let status = ObjectMetricStatus { metric, described_object, current, other };
-                shown.object = Some(Box::new(status));
-                replicas
-            });
-            ("FailedGetObjectMetric", format!("object metric {}", source.metric.name), result)
+            let Reading { replicas, current } = self.read_object(plan, source).map_err(failed)?;
+            let metric = source.metric.clone();
+            let described_object = source.described_object.clone();
+            let status = ObjectMetricStatus { metric, described_object, current, other };
+            shown.object = Some(Box::new(status));
+            replicas
         } else if let Some(source) = external {
-            let reading = self.read_external(plan, &source.metric, &source.target);
-            let result = reading.map(|Reading { replicas, current }| {
-                let metric = source.metric.clone();
-                shown.external = Some(Box::new(ExternalMetricStatus { metric, current, other }));
-                replicas
-            });
-            ("FailedGetExternalMetric", format!("external metric {}", source.metric.name), result)
+            let Reading { replicas, current } =
+                self.read_external(plan, &source.metric, &source.target).map_err(failed)?;
+            let metric = source.metric.clone();
+            shown.external = Some(Box::new(ExternalMetricStatus { metric, current, other }));
+            replicas
         } else {
             return Err(Error::NoMetrics);
         };
-
-        match result {
-            Ok(replicas) => Ok(Proposal { replicas, metric }),
-            Err(cause) => Err(Error::Read { reason, metric, cause }),
-        }
+        Ok(Proposal { replicas, metric })
     }
 
     fn read_resource(
@@ -427,7 +415,9 @@ fn is_warming_up(pod: &Pod, now: Millis) -> bool {
 /// Returns the request of one container, or else that of the pod or of all its containers.
 fn request(pod: &Pod, resource: &str, container: Option<&str>) -> Result<f64, ReadError> {
     let of_pod = pod.spec.resources.as_ref().and_then(|own| own.requests.get(resource));
-    if let Some(request) = of_pod.filter(|_| container.is_none()) {
+    if container.is_none()
+        && let Some(request) = of_pod
+    {
         return Ok(amount(request));
     }
 
@@ -457,6 +447,22 @@ fn request(pod: &Pod, resource: &str, container: Option<&str>) -> Result<f64, Re
         })
     });
     requests.sum()
+}
+
+/// Returns the reason to report if a metric cannot be read, and the metric's description.
+fn describe(spec: &MetricSpec) -> Option<(&'static str, String)> {
+    Some(if let Some(source) = &spec.resource {
+        ("FailedGetResourceMetric", describe_resource(&source.name, &source.target))
+    } else if let Some(source) = &spec.container_resource {
+        ("FailedGetContainerResourceMetric", describe_resource(&source.name, &source.target))
+    } else if let Some(source) = &spec.pods {
+        ("FailedGetPodsMetric", format!("pods metric {}", source.metric.name))
+    } else if let Some(source) = &spec.object {
+        ("FailedGetObjectMetric", format!("object metric {}", source.metric.name))
+    } else {
+        let source = spec.external.as_ref()?;
+        ("FailedGetExternalMetric", format!("external metric {}", source.metric.name))
+    })
 }
 
 fn describe_resource(name: &str, goal: &MetricTarget) -> String {

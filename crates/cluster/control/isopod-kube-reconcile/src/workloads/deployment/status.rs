@@ -141,7 +141,9 @@ fn track_progress(
         set(status, unknown("DeploymentResumed", "Deployment is resumed"), now);
     } else if has_advanced(&deployment.status, status) || reason == COMPLETE {
         set(status, progress(true, "ReplicaSetUpdated", "is progressing"), now);
-    } else if let Some(new) = family.new.filter(|_| reason.is_empty() || reason == CREATE_ERROR) {
+    } else if let Some(new) = family.new
+        && (reason.is_empty() || reason == CREATE_ERROR)
+    {
         let message = format!("Found new replica set {:?}", new.name());
         set(status, Condition::new(Progressing, true, "FoundNewReplicaSet", &message), now);
     }

@@ -33,7 +33,9 @@ fn pods_of_job(cache: &Cache, change: &Change<'_>) -> Vec<Key> {
 fn release<'a>(plan: &mut Plan<'a>, pod: &'a Pod) {
     // The cache of Jobs may be behind that of pods.
     let owner = pod.controller().filter(|owner| owner.kind == Job::KIND);
-    if let Some(owner) = owner.filter(|_| plan.cache.controller_of::<Job>(pod).is_none()) {
+    if let Some(owner) = owner
+        && plan.cache.controller_of::<Job>(pod).is_none()
+    {
         match plan.read_metadata(&Job::key_of(pod.namespace(), &owner.name)) {
             Live::Found(live) if live.uid() == owner.uid => {
                 return plan.wake(plan.now + 10 * SECOND);

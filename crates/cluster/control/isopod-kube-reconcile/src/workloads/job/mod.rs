@@ -84,9 +84,13 @@ fn is_stopping(pod: &Pod) -> bool {
 }
 
 fn reconcile<'a>(plan: &mut Plan<'a>, job: &'a Job) {
-    let Some(owned) = claim::<Pod>(plan, job).filter(|_| !job.is_terminating()) else {
+    let Some(owned) = claim::<Pod>(plan, job) else {
         return;
     };
+    if job.is_terminating() {
+        return;
+    }
+
     let active: Vec<&Pod> = owned.iter().copied().filter(|pod| pod.is_active()).collect();
     let mut status = JobStatus {
         active: active.len() as i64,
@@ -108,7 +112,25 @@ fn reconcile<'a>(plan: &mut Plan<'a>, job: &'a Job) {
     }
 
     // The status goes first: a finalizer may go only once its pod is recorded.
-    let write = plan.set_status(job, &status);
+    write_status(plan, job, &status, transition);
+    for &pod in &tally.releasable {
+        plan.remove_finalizer(pod, FINALIZER);
+    }
+    if verdict.is_some() {
+        return active.into_iter().for_each(|pod| pods::delete(plan, pod));
+    }
+
+    let changes = changes(plan, &tally, &owned, &active);
+    apply(plan, &tally, changes);
+}
+
+fn write_status(
+    plan: &mut Plan<'_>,
+    job: &Job,
+    status: &JobStatus,
+    transition: Option<Transition>,
+) {
+    let write = plan.set_status(job, status);
     match transition {
         Some(Transition::Suspended) => write.report("Suspended", "Job suspended"),
         Some(Transition::Resumed) => write.report("Resumed", "Job resumed"),
@@ -118,15 +140,10 @@ fn reconcile<'a>(plan: &mut Plan<'a>, job: &'a Job) {
         }
         None => write,
     };
-    for &pod in &tally.releasable {
-        plan.remove_finalizer(pod, FINALIZER);
-    }
-    if verdict.is_some() {
-        return active.into_iter().for_each(|pod| pods::delete(plan, pod));
-    }
+}
 
+fn apply(plan: &mut Plan<'_>, tally: &Tally<'_>, Changes { missing, surplus }: Changes<'_>) {
     // Without its finalizer, a pod that the Job itself stops is not counted as a failure.
-    let Changes { missing, surplus } = changes(plan, &tally, &owned, &active);
     for &pod in &surplus {
         plan.remove_finalizer(pod, FINALIZER);
     }
@@ -134,7 +151,7 @@ fn reconcile<'a>(plan: &mut Plan<'a>, job: &'a Job) {
         pods::delete(plan, pod);
     }
     for index in missing {
-        pods::create(plan, &new_pod(&tally, index));
+        pods::create(plan, &new_pod(tally, index));
     }
 }
 
@@ -208,12 +225,14 @@ fn changes<'a>(
     let leaving = owned.iter().filter(|pod| failures::waits_for_failure(job) && is_stopping(pod));
     taken.extend(leaving.clone().filter_map(|pod| index_of(job, pod)));
     let room = wanted.saturating_sub(active.len() + leaving.count()).min(BURST);
+    if room == 0 {
+        return Changes { missing: Vec::new(), surplus };
+    }
 
     // With a limit for each index, each has its own back-off.
     let is_per_index = job.spec.backoff_limit_per_index.is_some();
-    let missing = if room == 0
-        || !(is_per_index || plan.has_date_passed(failures::retry_time(owned)))
-    {
+    let is_backing_off = !is_per_index && !plan.has_date_passed(failures::retry_time(owned));
+    let missing = if is_backing_off {
         Vec::new()
     } else if is_indexed(job) {
         let open =
