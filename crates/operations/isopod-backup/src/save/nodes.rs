@@ -133,6 +133,10 @@ fn is_spread(manifest: &Manifest, namespace: &str) -> bool {
 impl Elsewhere {
     fn is_covered_by(&self, manifest: &Manifest) -> bool {
         if self.volume_name.is_none() {
+            // Without a node in the cluster, nothing tells which machine has it.
+            if self.node.is_none() {
+                return false;
+            }
             // A pod's name changes with each rollout, so any backup of its node counts.
             return manifest.cluster.as_ref().is_some_and(|cluster| {
                 cluster.node == self.node
@@ -187,5 +191,27 @@ impl Elsewhere {
             node: self.node.clone(),
             backup: backup.map(|backup| backup.short_id().to_owned()),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::Cluster;
+
+    #[test]
+    fn only_the_backup_of_its_own_node_covers_a_bind_mount() {
+        for (bind_node, backup_node, expected) in [
+            (Some("a"), Some("a"), true),
+            (Some("a"), Some("b"), false),
+            (Some("a"), None, false),
+            (None, Some("a"), false),
+            (None, None, false),
+        ] {
+            let bind = Elsewhere { node: bind_node.map(str::to_owned), ..Elsewhere::default() };
+            let cluster = Cluster { node: backup_node.map(str::to_owned), ..Cluster::default() };
+            let manifest = Manifest { cluster: Some(cluster), ..Manifest::default() };
+            assert_eq!(bind.is_covered_by(&manifest), expected, "{bind_node:?} {backup_node:?}");
+        }
     }
 }
