@@ -168,8 +168,8 @@ impl Target<'_> {
             other: _,
         } = spec;
         let other = OtherFields::default();
-        let (reason, metric) = describe(spec).ok_or(Error::NoMetrics)?;
-        let failed = |cause: ReadError| Error::Read { reason, metric: metric.clone(), cause };
+        let (reason, description) = describe(spec).ok_or(Error::NoMetrics)?;
+        let failed = |cause: ReadError| Error::Read { reason, metric: description.clone(), cause };
 
         let replicas = if let Some(source) = resource {
             let Reading { replicas, current } =
@@ -207,7 +207,7 @@ impl Target<'_> {
         } else {
             return Err(Error::NoMetrics);
         };
-        Ok(Proposal { replicas, metric })
+        Ok(Proposal { replicas, metric: description })
     }
 
     fn read_resource(
