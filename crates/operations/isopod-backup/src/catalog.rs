@@ -34,6 +34,14 @@ pub(crate) struct Machine {
     pub(crate) engine_id: String,
 }
 
+/// The backups to which one machine applies its retention: its own, or those that it has started
+/// on another with `--remote`.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Origin<'a> {
+    pub(crate) machine: &'a Machine,
+    pub(crate) is_relayed: bool,
+}
+
 #[derive(Debug, Clone)]
 pub(crate) struct Backup<S = Snapshot> {
     pub(crate) id: String,
@@ -91,6 +99,10 @@ impl<S> Backup<S> {
     /// Returns the ID of its site: that of the cluster, or that of a single server's engine.
     pub(crate) fn site_id(&self) -> &str {
         self.cluster_id.as_ref().unwrap_or(&self.machine.engine_id)
+    }
+
+    pub(crate) fn origin(&self) -> Origin<'_> {
+        Origin { machine: &self.machine, is_relayed: self.is_relayed }
     }
 
     /// Returns whether it is a backup of all of this machine.
@@ -166,22 +178,23 @@ pub(crate) fn find<'a, S>(backups: &'a [Backup<S>], prefix: &str) -> Result<&'a 
     }
 }
 
-/// Returns the backups that retention does not keep, among those of some machines. Each comes with
-/// whether its relayed backups are meant, or its own.
+/// Returns the backups of some origins that retention does not keep.
 ///
 /// Incomplete backups are counted apart, so that they never replace complete ones, and so are those
 /// of each project. Pinned ones are in no series.
 pub(crate) fn expired(
     backups: &[Backup],
-    origins: &BTreeSet<(&Machine, bool)>,
+    origins: &BTreeSet<Origin<'_>>,
     retention: &Retention,
 ) -> Result<Vec<Snapshot>> {
     let mut all_series: BTreeMap<_, Vec<Snapshot>> = BTreeMap::new();
     let counted = backups.iter().filter(|backup| !backup.is_pinned());
     for Backup { machine, is_complete, is_relayed, project, snapshot, .. } in counted {
-        // A node whose server backs it up still saves its projects itself, and the other way round.
-        let is_of_node = project.is_some() && origins.contains(&(machine, !is_relayed));
-        if is_of_node || origins.contains(&(machine, *is_relayed)) {
+        // A project's backups count whoever has started them: a node whose server backs it up still
+        // saves its projects itself, and the other way round.
+        let is_project_of_origin =
+            project.is_some() && origins.iter().any(|it| it.machine == machine);
+        if is_project_of_origin || origins.contains(&Origin { machine, is_relayed: *is_relayed }) {
             let series = all_series.entry((machine, project, is_relayed, is_complete));
             series.or_default().push(snapshot.clone());
         }

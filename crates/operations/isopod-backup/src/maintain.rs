@@ -7,7 +7,7 @@ use isopod_command::Parsed;
 use isopod_command::output::local_time;
 use isopod_restic::{Access, Error, Lock, Repository, Retention, Snapshot};
 
-use crate::catalog::{self, Backup, Machine};
+use crate::catalog::{self, Backup, Machine, Origin};
 use crate::engine::Engine;
 use crate::output::{confirm, note, say};
 use crate::settings::{RETENTION_FLAGS, Settings};
@@ -41,7 +41,8 @@ pub(crate) fn prune(flags: &Parsed) -> Result<()> {
     } else if flags.operands.is_empty() {
         let engine_id = Engine::connect(&settings)?.info()?.id;
         let machine = Machine { host: catalog::host_name(), engine_id };
-        catalog::expired(&backups, &[(&machine, false)].into(), &settings.retention)?
+        let own = Origin { machine: &machine, is_relayed: false };
+        catalog::expired(&backups, &[own].into(), &settings.retention)?
     } else if RETENTION_FLAGS.iter().any(|flag| flags.given(flag.long)) {
         bail!("name backups or pass --keep-*, but not both");
     } else {
@@ -64,9 +65,9 @@ pub(crate) fn prune(flags: &Parsed) -> Result<()> {
 /// Counts each installation of a host apart, and the backups that `--remote` has made.
 fn expired_of_host(backups: &[Backup], host: &str, retention: &Retention) -> Result<Vec<Snapshot>> {
     let own = backups.iter().filter(|backup| backup.machine.is_called(host));
-    let series = BTreeSet::from_iter(own.map(|backup| (&backup.machine, backup.is_relayed)));
-    ensure!(!series.is_empty(), "there is no backup of {host}; see `isopod backup list`");
-    catalog::expired(backups, &series, retention)
+    let origins = BTreeSet::from_iter(own.map(|backup| backup.origin()));
+    ensure!(!origins.is_empty(), "there is no backup of {host}; see `isopod backup list`");
+    catalog::expired(backups, &origins, retention)
 }
 
 /// Deletes backups and unused data, and says which.

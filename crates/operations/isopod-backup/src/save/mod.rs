@@ -256,7 +256,7 @@ fn apply_retention(
     let new = backups
         .iter()
         .filter(|backup| backup.id == own || backup.is_relayed && relayed.contains(&backup.id));
-    let origins = BTreeSet::from_iter(new.map(|it| (&it.machine, it.is_relayed)));
+    let origins = BTreeSet::from_iter(new.map(|backup| backup.origin()));
     let mut expired = catalog::expired(&backups, &origins, &settings.retention)?;
     // After the clock was set back, a new backup looks older than the others.
     expired.retain(|snapshot| snapshot.id() != own && !relayed.contains(&snapshot.id()));

@@ -6,7 +6,7 @@ use std::process::Command;
 use isopod_restic::{Access, Content, Part, Repository, Retention};
 use tempfile::TempDir;
 
-use crate::catalog::{self, Machine};
+use crate::catalog::{self, Machine, Origin};
 use crate::manifest::{LastCopy, Loss, Manifest, Scope};
 
 /// A repository, and the names that a test has given to its snapshots.
@@ -61,7 +61,8 @@ impl Series {
         retention.last = NonZeroU16::new(keep_last);
         let backups = catalog::list(&self.repository).expect("the backups");
         let own = machine("own");
-        let expired = catalog::expired(&backups, &[(&own, is_relayed)].into(), &retention);
+        let origin = Origin { machine: &own, is_relayed };
+        let expired = catalog::expired(&backups, &[origin].into(), &retention);
 
         let expired = expired.expect("a verdict");
         let named = self.names.iter().filter(|(id, _)| expired.iter().any(|it| it.id() == *id));
