@@ -108,12 +108,14 @@ impl<'a> ProjectJob<'a> {
         Ok(nodes)
     }
 
-    /// Returns the ways to those nodes. Only the last backup tells which `remote` leads to which.
+    /// Returns the SSH destinations of those nodes. Only the last backup tells which `remote` leads to which.
     fn destinations(&self, namespace: &str) -> Result<Vec<String>> {
         let nodes = self.other_nodes(namespace)?;
         let backups = catalog::list(&self.repository)?;
         let mut companions = Vec::new();
-        if let Some(newest) = backups.last().filter(|_| !nodes.is_empty()) {
+        if !nodes.is_empty()
+            && let Some(newest) = backups.last()
+        {
             let previous = previous_backup(
                 &mut self.repository.reader(&newest.snapshot)?,
                 &backups,

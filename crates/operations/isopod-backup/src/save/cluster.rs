@@ -119,6 +119,7 @@ impl Inventory {
     /// Adds the provisioned directories that no PersistentVolume names, as after the restore of an
     /// older snapshot.
     fn add_unknown_volumes(&mut self, data_dir: &Path, known: &BTreeSet<String>) {
+        // `add_cluster` has made a gap of a directory that cannot be listed.
         for entry in data_dir.join("storage").read_dir().into_iter().flatten().flatten() {
             let volume_name = entry.file_name().to_string_lossy().into_owned();
             let path = resolved(entry.path().join(cluster::VOLUME_DATA));
@@ -138,8 +139,13 @@ impl Inventory {
                     path.display()
                 ));
             }
-            let (namespace, name) = Default::default();
-            let claim = Claim { namespace, name, volume_name, volume: Value::Null, disk_bytes };
+            let claim = Claim {
+                namespace: String::new(),
+                name: String::new(),
+                volume_name,
+                volume: Value::Null,
+                disk_bytes,
+            };
             self.add_data(Data::new(Owner::Claim(claim), path, outcome));
         }
     }
@@ -199,11 +205,12 @@ impl Inventory {
         Ok(())
     }
 
-    /// A server that another of its cluster backs up does not know the backups of the other nodes, so
-    /// no application is restored from it.
+    /// Names the cluster and its applications. A server whose backup another server of the cluster
+    /// has started names none: it does not know the other nodes' backups, which their restore needs.
     fn add_records(&mut self, cluster: &Cluster) -> Result<()> {
         self.manifest.cluster_id = cluster::identity(&cluster.data_dir);
-        if self.leader.is_none() || self.leader != self.manifest.cluster_id {
+        let is_led_by_peer = self.leader.is_some() && self.leader == self.manifest.cluster_id;
+        if !is_led_by_peer {
             for record in
                 cluster.applications(self.manifest.only_namespace().unwrap_or_default())?
             {
@@ -223,10 +230,10 @@ impl Inventory {
         let spec = &volume.spec;
         let volume_name = volume.metadata.name.clone();
         let bound = claims.iter().find(|claim| claim.spec.volume_name == volume_name);
-        if bound.is_none()
+        let is_being_deleted = bound.is_none()
             && volume.status.phase == "Released"
-            && spec.persistent_volume_reclaim_policy == "Delete"
-        {
+            && spec.persistent_volume_reclaim_policy == "Delete";
+        if is_being_deleted {
             return Ok(());
         }
 
@@ -238,7 +245,8 @@ impl Inventory {
         let is_left_out = self.is_left_out(&label, &claim.unwrap_or(&volume.metadata).annotations);
 
         let is_here = place.own_node.is_some_and(|node| spec.is_on(node));
-        let Some(path) = spec.path().filter(|_| is_here) else {
+        let local_path = if is_here { spec.path() } else { None };
+        let Some(path) = local_path else {
             if place.is_server && !is_left_out {
                 self.add_distant_claim(label, volume_name, spec, place);
             }
@@ -317,9 +325,11 @@ impl Inventory {
         let metadata = &pod.metadata;
         let has_ended = metadata.deletion_timestamp.is_some()
             || ["Succeeded", "Failed"].contains(&pod.status.phase.as_str());
-        let Some(command) = metadata.annotations.get(COMMAND_KEY).filter(|_| !has_ended) else {
+        if has_ended {
             return;
-        };
+        }
+        let Some(command) = metadata.annotations.get(COMMAND_KEY) else { return };
+
         let name = format!("{}/{}", metadata.namespace, metadata.name);
         let dump = Dump { name: name.clone(), service: deployment_of(pod), ..Dump::default() };
         if metadata.annotations.contains_key(LOAD_KEY) && pod.project().is_none() {

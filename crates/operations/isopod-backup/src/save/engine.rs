@@ -80,22 +80,10 @@ impl Inventory {
         let is_task = labels.contains_key(TASK_LABEL);
 
         let is_finished = !container.state.running && (is_one_off || is_task);
-        if let Some(command) = labels.get(COMMAND_KEY).filter(|_| !is_finished && !is_one_off) {
-            let is_running = container.state.running && !container.state.paused;
-            let id = is_running.then(|| container.id.clone()).ok_or(anyhow!("it is not running"));
-            let service = labels.get(PROJECT_LABEL).zip(labels.get(SERVICE_LABEL));
-            let dump = Dump {
-                name: name_of(&container).to_owned(),
-                service: service.map(|(project, service)| format!("service/{project}/{service}")),
-                ..Dump::default()
-            };
-            if let Some(Err(error)) = labels.get(LOAD_KEY).map(|it| parse_command(LOAD_KEY, it)) {
-                warn(format!("{} cannot be loaded: {error:#}", dump.label()));
-            }
-            self.add_command(dump, Scope::of_container(&container), command, id);
-        }
-
         if !is_finished {
+            if !is_one_off {
+                self.add_dump_of(&container);
+            }
             self.add_files_of(&container);
         }
         // The cluster's objects bring a swarm's tasks back.
@@ -113,6 +101,26 @@ impl Inventory {
             self.manifest.applications.entry(project.clone()).or_default();
         }
         self.manifest.containers.push(container);
+    }
+
+    /// Adds a container's backup command, if it has one.
+    fn add_dump_of(&mut self, container: &ContainerInspect) {
+        let labels = &container.config.labels;
+        let Some(command) = labels.get(COMMAND_KEY) else { return };
+
+        let service = match (labels.get(PROJECT_LABEL), labels.get(SERVICE_LABEL)) {
+            (Some(project), Some(service)) => Some(format!("service/{project}/{service}")),
+            _ => None,
+        };
+        let dump = Dump { name: name_of(container).to_owned(), service, ..Dump::default() };
+        if let Some(Err(error)) = labels.get(LOAD_KEY).map(|it| parse_command(LOAD_KEY, it)) {
+            warn(format!("{} cannot be loaded: {error:#}", dump.label()));
+        }
+
+        let is_running = container.state.running && !container.state.paused;
+        let id =
+            if is_running { Ok(container.id.clone()) } else { Err(anyhow!("it is not running")) };
+        self.add_command(dump, Scope::of_container(container), command, id);
     }
 
     fn add_volume(&mut self, volume: Volume) {
@@ -158,7 +166,7 @@ impl Inventory {
                 unlisted.extend(engine.find_image(id)?);
             }
         }
-        let real = |mut names: Vec<String>| {
+        let without_placeholders = |mut names: Vec<String>| {
             names.retain(|name| !name.starts_with("<none>"));
             names.sort();
             names
@@ -166,8 +174,8 @@ impl Inventory {
 
         let mut images = Vec::new();
         for summary in engine.run(engine.client.images().list(&Filters::default()))? {
-            let tags = real(summary.repo_tags);
-            let digests = real(summary.repo_digests);
+            let tags = without_placeholders(summary.repo_tags);
+            let digests = without_placeholders(summary.repo_digests);
             let names = if tags.is_empty() { digests.clone() } else { tags };
             if !names.is_empty() {
                 unlisted.remove(&summary.id);
@@ -192,8 +200,8 @@ impl Inventory {
         }
 
         for image in images {
-            let names = image.names.iter().chain([&image.id]);
-            if !names.fold(false, |any, name| any | self.is_excluded(&format!("image/{name}"))) {
+            let names = image.names.iter().chain([&image.id]).map(|name| format!("image/{name}"));
+            if !self.is_any_excluded(names) {
                 self.manifest.images.push(image);
             }
         }

@@ -96,8 +96,8 @@ impl UnitJob<'_> {
 
         let may_begin_again = self.inventory_count < MAX_INVENTORIES;
         let mut doubts = self.lock(locks)?;
-        let objects = may_begin_again && self.is_outdated()?;
-        if self.await_locks(Vote::object_if(objects))? == Vote::Object {
+        let must_repeat = may_begin_again && self.is_outdated()?;
+        if self.await_locks(Vote::object_if(must_repeat))? == Vote::Object {
             return self.abandon(writer);
         }
 
@@ -107,8 +107,8 @@ impl UnitJob<'_> {
         let retries_jointly = self.party.is_some()
             && matches!(reading, Reading::Disturbed(_))
             && self.inventory_count < ATTEMPTS;
-        let objects = (may_begin_again && is_outdated) || retries_jointly;
-        if self.meet(Vote::object_if(objects))? == Vote::Object {
+        let must_repeat = (may_begin_again && is_outdated) || retries_jointly;
+        if self.meet(Vote::object_if(must_repeat))? == Vote::Object {
             return self.abandon(writer);
         }
         doubts.extend(self.doubt(reading));
@@ -130,7 +130,7 @@ impl UnitJob<'_> {
         self.party.is_some() && self.job.settings.is_relayed()
     }
 
-    /// Waits for the other machines, if any, and returns whether one of all objects.
+    /// Waits for the other machines, if any, and returns `Vote::Object` if any machine has objected.
     fn meet(&self, vote: Vote) -> Result<Vote> {
         // A machine that is absent has failed, which the starter makes a gap.
         self.party.map_or(Ok(vote), |party| Ok(Vote::object_if(party.meet(vote)?.has_objection)))
@@ -150,14 +150,14 @@ impl UnitJob<'_> {
         Some(Reading::Alone(format!("{error:#}")))
     }
 
-    /// Returns why some lock is not to be had.
+    /// Takes the unit's locks. Returns a reason for each kind of lock that could not be taken in time.
     fn lock(&self, locks: &mut Locks) -> Result<Vec<String>> {
         let mut doubts =
             Vec::from_iter(locks.acquire(self.job, self.unit, &self.inventory.manifest)?);
 
         // Of several servers, the starter locks for all. A release has its lock already.
         let is_locked = self.is_led() || self.inventory.manifest.scope.is_some();
-        if let Some(cluster) = self.inventory.server().filter(|_| !is_locked) {
+        if !is_locked && let Some(cluster) = self.inventory.server() {
             doubts.extend(locks.acquire_on(cluster, self.job, self.unit)?);
         }
         Ok(doubts)
@@ -181,7 +181,7 @@ impl UnitJob<'_> {
         }
 
         let has_namespace = scopes.iter().any(|scope| matches!(scope, Scope::Namespace(_)));
-        let server = self.inventory.server().filter(|_| has_namespace);
+        let server = if has_namespace { self.inventory.server() } else { None };
         Ok(Releases::observe(self.job.engine, server)?.of(scopes) != *self.releases)
     }
 
@@ -339,10 +339,13 @@ impl UnitJob<'_> {
                 }
             }
         };
-        Ok(alone.or(flaw).map_or(Capture::Paused(paused_at..resumed_at), Capture::Flawed))
+        Ok(match alone.or(flaw) {
+            Some(reading) => Capture::Flawed(reading),
+            None => Capture::Paused(paused_at..resumed_at),
+        })
     }
 
-    /// Judges the reading of data that had no writer at the start of a time.
+    /// Judges a reading that took place during `time`, of data that had no writer at its start.
     fn judge(&self, data: &BTreeSet<usize>, time: Range<Timestamp>) -> Result<Reading> {
         if data.is_empty() {
             return Ok(Reading::Consistent);

@@ -191,11 +191,22 @@ impl Inventory {
         names
     }
 
+    /// Returns whether `--exclude` matches a name, and notes the matching patterns as used.
     pub(super) fn is_excluded(&mut self, name: &str) -> bool {
         let matching = self.patterns.iter().filter(|pattern| matches(pattern, name));
         let matching: Vec<_> = matching.cloned().collect();
         self.used_patterns.extend(matching.iter().cloned());
         !matching.is_empty()
+    }
+
+    /// Like [`Inventory::is_excluded`], for something with several names. All are tried, so that no
+    /// pattern that matches one of them is reported as unused.
+    pub(super) fn is_any_excluded(&mut self, names: impl Iterator<Item = String>) -> bool {
+        let mut is_excluded = false;
+        for name in names {
+            is_excluded |= self.is_excluded(&name);
+        }
+        is_excluded
     }
 
     pub(super) fn add_gap(&mut self, name: &str, reason: impl std::fmt::Display) {
@@ -204,11 +215,12 @@ impl Inventory {
 
     /// Returns whether a name is excluded, or its labels or annotations opt out.
     pub(super) fn is_left_out(&mut self, name: &str, keys: &BTreeMap<String, String>) -> bool {
-        self.is_excluded(name)
-            | !switch(keys, BACKUP_KEY).unwrap_or_else(|error| {
-                warn(format!("{name}: {error}; it is saved"));
-                true
-            })
+        let is_excluded = self.is_excluded(name);
+        let wants_backup = switch(keys, BACKUP_KEY).unwrap_or_else(|error| {
+            warn(format!("{name}: {error}; it is saved"));
+            true
+        });
+        is_excluded || !wants_backup
     }
 
     pub(super) fn add_command(
@@ -298,7 +310,9 @@ impl Inventory {
 
     pub(super) fn add_data(&mut self, mut data: Data) {
         let own = self.own_directories.iter().find(|own| own.starts_with(&data.path));
-        if let Some(own) = own.filter(|_| data.outcome == Outcome::Saved) {
+        if data.outcome == Outcome::Saved
+            && let Some(own) = own
+        {
             let reason = format!("it contains {}; save its other parts with --path", own.display());
             self.add_gap(&data.name(), reason);
             if matches!(data.owner, Owner::Host { .. }) {
@@ -392,7 +406,7 @@ impl Inventory {
 
             let name = path.display().to_string();
             names.insert(name.clone());
-            let is_excluded = names.iter().fold(false, |any, name| any | self.is_excluded(name));
+            let is_excluded = self.is_any_excluded(names.into_iter());
             let mut sockets = self.manifest.sockets.iter();
             let holds_socket = sockets.any(|it| resolved(&it.path).parent() == Some(&path));
             let outcome = match writer {

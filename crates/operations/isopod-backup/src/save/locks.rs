@@ -64,7 +64,7 @@ impl Locks {
         Ok(None)
     }
 
-    /// Takes the locks that a unit still lacks. Returns why one is not to be had in time.
+    /// Takes the locks that a unit still lacks. Returns the reason if one cannot be taken in time.
     pub(super) fn acquire(
         &mut self,
         job: &Job<'_>,

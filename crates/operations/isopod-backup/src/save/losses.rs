@@ -20,15 +20,15 @@ pub(super) struct Previous {
     pub(super) manifest: Manifest,
 }
 
-/// Returns the copies that retention must keep. `is_released` selects those that the user has given
-/// up, by excluding the data or by deleting the backup.
+/// Returns the copies that retention must keep. `is_given_up` selects those whose data the user has
+/// excluded, or whose backup the user has deleted.
 pub(super) fn last_copies(
     previous: &Previous,
     current: &Manifest,
-    is_released: impl Fn(&LastCopy) -> bool,
+    is_given_up: impl Fn(&LastCopy) -> bool,
 ) -> Vec<LastCopy> {
     let mut copies = previous.manifest.last_copies.clone();
-    copies.retain(|copy| !is_released(copy) && !is_recovered(copy, current));
+    copies.retain(|copy| !is_given_up(copy) && !is_recovered(copy, current));
 
     let earlier = &previous.manifest;
     let copy = |name, loss, size_bytes: Option<u64>, service| LastCopy {
@@ -48,7 +48,7 @@ pub(super) fn last_copies(
     for copy in data.chain(dumps) {
         // An older copy of shrunken data is the larger one.
         let is_known = copies.iter().any(|it| it.name == copy.name && it.loss == copy.loss);
-        if !is_known && !is_released(&copy) {
+        if !is_known && !is_given_up(&copy) {
             copies.push(copy);
         }
     }

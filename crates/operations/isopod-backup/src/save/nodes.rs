@@ -54,26 +54,14 @@ pub(super) fn account_for(
         return Ok(());
     }
 
-    let destination_of = |backup: &Backup| {
-        remotes.saved.iter().find(|(_, id)| *id == backup.id).map(|(it, _)| it.clone())
-    };
     let is_for_release = manifest.scope.is_some();
-    let is_recent = |backup: &&Backup| {
-        if is_for_release {
-            return destination_of(backup).is_some();
-        }
-        let age = backup.snapshot.time().elapsed_at(Timestamp::now());
-        backup.machine != *machine && backup.project.is_none() && age <= settings.max_node_age
-    };
-    // Those of this run go first, whatever the nodes' clocks say.
-    let mut backups = catalog::list(repository)?;
-    backups.sort_by_key(|backup| destination_of(backup).is_some());
+    let backups = recent_backups(repository, settings, remotes, machine, is_for_release)?;
 
     let mut reader = None;
     // The namespaces with a claim that was saved at another instant than this backup.
     let mut apart = BTreeSet::new();
-    for backup in backups.iter().rev().filter(is_recent) {
-        let destination = destination_of(backup);
+    for backup in &backups {
+        let destination = remotes.destination_of(backup).map(str::to_owned);
         if missing.is_empty() && destination.is_none() {
             break;
         }
@@ -91,32 +79,80 @@ pub(super) fn account_for(
             }
         };
         let covered = Vec::from_iter(missing.extract_if(.., |item| item.is_covered_by(&other)));
-        let is_joint = other.joint_id.is_some() && other.joint_id == manifest.joint_id;
-        for item in covered.iter().filter(|item| item.outcome_in(&other) == Some(Outcome::Saved)) {
-            manifest.distant.extend(item.record(Some(backup)));
-            apart.extend(namespace_of(&item.name).filter(|_| !is_joint).map(str::to_owned));
+        if !is_joint(manifest, &other) {
+            let saved = covered.iter().filter(|item| item.is_saved_in(&other));
+            apart.extend(saved.filter_map(|item| namespace_of(&item.name)).map(str::to_owned));
         }
+        record_companion(manifest, backup, &other, &covered, destination);
+    }
+    warn_of_different_instants(manifest, &apart);
 
-        // A relayed backup has reported its own gaps.
-        if !backup.is_relayed {
-            manifest.gaps.extend(covered.iter().filter_map(|it| it.unsaved_bind(backup, &other)));
+    let max_age = settings.max_node_age;
+    manifest.gaps.extend(missing.iter().map(|item| item.gap(is_for_release, max_age)));
+    Ok(())
+}
+
+/// Returns the backups that may cover another node's data: those of this run first, whatever the
+/// nodes' clocks say, and otherwise the newest first. For a release only those of this run count.
+fn recent_backups(
+    repository: &Repository,
+    settings: &Settings,
+    remotes: &Remotes,
+    machine: &Machine,
+    is_for_release: bool,
+) -> Result<Vec<Backup>> {
+    let is_of_this_run = |backup: &Backup| remotes.destination_of(backup).is_some();
+    let mut backups = catalog::list(repository)?;
+    backups.retain(|backup| {
+        if is_for_release {
+            return is_of_this_run(backup);
         }
-        let node = other.cluster.and_then(|it| it.node).filter(|_| is_joint || !covered.is_empty());
-        let companion =
-            |node| Companion { node, backup: backup.snapshot.original_id(), destination };
-        manifest.companions.extend(node.map(companion));
+        let age = backup.snapshot.time().elapsed_at(Timestamp::now());
+        backup.machine != *machine && backup.project.is_none() && age <= settings.max_node_age
+    });
+
+    backups.sort_by_key(is_of_this_run);
+    backups.reverse();
+    Ok(backups)
+}
+
+/// Records what another node's backup has and lacks of the items that it covers. `other` is that
+/// backup's manifest.
+fn record_companion(
+    manifest: &mut Manifest,
+    backup: &Backup,
+    other: &Manifest,
+    covered: &[Elsewhere],
+    destination: Option<String>,
+) {
+    for item in covered.iter().filter(|item| item.is_saved_in(other)) {
+        manifest.distant.extend(item.record(Some(backup)));
     }
 
-    for namespace in apart.iter().filter(|namespace| is_spread(manifest, namespace)) {
+    // A relayed backup has reported its own gaps.
+    if !backup.is_relayed {
+        manifest.gaps.extend(covered.iter().filter_map(|item| item.unsaved_bind(backup, other)));
+    }
+
+    let is_companion = is_joint(manifest, other) || !covered.is_empty();
+    if is_companion && let Some(node) = other.cluster.as_ref().and_then(|it| it.node.clone()) {
+        let backup = backup.snapshot.original_id();
+        manifest.companions.push(Companion { node, backup, destination });
+    }
+}
+
+/// Returns whether two machines' backups are parts of one joint backup.
+fn is_joint(one: &Manifest, other: &Manifest) -> bool {
+    one.joint_id.is_some() && one.joint_id == other.joint_id
+}
+
+fn warn_of_different_instants(manifest: &Manifest, namespaces: &BTreeSet<String>) {
+    for namespace in namespaces.iter().filter(|namespace| is_spread(manifest, namespace)) {
         warn(format!(
             "the claims of namespace {namespace} are saved at different instants; name its nodes to \
              --remote, with this version of isopod on each"
         ));
     }
-
-    let max_age = settings.max_node_age;
-    manifest.gaps.extend(missing.iter().map(|item| item.gap(is_for_release, max_age)));
-    Ok(())
 }
 
 fn namespace_of(name: &str) -> Option<&str> {
@@ -174,6 +210,10 @@ impl Elsewhere {
                 "{name}: its node is not in the cluster, and has no backup of the last {age}"
             ),
         }
+    }
+
+    fn is_saved_in(&self, manifest: &Manifest) -> bool {
+        self.outcome_in(manifest) == Some(Outcome::Saved)
     }
 
     fn outcome_in(&self, manifest: &Manifest) -> Option<Outcome> {

@@ -8,6 +8,7 @@ use isopod_restic::Repository;
 use serde::{Deserialize, Serialize};
 
 use super::pod_binds;
+use crate::catalog::Backup;
 use crate::cluster::{self, Cluster, PersistentVolume, Pod};
 use crate::engine::Engine;
 use crate::hooks::COMMAND_KEY;
@@ -184,6 +185,12 @@ fn distant_namespaces(settings: &Settings, engine: &Engine) -> Result<BTreeSet<S
 }
 
 impl Remotes {
+    /// Returns the SSH destination on which this run has made a backup.
+    pub(super) fn destination_of(&self, backup: &Backup) -> Option<&str> {
+        let (destination, _) = self.saved.iter().find(|(_, id)| *id == backup.id)?;
+        Some(destination.as_str())
+    }
+
     fn add(&mut self, destination: &str, outcome: Outcome) {
         self.saved.extend(outcome.saved.into_iter().map(|id| (destination.to_owned(), id)));
         self.gaps.extend(outcome.result.err().map(|error| format!("{error:#}")));

@@ -54,10 +54,10 @@ impl Job<'_> {
     ) -> Result<(Snapshot, Vec<String>)> {
         let Inventory { mut manifest, commands, .. } = inventory;
         for command in commands {
-            let size_bytes = writer.report(&command.dump.saved_path()).map(|it| it.size_bytes);
-            manifest
-                .dumps
-                .extend(size_bytes.is_some().then_some(Dump { size_bytes, ..command.dump }));
+            // A command that has failed has no report, and is a gap already.
+            if let Some(report) = writer.report(&command.dump.saved_path()) {
+                manifest.dumps.push(Dump { size_bytes: Some(report.size_bytes), ..command.dump });
+            }
         }
         self.record_outcomes(&writer, &mut manifest);
         self.store_images(&mut writer, &mut manifest)?;
@@ -111,7 +111,8 @@ impl Job<'_> {
         let joint_units = self.take_joint_units(&mut units);
 
         // A unit that was saved for an earlier inventory stays, if this one says the same of it.
-        // A joint one never does, so that all machines repeat the same.
+        // Joint units are not in `units`, and so are always saved again: the machines meet for each
+        // of them, and must all go through the same list.
         for earlier in std::mem::take(saved) {
             let position = units.iter().position(|unit| {
                 unit.saved_paths(inventory) == earlier.paths
@@ -153,7 +154,7 @@ impl Job<'_> {
             if joint_units.iter().any(|unit| unit.scopes.contains(&scope)) {
                 warn(format!(
                     "namespace {namespace} shares a saved directory with another, so this machine \
-                     saves it at that one's instant; give each its own --path"
+                     saves it at the other namespace's instant; give each its own --path"
                 ));
             }
             joint_units.push(match units.iter().position(|unit| unit.scopes.contains(&scope)) {
@@ -164,22 +165,31 @@ impl Job<'_> {
         joint_units
     }
 
+    /// Adds the cluster's objects: all of them with the snapshot in a server's backup, or those of
+    /// one namespace before a release.
     fn store_objects(&self, writer: &mut Writer<'_>, inventory: &mut Inventory) -> Result<()> {
         writer.remove(Path::new(CLUSTER_DIRECTORY));
-        let Inventory { manifest, cluster, .. } = inventory;
-        let only =
-            manifest.only_namespace().filter(|_| !self.settings.is_relayed()).map(str::to_owned);
-        let saved = manifest.cluster.as_mut().filter(|saved| saved.has_snapshot || only.is_some());
-        let Some((cluster, saved)) = cluster.as_ref().zip(saved) else { return Ok(()) };
+        let Inventory { manifest, cluster: Some(cluster), .. } = inventory else { return Ok(()) };
 
-        note(if only.is_some() {
-            "Saving the project's objects"
+        // Before a release, the server that has started the backup saves the objects. The machines
+        // that it relays to save only their data.
+        let namespace = if self.settings.is_relayed() {
+            None
         } else {
-            "Saving the cluster's objects and keys"
-        });
+            manifest.only_namespace().map(str::to_owned)
+        };
+        let Some(saved) = &mut manifest.cluster else { return Ok(()) };
+        if namespace.is_some() {
+            note("Saving the project's objects");
+        } else if saved.has_snapshot {
+            note("Saving the cluster's objects and keys");
+        } else {
+            return Ok(());
+        }
+
         let parts = super::cluster::export(
             cluster,
-            only.as_deref(),
+            namespace.as_deref(),
             &self.settings.exclude,
             saved,
             &mut manifest.gaps,
@@ -194,7 +204,9 @@ impl Job<'_> {
             let report = writer.report(&data.saved_path()).cloned().unwrap_or_default();
             let mut gaps = report.unreadable;
             let more = report.unreadable_count.saturating_sub(gaps.len() as u64);
-            gaps.extend((more > 0).then(|| format!("cannot read {more} more files")));
+            if more > 0 {
+                gaps.push(format!("cannot read {more} more files"));
+            }
 
             for point in report.mount_points.iter().filter(|point| !is_volatile(point)) {
                 let point = point.display().to_string();
@@ -225,11 +237,11 @@ impl Job<'_> {
 
     fn record_losses(&self, manifest: &mut Manifest) {
         let Some(previous) = self.previous else { return };
-        let is_released = |copy: &LastCopy| {
+        let is_given_up = |copy: &LastCopy| {
             self.settings.exclude.iter().any(|pattern| matches(pattern, &copy.name))
                 || self.backups.iter().all(|backup| backup.snapshot.original_id() != copy.backup)
         };
-        manifest.last_copies = losses::last_copies(previous, manifest, is_released);
+        manifest.last_copies = losses::last_copies(previous, manifest, is_given_up);
         manifest.last_copies.iter().for_each(|copy| warn(copy.advice()));
     }
 }

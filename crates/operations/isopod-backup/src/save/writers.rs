@@ -1,6 +1,6 @@
 //! Finds the running containers that can write to saved data.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::PathBuf;
 
@@ -40,48 +40,17 @@ impl<'a> Survey<'a> {
 
     /// Returns the containers that may change the data with these indexes now, and allow a pause.
     pub(super) fn writers(&self, data: &[Data], among: &BTreeSet<usize>) -> Result<Vec<Writer>> {
-        let mut writers = Vec::new();
-        let running = self.engine.client.containers();
-        for container in self.engine.run(running.list(false, &Filters::default()))? {
-            let writes = |index: &usize| container.mounts.iter().any(|it| writes(it, data, *index));
-            let written: BTreeSet<_> = among.iter().copied().filter(writes).collect();
-
-            // A value that is not understood pauses, which is the safe side.
-            let allows_pause = switch(&container.labels, PAUSE_KEY).unwrap_or(true);
-            if container.state == "running" && allows_pause && !written.is_empty() {
-                let name = summary_name(&container).to_owned();
-                let networks = container.network_settings.networks.keys();
-                let scopes = Scope::of_application(&container.labels, networks);
-                writers.push(Writer { id: container.id, name, data: written, scopes });
-            }
-        }
-
-        let is_of_pods = |index: &usize| {
-            matches!(data[*index].owner, Owner::Claim(_))
-                || self.pod_binds.iter().any(|bind| bind.starts_with(&data[*index].path))
-        };
-        if let Some((cluster, node)) = self.node.filter(|_| among.iter().any(is_of_pods)) {
-            let query = Query::with_fields(format!("spec.nodeName={node}"));
-            for pod in cluster.list::<Pod>(&Resource::PODS, &query)? {
-                let writes = |index: &usize| pod_writes(&pod, &data[*index]);
-                self.add_pod(&pod, among.iter().copied().filter(writes).collect(), &mut writers)?;
-            }
-        }
-
-        // Pods outlive their server. Without it, only the mount tables show them.
-        let is_claim = |index: &&usize| matches!(data[**index].owner, Owner::Claim(_));
-        for index in among.iter().filter(is_claim).filter(|_| self.node.is_none()) {
-            for id in crate::mounts::containers_using(&data[*index].path) {
-                let name = id[..12].to_owned();
-                let writer = Writer { id, name, data: [*index].into(), scopes: BTreeSet::new() };
-                self.add_if_running(writer, &mut writers)?;
-            }
+        let mut writers = self.containers(data, among)?;
+        match self.node {
+            Some((cluster, node)) => writers.extend(self.pods(cluster, node, data, among)?),
+            // Pods outlive their server. Without it, only the mount tables show them.
+            None => writers.extend(self.users_of_claims(data, among)?),
         }
         Ok(writers)
     }
 
-    /// Returns the name of a writer that has started and ended within a time. The looks at the
-    /// running ones, before and after it, miss such a one.
+    /// Returns the name of a writer that was started within `time`. If it has also ended by then,
+    /// [`Survey::writers`] finds it neither before nor after.
     pub(super) fn ended_writer(
         &self,
         data: &[Data],
@@ -94,7 +63,7 @@ impl<'a> Survey<'a> {
                 .mounts
                 .iter()
                 .any(|it| among.iter().any(|index| writes(it, data, *index)));
-            if !is_writer || !switch(&container.labels, PAUSE_KEY).unwrap_or(true) {
+            if !is_writer || !allows_pause(&container.labels) {
                 continue;
             }
 
@@ -104,6 +73,68 @@ impl<'a> Survey<'a> {
             }
         }
         Ok(None)
+    }
+
+    /// Returns the writers among the containers that the engine lists, which are not those of pods.
+    fn containers(&self, data: &[Data], among: &BTreeSet<usize>) -> Result<Vec<Writer>> {
+        let mut writers = Vec::new();
+        let api = self.engine.client.containers();
+        for container in self.engine.run(api.list(false, &Filters::default()))? {
+            let is_written =
+                |index: &usize| container.mounts.iter().any(|mount| writes(mount, data, *index));
+            let written: BTreeSet<_> = among.iter().copied().filter(is_written).collect();
+
+            let is_writer = container.state == "running" && !written.is_empty();
+            if is_writer && allows_pause(&container.labels) {
+                let name = summary_name(&container).to_owned();
+                let networks = container.network_settings.networks.keys();
+                let scopes = Scope::of_application(&container.labels, networks);
+                writers.push(Writer { id: container.id, name, data: written, scopes });
+            }
+        }
+        Ok(writers)
+    }
+
+    /// Returns the writers among the containers of a node's pods. The server is asked only if a pod
+    /// can mount some of the data.
+    fn pods(
+        &self,
+        cluster: &Cluster,
+        node: &str,
+        data: &[Data],
+        among: &BTreeSet<usize>,
+    ) -> Result<Vec<Writer>> {
+        let is_of_pods = |index: &usize| {
+            matches!(data[*index].owner, Owner::Claim(_))
+                || self.pod_binds.iter().any(|bind| bind.starts_with(&data[*index].path))
+        };
+        let mut writers = Vec::new();
+        if !among.iter().any(is_of_pods) {
+            return Ok(writers);
+        }
+
+        let query = Query::with_fields(format!("spec.nodeName={node}"));
+        for pod in cluster.list::<Pod>(&Resource::PODS, &query)? {
+            let is_written = |index: &usize| pod_writes(&pod, &data[*index]);
+            self.add_pod(&pod, among.iter().copied().filter(is_written).collect(), &mut writers)?;
+        }
+        Ok(writers)
+    }
+
+    /// Returns the running containers in whose mount tables a claim appears.
+    fn users_of_claims(&self, data: &[Data], among: &BTreeSet<usize>) -> Result<Vec<Writer>> {
+        let mut writers = Vec::new();
+        for &index in among {
+            if !matches!(data[index].owner, Owner::Claim(_)) {
+                continue;
+            }
+            for id in crate::mounts::containers_using(&data[index].path) {
+                let name = id[..12].to_owned();
+                let writer = Writer { id, name, data: [index].into(), scopes: BTreeSet::new() };
+                self.add_if_running(writer, &mut writers)?;
+            }
+        }
+        Ok(writers)
     }
 
     fn add_if_running(&self, writer: Writer, writers: &mut Vec<Writer>) -> Result<()> {
@@ -120,7 +151,7 @@ impl<'a> Survey<'a> {
         written: BTreeSet<usize>,
         writers: &mut Vec<Writer>,
     ) -> Result<()> {
-        if written.is_empty() || !switch(&pod.metadata.annotations, PAUSE_KEY).unwrap_or(true) {
+        if written.is_empty() || !allows_pause(&pod.metadata.annotations) {
             return Ok(());
         }
         let name = format!("{}/{}", pod.metadata.namespace, pod.metadata.name);
@@ -135,6 +166,11 @@ impl<'a> Survey<'a> {
         }
         Ok(())
     }
+}
+
+/// Reads a container's labels or a pod's annotations. An invalid value pauses, which is the safe side.
+fn allows_pause(keys: &BTreeMap<String, String>) -> bool {
+    switch(keys, PAUSE_KEY).unwrap_or(true)
 }
 
 fn pod_writes(pod: &Pod, data: &Data) -> bool {
