@@ -41,6 +41,7 @@ use self::copy::Renaming;
 pub(crate) use self::objects::engine_names;
 use self::plan::{Outline, Plan};
 use self::selection::Selection;
+use crate::catalog::Backup;
 use crate::commands::FROM_HOST;
 use crate::engine::{Engine, PROJECT_LABEL, resolved};
 use crate::manifest::Manifest;
@@ -121,6 +122,22 @@ struct Options {
     ignores_space: bool,
 }
 
+/// The backup to restore.
+struct Source<'a> {
+    backup: &'a Backup,
+    /// Whether this machine has no data of its own, and so takes over from the backup's machine.
+    is_new_machine: bool,
+}
+
+impl Session<'_> {
+    /// Returns the same session for another manifest, such as a part of this one.
+    fn with_manifest<'a>(&'a self, manifest: &'a Manifest) -> Session<'a> {
+        let Self { settings, repository, reader, engine, options, .. } = *self;
+        let engine_root = self.engine_root.clone();
+        Session { settings, repository, reader, engine, manifest, engine_root, options }
+    }
+}
+
 impl Options {
     fn from_flags(flags: &Parsed) -> Self {
         Self {
@@ -148,34 +165,22 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     }
 
     rootless::enter_for_engine(&settings);
-    let is_dry_run = flags.on("dry-run");
+    let options = Options::from_flags(flags);
     // A scheduled backup must not save a machine that is half restored.
-    let state = (!is_dry_run).then(State::lock).transpose()?;
+    let state = (!options.is_dry_run).then(State::lock).transpose()?;
 
     let repository = settings.open()?;
     let _lock = settings.lock_to_read(&repository)?;
     let backups = catalog::list(&repository)?;
-    let id = catalog::named_id(flags.operands.first().map(String::as_str));
     let engine = Engine::connect(&settings)?;
-    if let Some(Err(error)) = state.as_ref().map(|it| trials::remove_abandoned(&engine, it)) {
+    if let Some(state) = &state
+        && let Err(error) = trials::remove_abandoned(&engine, state)
+    {
         warn(format!("{error:#}"));
     }
 
-    let site = Site::of(&engine)?;
-    let choice = match (&selection.projects[..], id, flags.get("from-host")) {
-        ([project], None, None) => {
-            site.choose_for(&backups, &Identity::of(&settings, &engine, project)?)?
-        }
-        (_, id, from_host) => site.choose(&backups, id, from_host)?,
-    };
-    let backup = choice.backup;
-    let is_new_machine = is_unused(&settings, &engine)?;
-    if !is_new_machine {
-        series::refuse_guess(&backups, &choice)?;
-    }
-    if id.is_none() && !flags.given("from-host") && selection.is_everything() {
-        series::refuse_own_if_reinstalled(&backups, backup, &site)?;
-    }
+    let Source { backup, is_new_machine } =
+        choose_source(flags, &settings, &engine, &backups, &selection)?;
     if selection.is_everything() {
         selection.projects.extend(backup.project.clone());
     }
@@ -190,7 +195,7 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
         engine: &engine,
         manifest: &Manifest::read(&reader)?,
         engine_root: engine.data_root()?,
-        options: Options::from_flags(flags),
+        options,
     };
     let request = application::Request {
         session: &whole,
@@ -202,23 +207,63 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
     if request.run(&selection)? {
         return Ok(());
     }
+    restore_selection(&request, &selection, flags, is_new_machine)
+}
 
-    let manifest = settings::split_shared_directories(&reader, Manifest::read(&reader)?)?;
-    let manifest = rename(selection.apply(manifest)?, &selection, flags)?;
+/// Chooses the backup, and refuses one that the user has not named and may not mean.
+fn choose_source<'a>(
+    flags: &Parsed,
+    settings: &Settings,
+    engine: &Engine,
+    backups: &'a [Backup],
+    selection: &Selection,
+) -> Result<Source<'a>> {
+    let id = catalog::named_id(flags.operands.first().map(String::as_str));
+    let site = Site::of(engine)?;
+    let choice = match (&selection.projects[..], id, flags.get("from-host")) {
+        ([project], None, None) => {
+            site.choose_for(backups, &Identity::of(settings, engine, project)?)?
+        }
+        (_, id, from_host) => site.choose(backups, id, from_host)?,
+    };
+
+    let is_new_machine = is_unused(settings, engine)?;
+    if !is_new_machine {
+        series::refuse_guess(backups, &choice)?;
+    }
+    if id.is_none() && !flags.given("from-host") && selection.is_everything() {
+        series::refuse_own_if_reinstalled(backups, choice.backup, &site)?;
+    }
+    Ok(Source { backup: choice.backup, is_new_machine })
+}
+
+/// Plans and restores a selection that is no application of a cluster.
+fn restore_selection(
+    request: &application::Request<'_>,
+    selection: &Selection,
+    flags: &Parsed,
+    is_new_machine: bool,
+) -> Result<()> {
+    let application::Request { session: whole, backup, state, is_confirmed, .. } = *request;
+    let manifest = settings::split_shared_directories(whole.reader, Manifest::read(whole.reader)?)?;
+    let manifest = rename(selection.apply(manifest)?, selection, flags)?;
     manifest.gaps.iter().for_each(|gap| warn(format!("the backup is incomplete: {gap}")));
 
-    let lock = |state: &State| state.yield_to_releases(|| lock_applications(&engine, &manifest))?;
-    let release_locks = state.as_ref().map(lock).transpose()?;
-    let session = Session { manifest: &manifest, engine_root: whole.engine_root.clone(), ..whole };
+    let lock =
+        |state: &State| state.yield_to_releases(|| lock_applications(whole.engine, &manifest))?;
+    let release_locks = state.map(lock).transpose()?;
+    let session = whole.with_manifest(&manifest);
 
-    let plan = Plan::new(&session, &selection, flags.get("kubeconfig"))?;
-    plan.outline.agree(is_dry_run || flags.on("yes"))?;
+    let plan = Plan::new(&session, selection, flags.get("kubeconfig"))?;
+    plan.outline.agree(session.options.is_dry_run || is_confirmed)?;
     let Some(state) = state else { return Ok(()) };
 
     // A copy must not clear the mark of the original's unfinished restore.
     let parts =
         flags.get("as").map_or_else(|| selection.parts(), |it| [format!("copy/{it}")].into());
     state.begin_restore(&parts);
+    // This goes first: after a failure the machine is in use, and a second attempt would refuse
+    // another machine's backup.
     if is_new_machine {
         state.record_predecessor(&backup.machine.engine_id);
     }
@@ -231,7 +276,7 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
 
     drop(release_locks);
     if !session.options.is_copy
-        && let Err(error) = passwords::follow_data(&whole, &selection, !failures.is_empty())
+        && let Err(error) = passwords::follow_data(whole, selection, !failures.is_empty())
     {
         failures.push(format!("{error:#}"));
     }

@@ -6,7 +6,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_base::times::Timestamp;
 use isopod_base::units::go_duration;
 
@@ -62,42 +62,53 @@ fn restore(
     let backup = find(&backups, project, id)?;
 
     let reader = repository.reader(&backup.snapshot)?;
-    let selection = Selection::of_project(project);
-    let read_manifest = || anyhow::Ok(data_only(selection.apply(Manifest::read(&reader)?)?));
     let engine_root = engine.data_root()?;
-    let session_for = |manifest| Session {
-        settings,
-        repository: &repository,
-        reader: &reader,
-        engine,
-        manifest,
-        engine_root: engine_root.clone(),
-        options: Options { is_dry_run: state.is_none(), is_rollback: true, ..Options::default() },
-    };
-
-    let whole = Manifest::read(&reader)?;
+    let manifest = Manifest::read(&reader)?;
     ensure!(
-        whole.only_namespace() == scope.namespace.as_deref(),
+        manifest.only_namespace() == scope.namespace.as_deref(),
         "{project} has moved since that backup; `isopod restore {}` on the server returns to it",
         backup.short_id()
     );
     if state.is_none() {
         print_heading(backup);
     }
-    if let Some(namespace) = &scope.namespace {
-        let request = application::Request {
-            session: &session_for(&whole),
-            backup,
-            backups: &backups,
-            state,
-            is_confirmed: true,
-        };
-        return request.roll_back(project, namespace, has_begun);
-    }
+
+    let whole = Session {
+        settings,
+        repository: &repository,
+        reader: &reader,
+        engine,
+        manifest: &manifest,
+        engine_root,
+        options: Options { is_dry_run: state.is_none(), is_rollback: true, ..Options::default() },
+    };
+    let Some(namespace) = &scope.namespace else {
+        return restore_on_engine(&whole, backup, project, state, has_begun);
+    };
+    let request = application::Request {
+        session: &whole,
+        backup,
+        backups: &backups,
+        state,
+        is_confirmed: true,
+    };
+    request.roll_back(project, namespace, has_begun)
+}
+
+/// Restores the data that differs from the backup, and then the data that has changed meanwhile.
+fn restore_on_engine(
+    whole: &Session<'_>,
+    backup: &Backup,
+    project: &str,
+    state: Option<&State>,
+    has_begun: &mut bool,
+) -> Result<()> {
+    let selection = Selection::of_project(project);
+    let read_manifest = || anyhow::Ok(data_only(selection.apply(Manifest::read(whole.reader)?)?));
 
     let compared_at = Timestamp::now();
     let manifest = read_manifest()?;
-    let session = session_for(&manifest);
+    let session = whole.with_manifest(&manifest);
     let plan = Plan::new(&session, &selection, None)?;
     plan.refuse_obstacles()?;
     let Some(state) = state else {
@@ -118,7 +129,7 @@ fn restore(
     late.data.retain(|data| kept.contains_key(&data.name()));
     late.dumps.clear();
     if !late.data.is_empty() {
-        let session = session_for(&late);
+        let session = whole.with_manifest(&late);
         let plan = Plan::new(&session, &selection, None)?;
         plan.refuse_obstacles()?;
         let staged = stage_whole(&plan, &session, backup)?;
@@ -171,10 +182,12 @@ fn find<'a>(backups: &'a [Backup], project: &str, id: &str) -> Result<&'a Backup
         format!("the repository has no backup {id:.8} of {project}; retention may have deleted it")
     })?;
 
-    let short_id = backup.short_id();
-    let lacks =
-        || anyhow!("the backup has lost files; `isopod restore {short_id}` brings back the rest");
-    backup.is_complete.then_some(backup).ok_or_else(lacks)
+    ensure!(
+        backup.is_complete,
+        "the backup has lost files; `isopod restore {}` brings back the rest",
+        backup.short_id()
+    );
+    Ok(backup)
 }
 
 /// Keeps only those of the host's files to which the project can write. The others were already the

@@ -304,7 +304,7 @@ pub(super) fn note_dumps(
     is_left: impl Fn(&str) -> bool,
     outline: &mut Outline,
 ) {
-    let services = saved.own_objects().filter(|it| workloads::is_controller(it)).map(Object::name);
+    let services = saved.controllers().map(Object::name);
     for dump in services.filter(|name| is_left(name)).filter_map(|name| saved.dump_of(name)) {
         note_dump(&dump.item, &dump.backup, outline);
     }

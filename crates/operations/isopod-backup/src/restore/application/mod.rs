@@ -53,7 +53,7 @@ enum Route {
 }
 
 impl Request<'_> {
-    /// Returns `false`, and does nothing, if the selection is the engine's business.
+    /// Returns `false`, and does nothing, unless a selected project was saved on a cluster or runs on one.
     pub(super) fn run(&self, selection: &Selection) -> Result<bool> {
         for project in &selection.projects {
             let route = if selection.is_for_cluster {
@@ -210,7 +210,7 @@ impl Request<'_> {
             whole.manifest.is_push_history(it) || whole.manifest.is_in_pushed_tree(it)
         });
         let manifest = &Manifest { data, projects, parents, ..Manifest::default() };
-        let session = &Session { manifest, engine_root: whole.engine_root.clone(), ..*whole };
+        let session = &whole.with_manifest(manifest);
         let mut plan = Plan::new(session, &selection, None)?;
         outline.steps.append(&mut plan.outline.steps);
         outline.obstacles.append(&mut plan.outline.obstacles);

@@ -1,6 +1,7 @@
 //! Returns an application on a cluster to a backup: its data on all nodes, its release and its record.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use isopod_app_cluster::backups::{self, Ownership, SavedRecord};
@@ -14,7 +15,7 @@ use super::saved::{InBackup, SavedApplication};
 use super::stopped::Stopped;
 use super::transfers::{self, Nodes, Transfers};
 use super::workloads::{self, Deployed, Storage, is_same_object};
-use crate::cluster::REPLICAS_DIRECTORY;
+use crate::cluster::{Cluster, Node, REPLICAS_DIRECTORY};
 use crate::manifest::{Data, Dump, Owner};
 use crate::output::{note, warn};
 use crate::restore::namespaces::{NamespacePlan, label};
@@ -29,16 +30,20 @@ struct Changes {
     variables: Option<Variables>,
 }
 
+/// The directory that gets some saved data.
+struct Destination<'a> {
+    node: &'a Node,
+    path: PathBuf,
+    /// Whether it may hold data now, which the restore then replaces.
+    exists: bool,
+}
+
 pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result<()> {
     let session = request.session;
     let project = &saved.name;
     let cluster = &super::server(session, project)?;
     let nodes = Nodes::list(session, cluster)?;
-    let deployed = Deployed {
-        cluster: cluster.clone(),
-        project: project.clone(),
-        namespace: saved.namespace.clone(),
-    };
+    let deployed = place_of(saved, cluster);
     let lease = request.lock(&deployed)?;
 
     let mut outline = Outline::default();
@@ -48,24 +53,23 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
 
     let stopped = Stopped::of(&deployed)?;
     let present = &stopped.controllers;
-    let mut controllers = present.clone();
     let record = saved.record().unwrap_or_else(|error| {
         warn(format!("the stored variables stay as they are: {error:#}"));
         SavedRecord::default()
     });
-    if session.options.keeps_containers {
+    let controllers = if session.options.keeps_containers {
         refuse_moved_binds(saved, &deployed, &mut outline)?;
         if present.is_empty() {
             outline.obstacles.push(format!("{project} is down; leave out --keep-containers"));
         }
+        present.clone()
     } else {
-        controllers =
-            saved.own_objects().filter(|it| workloads::is_controller(it)).cloned().collect();
         changes.add_settings(saved, deployed.settings()?, &mut outline);
         let has_record = !record.application.name.is_empty();
         changes.variables = has_record.then(|| record.variables.clone());
         plan_release(saved, &record, &nodes, &mut transfers, &mut outline)?;
-    }
+        Vec::from_iter(saved.controllers().cloned())
+    };
     describe_controllers(present, &controllers, &mut outline);
 
     let loads = plan_loads(saved, &mut outline)?;
@@ -86,13 +90,8 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
     stopped.remove()?;
     drop(lease);
     if session.options.keeps_containers {
-        passwords::restore_on_cluster(
-            cluster,
-            project,
-            &saved.namespace,
-            &record,
-            saved.has_all_data()?,
-        )?;
+        let has_all_data = saved.has_all_data()?;
+        passwords::restore_on_cluster(cluster, project, &saved.namespace, &record, has_all_data)?;
     }
 
     let mut services = saved.running_services()?;
@@ -106,11 +105,7 @@ pub(super) fn roll_back(request: &Request<'_>, saved: &SavedApplication) -> Resu
     let project = &saved.name;
     let cluster = &super::server(session, project)?;
     let nodes = Nodes::list(session, cluster)?;
-    let deployed = Deployed {
-        cluster: cluster.clone(),
-        project: project.clone(),
-        namespace: saved.namespace.clone(),
-    };
+    let deployed = place_of(saved, cluster);
 
     let mut outline = Outline::default();
     let mut volumes = NamespacePlan::empty(cluster.clone());
@@ -118,8 +113,7 @@ pub(super) fn roll_back(request: &Request<'_>, saved: &SavedApplication) -> Resu
     transfers.images = saved.images();
     let claims = Changes::of_claims(saved, &deployed, &mut outline)?;
     let stopped = Stopped::of(&deployed)?;
-    let controllers =
-        Vec::from_iter(saved.own_objects().filter(|it| workloads::is_controller(it)).cloned());
+    let controllers = Vec::from_iter(saved.controllers().cloned());
     describe_controllers(&stopped.controllers, &controllers, &mut outline);
     let loads = plan_loads(saved, &mut outline)?;
     let Some(state) = request.agree(&outline)? else { return Ok(()) };
@@ -137,6 +131,14 @@ pub(super) fn roll_back(request: &Request<'_>, saved: &SavedApplication) -> Resu
     load_dumps(&deployed, &nodes, &controllers, loads)?;
     state.end_restore(&transfers::parts(project));
     stopped.remove()
+}
+
+fn place_of(saved: &SavedApplication, cluster: &Cluster) -> Deployed {
+    Deployed {
+        cluster: cluster.clone(),
+        project: saved.name.clone(),
+        namespace: saved.namespace.clone(),
+    }
 }
 
 /// Plans what the saved release needs on the nodes: its images, and the paths that it only reads.
@@ -214,37 +216,43 @@ fn plan_data(
     let mut transfers = Transfers::default();
     for data in whole_data(session, saved, outline)?.into_values() {
         let name = data.item.name();
-        let saved_node = nodes.named(data.node.as_deref());
-        let mut locate = || {
-            let Owner::Claim(claim) = &data.item.owner else {
-                let node =
-                    saved_node.context("its node is not in the cluster; restore that first")?;
-                return anyhow::Ok((node, data.item.path.clone(), true));
-            };
-
-            // The data goes where the claim is, or was. That of a lost node comes here.
-            let holder =
-                nodes.holder(&Key::new(&claim.namespace, &claim.name))?.map(|(node, _)| node);
-            let path = objects::text(&claim.volume, "/spec/local/path");
-            ensure!(
-                holder.is_some() || !path.starts_with(REPLICAS_DIRECTORY),
-                "it is replicated, and only `isopod up` can create its copies; run that first"
-            );
-            let node = holder.or(saved_node).or(nodes.own.as_ref());
-            let node = node.context("its node is not in the cluster, and this server has none")?;
-            let old_volume = volumes.has_volume(&claim.volume_name)?;
-            let target = volumes.place(session, &data.item, claim, node, outline)?;
-            Ok((node, target, holder.is_some() || old_volume))
-        };
-
-        match locate() {
-            Ok((node, target, exists)) => {
-                transfers.add(nodes.host(node), Item { data, target }, &name, exists, outline)
+        match locate(session, &data, nodes, volumes, outline) {
+            Ok(Destination { node, path, exists }) => {
+                transfers.add(nodes.host(node), Item { data, target: path }, &name, exists, outline)
             }
             Err(error) => outline.obstacles.push(format!("{name}: {error:#}")),
         }
     }
     Ok(transfers)
+}
+
+/// Finds the destination of a bind mount or a claim, and plans the volume that a claim needs.
+fn locate<'a>(
+    session: &Session<'_>,
+    data: &InBackup<Data>,
+    nodes: &'a Nodes<'_>,
+    volumes: &mut NamespacePlan<'_>,
+    outline: &mut Outline,
+) -> Result<Destination<'a>> {
+    let saved_node = nodes.named(data.node.as_deref());
+    let Owner::Claim(claim) = &data.item.owner else {
+        let node = saved_node.context("its node is not in the cluster; restore that first")?;
+        return Ok(Destination { node, path: data.item.path.clone(), exists: true });
+    };
+
+    let holder = nodes.holder(&Key::new(&claim.namespace, &claim.name))?.map(|(node, _)| node);
+    let saved_path = objects::text(&claim.volume, "/spec/local/path");
+    ensure!(
+        holder.is_some() || !saved_path.starts_with(REPLICAS_DIRECTORY),
+        "it is replicated, and only `isopod up` can create its copies; run that first"
+    );
+
+    // The data goes where the claim is, or was. That of a lost node comes here.
+    let node = holder.or(saved_node).or(nodes.own.as_ref());
+    let node = node.context("its node is not in the cluster, and this server has none")?;
+    let has_old_volume = volumes.has_volume(&claim.volume_name)?;
+    let path = volumes.place(session, &data.item, claim, node, outline)?;
+    Ok(Destination { node, path, exists: holder.is_some() || has_old_volume })
 }
 
 /// Returns an application's data. A part that is missing would stay at another instant than the rest.

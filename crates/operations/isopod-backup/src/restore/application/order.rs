@@ -133,16 +133,17 @@ impl<'a> Worker<'a> {
         party: Option<&Party>,
         on_exchange: impl FnOnce(),
     ) -> Result<()> {
-        let meet = || party.map_or(Ok(()), meet);
+        let meet_others = || party.map_or(Ok(()), meet);
         let mut staged = Staged::default();
         let mut prepare = || {
             self.stage(share, &mut staged)?;
-            // The server stops the application between these two.
-            meet().and_then(|()| meet())?;
+            meet_others()?;
+            // The server stops the application between these two meetings.
+            meet_others()?;
 
             let hold = Hold::take(&self.engine.data_root()?, &staged.transfers())?;
             staged.check_unused()?;
-            meet().map(|()| hold)
+            meet_others().map(|()| hold)
         };
 
         let prepared = prepare();
@@ -168,9 +169,8 @@ impl<'a> Worker<'a> {
     }
 
     fn stage<'s>(&self, share: &'s Share, staged: &mut Staged<'s>) -> Result<()> {
-        if let Some(path) =
-            share.required.iter().find(|path| !path.exists() && !share.options.accepts_damage)
-        {
+        let accepts_damage = share.options.accepts_damage;
+        if !accepts_damage && let Some(path) = share.required.iter().find(|path| !path.exists()) {
             anyhow::bail!(
                 "{} is mounted, and this machine lacks it; put it there, with `isopod backup extract` if \
                  it is saved, or pass --accept-damage",
@@ -186,7 +186,7 @@ impl<'a> Worker<'a> {
                 stage_item(session, item, staged)
             })?;
         }
-        if let Some(flawed) = staged.flawed.first().filter(|_| !share.options.accepts_damage) {
+        if !accepts_damage && let Some(flawed) = staged.flawed.first() {
             anyhow::bail!(
                 "{} lacks files; `restore --accept-damage` takes the rest",
                 flawed.data.name()

@@ -103,10 +103,9 @@ pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<(
     let session = request.session;
     let Deployed { cluster, project, namespace } = deployed;
     let nodes = Nodes::list(session, cluster)?;
-    let own_node = nodes
-        .own
-        .as_ref()
-        .context("this server has no node for the saved images; use one that has")?;
+    let own_node = nodes.own.as_ref();
+    let own_node =
+        own_node.context("this server has no node for the saved images; use one that has")?;
     let lease = request.lock(deployed)?;
 
     let mut outline = Outline::default();
@@ -117,11 +116,8 @@ pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<(
     let Some(state) = request.agree_with_pushes(project, outline)? else { return Ok(()) };
 
     let stage = Stage::create()?;
-    release
-        .record
-        .mounted_files()?
-        .iter()
-        .try_for_each(|file| stage.extract(session, project, file))?;
+    let files = release.record.mounted_files()?;
+    files.iter().try_for_each(|file| stage.extract(session, project, file))?;
     release.load_images(session)?;
     let crossing = release.crossing(&stage);
     let draft = ClusterDraft::prepare(
@@ -134,27 +130,14 @@ pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<(
     let draft = cluster.run(draft).context("no data was replaced")?;
 
     let mounts = workloads::mounts(draft.controllers.iter())?;
-    await_volumes(&nodes, namespace, &mounts)?;
-    let pods = deployed.pods()?;
-    let mut transfers =
-        place(sources, |slot| Target::on_cluster(&nodes, namespace, &mounts, &pods, slot))?;
-    require_read_paths(&nodes, &mounts, &mut transfers);
+    let transfers = place_on_cluster(sources, deployed, &nodes, &mounts)?;
     let stopped = Stopped::of(deployed)?;
-    transfers.run(
-        session,
-        state,
-        project,
-        || stopped.stop(deployed, lease.as_ref()),
-        || stopped.resume(deployed),
-    )?;
+    let stop = || stopped.stop(deployed, lease.as_ref());
+    transfers.run(session, state, project, stop, || stopped.resume(deployed))?;
 
     let finish = || {
-        cluster.run(backups::restore_variables(
-            &cluster.client,
-            project,
-            namespace,
-            &release.record.variables,
-        ))?;
+        let variables = &release.record.variables;
+        cluster.run(backups::restore_variables(&cluster.client, project, namespace, variables))?;
         let place = Place::Cluster { namespace: namespace.clone() };
         session.engine.run(session.engine.client.apps().set_place(project, place))?;
         for (service, dump) in loads {
@@ -199,6 +182,23 @@ fn place(
     let mut outline = Outline::default();
     let transfers = pair(sources, target_of, &mut outline);
     outline.refuse_obstacles().map(|()| transfers)
+}
+
+/// Like [`place`], for the mounts of a release on a cluster, once its claims have volumes.
+fn place_on_cluster(
+    sources: Vec<(Slot, InBackup<Data>)>,
+    deployed: &Deployed,
+    nodes: &Nodes<'_>,
+    mounts: &[Mount],
+) -> Result<Transfers> {
+    let namespace = &deployed.namespace;
+    await_volumes(nodes, namespace, mounts)?;
+    let pods = deployed.pods()?;
+
+    let mut transfers =
+        place(sources, |slot| Target::on_cluster(nodes, namespace, mounts, &pods, slot))?;
+    require_read_paths(nodes, mounts, &mut transfers);
+    Ok(transfers)
 }
 
 /// Waits for the volumes of new claims. One that gets none is named when the data is placed.
@@ -324,7 +324,7 @@ impl SavedRelease {
                 outline,
             )?;
 
-            let mut controllers = saved.own_objects().filter(|it| workloads::is_controller(it));
+            let mut controllers = saved.controllers();
             let Some(controller) = controllers.find(|it| it.name() == object_name(&name)) else {
                 continue;
             };

@@ -139,7 +139,7 @@ impl SavedApplication {
             manifests.push(InBackup { backup: backup.id.clone(), node, item });
         }
 
-        // A server that another has backed up does not know the backups of the nodes.
+        // A server whose backup another server has started does not know the nodes' backups.
         is_whole &= session.manifest.distant.iter().all(|claim| claim.backup.is_some());
 
         let objects = objects::saved(session.reader, namespace)?;
@@ -229,6 +229,10 @@ impl SavedApplication {
 
     pub(super) fn own_objects(&self) -> impl Iterator<Item = &Value> {
         self.objects.iter().filter(|object| workloads::belongs_to(object, &self.name))
+    }
+
+    pub(super) fn controllers(&self) -> impl Iterator<Item = &Value> {
+        self.own_objects().filter(|object| workloads::is_controller(object))
     }
 
     pub(super) fn mounts(&self) -> Result<Vec<Mount>> {
@@ -339,8 +343,7 @@ impl SavedApplication {
     /// Returns the saved images that its workloads name.
     pub(super) fn images(&self) -> Vec<InBackup<Image>> {
         let mut names = BTreeSet::new();
-        let controllers = self.own_objects().filter(|it| workloads::is_controller(it));
-        controllers.for_each(|object| objects::collect_images(object, &mut names));
+        self.controllers().for_each(|object| objects::collect_images(object, &mut names));
 
         let image =
             |name| self.find(|all| all.images.iter().find(|it| it.is_called(name)).cloned());
@@ -369,13 +372,9 @@ impl SavedApplication {
     /// Returns the images that no saved one stands for.
     pub(super) fn missing_images(&self) -> Result<BTreeSet<String>> {
         let mut images = BTreeSet::new();
-        for template in self
-            .own_objects()
-            .filter(|it| workloads::is_controller(it))
-            .filter_map(workloads::template)
-        {
-            images
-                .extend(Pod::deserialize(template)?.spec.containers.into_iter().map(|it| it.image));
+        for template in self.controllers().filter_map(workloads::template) {
+            let containers = Pod::deserialize(template)?.spec.containers;
+            images.extend(containers.into_iter().map(|container| container.image));
         }
         images.retain(|image| self.image(image).is_none());
         Ok(images)

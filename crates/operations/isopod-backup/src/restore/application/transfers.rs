@@ -14,7 +14,7 @@ use crate::hooks::{LOAD_KEY, parse_command};
 use crate::manifest::{Dump, Image, Outcome};
 use crate::remote::{self, Invocation};
 use crate::rendezvous::{Barrier, Party};
-use crate::restore::{Outline, Session};
+use crate::restore::{Options, Outline, Session};
 use crate::state::State;
 
 /// The machine on which a task runs.
@@ -123,7 +123,7 @@ impl<'a> Nodes<'a> {
 pub(super) fn loads(saved: &SavedApplication) -> Result<BTreeMap<String, InBackup<Dump>>> {
     let (data, _) = saved.data()?;
     let mut loads = BTreeMap::new();
-    for controller in saved.own_objects().filter(|it| workloads::is_controller(it)) {
+    for controller in saved.controllers() {
         let mut mounts = workloads::mounts([controller].into_iter())?;
         mounts.retain(|mount| mount.is_writable && mount.holds_data());
         let is_saved =
@@ -132,7 +132,10 @@ pub(super) fn loads(saved: &SavedApplication) -> Result<BTreeMap<String, InBacku
 
         let can_load =
             workloads::template(controller).is_some_and(|it| it.annotation(LOAD_KEY).is_some());
-        if let Some(dump) = saved.dump_of(controller.name()).filter(|_| can_load && !has_all_data) {
+        if can_load
+            && !has_all_data
+            && let Some(dump) = saved.dump_of(controller.name())
+        {
             loads.insert(controller.name().to_owned(), dump);
         }
     }
@@ -194,35 +197,25 @@ impl Transfers {
     /// Replaces the data on all machines, or on none. `stop` stops the application, and `resume`
     /// undoes that if nothing is replaced after all.
     pub(super) fn run(
-        mut self,
+        self,
         session: &Session<'_>,
         state: &State,
         project: &str,
         stop: impl FnOnce() -> Result<()>,
         resume: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
-        self.items.entry(Host::Local).or_default();
+        let shares = self.into_shares(session.options);
         let worker = Worker::of(session);
         // After an earlier attempt the data may be mixed, so nothing may start on it.
         let was_whole = state.unfinished_parts().is_disjoint(&parts(project));
         let mut phase = Phase::Staging;
 
         let results = std::thread::scope(|scope| {
-            let (party, others) = Barrier::parties(self.items.len());
+            let (party, others) = Barrier::parties(shares.len());
             let mut threads = Vec::new();
-            for ((host, items), other) in self.items.into_iter().zip(others) {
-                let required = self.required.remove(&host).unwrap_or_default();
-                let share = Share {
-                    items,
-                    required,
-                    images: self.images.clone(),
-                    options: session.options,
-                };
-                threads.push(
-                    scope.spawn(move || {
-                        host.run(worker, project, Task::Restore(share), Some(&other))
-                    }),
-                );
+            for ((host, share), other) in shares.into_iter().zip(others) {
+                let run = move || host.run(worker, project, Task::Restore(share), Some(&other));
+                threads.push(scope.spawn(run));
             }
 
             // These are the meetings of `Worker::restore`: staged, stopped, and unused.
@@ -255,5 +248,16 @@ impl Transfers {
             })?;
         }
         Err(anyhow!("no data was replaced:\n  {causes}"))
+    }
+
+    /// Returns each machine's share. This machine always has one, if only for the images.
+    fn into_shares(mut self, options: Options) -> Vec<(Host, Share)> {
+        self.items.entry(Host::Local).or_default();
+        let mut shares = Vec::new();
+        for (host, items) in self.items {
+            let required = self.required.remove(&host).unwrap_or_default();
+            shares.push((host, Share { items, required, images: self.images.clone(), options }));
+        }
+        shares
     }
 }

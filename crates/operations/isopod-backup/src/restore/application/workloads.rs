@@ -127,6 +127,7 @@ pub(crate) fn mounts<'a>(objects: impl Iterator<Item = &'a Value>) -> Result<Vec
 impl Deployed {
     /// Looks for a project's workloads in all namespaces.
     pub(super) fn find(cluster: Cluster, project: &str) -> Result<Option<Self>> {
+        // An empty namespace lists the objects of all.
         let anywhere = Self { cluster, project: project.to_owned(), namespace: String::new() };
         let objects = Stopped::of(&anywhere)?.controllers;
         let namespaces = BTreeSet::from_iter(objects.iter().map(Object::namespace));
