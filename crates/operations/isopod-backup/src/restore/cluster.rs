@@ -49,26 +49,14 @@ impl<'a> ClusterPlan<'a> {
                 session, selection, kubeconfig, outline,
             )?));
         }
-        let saved = session.manifest.cluster.as_ref().filter(|_| selection.is_everything());
-        ensure!(
-            selection.server_mode != Some(ServerMode::Reset)
-                || saved.is_some_and(|it| it.has_snapshot),
-            "--cluster-reset needs a server's backup, and this one has no snapshot"
-        );
-        ensure!(
-            selection.server_mode != Some(ServerMode::Rejoin)
-                || saved.is_some_and(|it| it.servers.len() > 1),
-            "--rejoin needs the backup of one of several servers"
-        );
+        let saved =
+            if selection.is_everything() { session.manifest.cluster.as_ref() } else { None };
+        check_server_mode(selection.server_mode, saved)?;
         let Some(cluster) = saved else { return Ok(Self::Nothing) };
 
         let data_dir = &cluster.data_dir;
-        if session
-            .settings
-            .data_dir
-            .as_ref()
-            .is_some_and(|given| resolved(given) != resolved(data_dir))
-        {
+        let given_dir = session.settings.data_dir.as_ref();
+        if given_dir.is_some_and(|given| resolved(given) != resolved(data_dir)) {
             outline.obstacles.push(format!(
                 "cluster: its volumes name {}, so it cannot move to another --data-dir; make that \
                  path a symbolic link",
@@ -86,27 +74,8 @@ impl<'a> ClusterPlan<'a> {
             claims.extend(ClaimStep::plan(session, data, claim, &data.path, outline)?);
         }
 
+        plan_snapshot(session, cluster, selection.server_mode, outline);
         let rejoins = selection.server_mode == Some(ServerMode::Rejoin);
-        if rejoins {
-            outline.step("skip", "cluster: its objects and keys come from the other servers");
-        } else if cluster.has_snapshot
-            && cluster.servers.len() > 1
-            && selection.server_mode.is_none()
-        {
-            // Each restored server would be a cluster of its own, and the nodes would trust them all.
-            outline.obstacles.push(format!(
-                "cluster: it had the servers {}. If any of them is left, pass --rejoin; without a \
-                 majority, run `isopod cluster recover` on it first. To begin again from this \
-                 backup, stop them all and pass --cluster-reset",
-                cluster.servers.join(", ")
-            ));
-        } else if cluster.has_snapshot && data_dir.join("server/store").exists() {
-            outline.replace("cluster: its objects and keys");
-            let rehearsal = restore_snapshot(session, data_dir, "--dry-run");
-            outline.obstacles.extend(rehearsal.err().map(|error| format!("cluster: {error:#}")));
-        } else if cluster.has_snapshot {
-            outline.step("restore", "cluster: its objects and keys");
-        }
         Ok(Self::Whole { cluster, claims, rejoins })
     }
 
@@ -146,6 +115,55 @@ impl<'a> ClusterPlan<'a> {
     }
 }
 
+/// Refuses `--cluster-reset` or `--rejoin` for a backup that it does not apply to.
+fn check_server_mode(mode: Option<ServerMode>, saved: Option<&manifest::Cluster>) -> Result<()> {
+    match mode {
+        Some(ServerMode::Reset) => ensure!(
+            saved.is_some_and(|it| it.has_snapshot),
+            "--cluster-reset needs a server's backup, and this one has no snapshot"
+        ),
+        Some(ServerMode::Rejoin) => ensure!(
+            saved.is_some_and(|it| it.servers.len() > 1),
+            "--rejoin needs the backup of one of several servers"
+        ),
+        None => {}
+    }
+    Ok(())
+}
+
+/// Describes what becomes of the cluster's objects and keys.
+fn plan_snapshot(
+    session: &Session<'_>,
+    cluster: &manifest::Cluster,
+    mode: Option<ServerMode>,
+    outline: &mut Outline,
+) {
+    if mode == Some(ServerMode::Rejoin) {
+        outline.step("skip", "cluster: its objects and keys come from the other servers");
+        return;
+    }
+    if !cluster.has_snapshot {
+        return;
+    }
+
+    if cluster.servers.len() > 1 && mode.is_none() {
+        // Each restored server would be a cluster of its own, and the nodes would trust them all.
+        outline.obstacles.push(format!(
+            "cluster: it had the servers {}. If any of them is left, pass --rejoin; without a \
+             majority, run `isopod cluster recover` on it first. To begin again from this \
+             backup, stop them all and pass --cluster-reset",
+            cluster.servers.join(", ")
+        ));
+    } else if cluster.data_dir.join("server/store").exists() {
+        outline.replace("cluster: its objects and keys");
+        if let Err(error) = restore_snapshot(session, &cluster.data_dir, "--dry-run") {
+            outline.obstacles.push(format!("cluster: {error:#}"));
+        }
+    } else {
+        outline.step("restore", "cluster: its objects and keys");
+    }
+}
+
 /// The first server's settings name no other, so it would begin a cluster around the restored claims.
 fn require_joining(data_dir: &Path) -> Result<()> {
     let directory = data_dir.join("server");
@@ -172,11 +190,9 @@ fn next_steps(cluster: &manifest::Cluster, rejoins: bool) -> Vec<String> {
         "If `isopod cluster status` still lists this server, run `isopod cluster remove {}` on another.",
         cluster.node.as_deref().unwrap_or("NAME")
     )];
-    steps.extend(
-        store.exists().then(|| {
-            format!("Once another server runs, delete the old store, {}.", store.display())
-        }),
-    );
+    if store.exists() {
+        steps.push(format!("Once another server runs, delete the old store, {}.", store.display()));
+    }
     steps.push(format!("Start `isopod server` with --server and --token{name}."));
     steps
 }
@@ -216,6 +232,7 @@ impl<'a> ClaimStep<'a> {
             outline.obstacles.push(format!("{}: {REPLICATED_ADVICE}", data.name()));
             return Ok(None);
         }
+        // While its own file system is not mounted, the data cannot be compared with the backup.
         let is_hidden = step.disk().is_some_and(|mount| !is_mounted(&mount));
 
         let is_needed = if is_hidden && data.outcome == Outcome::Saved {

@@ -117,7 +117,9 @@ impl Renaming<'_> {
         manifest.parents.clear();
         manifest.projects.clear();
         manifest.data_roots.clear();
-        manifest.sockets.retain(|_| !self.is_trial);
+        if self.is_trial {
+            manifest.sockets.clear();
+        }
         Ok(manifest)
     }
 
@@ -256,7 +258,9 @@ impl Renaming<'_> {
                 return true;
             }
             mount.volume_options.iter_mut().for_each(|options| options.driver_config = None);
-            sources.remove(Path::new(&mount.target)).map(|source| mount.source = source).is_some()
+            let Some(source) = sources.remove(Path::new(&mount.target)) else { return false };
+            mount.source = source;
+            true
         });
 
         // These include the mounts of `volumes_from`, which may name a container of the original.
@@ -290,10 +294,12 @@ impl Renaming<'_> {
         let here = crate::engine::resolved(source);
         let is_live = is_system_path(&here) || here.exists() && !here.is_dir() && !here.is_file();
         let reaches_live = is_live || here.parent().is_none();
-        match (reaches_live, is_writable) {
-            (true, _) => Ok((!self.is_trial).then(|| source.to_owned())),
-            (false, true) => places.relocate(&real).map(Some),
-            (false, false) => Ok(Some(source.to_owned())),
+        if reaches_live && self.is_trial {
+            Ok(None)
+        } else if is_writable && !reaches_live {
+            places.relocate(&real).map(Some)
+        } else {
+            Ok(Some(source.to_owned()))
         }
     }
 
@@ -307,7 +313,9 @@ impl Renaming<'_> {
         let labels = &mut container.config.labels;
         self.relabel(labels);
         for key in [WORKING_DIR_LABEL, CONFIG_FILES_LABEL] {
-            if let Some(paths) = labels.get_mut(key).filter(|_| self.directory.is_some()) {
+            if self.directory.is_some()
+                && let Some(paths) = labels.get_mut(key)
+            {
                 let relocate = |path: &str| {
                     let moved = places.relocate(&links::follow(&places.links, Path::new(path)))?;
                     Ok(moved.display().to_string())
@@ -330,19 +338,7 @@ impl Renaming<'_> {
         }
 
         if self.is_trial {
-            for mode in [&mut host.ipc_mode, &mut host.pid_mode, &mut host.uts_mode] {
-                if *mode == "host" {
-                    mode.clear();
-                }
-            }
-            host.privileged = false;
-            host.cap_add.retain(|name| {
-                !HOST_CAPABILITIES.contains(&name.to_ascii_uppercase().trim_start_matches("CAP_"))
-            });
-            host.resources.devices.clear();
-            host.resources.device_requests.clear();
-            host.resources.device_cgroup_rules.clear();
-            host.log_config = Default::default();
+            confine(container);
         }
         Ok(())
     }
@@ -371,6 +367,24 @@ impl Places {
         };
         self.links.iter().filter(is_inner).map(relocate).collect()
     }
+}
+
+/// Takes away a trial container's rights over the machine, its devices and its log driver.
+fn confine(container: &mut ContainerInspect) {
+    let host = &mut container.host_config;
+    for mode in [&mut host.ipc_mode, &mut host.pid_mode, &mut host.uts_mode] {
+        if *mode == "host" {
+            mode.clear();
+        }
+    }
+    host.privileged = false;
+    host.cap_add.retain(|name| {
+        !HOST_CAPABILITIES.contains(&name.to_ascii_uppercase().trim_start_matches("CAP_"))
+    });
+    host.resources.devices.clear();
+    host.resources.device_requests.clear();
+    host.resources.device_cgroup_rules.clear();
+    host.log_config = Default::default();
 }
 
 /// Replaces the IDs by which containers name each other, so that only names need to be rewritten.

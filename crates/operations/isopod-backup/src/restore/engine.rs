@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
+use isopod_client::ClientError;
 use isopod_client::api::{RemoveOptions, optional};
 use isopod_docker_types::{ContainerInspect, Filters, NetworkInspect, Socket, Volume};
 
@@ -330,13 +331,18 @@ fn create_network(session: &Session<'_>, saved: &NetworkInspect) -> Result<()> {
     let Err(error) = engine.run(engine.client.networks().create(&request)) else { return Ok(()) };
 
     // Most subnets were chosen by the engine, and may be taken on this machine.
-    if saved.driver != "bridge" || !error.to_string().contains("overlap") {
+    if saved.driver != "bridge" || !is_subnet_taken(&error) {
         return Err(error.into());
     }
     request.ipam = None;
     engine.run(engine.client.networks().create(&request))?;
     warn(format!("network/{} has another subnet, because its own is taken", saved.name));
     Ok(())
+}
+
+/// Only the message tells: the Engine API has no error codes, and other refusals have the status 403 too.
+fn is_subnet_taken(error: &ClientError) -> bool {
+    error.to_string().contains("overlap")
 }
 
 fn create_container(session: &Session<'_>, saved: &ContainerInspect) -> Result<()> {

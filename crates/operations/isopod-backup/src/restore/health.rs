@@ -100,9 +100,11 @@ impl Watched {
 
     /// Fails for one that has ended for good.
     fn restart_if_due(&mut self, engine: &Engine, container: &ContainerInspect) -> Result<()> {
-        let Some(problem) = self.problem(container).filter(|_| !container.state.running) else {
+        if container.state.running {
             return Ok(());
-        };
+        }
+        let Some(problem) = self.problem(container) else { return Ok(()) };
+
         let is_restartable = self.is_daemon || container.state.exit_code != 0;
         ensure!(is_restartable && self.restart_count < MAX_RESTARTS, "{problem}");
         if Instant::now() < self.next_restart {

@@ -31,7 +31,8 @@ pub(super) fn plan<'a>(
 
         let mut is_missing = session.engine.find_image(&image.id)?.is_none();
         let mut moved = Vec::new();
-        for name in image.names.iter().filter(|_| !session.options.keeps_image_names()) {
+        let names = if session.options.keeps_image_names() { &[][..] } else { &image.names[..] };
+        for name in names {
             match session.engine.find_image(name)? {
                 None => is_missing = true,
                 Some(id) if id != image.id => moved.push(name.as_str()),
@@ -47,6 +48,7 @@ pub(super) fn plan<'a>(
             continue;
         }
         if is_missing {
+            // Damage is reported when the image is loaded.
             let bytes = session.reader.disk_bytes(&image.saved_path()).unwrap_or(0);
             outline.needs.add(&session.engine_root, bytes);
         }
@@ -57,11 +59,13 @@ pub(super) fn plan<'a>(
 
 pub(super) fn load(session: &Session<'_>, image: &Image) -> Result<()> {
     let engine = session.engine;
+
+    // Loading moves the saved tags to the image, so their present images are noted first.
     let mut current = Vec::new();
-    for name in
-        image.names.iter().filter(|name| session.options.keeps_image_names() && !name.contains('@'))
-    {
-        current.extend(engine.find_image(name)?.map(|id| (id, name)));
+    if session.options.keeps_image_names() {
+        for tag in image.names.iter().filter(|name| !name.contains('@')) {
+            current.extend(engine.find_image(tag)?.map(|id| (id, tag)));
+        }
     }
 
     let name = image.name();

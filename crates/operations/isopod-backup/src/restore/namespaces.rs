@@ -88,6 +88,7 @@ impl<'a> NamespacePlan<'a> {
         selection: &Selection,
         outline: &mut Outline,
     ) {
+        // If they cannot be listed, all saved bindings are named, which is the safe side.
         let current = self.cluster.service_account_bindings().unwrap_or_default();
         let saved = session.manifest.cluster.iter().flat_map(|cluster| &cluster.role_bindings);
         for (namespace, names) in saved.filter(|(name, _)| selection.namespaces.contains(name)) {
@@ -125,57 +126,41 @@ impl<'a> NamespacePlan<'a> {
 
         let volume: Option<PersistentVolume> =
             self.cluster.find(&Resource::PERSISTENT_VOLUMES, &key)?;
-        let is_stranded =
-            volume.as_ref().map_or(Ok(false), |it| self.is_stranded(it, data, claim))?;
-        let Some(volume) = volume.filter(|_| !is_stranded) else {
-            ensure!(
-                key.name == claim.volume_name,
-                "its volume {} is gone; delete the claim first",
-                key.name
-            );
-            let path = self.new_path(session, data, claim);
-            if data.outcome != Outcome::Failed {
-                let volume = new_volume(claim, claim_uid, &path, node);
-                self.objects.push((Resource::PERSISTENT_VOLUMES, volume));
-                if is_stranded {
-                    outline.replace(format!(
-                        "pv/{}: it moves to node {}, without the later writes on its old node",
-                        key.name, node.metadata.name
-                    ));
-                    self.to_move.push(key);
-                } else {
-                    outline.step("create", format!("pv/{}", key.name));
-                }
+        let is_stranded = match &volume {
+            Some(volume) => self.is_stranded(volume, data, claim)?,
+            None => false,
+        };
+        if !is_stranded && let Some(volume) = &volume {
+            let path = reusable_path(volume, claim, bound.is_some(), node)?;
+            if volume.status.phase == "Released" {
+                outline.step("rebind", format!("pv/{}", key.name));
+                self.to_rebind.push(key);
             }
             return Ok(path);
-        };
+        }
 
-        let spec = &volume.spec;
-        let is_released = volume.status.phase == "Released";
-        let is_doomed = bound.is_none()
-            && spec.persistent_volume_reclaim_policy == "Delete"
-            && (is_released || volume.status.phase == "Bound");
-        ensure!(!is_doomed, "its old volume is being deleted; wait until that is gone");
-        let owner = (&spec.claim_ref.namespace, &spec.claim_ref.name);
         ensure!(
-            owner == (&claim.namespace, &claim.name),
-            "its volume {} is not reserved for it any more",
+            key.name == claim.volume_name,
+            "its volume {} is gone; delete the claim first",
             key.name
         );
-        let path = spec.path().filter(|_| spec.is_on(node));
-        let path = path.with_context(|| {
-            format!(
-                "its volume {} is not on this node; restore it there, or if that node is lost for \
-                 good, run `kubectl delete node` first",
-                key.name
-            )
-        })?;
-
-        if is_released {
-            outline.step("rebind", format!("pv/{}", key.name));
-            self.to_rebind.push(key);
+        let path = self.new_path(session, data, claim);
+        if data.outcome == Outcome::Failed {
+            return Ok(path);
         }
-        Ok(path.to_owned())
+
+        let replacement = new_volume(claim, claim_uid, &path, node);
+        self.objects.push((Resource::PERSISTENT_VOLUMES, replacement));
+        if is_stranded {
+            outline.replace(format!(
+                "pv/{}: it moves to node {}, without the later writes on its old node",
+                key.name, node.metadata.name
+            ));
+            self.to_move.push(key);
+        } else {
+            outline.step("create", format!("pv/{}", key.name));
+        }
+        Ok(path)
     }
 
     /// Returns whether a volume is the saved one, and lies on a node that the cluster has lost.
@@ -336,6 +321,35 @@ pub(super) fn label(object: &Value) -> String {
     format!("{}/{}", objects::kind(object).to_lowercase(), object.key())
 }
 
+/// Returns the directory of an existing volume, unless the claim cannot get it on this node.
+/// `is_bound` tells whether a claim of that name exists, and is bound to the volume.
+fn reusable_path(
+    volume: &PersistentVolume,
+    claim: &Claim,
+    is_bound: bool,
+    node: &Node,
+) -> Result<PathBuf> {
+    let PersistentVolume { metadata, spec, status } = volume;
+    let name = &metadata.name;
+
+    let is_doomed = !is_bound
+        && spec.persistent_volume_reclaim_policy == "Delete"
+        && ["Released", "Bound"].contains(&status.phase.as_str());
+    ensure!(!is_doomed, "its old volume is being deleted; wait until that is gone");
+
+    let is_reserved =
+        spec.claim_ref.namespace == claim.namespace && spec.claim_ref.name == claim.name;
+    ensure!(is_reserved, "its volume {name} is not reserved for it any more");
+
+    match spec.path() {
+        Some(path) if spec.is_on(node) => Ok(path.to_owned()),
+        _ => bail!(
+            "its volume {name} is not on this node; restore it there, or if that node is lost for \
+             good, run `kubectl delete node` first"
+        ),
+    }
+}
+
 /// Returns the saved PersistentVolume, moved to a path on this node and reserved for its claim.
 fn new_volume(claim: &Claim, claim_uid: Option<&str>, path: &Path, node: &Node) -> Value {
     let mut volume = claim.volume.clone();
@@ -343,7 +357,7 @@ fn new_volume(claim: &Claim, claim_uid: Option<&str>, path: &Path, node: &Node) 
 
     // A claim that has been bound accepts only a volume that names its UID.
     let reference = volume.pointer_mut("/spec/claimRef").and_then(Value::as_object_mut);
-    if let Some((reference, uid)) = reference.zip(claim_uid) {
+    if let (Some(reference), Some(uid)) = (reference, claim_uid) {
         reference.insert("uid".into(), uid.into());
     }
 

@@ -74,15 +74,18 @@ impl<'a> ContainerPlan<'a> {
         let name = name_of(saved);
         let outdated =
             current.filter(|it| !session.options.keeps_containers && !is_same_release(saved, it));
-        let kept = current.filter(|_| outdated.is_none());
+        let kept = if outdated.is_some() { None } else { current };
 
-        if let Some(missing) = missing_data(session, saved, current.is_some())
-            && kept.is_none_or(|it| saved.state.running && !it.state.running)
+        let would_create_or_start = kept.is_none_or(|it| saved.state.running && !it.state.running);
+        if would_create_or_start
+            && let Some(missing) = missing_data(session, saved, current.is_some())
         {
             let verb = if kept.is_some() { "started" } else { "created" };
             let reason = format!("container/{name} is not {verb}: the backup lacks {missing}");
             outline.step("skip", &reason);
-            outline.obstacles.extend(session.options.is_rollback.then(|| reason.clone()));
+            if session.options.is_rollback {
+                outline.obstacles.push(reason.clone());
+            }
             self.withheld.push(reason);
             self.withheld_names.insert(name);
             self.to_leave_stopped.insert(name.to_owned());
@@ -102,11 +105,11 @@ impl<'a> ContainerPlan<'a> {
         if kept.is_none_or(|it| it.state.status == "created") {
             self.to_fill.push(name);
         }
+
+        let is_running = kept.is_some_and(|it| it.state.running || it.state.restarting);
         if session.options.is_rollback {
             self.to_leave_stopped.insert(name.to_owned());
-        } else if saved.state.running
-            && kept.is_none_or(|it| !it.state.running && !it.state.restarting)
-        {
+        } else if saved.state.running && !is_running {
             outline.step("start", format!("container/{name}"));
             self.to_start.push(name);
         }
@@ -123,11 +126,13 @@ impl<'a> ContainerPlan<'a> {
         let name = summary_name(container);
         let project = container.labels.get(PROJECT_LABEL);
         let is_saved = manifest.containers.iter().any(|saved| name_of(saved) == name);
-        let is_free = session.options.keeps_containers || is_one_off(&container.labels);
+        let is_exempt = session.options.keeps_containers || is_one_off(&container.labels);
+        let may_be_of_other_release = !is_saved && !is_exempt;
 
         // A later release may have added or renamed a service, or a replica.
         let mut projects = manifest.containers.iter().map(|it| it.config.labels.get(PROJECT_LABEL));
-        if !is_saved && !is_free && project.is_some() && projects.any(|saved| saved == project) {
+        let is_project_restored = project.is_some() && projects.any(|saved| saved == project);
+        if may_be_of_other_release && is_project_restored {
             outline.replace(format!(
                 "container/{name}: the backup's release has none, so it is removed"
             ));
@@ -138,7 +143,7 @@ impl<'a> ContainerPlan<'a> {
         if used.is_empty() || self.to_remove.contains_key(name) {
             return Ok(());
         }
-        if !is_saved && !is_free {
+        if may_be_of_other_release {
             self.check_release(session, container, &used, transfers, outline);
         }
         if !is_up(container) {
@@ -237,7 +242,7 @@ fn missing_data(
         container.mounts.iter().any(|mount| reaches(mount, &data.path, data.volume_name()))
     };
     // A container that exists has its volumes.
-    if let Some(data) = failed.find(is_used).filter(|_| !exists) {
+    if !exists && let Some(data) = failed.find(is_used) {
         return Some(data.name());
     }
 

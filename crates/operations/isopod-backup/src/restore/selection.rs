@@ -103,20 +103,42 @@ impl Selection {
             return Ok(manifest);
         }
         self.check(&manifest)?;
+
+        self.record_volume_images(&mut manifest);
+        self.narrow_engine_objects(&mut manifest);
+        self.narrow_data(&mut manifest);
+
+        manifest.distant.retain(|distant| {
+            self.namespaces.iter().any(|it| distant.name.starts_with(&format!("claim/{it}/")))
+        });
+        let containers = &manifest.containers;
+        manifest.dumps.retain(|dump| match dump.name.split_once('/') {
+            Some((namespace, _)) => self.namespaces.iter().any(|it| it == namespace),
+            None => containers.iter().any(|container| name_of(container) == dump.name),
+        });
+        Ok(manifest)
+    }
+
+    /// Fills [`Manifest::volume_images`]. Call it while the manifest still has all containers.
+    fn record_volume_images(&self, manifest: &mut Manifest) {
+        for container in &manifest.containers {
+            for mount in container.mounts.iter().filter(|it| self.volumes.contains(&it.name)) {
+                let images = manifest.volume_images.entry(mount.name.clone()).or_default();
+                images.insert(container.image.clone());
+            }
+        }
+    }
+
+    /// Keeps the selected projects and volumes, and all that their containers use.
+    fn narrow_engine_objects(&self, manifest: &mut Manifest) {
         let is_selected = |labels: &BTreeMap<String, String>| {
             let project = labels.get(PROJECT_LABEL).or(labels.get(COPY_LABEL));
             project.is_some_and(|project| self.projects.contains(project))
         };
 
-        for container in &manifest.containers {
-            for mount in container.mounts.iter().filter(|mount| self.volumes.contains(&mount.name))
-            {
-                let images = manifest.volume_images.entry(mount.name.clone()).or_default();
-                images.insert(container.image.clone());
-            }
-        }
         manifest.projects.retain(|name, _| self.projects.contains(name));
         manifest.containers.retain(|container| is_selected(&container.config.labels));
+
         let containers = &manifest.containers;
         let mounts = containers.iter().flat_map(|container| &container.mounts);
         let declared = manifest.projects.values().flat_map(|project| &project.volumes);
@@ -134,7 +156,11 @@ impl Selection {
                     && std::path::Path::new(&socket.path).starts_with(&mount.source)
             })
         });
+    }
 
+    /// Keeps the data of the selected claims and projects, and of the volumes that the manifest
+    /// still has.
+    fn narrow_data(&self, manifest: &mut Manifest) {
         let includes = |data: &Data| match &data.owner {
             Owner::Volume { name } => manifest.volumes.iter().any(|volume| volume.name == *name),
             Owner::Claim(claim) => self.includes_claim(&claim.namespace, &claim.name),
@@ -144,6 +170,8 @@ impl Selection {
         };
         let (mut chosen, others): (Vec<_>, Vec<_>) =
             std::mem::take(&mut manifest.data).into_iter().partition(includes);
+
+        // A selected path inside a directory that is not selected comes back on its own.
         for nested in std::mem::take(&mut manifest.nested).into_iter().filter(includes) {
             let contains = |it: &&Data| {
                 matches!(it.owner, Owner::Host { .. }) && nested.path.starts_with(&it.path)
@@ -164,15 +192,6 @@ impl Selection {
             let mut named = manifest.data.iter().chain(&manifest.unsaved);
             named.any(|data| data.volume_name().is_none() && link.leads_to(&data.path))
         });
-
-        manifest.distant.retain(|distant| {
-            self.namespaces.iter().any(|it| distant.name.starts_with(&format!("claim/{it}/")))
-        });
-        manifest.dumps.retain(|dump| match dump.name.split_once('/') {
-            Some((namespace, _)) => self.namespaces.iter().any(|it| it == namespace),
-            None => containers.iter().any(|container| name_of(container) == dump.name),
-        });
-        Ok(manifest)
     }
 
     /// Fails for a name that the backup does not have, and says which it has.
