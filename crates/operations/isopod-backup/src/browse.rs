@@ -103,8 +103,8 @@ pub(crate) fn extract(flags: &Parsed) -> Result<()> {
             return print(reader, &path);
         }
 
-        // As for `cp`, an existing directory gets the entry inside it. So none is ever replaced by
-        // a slip.
+        // As for `cp`, an existing directory gets the entry inside it, so that no directory is
+        // replaced by mistake.
         let mut target = std::path::absolute(destination)?;
         if target.is_dir() {
             target.push(Path::new(name).file_name().unwrap_or_default());
@@ -115,7 +115,7 @@ pub(crate) fn extract(flags: &Parsed) -> Result<()> {
             say(format!("{shown} equals the backup"));
             return Ok(());
         }
-        // It would go on with the deleted file.
+        // A process that has the target mounted would keep using the deleted file.
         if let Some(user) = target.canonicalize().ok().and_then(|it| mounts::describe_user(&it)) {
             bail!("{user} has {shown} mounted; stop it first");
         }

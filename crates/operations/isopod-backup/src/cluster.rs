@@ -404,5 +404,5 @@ impl ContainerStatus {
 
 /// Returns the directory of a provisioned volume, given the path of its data.
 pub(crate) fn volume_directory(data: &Path) -> Option<&Path> {
-    data.parent()?.parent().filter(|_| data.ends_with(VOLUME_DATA))
+    if data.ends_with(VOLUME_DATA) { data.parent()?.parent() } else { None }
 }

@@ -56,8 +56,9 @@ impl DeployKey {
 
     /// Appends the line, unless the file has the key with any options.
     pub(crate) fn install(&self) -> Result<()> {
-        let limited = LimitedKey::parse(&self.line).filter(|_| !self.line.contains(['\n', '\r']));
-        let key = limited.context("it is no limited key")?.key;
+        // After a line break could come a second key, without the limits.
+        ensure!(!self.line.contains(['\n', '\r']), "it is no limited key");
+        let key = LimitedKey::parse(&self.line).context("it is no limited key")?.key;
 
         let text = read_text(&self.home.join(FILE))?;
         if text.lines().any(|line| key.is_in(line)) {

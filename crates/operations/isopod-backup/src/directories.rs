@@ -1,4 +1,4 @@
-//! Questions about directories, to which an error is not "no".
+//! Lists directories without mistaking an unreadable one for an empty one.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ pub(crate) fn has_entries(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// The same for a guard, which takes what it cannot read for data.
+/// Like [`has_entries`], for checks that protect data: an unreadable directory counts as not empty.
 pub(crate) fn may_have_entries(path: &Path) -> bool {
     has_entries(path).unwrap_or(true)
 }

@@ -53,6 +53,9 @@ pub(crate) const SOCKETS: &str = "/isopod/sockets";
 /// A backup command that prints nothing for this long is taken to hang.
 const SILENCE_LIMIT: Duration = Duration::from_secs(3600);
 const QUOTED_ERROR_BYTES: usize = 1000;
+/// The wait for a command's exit code after its output has ended, a minute in all.
+const EXIT_POLLS: u32 = 600;
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 pub(crate) struct Engine {
@@ -239,15 +242,15 @@ impl Engine {
 
     async fn check_exit(&self, exec: &str, errors: &[u8]) -> Result<()> {
         // The output can end just before the engine has the exit code.
-        for _ in 0..600 {
+        for _ in 0..EXIT_POLLS {
             let state = self.client.execs().inspect(exec).await?;
-            match state.exit_code.filter(|_| !state.running) {
-                Some(0) => return Ok(()),
-                Some(code) => {
+            match state.exit_code {
+                Some(0) if !state.running => return Ok(()),
+                Some(code) if !state.running => {
                     let errors = String::from_utf8_lossy(errors);
                     bail!("the command exited with {code}: {}", errors.trim().replace('\n', " "));
                 }
-                None => tokio::time::sleep(Duration::from_millis(100)).await,
+                _ => tokio::time::sleep(EXIT_POLL_INTERVAL).await,
             }
         }
         bail!("the command's output ended while it was still running")

@@ -84,6 +84,7 @@ fn is_mounted_elsewhere(path: &Path, own: &[Mount], other: &[Mount]) -> bool {
         .any(|it| it.device == holder.device && it.root.starts_with(&inside) && !is_copy(it))
 }
 
+/// Returns the mounts of a process. One that has ended, or that cannot be inspected, has none.
 fn table(process: &Path) -> Vec<Mount> {
     parse(&std::fs::read(process.join("mountinfo")).unwrap_or_default())
 }

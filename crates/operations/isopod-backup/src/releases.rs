@@ -116,8 +116,10 @@ fn adopt_environment(words: &[String]) -> Result<()> {
     let mut variables = variables.with_context(|| format!("cannot read {}", path.display()))?;
 
     // The engine's unit sets no HOME, where the AWS files are.
-    let home = std::env::home_dir().filter(|_| variable("HOME").is_none());
-    if let Some(home) = home.and_then(|home| home.into_os_string().into_string().ok()) {
+    if variable("HOME").is_none()
+        && let Some(home) = std::env::home_dir()
+        && let Ok(home) = home.into_os_string().into_string()
+    {
         variables.entry("HOME".to_owned()).or_insert(home);
     }
     if variables.iter().all(|(name, value)| std::env::var(name).as_ref() == Ok(value)) {

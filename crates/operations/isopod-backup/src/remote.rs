@@ -100,10 +100,14 @@ fn lend(
         Some(party) => repository.lend_and_answer(requests, replies, &|it| party.answer(it)),
         None => repository.lend(requests, replies),
     });
-    party.into_iter().for_each(Party::leave);
+    if let Some(party) = party {
+        party.leave();
+    }
     let status = ssh.wait()?;
     // The master process of a shared connection may keep the stream open for ever.
-    messages.map(|ended| ended.recv_timeout(LAST_MESSAGES_TIME));
+    if let Some(ended) = messages {
+        ended.recv_timeout(LAST_MESSAGES_TIME).ok();
+    }
 
     match lent {
         Ok(ids) => *saved = ids,

@@ -145,7 +145,8 @@ pub(crate) fn variable(name: &str) -> Option<String> {
 
 /// Returns the directory of isopod's configuration files.
 pub(crate) fn config_directory() -> PathBuf {
-    let own = user_places::config_directory().filter(|_| !rustix::process::geteuid().is_root());
+    let is_root = rustix::process::geteuid().is_root();
+    let own = if is_root { None } else { user_places::config_directory() };
     own.unwrap_or_else(|| "/etc".into()).join("isopod")
 }
 
@@ -169,10 +170,6 @@ impl Settings {
             let text = text(name, configured).unwrap_or_else(|| default.to_owned());
             parse_duration(&text).with_context(|| format!("invalid {name}"))
         };
-        let count = |name, configured: Option<u16>| {
-            let given = flags.int(name).and_then(|count| u16::try_from(count).ok());
-            given.or(configured).and_then(NonZeroU16::new)
-        };
         // As for restic, 0 is no limit.
         let rate = |name, configured: Option<u64>| {
             let given = flags.get(name).map(str::parse::<u64>).transpose();
@@ -181,13 +178,7 @@ impl Settings {
             anyhow::Ok(kibibytes.and_then(|it| NonZeroU64::new(it.saturating_mul(1024))))
         };
 
-        let mut retention = Retention::default();
-        retention.last = count("keep-last", file.keep_last);
-        retention.hourly = count("keep-hourly", file.keep_hourly);
-        retention.daily = count("keep-daily", file.keep_daily);
-        retention.weekly = count("keep-weekly", file.keep_weekly);
-        retention.monthly = count("keep-monthly", file.keep_monthly);
-        retention.yearly = count("keep-yearly", file.keep_yearly);
+        let retention = merge_retention(flags, &file);
 
         // One missed run is not late yet.
         let interval = flags.get("every").and_then(|text| parse_duration(text).ok());
@@ -326,6 +317,22 @@ impl Settings {
             lock => Ok(Some(lock?)),
         }
     }
+}
+
+fn merge_retention(flags: &Parsed, file: &File) -> Retention {
+    let count = |name, configured: Option<u16>| {
+        let given = flags.int(name).and_then(|count| u16::try_from(count).ok());
+        given.or(configured).and_then(NonZeroU16::new)
+    };
+
+    let mut retention = Retention::default();
+    retention.last = count("keep-last", file.keep_last);
+    retention.hourly = count("keep-hourly", file.keep_hourly);
+    retention.daily = count("keep-daily", file.keep_daily);
+    retention.weekly = count("keep-weekly", file.keep_weekly);
+    retention.monthly = count("keep-monthly", file.keep_monthly);
+    retention.yearly = count("keep-yearly", file.keep_yearly);
+    retention
 }
 
 fn read_file(path: &Path) -> Result<File> {

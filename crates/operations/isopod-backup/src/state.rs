@@ -81,7 +81,8 @@ struct Running {
 
 /// Returns the engine's default data root, which is known even while the engine fails to start.
 pub(crate) fn data_root() -> PathBuf {
-    let own = user_places::data_directory().filter(|_| !rustix::process::geteuid().is_root());
+    let is_root = rustix::process::geteuid().is_root();
+    let own = if is_root { None } else { user_places::data_directory() };
     let default = || own.unwrap_or_else(|| "/var/lib".into()).join("isopod");
     variable("ISOPOD_DATA_ROOT").map_or_else(default, PathBuf::from)
 }
@@ -113,7 +114,7 @@ impl State {
     }
 
     fn try_lock_file(name: &str) -> Result<Option<File>> {
-        // A data root of her own would turn all of this user's commands to a new, empty engine.
+        // Creating a data root for this user would switch all the user's commands to a new, empty engine.
         let uses_roots_engine = !rustix::process::geteuid().is_root()
             && matches!(Endpoint::default_socket(), Endpoint::Unix(it) if it == Path::new(SYSTEM_SOCKET));
         ensure!(!uses_roots_engine, "this machine's engine belongs to root: use sudo");

@@ -47,8 +47,14 @@ struct History<'a> {
 struct Saved {
     entries: Entries,
     was_up: bool,
-    /// The last copy of the repository that has it, and whether that may be damaged.
-    last_copy: Option<(String, bool)>,
+    /// The last copy of the repository that has it, once retention has deleted it.
+    last_copy: Option<RepositoryCopy>,
+}
+
+#[derive(Clone)]
+struct RepositoryCopy {
+    name: String,
+    may_be_damaged: bool,
 }
 
 /// The restores of a history.
@@ -107,13 +113,13 @@ impl<'a> History<'a> {
         self.note_backups(Some(copy));
     }
 
-    /// Returns the name of the copy, and whether it may be damaged. Files never change in place.
-    fn copy_repository(&self, number: usize) -> (String, bool) {
+    /// Copies the repository with hard links, since its files never change in place.
+    fn copy_repository(&self, number: usize) -> RepositoryCopy {
         let name = format!("{REPOSITORY}-{number}");
         let mut command = Command::new("cp");
         command.args(["-al", REPOSITORY, &name]).current_dir(&self.machine.world.directory);
         assert!(command.status().expect("cp runs").success());
-        (name, self.is_damaged)
+        RepositoryCopy { name, may_be_damaged: self.is_damaged }
     }
 
     fn toggle(&mut self) {
@@ -159,7 +165,7 @@ impl<'a> History<'a> {
     }
 
     /// A killed backup may have been saved too, so the list tells which there are.
-    fn note_backups(&mut self, copy: Option<(String, bool)>) {
+    fn note_backups(&mut self, copy: Option<RepositoryCopy>) {
         let snapshots = self.machine.world.path(REPOSITORY).join("snapshots");
         for (id, saved) in &mut self.saved {
             if saved.last_copy.is_none() && !snapshots.join(id).exists() {
@@ -203,7 +209,7 @@ impl<'a> History<'a> {
     fn judge(mut self) -> Tally {
         self.back_up(&format!("backup{}", self.layout.flags));
         self.note_backups(None);
-        let present = (REPOSITORY.to_owned(), !self.check());
+        let present = RepositoryCopy { name: REPOSITORY.to_owned(), may_be_damaged: !self.check() };
 
         let Self { machine, layout, saved, .. } = self;
         let world = machine.world;
@@ -211,10 +217,11 @@ impl<'a> History<'a> {
 
         let mut tally = Tally::default();
         for (id, Saved { entries, was_up, last_copy }) in saved {
-            let (repository, may_be_damaged) = last_copy.unwrap_or_else(|| present.clone());
+            let RepositoryCopy { name, may_be_damaged } =
+                last_copy.unwrap_or_else(|| present.clone());
             fs::remove_dir_all(world.path("site")).ok();
             let mut new = world.machine(&id[..8]);
-            new.repository = repository;
+            new.repository = name;
 
             let output = new.output("restore", &id);
             if output.status.success() {
