@@ -1,7 +1,8 @@
 //! Authorization: asks the configured authorizers in turn.
 
 use isopod_kube_auth::{Attributes, Decision, NodeAuthorizer, Rbac, User};
-use isopod_yaml::lenient::{items, text};
+use isopod_kube_types::Json;
+use isopod_kube_types::authorization::{ResourceAttributes, SubjectAccessReviewSpec};
 use serde_json::{Value, json};
 
 use super::NodeEpochs;
@@ -58,7 +59,10 @@ impl Authorizer {
     pub(crate) fn decide(&self, user: &User, action: &Attributes<'_>) -> Decision {
         let allowed = user.is_privileged() || self.allows_all;
         let mut decision = Decision { allowed, reason: String::new() };
-        if let Some(node) = user.node().filter(|_| !allowed && self.authorizes_nodes) {
+        if !allowed
+            && self.authorizes_nodes
+            && let Some(node) = user.node()
+        {
             decision = NodeAuthorizer::new(&self.objects, node).authorize(action);
         }
         if let Some(node) = user.addons_node() {
@@ -74,42 +78,43 @@ impl Authorizer {
     }
 
     /// Returns the status of an access review's spec.
-    pub(crate) fn answer_access(&self, user: &User, spec: &Value) -> Value {
-        let url = spec.get("nonResourceAttributes");
-        let resource = &spec["resourceAttributes"];
-        let requirements = items(&resource["fieldSelector"]["requirements"]);
-        let node = requirements.iter().find(|term| {
-            term["key"] == "spec.nodeName"
-                && term["operator"] == "In"
-                && items(&term["values"]).len() == 1
-        });
-        let action = Attributes {
-            selected_node: node.map_or("", |term| text(&term["values"][0])),
-            verb: text(&url.unwrap_or(resource)["verb"]),
-            namespace: text(&resource["namespace"]),
-            group: text(&resource["group"]),
-            resource: text(&resource["resource"]),
-            subresource: text(&resource["subresource"]),
-            name: text(&resource["name"]),
-            path: url.map(|url| text(&url["path"])),
-        };
-
+    pub(crate) fn answer_access(&self, user: &User, spec: &SubjectAccessReviewSpec) -> Value {
         if self.epochs.is_deleted_node(user) {
             return json!({"allowed": false, "reason": "the node was deleted"});
         }
+
+        let no_resource = ResourceAttributes::default();
+        let resource = spec.resource_attributes.as_deref().unwrap_or(&no_resource);
+        let url = spec.non_resource_attributes.as_deref();
+        let action = Attributes {
+            verb: url.map_or(resource.verb.as_str(), |url| url.verb.as_str()),
+            namespace: &resource.namespace,
+            group: &resource.group,
+            resource: &resource.resource,
+            subresource: &resource.subresource,
+            name: &resource.name,
+            path: url.map(|url| url.path.as_str()),
+            selected_node: selected_node(resource).unwrap_or(""),
+        };
+
         let decision = self.decide(user, &action);
         json!({"allowed": decision.allowed, "reason": decision.reason})
     }
 
     /// Answers a question of CEL's `authorizer`, which is about `requester` unless it names a user.
     pub(crate) fn check_access(&self, requester: &User, review: &Value) -> Value {
-        let named = User::authenticated(text(&review["user"]), []);
+        let spec = match SubjectAccessReviewSpec::from_json(review) {
+            Ok(spec) => spec,
+            Err(error) => return json!({"allowed": false, "reason": error.to_string()}),
+        };
+        if spec.user.is_empty() {
+            return self.answer_access(requester, &spec);
+        }
+
+        let named = User::authenticated(spec.user.as_str(), []);
         let account =
             named.account().map(|(namespace, name)| User::service_account(namespace, name));
-        self.answer_access(
-            if named.name.is_empty() { requester } else { account.as_ref().unwrap_or(&named) },
-            review,
-        )
+        self.answer_access(account.as_ref().unwrap_or(&named), &spec)
     }
 
     /// Returns the rules that a user holds in a namespace, and the errors of resolving them.
@@ -145,6 +150,15 @@ pub(super) fn refusal(user: &User, action: &Attributes<'_>, reason: &str) -> Api
     let separator = if reason.is_empty() { "" } else { ": " };
     let cause = format!("User {:?} cannot {} {target}{separator}{reason}", user.name, action.verb);
     ApiError::forbidden(action.group, action.resource, action.name, &cause)
+}
+
+/// Returns the single node to which a review's field selector restricts `spec.nodeName`.
+fn selected_node(resource: &ResourceAttributes) -> Option<&str> {
+    let selector = resource.field_selector.as_deref()?;
+    selector.requirements.iter().find_map(|term| match term.values.as_slice() {
+        [node] if term.key == "spec.nodeName" && term.operator == "In" => Some(node.as_str()),
+        _ => None,
+    })
 }
 
 /// Whether a request opens a stream into a pod.

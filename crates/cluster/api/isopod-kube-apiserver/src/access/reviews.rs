@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use isopod_kube_auth::User;
 use isopod_kube_schema::{FieldError, FieldPath};
-use isopod_yaml::lenient::{items, text};
+use isopod_kube_types::Json;
+use isopod_kube_types::authorization::SubjectAccessReviewSpec;
+use isopod_yaml::lenient::items;
 use serde_json::{Value, json};
 
 use super::{Authenticator, Authorizer, TokenIssuer, strings};
@@ -36,19 +38,18 @@ impl Reviewer {
     }
 
     fn review_access(&self, call: &Call, spec: &Value) -> Result<Value> {
-        let errors = access_errors(call, spec);
+        let spec = SubjectAccessReviewSpec::from_json(spec).map_err(ApiError::bad_request)?;
+        let errors = validate_access_review(call, &spec);
         if !errors.is_empty() {
             return Err(ApiError::invalid(&call.served.group, &call.served.kind, "", &errors));
         }
-        let user = match call.served.is("SelfSubjectAccessReview") {
-            true => call.user.clone(),
-            false => User {
-                name: text(&spec["user"]).into(),
-                groups: strings(&spec["groups"]),
-                ..User::default()
-            },
+
+        let user = if call.served.is("SelfSubjectAccessReview") {
+            call.user.clone()
+        } else {
+            User { name: spec.user.clone(), groups: spec.groups.clone(), ..User::default() }
         };
-        Ok(self.authorizer.answer_access(&user, spec))
+        Ok(self.authorizer.answer_access(&user, &spec))
     }
 
     fn review_rules(&self, call: &Call, spec: &Value) -> Result<Value> {
@@ -61,10 +62,12 @@ impl Reviewer {
         let having = |field: &str| {
             rules.iter().filter(|rule| !items(&rule[field]).is_empty()).cloned().collect::<Value>()
         };
-        Ok(
-            json!({"resourceRules": having("resources"), "nonResourceRules": having("nonResourceURLs"),
-            "incomplete": false, "evaluationError": errors}),
-        )
+        Ok(json!({
+            "resourceRules": having("resources"),
+            "nonResourceRules": having("nonResourceURLs"),
+            "incomplete": false,
+            "evaluationError": errors,
+        }))
     }
 
     async fn review_token(&self, spec: &Value) -> Result<Value> {
@@ -82,42 +85,35 @@ impl Reviewer {
     }
 }
 
-fn access_errors(call: &Call, spec: &Value) -> Vec<FieldError> {
-    let resource = &spec["resourceAttributes"];
-    let url = &spec["nonResourceAttributes"];
-    let is_local = call.served.is("LocalSubjectAccessReview");
-    let has_subject = call.served.is("SelfSubjectAccessReview")
-        || !spec["user"].is_null()
-        || !spec["groups"].is_null();
-    let namespace = Value::from(text(&resource["namespace"]));
-    let checks = [
-        (
-            resource.is_null() == url.is_null(),
-            "spec",
-            url,
-            "exactly one of nonResourceAttributes or resourceAttributes must be specified",
-        ),
-        (
-            !has_subject,
-            "spec.user",
-            &Value::from(""),
-            "at least one of user or group must be specified",
-        ),
-        (
-            is_local && !resource.is_null() && namespace != call.namespace,
-            "spec.resourceAttributes.namespace",
-            &namespace,
-            "must match metadata.namespace",
-        ),
-        (
-            is_local && !url.is_null(),
-            "spec.nonResourceAttributes",
-            url,
-            "disallowed on this kind of request",
-        ),
-    ];
-    let failed = checks.into_iter().filter(|(fails, ..)| *fails);
-    failed
-        .map(|(_, field, value, detail)| FieldPath::new(field).invalid(value.clone(), detail))
-        .collect()
+/// Validates the spec of any of the three kinds of access review.
+fn validate_access_review(call: &Call, spec: &SubjectAccessReviewSpec) -> Vec<FieldError> {
+    let resource = &spec.resource_attributes;
+    let url = &spec.non_resource_attributes;
+    let mut errors = Vec::new();
+
+    if resource.is_some() == url.is_some() {
+        let detail = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
+        errors.push(FieldPath::new("spec").invalid(url.to_json(), detail));
+    }
+
+    let names_subject = !spec.user.is_empty() || !spec.groups.is_empty();
+    if !names_subject && !call.served.is("SelfSubjectAccessReview") {
+        let detail = "at least one of user or group must be specified";
+        errors.push(FieldPath::new("spec.user").invalid("", detail));
+    }
+
+    // The right to a local review covers only its own namespace.
+    if call.served.is("LocalSubjectAccessReview") {
+        if let Some(resource) = resource
+            && resource.namespace != call.namespace
+        {
+            let path = FieldPath::new("spec.resourceAttributes.namespace");
+            errors.push(path.invalid(resource.namespace.as_str(), "must match metadata.namespace"));
+        }
+        if url.is_some() {
+            let path = FieldPath::new("spec.nonResourceAttributes");
+            errors.push(path.invalid(url.to_json(), "disallowed on this kind of request"));
+        }
+    }
+    errors
 }

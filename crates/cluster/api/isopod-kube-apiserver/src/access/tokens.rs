@@ -1,5 +1,6 @@
 //! The issuer of service account tokens: TokenRequest, and the documents that publish its keys.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -65,13 +66,16 @@ impl TokenIssuer {
     /// Serves `/.well-known/openid-configuration`.
     pub(crate) fn configuration(&self) -> Response {
         let keys = self.issuer.keys.jwks();
-        let algorithms = std::collections::BTreeSet::from_iter(
-            items(&keys["keys"]).iter().map(|key| text(&key["alg"])),
-        );
+        let algorithms =
+            BTreeSet::from_iter(items(&keys["keys"]).iter().map(|key| text(&key["alg"])));
         let address = self.address;
-        let document = json!({"issuer": self.issuer.name, "jwks_uri": format!("https://{address}/openid/v1/jwks"),
-            "response_types_supported": ["id_token"], "subject_types_supported": ["public"],
-            "id_token_signing_alg_values_supported": algorithms});
+        let document = json!({
+            "issuer": self.issuer.name,
+            "jwks_uri": format!("https://{address}/openid/v1/jwks"),
+            "response_types_supported": ["id_token"],
+            "subject_types_supported": ["public"],
+            "id_token_signing_alg_values_supported": algorithms,
+        });
         respond(200, JSON, document.to_string())
     }
 
