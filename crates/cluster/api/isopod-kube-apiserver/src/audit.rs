@@ -52,15 +52,27 @@ impl Audit {
         let forwarded = header(&parts.headers, "x-forwarded-for")
             .split(',')
             .filter_map(|ip| ip.trim().parse().ok());
-        let mut event = json!({"kind": "Event", "apiVersion": "audit.k8s.io/v1", "level": format!("{:?}", decision.level),
-            "auditID": uuid::random(), "requestURI": parts.uri.path_and_query().map(|path| path.as_str()), "verb": info.verb,
-            "user": without_empty(user.info()), "sourceIPs": forwarded.chain([peer]).collect::<Vec<IpAddr>>(),
-            "userAgent": header(&parts.headers, "user-agent"), "requestReceivedTimestamp": now()});
+        let mut event = json!({
+            "kind": "Event",
+            "apiVersion": "audit.k8s.io/v1",
+            "level": format!("{:?}", decision.level),
+            "auditID": uuid::random(),
+            "requestURI": parts.uri.path_and_query().map(|path| path.as_str()),
+            "verb": info.verb,
+            "user": without_empty(user.info()),
+            "sourceIPs": forwarded.chain([peer]).collect::<Vec<IpAddr>>(),
+            "userAgent": header(&parts.headers, "user-agent"),
+            "requestReceivedTimestamp": now(),
+        });
         if info.is_resource() {
-            event["objectRef"] = without_empty(
-                json!({"resource": info.resource, "namespace": info.namespace, "name": info.name,
-                "apiGroup": info.group, "apiVersion": info.version, "subresource": info.subresource}),
-            );
+            event["objectRef"] = without_empty(json!({
+                "resource": info.resource,
+                "namespace": info.namespace,
+                "name": info.name,
+                "apiGroup": info.group,
+                "apiVersion": info.version,
+                "subresource": info.subresource,
+            }));
         }
 
         let mut trail = Trail { sink: Arc::clone(&self.sink), decision, event };
@@ -119,16 +131,21 @@ impl Trail {
                 bytes: bytes.clone(),
             };
             let object = input.parse().unwrap_or_default();
-            for field in
-                ["status", "message", "reason", "details"].into_iter().filter(|_| is_failure)
-            {
-                if let Some(value) = object.get(field) {
-                    self.event["responseStatus"][field] = value.clone();
-                }
+            if is_failure {
+                self.set_failure(&object);
             }
             self.set_object("responseObject", AuditLevel::RequestResponse, object);
         }
         Response::from_parts(head, complete_body(bytes))
+    }
+
+    /// Copies the explanation from the Status of a failed request.
+    fn set_failure(&mut self, status: &Value) {
+        for field in ["status", "message", "reason", "details"] {
+            if let Some(value) = status.get(field) {
+                self.event["responseStatus"][field] = value.clone();
+            }
+        }
     }
 
     fn set_object(&mut self, field: &str, level: AuditLevel, mut object: Value) {

@@ -178,7 +178,10 @@ fn add_extensions<'a>(groups: &mut Vec<Group<'a>>, extensions: &'a [Extension]) 
 }
 
 fn legacy(group: &Group<'_>) -> Value {
-    let version = |own: &Version<'_>| json!({"groupVersion": format!("{}/{}", group.name, own.name()), "version": own.name()});
+    let version = |own: &Version<'_>| {
+        let group_version = format!("{}/{}", group.name, own.name());
+        json!({"groupVersion": group_version, "version": own.name()})
+    };
     let versions: Value = group.versions.iter().map(version).collect();
     json!({"name": group.name, "preferredVersion": versions[0], "versions": versions})
 }
@@ -193,8 +196,8 @@ fn resource_list(resources: &[&Served]) -> Value {
             let (api_version, kind) = served.body_kind(subresource.name);
             let mut entry = json!({"name": format!("{}/{}", served.plural, subresource.name), "singularName": "",
                 "namespaced": served.namespaced, "kind": kind, "verbs": subresource.verbs});
-            if let Some((group, version)) =
-                api_version.split_once('/').filter(|_| api_version != served.api_version)
+            if api_version != served.api_version
+                && let Some((group, version)) = api_version.split_once('/')
             {
                 entry["group"] = group.into();
                 entry["version"] = version.into();
@@ -223,7 +226,8 @@ fn aggregated(group: &Group<'_>) -> Value {
             Version::Local(all) => (true, all.iter().map(resource).collect()),
             Version::Remote(extension) => (extension.is_available, aggregated_resources(extension)),
         };
-        json!({"version": version.name(), "freshness": if is_current { "Current" } else { "Stale" }, "resources": resources})
+        let freshness = if is_current { "Current" } else { "Stale" };
+        json!({"version": version.name(), "freshness": freshness, "resources": resources})
     });
     let metadata = if group.name.is_empty() { json!({}) } else { json!({"name": group.name}) };
     json!({"metadata": metadata, "versions": versions.collect::<Value>()})
@@ -242,9 +246,16 @@ fn aggregated_resources(extension: &Extension) -> Value {
             let name = text(&other["name"]).strip_prefix(&prefix)?;
             Some(json!({"subresource": name, "responseKind": kind(other), "verbs": other["verbs"]}))
         });
-        json!({"resource": entry["name"], "responseKind": kind(entry), "singularResource": entry["singularName"],
-            "scope": if entry["namespaced"] == true { "Namespaced" } else { "Cluster" }, "verbs": entry["verbs"],
-            "shortNames": entry["shortNames"], "categories": entry["categories"], "subresources": subresources.collect::<Value>()})
+        json!({
+            "resource": entry["name"],
+            "responseKind": kind(entry),
+            "singularResource": entry["singularName"],
+            "scope": if entry["namespaced"] == true { "Namespaced" } else { "Cluster" },
+            "verbs": entry["verbs"],
+            "shortNames": entry["shortNames"],
+            "categories": entry["categories"],
+            "subresources": subresources.collect::<Value>(),
+        })
     };
     entries.iter().filter(|entry| !text(&entry["name"]).contains('/')).map(resource).collect()
 }

@@ -73,6 +73,22 @@ enum View {
     Metadata,
 }
 
+impl View {
+    /// Returns the view that an offer asks for, if it can be served.
+    fn of(offer: &[&str], has_table: bool) -> Option<Self> {
+        let is_meta = parameter(offer, "g=") == "meta.k8s.io"
+            && matches!(parameter(offer, "v="), "v1" | "v1beta1");
+        match parameter(offer, "as=") {
+            "" => Some(Self::Object),
+            "Table" if is_meta && has_table => Some(Self::Table),
+            "PartialObjectMetadata" | "PartialObjectMetadataList" if is_meta => {
+                Some(Self::Metadata)
+            }
+            _ => None,
+        }
+    }
+}
+
 /// The encoder for one request's response.
 pub(crate) struct Encoder {
     served: Arc<Served>,
@@ -100,26 +116,8 @@ impl Encoder {
         let is_stored = served.verbs.contains(&"watch") && info.subresource.is_empty();
         let has_table = is_stored || info.verb != "create";
 
-        let mut offers: Vec<Vec<&str>> =
-            accept.split(',').map(|offer| offer.split(';').map(str::trim).collect()).collect();
-        fn parameter<'a>(offer: &[&'a str], prefix: &str) -> &'a str {
-            offer.iter().find_map(|text| text.strip_prefix(prefix)).unwrap_or_default()
-        }
-
-        let quality = |offer: &[&str]| parameter(offer, "q=").parse::<f32>().unwrap_or(1.0);
-        offers.sort_by(|a, b| quality(b).total_cmp(&quality(a)));
-        let choice = offers.iter().find_map(|offer| {
-            let view =
-                match (parameter(offer, "as="), parameter(offer, "g="), parameter(offer, "v=")) {
-                    ("", ..) => View::Object,
-                    ("Table", "meta.k8s.io", "v1" | "v1beta1") if has_table => View::Table,
-                    (
-                        "PartialObjectMetadata" | "PartialObjectMetadataList",
-                        "meta.k8s.io",
-                        "v1" | "v1beta1",
-                    ) => View::Metadata,
-                    _ => return None,
-                };
+        let choice = offers(accept).iter().find_map(|offer| {
+            let view = View::of(offer, has_table)?;
             let format = match offer[0] {
                 "" | "*/*" | "application/*" | JSON => Format::Json,
                 YAML => Format::Yaml,
@@ -137,6 +135,7 @@ impl Encoder {
             );
             ApiError::new(406, "NotAcceptable", message)
         })?;
+
         let is_direct = view == View::Object && served.strategy.serves_stored_form();
         Ok(Self {
             served,
@@ -181,22 +180,7 @@ impl Encoder {
     pub(crate) fn list(&self, objects: Vec<Arc<Object>>, metadata: Value) -> Response {
         let Served { api_version, list_kind, builtin, .. } = &*self.served;
         if self.format == Format::Protobuf {
-            let mut list = Vec::new();
-            let mut list_meta = Vec::new();
-            protobuf::encode_message(
-                Message::named("meta.v1.ListMeta").expect("built in"),
-                &metadata,
-                &mut list_meta,
-            );
-            protobuf::put_bytes(&mut list, 1, &list_meta);
-            objects
-                .iter()
-                .for_each(|object| protobuf::put_bytes(&mut list, 2, &self.protobuf(object)));
-            return respond(
-                200,
-                protobuf::MEDIA_TYPE,
-                protobuf::envelope(api_version, list_kind, &list),
-            );
+            return self.protobuf_list(&objects, &metadata);
         }
 
         let mut list = json!({"kind": list_kind, "apiVersion": api_version, "metadata": metadata});
@@ -226,17 +210,32 @@ impl Encoder {
             }
         }
 
+        let omits_kind = builtin.is_some() && self.view == View::Object;
         let item = |object: &Arc<Object>| {
             let mut item = self.transform(object, false);
-            if let Some(members) =
-                item.as_object_mut().filter(|_| builtin.is_some() && self.view == View::Object)
-            {
+            if omits_kind && let Some(members) = item.as_object_mut() {
                 members.retain(|name, _| name != "kind" && name != "apiVersion");
             }
             item
         };
         list["items"] = objects.iter().map(item).collect();
         self.value(200, &list)
+    }
+
+    /// Every list message has its metadata in field 1, and its items in field 2.
+    fn protobuf_list(&self, objects: &[Arc<Object>], metadata: &Value) -> Response {
+        let mut list_meta = Vec::new();
+        let message = Message::named("meta.v1.ListMeta").expect("built in");
+        protobuf::encode_message(message, metadata, &mut list_meta);
+
+        let mut list = Vec::new();
+        protobuf::put_bytes(&mut list, 1, &list_meta);
+        for object in objects {
+            protobuf::put_bytes(&mut list, 2, &self.protobuf(object));
+        }
+
+        let body = protobuf::envelope(&self.served.api_version, &self.served.list_kind, &list);
+        respond(200, protobuf::MEDIA_TYPE, body)
     }
 
     pub(crate) fn watch_content_type(&self) -> &'static str {
@@ -359,6 +358,20 @@ impl Encoder {
         table["rows"] = objects.map(row).collect();
         table
     }
+}
+
+/// Splits an Accept header into its offers, the best first. Each is a media type and its parameters.
+fn offers(accept: &str) -> Vec<Vec<&str>> {
+    let mut offers: Vec<Vec<&str>> =
+        accept.split(',').map(|offer| offer.split(';').map(str::trim).collect()).collect();
+    let quality = |offer: &[&str]| parameter(offer, "q=").parse::<f32>().unwrap_or(1.0);
+    offers.sort_by(|a, b| quality(b).total_cmp(&quality(a)));
+    offers
+}
+
+/// Returns the value of an offer's parameter, or an empty one. `prefix` ends with `=`.
+fn parameter<'a>(offer: &[&'a str], prefix: &str) -> &'a str {
+    offer.iter().find_map(|text| text.strip_prefix(prefix)).unwrap_or_default()
 }
 
 fn json_frame(out: &mut Vec<u8>, kind: &str, object: &[u8]) {

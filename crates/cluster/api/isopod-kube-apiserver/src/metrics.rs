@@ -84,8 +84,8 @@ pub(crate) static WEBHOOK_DURATION: Family = Family::new(
 pub(crate) struct Metrics {
     series: Series,
     pub(crate) watches: AtomicI64,
-    /// The running requests: those that read, and those that write.
-    inflight: [AtomicI64; 2],
+    inflight_reads: AtomicI64,
+    inflight_writes: AtomicI64,
 }
 
 /// A running request, which is counted until it is dropped.
@@ -107,7 +107,8 @@ impl Metrics {
     }
 
     pub(crate) fn start_request(&self, verb: &str) -> Inflight<'_> {
-        let gauge = &self.inflight[usize::from(!matches!(verb, "get" | "list" | "watch"))];
+        let is_read = matches!(verb, "get" | "list" | "watch");
+        let gauge = if is_read { &self.inflight_reads } else { &self.inflight_writes };
         gauge.fetch_add(1, Ordering::Relaxed);
         Inflight(gauge)
     }
@@ -121,7 +122,9 @@ impl Metrics {
             self.watches.load(Ordering::Relaxed),
         );
         text.family("apiserver_current_inflight_requests", "gauge", "Running requests.");
-        for (kind, gauge) in ["readOnly", "mutating"].into_iter().zip(&self.inflight) {
+        for (kind, gauge) in
+            [("readOnly", &self.inflight_reads), ("mutating", &self.inflight_writes)]
+        {
             text.labelled(
                 "apiserver_current_inflight_requests",
                 &[("request_kind", kind)],
@@ -148,10 +151,12 @@ impl Metrics {
         let is_known = served.is_some_and(|served| {
             info.subresource.is_empty() || served.subresource(&info.subresource).is_some()
         });
-        let scope = match () {
-            () if !info.name.is_empty() || info.verb == "create" => "resource",
-            () if info.namespace.is_empty() => "cluster",
-            () => "namespace",
+        let scope = if !info.name.is_empty() || info.verb == "create" {
+            "resource"
+        } else if info.namespace.is_empty() {
+            "cluster"
+        } else {
+            "namespace"
         };
 
         let dry_run = if info.query.get("dryRun").is_empty() { "" } else { "All" };
@@ -170,6 +175,7 @@ impl Metrics {
             &code.to_string(),
         ];
         self.count(&REQUESTS, &labels);
+        // The histograms have the same labels, without the code.
         self.observe(&REQUEST_DURATION, &labels[..labels.len() - 1], duration);
 
         let code_text = code.to_string();

@@ -23,6 +23,7 @@ use crate::flow_control::FlowControl;
 use crate::metrics::{AUTHENTICATIONS, CERTIFICATE_LIFETIME, Metrics, REJECTIONS};
 use crate::objects::Objects;
 use crate::paths::Paths;
+use crate::registry::Served;
 use crate::request::RequestInfo;
 use crate::routes::AddedRoutes;
 use crate::tls::ClientCertificate;
@@ -139,16 +140,8 @@ impl Pipeline {
         // Boxing keeps the state of every verb out of the future that the connection moves around.
         let answer =
             Box::pin(self.answer(server, &mut exchange, certificate).instrument(span.clone()));
-        let timeout = || {
-            ApiError::new(
-                504,
-                "Timeout",
-                "Timeout: request did not complete within the allotted timeout",
-            )
-        };
-
         let limited = async move {
-            tokio::time::timeout(time_limit?, answer).await.unwrap_or_else(|_| Err(timeout()))
+            tokio::time::timeout(time_limit?, answer).await.unwrap_or_else(|_| Err(timed_out()))
         };
         let result = limited.await;
         let mut response = result.unwrap_or_else(|error| {
@@ -160,13 +153,7 @@ impl Pipeline {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
 
-        response
-            .headers_mut()
-            .entry(CACHE_CONTROL)
-            .or_insert(HeaderValue::from_static("no-cache, private"));
-        for warning in warnings.take().iter().filter_map(|text| warning_header(text)) {
-            response.headers_mut().append(WARNING, warning);
-        }
+        add_common_headers(&mut response, &warnings);
 
         let code = response.status().as_u16();
         tracing::debug!(parent: &span, method = %parts.method, code, "answered");
@@ -199,22 +186,8 @@ impl Pipeline {
         let seat = self.flow_control.seat(&user.name, &exchange.info).await;
         let _seat = seat.inspect_err(|_| self.metrics.count(&REJECTIONS, &["queue-full"]))?;
         let _inflight = self.metrics.start_request(exchange.info.verb);
-        let mut verdict = self.authorizer.authorize(&user, &exchange.info);
-        if verdict.is_err() && self.objects.catch_up().await {
-            verdict = self.authorizer.authorize(&user, &exchange.info);
-        }
+        self.authorize(&user, exchange).await?;
 
-        if exchange.trail.is_some() {
-            exchange.warnings.annotate(
-                "authorization.k8s.io/decision",
-                if verdict.is_ok() { "allow" } else { "forbid" },
-            );
-            exchange
-                .warnings
-                .annotate("authorization.k8s.io/reason", verdict.as_deref().unwrap_or_default());
-        }
-
-        verdict?;
         if exchange.info.path.starts_with(ROUTES_PATH) {
             return self
                 .added_routes
@@ -239,6 +212,23 @@ impl Pipeline {
             return page;
         }
         self.paths.respond(&user, &exchange.info, &exchange.parts).await
+    }
+
+    /// Authorizes a request, and notes the decision for its audit event.
+    async fn authorize(&self, user: &User, exchange: &mut Exchange) -> Result<()> {
+        let mut verdict = self.authorizer.authorize(user, &exchange.info);
+        // Another server may have just stored the permission.
+        if verdict.is_err() && self.objects.catch_up().await {
+            verdict = self.authorizer.authorize(user, &exchange.info);
+        }
+
+        if exchange.trail.is_some() {
+            let decision = if verdict.is_ok() { "allow" } else { "forbid" };
+            let reason = verdict.as_deref().unwrap_or_default();
+            exchange.warnings.annotate("authorization.k8s.io/decision", decision);
+            exchange.warnings.annotate("authorization.k8s.io/reason", reason);
+        }
+        verdict.map(drop)
     }
 
     /// Returns the user that a request acts as, and starts its audit trail.
@@ -286,33 +276,7 @@ impl Pipeline {
         }
 
         let served = served.ok_or_else(ApiError::no_route)?;
-        let verbs = match info.subresource.as_str() {
-            "" => &served.verbs[..],
-            name => served.subresource(name).ok_or_else(ApiError::no_route)?.verbs,
-        };
-
-        let spans_namespaces = served.namespaced && info.namespace.is_empty();
-        let reads_collection = matches!(info.verb, "list" | "watch");
-        let has_wrong_scope = match served.namespaced {
-            true => spans_namespaces && !reads_collection && !info.name.is_empty(),
-            false => !info.namespace.is_empty() && !served.is("Namespace"),
-        };
-
-        if has_wrong_scope || (info.has_suffix && info.subresource != "proxy") {
-            return Err(ApiError::no_route());
-        }
-        let is_misaddressed = match info.verb {
-            "create" => !info.name.is_empty() && info.subresource.is_empty(),
-            "update" | "patch" => info.name.is_empty(),
-            _ => false,
-        };
-
-        // OPTIONS has no verb, so only a rule for all verbs has authorized it.
-        let is_preflight = info.subresource == "proxy" && parts.method == http::Method::OPTIONS;
-        let is_served = verbs.contains(&info.verb) || is_preflight;
-        if !is_served || is_misaddressed || (spans_namespaces && !reads_collection) {
-            return Err(ApiError::method_not_allowed());
-        }
+        check_route(&served, info, &parts.method)?;
 
         if crate::connect::handles(&info.subresource) {
             let call = Call::new(user, served, info, header(&parts.headers, "user-agent"))?;
@@ -326,7 +290,10 @@ impl Pipeline {
             Encoder::negotiate(Arc::clone(&served), header(&parts.headers, "accept"), info)?;
         let call = Call::new(user, served, info, header(&parts.headers, "user-agent"))?;
         let call = Call { warnings: warnings.clone(), ..call };
-        call.served.strategy.deprecation_warning().into_iter().for_each(|text| warnings.add(text));
+        if let Some(warning) = call.served.strategy.deprecation_warning() {
+            warnings.add(warning);
+        }
+
         let input = exchange.input().await?;
         let Exchange { info, parts, .. } = &*exchange;
         let response = self.verbs.dispatch(call, info, &input, encoder).await?;
@@ -335,6 +302,51 @@ impl Pipeline {
         } else {
             response
         })
+    }
+}
+
+/// Refuses a verb that a resource does not have, and a URL that does not fit its scope or the verb.
+fn check_route(served: &Served, info: &RequestInfo, method: &http::Method) -> Result<()> {
+    let verbs = match info.subresource.as_str() {
+        "" => &served.verbs[..],
+        name => served.subresource(name).ok_or_else(ApiError::no_route)?.verbs,
+    };
+
+    let reads_collection = matches!(info.verb, "list" | "watch");
+    let lacks_namespace = served.namespaced && info.namespace.is_empty() && !reads_collection;
+    let has_wrong_scope = if served.namespaced {
+        lacks_namespace && !info.name.is_empty()
+    } else {
+        !info.namespace.is_empty() && !served.is("Namespace")
+    };
+    if has_wrong_scope || (info.has_suffix && info.subresource != "proxy") {
+        return Err(ApiError::no_route());
+    }
+
+    let is_misaddressed = match info.verb {
+        "create" => !info.name.is_empty() && info.subresource.is_empty(),
+        "update" | "patch" => info.name.is_empty(),
+        _ => false,
+    };
+    // OPTIONS has no verb, so only a rule for all verbs has authorized it.
+    let is_preflight = info.subresource == "proxy" && *method == http::Method::OPTIONS;
+    let is_served = verbs.contains(&info.verb) || is_preflight;
+    if !is_served || is_misaddressed || lacks_namespace {
+        return Err(ApiError::method_not_allowed());
+    }
+    Ok(())
+}
+
+fn timed_out() -> ApiError {
+    ApiError::new(504, "Timeout", "Timeout: request did not complete within the allotted timeout")
+}
+
+/// Adds the request's warnings, and `Cache-Control` unless the handler has set it.
+fn add_common_headers(response: &mut Response, warnings: &Warnings) {
+    let headers = response.headers_mut();
+    headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache, private"));
+    for warning in warnings.take().iter().filter_map(|text| warning_header(text)) {
+        headers.append(WARNING, warning);
     }
 }
 

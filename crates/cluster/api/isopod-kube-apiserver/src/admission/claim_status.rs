@@ -20,7 +20,11 @@ const NODE_NAME_KEY: &str = "authentication.kubernetes.io/node-name";
 pub(super) fn check(authorizer: &Authorizer, write: Write<'_>, claim: &Value) -> Vec<FieldError> {
     let call = write.call;
     let is_status = call.subresource == "status" && call.served.is("ResourceClaim");
-    let Some(old) = write.old.filter(|_| is_status) else { return Vec::new() };
+    if !is_status {
+        return Vec::new();
+    }
+    let Some(old) = write.old else { return Vec::new() };
+
     let old = &old["status"];
     let new = &claim["status"];
     let mut errors = Vec::new();
