@@ -26,7 +26,7 @@ const ATTEMPTS_MAX: u64 = 64;
 impl Writer {
     /// Creates a decoded and defaulted object.
     pub(crate) async fn create(&self, call: &Call, mut object: Value) -> Result<Arc<Object>> {
-        SYSTEM_METADATA.iter().for_each(|name| set_metadata(&mut object, name, Value::Null));
+        clear_system_metadata(&mut object);
         owners::drop_duplicates(call, &mut object, Stage::Received);
         self.converter.record_ownership(call, &call.empty_object(), &mut object).await;
         self.create_owned(call, object).await
@@ -38,17 +38,7 @@ impl Writer {
         owners::drop_duplicates(call, &mut object, Stage::Mutated);
         call.check_identity(&mut object)?;
         crate::skew::check_creation(&self.objects, call, metadata_text(&object, "name"))?;
-        SYSTEM_METADATA.iter().for_each(|name| set_metadata(&mut object, name, Value::Null));
-        set_metadata(&mut object, "uid", uuid::random());
-        set_metadata(&mut object, "creationTimestamp", call.now.as_str());
-        let is_unnamed =
-            ["name", "generateName"].iter().all(|field| metadata_text(&object, field).is_empty());
-        if is_unnamed && call.served.is("LimitRange") {
-            set_metadata(&mut object, "name", uuid::random());
-        }
-        if call.served.is("CertificateSigningRequest") {
-            set_requester(call, &mut object);
-        }
+        set_system_fields(call, &mut object);
 
         for warning in call.served.builtin.iter().flat_map(|own| own.early_warnings(&object)) {
             call.warnings.add(warning);
@@ -71,18 +61,11 @@ impl Writer {
             if let Some(stored) = self.finish(call, candidate, None).await? {
                 return Ok(stored);
             }
+
+            // Another write came first. A generated name is drawn again, so only a given one conflicts.
             self.objects.storage.sync().await?;
-            if let Some(existing) = self
-                .objects
-                .storage
-                .get(&call.served.key(&call.namespace, &name))
-                .filter(|_| !generates_name)
-            {
-                let mut error = ApiError::already_exists(&call.served, &name);
-                if !metadata_text(&existing.parse(), "deletionTimestamp").is_empty() {
-                    error.message.insert_str(0, "object is being deleted: ");
-                }
-                return Err(error);
+            if !generates_name {
+                self.check_name_is_free(call, &name)?;
             }
             // Random pauses keep servers from colliding again.
             let pause_ms = u64::from(random_bytes::<1>()[0]) % (attempt + 1);
@@ -95,6 +78,39 @@ impl Writer {
             &name,
             "too many concurrent writes; try again",
         ))
+    }
+
+    fn check_name_is_free(&self, call: &Call, name: &str) -> Result<()> {
+        let key = call.served.key(&call.namespace, name);
+        let Some(existing) = self.objects.storage.get(&key) else { return Ok(()) };
+
+        let mut error = ApiError::already_exists(&call.served, name);
+        if !metadata_text(&existing.parse(), "deletionTimestamp").is_empty() {
+            error.message.insert_str(0, "object is being deleted: ");
+        }
+        Err(error)
+    }
+}
+
+fn clear_system_metadata(object: &mut Value) {
+    for name in SYSTEM_METADATA {
+        set_metadata(object, name, Value::Null);
+    }
+}
+
+/// Sets the fields that only the server may set, whatever mutating admission has put there.
+fn set_system_fields(call: &Call, object: &mut Value) {
+    clear_system_metadata(object);
+    set_metadata(object, "uid", uuid::random());
+    set_metadata(object, "creationTimestamp", call.now.as_str());
+
+    let is_unnamed = metadata_text(object, "name").is_empty()
+        && metadata_text(object, "generateName").is_empty();
+    if is_unnamed && call.served.is("LimitRange") {
+        set_metadata(object, "name", uuid::random());
+    }
+    if call.served.is("CertificateSigningRequest") {
+        set_requester(call, object);
     }
 }
 

@@ -31,6 +31,14 @@ pub(crate) struct DeleteOptions {
     pub(crate) resource_version: Option<String>,
 }
 
+/// The outcome of a deletion, with the object's last state.
+pub(crate) enum Deletion {
+    /// The object is gone, or would be without the dry run.
+    Complete(Arc<Object>),
+    /// The object is marked, and stays until its grace period and its finalizers end.
+    Pending(Arc<Object>),
+}
+
 impl DeleteOptions {
     /// Reads the options from the body, or from the query if there is none.
     pub(super) fn from_request(call: Call, query: &Query, input: &Input) -> Result<(Call, Self)> {
@@ -45,9 +53,11 @@ impl DeleteOptions {
                 options[unsafe_delete::OPTION] = is_unsafe.into();
             }
             // For a collection, `resourceVersion` belongs to the list.
-            for name in ["uid", "resourceVersion"].into_iter().filter(|_| !call.name.is_empty()) {
-                if let Some(expected) = first(name).filter(|expected| !expected.is_empty()) {
-                    options["preconditions"][name] = expected.into();
+            if !call.name.is_empty() {
+                for name in ["uid", "resourceVersion"] {
+                    if let Some(expected) = first(name).filter(|expected| !expected.is_empty()) {
+                        options["preconditions"][name] = expected.into();
+                    }
                 }
             }
             return Self::from_json(call, &options);
@@ -141,12 +151,8 @@ impl DeleteOptions {
 }
 
 impl Writer {
-    /// Deletes the call's object or marks it for deletion. Returns it, and whether it is gone.
-    pub(crate) async fn delete(
-        &self,
-        call: &Call,
-        options: &DeleteOptions,
-    ) -> Result<(Arc<Object>, bool)> {
+    /// Deletes the call's object or marks it for deletion.
+    pub(crate) async fn delete(&self, call: &Call, options: &DeleteOptions) -> Result<Deletion> {
         self.remove(call, options, true).await
     }
 
@@ -155,7 +161,7 @@ impl Writer {
         &self,
         call: &Call,
         options: &DeleteOptions,
-    ) -> Result<(Arc<Object>, bool)> {
+    ) -> Result<Deletion> {
         self.remove(call, options, false).await
     }
 
@@ -164,18 +170,18 @@ impl Writer {
         call: &Call,
         options: &DeleteOptions,
         needs_admission: bool,
-    ) -> Result<(Arc<Object>, bool)> {
+    ) -> Result<Deletion> {
         let mut last_marked = None;
 
         loop {
             let Some(mut stored) = self.store.load(call).await? else {
                 // A kubelet that saw the mark may have finished the deletion first.
-                return last_marked.map(|marked| (marked, true)).ok_or_else(|| call.not_found());
+                return last_marked.map(Deletion::Complete).ok_or_else(|| call.not_found());
             };
             let old = call.served.view(&stored);
             options.check_preconditions(call, &old)?;
             if is_pending(call, &old, options) {
-                return Ok((stored, false));
+                return Ok(Deletion::Pending(stored));
             }
 
             if needs_admission {
@@ -199,16 +205,16 @@ impl Writer {
                     stored = saved;
                 }
                 if stays {
-                    return Ok((stored, false));
+                    return Ok(Deletion::Pending(stored));
                 }
             }
             if call.dry_run {
-                return Ok((stored, true));
+                return Ok(Deletion::Complete(stored));
             }
             if let Some(revision) =
                 self.store.remove(call, metadata_text(&old, "uid"), stored.revision).await?
             {
-                return Ok((Arc::new(stored.at_revision(revision)), true));
+                return Ok(Deletion::Complete(Arc::new(stored.at_revision(revision))));
             }
         }
     }
@@ -264,9 +270,10 @@ fn with_effective_options(call: &Call, options: &DeleteOptions, old: &Value) -> 
         return call;
     }
 
-    let resource =
-        call.served.builtin.filter(|_| metadata_text(old, "deletionTimestamp").is_empty());
-    if let Some(grace_s) = resource.and_then(|own| own.grace_period(old, options.grace_period_s)) {
+    if metadata_text(old, "deletionTimestamp").is_empty()
+        && let Some(resource) = call.served.builtin
+        && let Some(grace_s) = resource.grace_period(old, options.grace_period_s)
+    {
         call.options.insert("gracePeriodSeconds".into(), grace_s.into());
     }
     if call.served.is("Namespace") {

@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 pub(crate) use self::create::generate_name;
 pub(crate) use self::delete::DeleteOptions;
+use self::delete::Deletion;
 pub(crate) use self::list::Reader;
 pub(crate) use self::patch::Change;
 pub(crate) use self::writer::Writer;
@@ -75,39 +76,18 @@ impl Verbs {
             ("create", _) => {
                 encoder.value(201, &self.reviewer.review(&call, call.decode_request(input)?).await?)
             }
-            ("update" | "patch", subresource) => {
-                let change = match info.verb {
-                    "update" => {
-                        let mut object = call.decode(input)?;
-                        owners::drop_duplicates(&call, &mut object, owners::Stage::Received);
-                        Change::Replace(object)
-                    }
-                    _ => Change::from_patch(&call, query, input)?,
-                };
-                if subresource == "scale" {
-                    return Ok(encoder.value(200, &self.writer.scale(&call, &change).await?));
-                }
-                let (object, is_new) = self.writer.update(&call, &change).await?;
-                encoder.object(if is_new { 201 } else { 200 }, &object)
+            ("update", _) => {
+                let mut object = call.decode(input)?;
+                owners::drop_duplicates(&call, &mut object, owners::Stage::Received);
+                self.update(&call, &Change::Replace(object), &encoder).await?
+            }
+            ("patch", _) => {
+                let change = Change::from_patch(&call, query, input)?;
+                self.update(&call, &change, &encoder).await?
             }
             ("delete", _) => {
                 let (call, options) = DeleteOptions::from_request(call, query, input)?;
-                self.writer.refuse_unsafe_deletion(&call).await?;
-                options.warn_of_orphans(&call);
-                let (object, is_gone) = self.writer.delete(&call, &options).await?;
-                // Kubernetes answers with the result of the update that it would have skipped.
-                if is_gone && call.dry_run && has_finalizers(&call, &object.parse()) {
-                    return Ok(encoder.value(200, &call.empty_object()));
-                }
-                if is_gone
-                    && !call.served.builtin.is_some_and(|resource| resource.returns_deleted_object)
-                {
-                    return Ok(encoder.value(200, &delete::status(&call, &object)));
-                }
-                encoder.object(
-                    if !is_gone && options.orphan_dependents == Some(false) { 202 } else { 200 },
-                    &object,
-                )
+                self.delete(&call, &options, &encoder).await?
             }
             ("deletecollection", _) => {
                 let (call, options) = DeleteOptions::from_request(call, query, input)?;
@@ -118,6 +98,39 @@ impl Verbs {
                 encoder.list(objects, metadata)
             }
             _ => return Err(ApiError::method_not_allowed()),
+        })
+    }
+
+    async fn update(&self, call: &Call, change: &Change, encoder: &Encoder) -> Result<Response> {
+        if call.subresource == "scale" {
+            return Ok(encoder.value(200, &self.writer.scale(call, change).await?));
+        }
+        let (object, is_new) = self.writer.update(call, change).await?;
+        Ok(encoder.object(if is_new { 201 } else { 200 }, &object))
+    }
+
+    async fn delete(
+        &self,
+        call: &Call,
+        options: &DeleteOptions,
+        encoder: &Encoder,
+    ) -> Result<Response> {
+        self.writer.refuse_unsafe_deletion(call).await?;
+        options.warn_of_orphans(call);
+
+        let returns_object =
+            call.served.builtin.is_some_and(|resource| resource.returns_deleted_object);
+        Ok(match self.writer.delete(call, options).await? {
+            Deletion::Pending(object) => {
+                let code = if options.orphan_dependents == Some(false) { 202 } else { 200 };
+                encoder.object(code, &object)
+            }
+            // Kubernetes answers with the result of the update that it would have skipped.
+            Deletion::Complete(object) if call.dry_run && has_finalizers(call, &object.parse()) => {
+                encoder.value(200, &call.empty_object())
+            }
+            Deletion::Complete(object) if returns_object => encoder.object(200, &object),
+            Deletion::Complete(object) => encoder.value(200, &delete::status(call, &object)),
         })
     }
 }

@@ -139,7 +139,9 @@ impl Writer {
             );
             ApiError::new(500, "", message)
         })?;
-        if let Some(resource) = call.served.builtin.filter(|_| call.subresource.is_empty()) {
+        if call.subresource.is_empty()
+            && let Some(resource) = call.served.builtin
+        {
             resource.prepare_ownership(&mut merged);
         }
         Ok(merged)

@@ -35,6 +35,7 @@ impl Writer {
             options.entry("dryRun").or_insert(json!(["All"]));
         }
         self.admission.admit(call, Operation::Create, &eviction, None).await?;
+
         let call = Call { subresource: String::new(), ..call.clone() };
         let (call, mut options) = DeleteOptions::from_json(call, &eviction["deleteOptions"])?;
         let pod = self.store.load(&call).await?.ok_or_else(|| call.not_found())?.parse();
@@ -61,6 +62,7 @@ impl Writer {
 
     async fn charge_budget(&self, call: &Call, pod: &Value) -> Result<()> {
         let served = self.objects.registry.builtin("PodDisruptionBudget");
+        // As in Kubernetes, a missing or invalid selector matches no pod.
         let selects = |budget: &Object| {
             let selector = &budget.value()["spec"]["selector"];
             !selector.is_null()
@@ -87,6 +89,7 @@ impl Writer {
     }
 }
 
+/// Charges a budget for the eviction of the call's pod, or refuses the eviction.
 fn take_disruption(budget: &mut Value, pod: &Call, is_ready: bool) -> Result<()> {
     let name = metadata_text(budget, "name");
     let status = &budget["status"];
@@ -94,24 +97,17 @@ fn take_disruption(budget: &mut Value, pod: &Call, is_ready: bool) -> Result<()>
     let healthy = number("currentHealthy");
     let desired = number("desiredHealthy");
     let allowed = number("disruptionsAllowed");
-    if !is_ready
-        && (budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
-            || (healthy >= desired && desired > 0))
-    {
+
+    // Evicting an unready pod disrupts nothing more, so it is free if the budget's policy allows it.
+    let allows_unready = budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
+        || (healthy >= desired && desired > 0);
+    if !is_ready && allows_unready {
         return Ok(());
     }
 
-    let refuse = |cause: String, retry_s: i64| {
-        let message = "Cannot evict pod as it would violate the pod's disruption budget.";
-        let details = json!({"causes": [{"reason": "DisruptionBudget", "message": cause}], "retryAfterSeconds": retry_s});
-        Err(ApiError::new(429, "TooManyRequests", message).with_details(details))
-    };
-
     if Some(number("observedGeneration")) < budget["metadata"]["generation"].as_i64() {
-        return refuse(
-            format!("The disruption budget {name} is still being processed by the server."),
-            10,
-        );
+        let cause = format!("The disruption budget {name} is still being processed by the server.");
+        return Err(budget_violation(&cause, 10));
     }
 
     let blocked = format!("The disruption budget {name} does not allow evicting pods currently");
@@ -135,12 +131,21 @@ fn take_disruption(budget: &mut Value, pod: &Call, is_ready: bool) -> Result<()>
             Some((reason, message)) => format!("{blocked} ({reason}): {message}"),
             None => blocked,
         };
-        return refuse(cause, 0);
+        return Err(budget_violation(&cause, 0));
     }
 
     budget["status"]["disruptionsAllowed"] = (allowed - 1).into();
     budget["status"]["disruptedPods"][&pod.name] = pod.now.as_str().into();
     Ok(())
+}
+
+fn budget_violation(cause: &str, retry_s: i64) -> ApiError {
+    let message = "Cannot evict pod as it would violate the pod's disruption budget.";
+    let details = json!({
+        "causes": [{"reason": "DisruptionBudget", "message": cause}],
+        "retryAfterSeconds": retry_s,
+    });
+    ApiError::new(429, "TooManyRequests", message).with_details(details)
 }
 
 /// Returns the reason and the message with which a budget's controller forbids disruptions.

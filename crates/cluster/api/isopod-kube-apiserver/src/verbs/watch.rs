@@ -12,7 +12,7 @@ use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use isopod_kube_schema::FieldPath;
-use isopod_kube_storage::{Event, Object, Range, Watch};
+use isopod_kube_storage::{Event, Object, Page, Range, Watch};
 use serde_json::json;
 use tokio::time::{Instant, Sleep, sleep};
 
@@ -71,31 +71,14 @@ impl Reader {
             self.reach(version).await?;
         }
 
-        let mut initial = Vec::new();
-        let mut revision = start.unwrap_or_else(|| self.objects.storage.revision());
-        if sends_initial {
-            let page = self.objects.storage.list(Range {
-                collection: &call.served.collection,
-                namespace: &call.namespace,
-                ..Range::default()
-            })?;
-            initial = page.objects;
-            revision = page.revision;
-            if filter.needs_conversion() {
-                self.converter.convert_stored(&call.served, initial.iter_mut().collect()).await?;
-            }
-            initial.retain(|object| filter.matches(object));
-            self.converter.convert_stored(&call.served, initial.iter_mut().collect()).await?;
-        }
-
-        let timeout_s = match query.integer("timeoutSeconds")? {
-            Some(seconds @ 1..) => (seconds as u64).min(TIMEOUT_MAX_S),
-            _ => {
-                DEFAULT_TIMEOUT_S
-                    + u64::from_le_bytes(isopod_base::id::random_bytes()) % DEFAULT_TIMEOUT_S
-            }
+        let (initial, revision) = if sends_initial {
+            let page = self.initial_objects(call, &filter).await?;
+            (page.objects, page.revision)
+        } else {
+            (Vec::new(), start.unwrap_or_else(|| self.objects.storage.revision()))
         };
 
+        let timeout = watch_timeout(query)?;
         let allows_bookmarks = query.boolean("allowWatchBookmarks") == Some(true);
         let mut response = respond(200, encoder.watch_content_type(), "");
         self.metrics.watches.fetch_add(1, Ordering::Relaxed);
@@ -113,7 +96,7 @@ impl Reader {
             owes_initial_bookmark: sends_initial && allows_bookmarks,
             allows_bookmarks,
             next_bookmark: Instant::now() + BOOKMARK_INTERVAL,
-            deadline: Instant::now() + Duration::from_secs(timeout_s),
+            deadline: Instant::now() + timeout,
             timer: Box::pin(sleep(Duration::ZERO)),
             is_first: true,
             has_ended: false,
@@ -125,6 +108,34 @@ impl Reader {
         *response.body_mut() = StreamBody::new(frames).boxed_unsync();
         Ok(response)
     }
+
+    /// Returns the current objects that pass a filter, in the call's version.
+    async fn initial_objects(&self, call: &Call, filter: &Filter) -> Result<Page> {
+        let mut page = self.objects.storage.list(Range {
+            collection: &call.served.collection,
+            namespace: &call.namespace,
+            ..Range::default()
+        })?;
+
+        if filter.needs_conversion() {
+            self.converter.convert_stored(&call.served, page.objects.iter_mut().collect()).await?;
+        }
+        page.objects.retain(|object| filter.matches(object));
+        self.converter.convert_stored(&call.served, page.objects.iter_mut().collect()).await?;
+        Ok(page)
+    }
+}
+
+/// Returns the time after which a watch ends.
+fn watch_timeout(query: &Query) -> Result<Duration> {
+    let timeout_s = match query.integer("timeoutSeconds")? {
+        Some(seconds @ 1..) => (seconds as u64).min(TIMEOUT_MAX_S),
+        _ => {
+            let jitter_s = u64::from_le_bytes(isopod_base::id::random_bytes()) % DEFAULT_TIMEOUT_S;
+            DEFAULT_TIMEOUT_S + jitter_s
+        }
+    };
+    Ok(Duration::from_secs(timeout_s))
 }
 
 /// Checks the options of a streaming list, and returns `sendInitialEvents`.
@@ -221,7 +232,9 @@ impl Watcher {
                 self.write(out, "ADDED", &object);
             } else if std::mem::take(&mut self.owes_initial_bookmark) {
                 let version = self.cursor.revision().to_string();
-                self.encoder.bookmark(out, json!({"resourceVersion": version, "annotations": {"k8s.io/initial-events-end": "true"}}));
+                let annotations = json!({"k8s.io/initial-events-end": "true"});
+                let metadata = json!({"resourceVersion": version, "annotations": annotations});
+                self.encoder.bookmark(out, metadata);
             } else if let Some(event) = self.events.next() {
                 self.write_event(out, &event);
             } else {

@@ -79,7 +79,9 @@ impl Writer {
         };
         let mut faults = check_expressions(object);
         // As in the other validation, an update may keep a fault that is stored.
-        if let Some(old) = old.filter(|_| !faults.is_empty()) {
+        if !faults.is_empty()
+            && let Some(old) = old
+        {
             let stored = check_expressions(old);
             faults.retain(|fault| !stored.contains(fault));
         }
@@ -94,7 +96,9 @@ impl Writer {
             ));
         }
 
-        if let Some(warning) = notices::no_effect(served).filter(|_| call.subresource.is_empty()) {
+        if call.subresource.is_empty()
+            && let Some(warning) = notices::no_effect(served)
+        {
             call.warnings.add(warning);
         }
         crate::skew::warn_of_dropped_field(&self.objects, call, object);
