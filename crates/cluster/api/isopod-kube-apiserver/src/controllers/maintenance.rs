@@ -43,9 +43,11 @@ impl Maintenance {
             }
             reported = bypasses;
 
-            if let Err(error) = self.system_objects.restore().await.and(self.expire_events().await)
-            {
-                tracing::warn!(%error, "periodic maintenance failed");
+            if let Err(error) = self.system_objects.restore().await {
+                tracing::warn!(%error, "cannot restore the system objects");
+            }
+            if let Err(error) = self.expire_events().await {
+                tracing::warn!(%error, "cannot delete expired events");
             }
         }
     }
@@ -53,20 +55,13 @@ impl Maintenance {
     async fn expire_events(&self) -> Result<()> {
         let oldest_s = Timestamp::now().seconds() - self.event_ttl.as_secs() as i64;
         let events = self.objects.registry.builtin("Event");
-        for event in self
-            .objects
-            .storage
-            .all(&events.collection, "")
-            .iter()
-            .filter(|event| event.written_s < oldest_s)
-        {
+        let storage = &self.objects.storage;
+
+        let mut expired = storage.all(&events.collection, "");
+        expired.retain(|event| event.written_s < oldest_s);
+        for event in &expired {
             let key = events.key(event.namespace(), event.name());
-            match self
-                .objects
-                .storage
-                .delete(Write::new(&key, event.revision, "system:apiserver"))
-                .await
-            {
+            match storage.delete(Write::new(&key, event.revision, "system:apiserver")).await {
                 Ok(_) | Err(StorageError::Conflict) => {}
                 Err(error) => return Err(error.into()),
             }

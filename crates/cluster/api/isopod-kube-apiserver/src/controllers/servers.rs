@@ -77,7 +77,9 @@ impl ServerList {
         let release = async {
             let leases = self.server_leases();
             let own = leases.iter().find(|lease| holder(lease) == name);
-            if let Some(own) = own.filter(|_| has_other_holder(&leases, name)) {
+            if let Some(own) = own
+                && has_other_holder(&leases, name)
+            {
                 if let Err(error) = self.clear_holder(own).await {
                     tracing::warn!(%error, server = name, "cannot release this server's lease");
                 }
@@ -117,7 +119,7 @@ impl ServerList {
                 Err(_) if shutdown.has_begun() => {}
                 Err(error) => {
                     tracing::warn!(%error, "cannot update the list of servers");
-                    // The others could not renew either.
+                    // The others probably could not renew either, so their time starts again.
                     seen.clear();
                 }
             }
@@ -155,15 +157,17 @@ impl ServerList {
         }
     }
 
+    /// Clears the holder of each other server's Lease that has not changed for its duration.
     async fn expire_leases(&self, own_name: &str, seen: &mut Observations) -> Result<()> {
         let mut leases = self.server_leases();
-        leases.retain(|lease| !["", own_name].contains(&holder(lease)));
+        leases.retain(|lease| is_held_by_other(lease, own_name));
         seen.retain(|name, (revision, _)| {
             leases.iter().any(|lease| lease.name() == name && lease.revision == *revision)
         });
         for lease in leases {
-            let first = seen.entry(lease.name().into()).or_insert((lease.revision, Instant::now()));
-            if first.1.elapsed() >= LEASE_DURATION {
+            let (_, since) =
+                *seen.entry(lease.name().into()).or_insert((lease.revision, Instant::now()));
+            if since.elapsed() >= LEASE_DURATION {
                 self.clear_holder(&lease).await?;
             }
         }
@@ -185,6 +189,7 @@ impl ServerList {
         }
     }
 
+    /// Updates the list of URLs, and the endpoints of the Service `kubernetes`.
     async fn publish_servers(&self) {
         let leases = self.server_leases();
         let mut urls: Vec<_> = leases.iter().map(|lease| url(lease).to_owned()).collect();
@@ -219,7 +224,7 @@ pub(crate) struct OlderServer {
     pub(crate) is_up: bool,
 }
 
-/// Returns the servers that last ran a release before a minor one.
+/// Returns the servers that last ran a minor release of Kubernetes older than `minor`.
 pub(crate) fn servers_before(objects: &Objects, minor: u32) -> Vec<OlderServer> {
     let older = |lease: &Arc<Object>| {
         let name = lease.label(NAME_LABEL)?.to_owned();
@@ -231,7 +236,8 @@ pub(crate) fn servers_before(objects: &Objects, minor: u32) -> Vec<OlderServer> 
     objects.all("Lease", NAMESPACE).iter().filter_map(older).collect()
 }
 
-/// A server holds the others to the duration in its own Lease, and an earlier release's is shorter.
+/// Returns an interval within the shortest duration of any Lease. Each server expires the others
+/// after its own duration, which is shorter in an earlier release.
 fn renew_interval(leases: &[Arc<Object>]) -> Duration {
     let seconds =
         leases.iter().filter_map(|it| it.value()["spec"]["leaseDurationSeconds"].as_u64());
@@ -252,7 +258,11 @@ fn url(lease: &Object) -> &str {
 }
 
 fn has_other_holder(leases: &[Arc<Object>], own_name: &str) -> bool {
-    leases.iter().any(|lease| !["", own_name].contains(&holder(lease)))
+    leases.iter().any(|lease| is_held_by_other(lease, own_name))
+}
+
+fn is_held_by_other(lease: &Object, own_name: &str) -> bool {
+    !holder(lease).is_empty() && holder(lease) != own_name
 }
 
 /// Returns the Endpoints and the EndpointSlice. A slice has one port and one IP family, so servers
@@ -263,9 +273,13 @@ fn endpoints(mut addresses: Vec<SocketAddr>) -> Vec<Value> {
     addresses.dedup();
     let Some(&first) = addresses.first() else { return Vec::new() };
     addresses.retain(|other| other.port() == first.port() && other.is_ipv6() == first.is_ipv6());
+
     let ips = || addresses.iter().map(|address| address.ip().to_string());
     let ports = json!([{"name": "https", "port": first.port()}]);
-    let metadata = |label: &str, value: &str| json!({"name": "kubernetes", "namespace": "default", "labels": {label: value}});
+    let metadata = |label: &str, value: &str| {
+        let labels = json!({label: value});
+        json!({"name": "kubernetes", "namespace": "default", "labels": labels})
+    };
     let ready = |ip| json!({"addresses": [ip], "conditions": {"ready": true}});
     vec![
         json!({"apiVersion": "v1", "kind": "Endpoints",

@@ -143,7 +143,7 @@ fn allocate(
     allocator.node_ports(spec, old)
 }
 
-/// Does the same for an update that needs no new address or port, without reading other Services.
+/// Like [`allocate`], for an update that needs no new address or port, without reading other Services.
 /// Returns false, and leaves the Service as it is, for any other update.
 fn keep_allocation(pools: &Pools, service: &mut Value, old: &Value) -> bool {
     let mut filled = service.clone();
@@ -180,15 +180,16 @@ impl Allocator<'_> {
         }
 
         let is_headless = ips.first().is_some_and(|ip| ip == "None");
-        let is_unbound = is_headless && spec["selector"].is_null();
+        let is_headless_without_selector = is_headless && spec["selector"].is_null();
         if spec["ipFamilyPolicy"].is_null() {
             spec["ipFamilyPolicy"] =
-                if is_unbound { "RequireDualStack" } else { "SingleStack" }.into();
+                if is_headless_without_selector { "RequireDualStack" } else { "SingleStack" }
+                    .into();
         }
 
         let parsed: Option<Vec<IpAddr>> = ips.iter().map(|ip| ip.as_str()?.parse().ok()).collect();
         let given = parsed.clone().unwrap_or_default();
-        let families = self.families(spec, old, &given, is_unbound)?;
+        let families = self.families(spec, old, &given, is_headless_without_selector)?;
         // Validation reports what is not an address.
         if parsed.is_some() {
             if spec["ipFamilyPolicy"] == "SingleStack" && old["clusterIPs"] == json!(ips) {
@@ -224,12 +225,14 @@ impl Allocator<'_> {
         ranges
     }
 
+    /// Returns a Service's `ipFamilies`: those that it names, then those that its addresses and its
+    /// policy imply.
     fn families(
         &self,
         spec: &Value,
         old: &Value,
         ips: &[IpAddr],
-        is_unbound: bool,
+        is_headless_without_selector: bool,
     ) -> Result<Vec<Value>> {
         let policy = &spec["ipFamilyPolicy"];
         let ranges = &self.pools.service_ranges;
@@ -260,16 +263,26 @@ impl Allocator<'_> {
             families.truncate(1);
         }
 
-        if policy != "SingleStack" && families.len() == 1 && (is_unbound || ranges.len() > 1) {
+        if policy != "SingleStack"
+            && families.len() == 1
+            && (is_headless_without_selector || ranges.len() > 1)
+        {
             families.push(if families[0] == "IPv4" { "IPv6" } else { "IPv4" }.into());
         }
-        if is_unbound {
+        // Such a Service takes no address, so it may name a family that the cluster lacks.
+        if is_headless_without_selector {
             return Ok(families);
         }
 
         if policy == "RequireDualStack" && ranges.len() == 1 {
             return policy_error("this cluster is not configured for dual-stack services");
         }
+        self.check_configured(spec, &families, ips)?;
+        Ok(families)
+    }
+
+    /// Refuses a family for which the cluster has no range, at the field that asked for it.
+    fn check_configured(&self, spec: &Value, families: &[Value], ips: &[IpAddr]) -> Result<()> {
         let is_missing = |family: &Value| {
             (family == "IPv4" || family == "IPv6") && self.ranges(family).is_empty()
         };
@@ -289,16 +302,18 @@ impl Allocator<'_> {
                     path.invalid(families[index].clone(), "not configured on this cluster"),
                 ))
             }
-            None => Ok(families),
+            None => Ok(()),
         }
     }
 
     fn check_ip(&self, family: &Value, ip: IpAddr, all: &[Value]) -> Result<()> {
         let is_in_range = self.ranges(family).iter().any(|range| range.contains(ip));
-        let cause = match () {
-            () if !is_in_range => "the provided network does not match the current range",
-            () if self.ips.contains(&ip) => "provided IP is already allocated",
-            () => return Ok(()),
+        let cause = if !is_in_range {
+            "the provided network does not match the current range"
+        } else if self.ips.contains(&ip) {
+            "provided IP is already allocated"
+        } else {
+            return Ok(());
         };
         let detail = format!("failed to allocate IP {ip}: {cause}");
         Err(self.invalid(FieldPath::new("spec.clusterIPs").invalid(all, detail)))
@@ -306,7 +321,9 @@ impl Allocator<'_> {
 
     fn next_ip(&self, family: &Value) -> Result<IpAddr> {
         // As upstream, a dry run gets the range's own address, which no Service can have.
-        if let Some(range) = self.ranges(family).first().filter(|_| self.state.is_dry_run) {
+        if self.state.is_dry_run
+            && let Some(range) = self.ranges(family).first()
+        {
             return Ok(range.address(0));
         }
 
@@ -329,39 +346,13 @@ impl Allocator<'_> {
         if !has_node_ports(spec) {
             return Ok(());
         }
-        let before: HashSet<_> = node_ports(old).collect();
-        let given = items(&spec["ports"]).iter().enumerate().map(|(index, port)| {
-            (FieldPath::new("spec.ports").at(index).child("nodePort"), &port["nodePort"])
-        });
-
-        for (path, port) in given.chain(
-            [(FieldPath::new("spec.healthCheckNodePort"), &spec["healthCheckNodePort"])]
-                .into_iter()
-                .filter(|_| has_health_check(spec)),
-        ) {
-            if let Some(port) = port.as_u64().filter(|port| !before.contains(port)) {
-                self.check_port(&path, port)?;
-            }
-        }
-
+        self.check_requested_ports(spec, old)?;
         self.ports.extend(node_ports(spec));
+
         let allocates =
             spec["type"] == "NodePort" || spec["allocateLoadBalancerNodePorts"] != false;
-        if let Some(ports) =
-            spec.get_mut("ports").and_then(Value::as_array_mut).filter(|_| allocates)
-        {
-            for index in 0..ports.len() {
-                if ports[index]["nodePort"].is_null() {
-                    // The TCP and the UDP entry of one port share a node port, in a new Service.
-                    let twin = ports.iter().find(|other| {
-                        other["port"] == ports[index]["port"] && !other["nodePort"].is_null()
-                    });
-                    ports[index]["nodePort"] = match twin.filter(|_| old.is_null()) {
-                        Some(twin) => twin["nodePort"].clone(),
-                        None => self.next_port()?.into(),
-                    };
-                }
-            }
+        if allocates && let Some(ports) = spec.get_mut("ports").and_then(Value::as_array_mut) {
+            self.assign_ports(ports, old.is_null())?;
         }
 
         if has_health_check(spec) && spec["healthCheckNodePort"].is_null() {
@@ -370,18 +361,56 @@ impl Allocator<'_> {
         Ok(())
     }
 
+    /// Checks the node ports that a Service names and did not have before.
+    fn check_requested_ports(&self, spec: &Value, old: &Value) -> Result<()> {
+        let before: HashSet<u64> = node_ports(old).collect();
+        let check = |path: FieldPath, port: &Value| match port.as_u64() {
+            Some(port) if !before.contains(&port) => self.check_port(&path, port),
+            _ => Ok(()),
+        };
+
+        for (index, port) in items(&spec["ports"]).iter().enumerate() {
+            check(FieldPath::new("spec.ports").at(index).child("nodePort"), &port["nodePort"])?;
+        }
+        if has_health_check(spec) {
+            check(FieldPath::new("spec.healthCheckNodePort"), &spec["healthCheckNodePort"])?;
+        }
+        Ok(())
+    }
+
+    /// Gives a node port to each entry of `spec.ports` that has none.
+    fn assign_ports(&mut self, ports: &mut [Value], is_new_service: bool) -> Result<()> {
+        for index in 0..ports.len() {
+            if !ports[index]["nodePort"].is_null() {
+                continue;
+            }
+            // The TCP and the UDP entry of one port share a node port, in a new Service.
+            let twin = ports.iter().find(|other| {
+                other["port"] == ports[index]["port"] && !other["nodePort"].is_null()
+            });
+            let node_port: Value = match twin {
+                Some(twin) if is_new_service => twin["nodePort"].clone(),
+                _ => self.next_port()?.into(),
+            };
+            ports[index]["nodePort"] = node_port;
+        }
+        Ok(())
+    }
+
     fn check_port(&self, path: &FieldPath, port: u64) -> Result<()> {
         let first = *self.pools.node_ports.start();
         let last = *self.pools.node_ports.end();
-        let detail = match () {
-            // Upstream's dry run does not look at the range.
-            () if !self.state.is_dry_run && !(first.into()..=last.into()).contains(&port) => {
-                format!(
-                    "provided port is not in the valid range. The range of valid ports is {first}-{last}"
-                )
-            }
-            () if self.ports.contains(&port) => "provided port is already allocated".into(),
-            () => return Ok(()),
+        let is_in_range = (u64::from(first)..=u64::from(last)).contains(&port);
+
+        // Upstream's dry run does not look at the range.
+        let detail = if !is_in_range && !self.state.is_dry_run {
+            format!(
+                "provided port is not in the valid range. The range of valid ports is {first}-{last}"
+            )
+        } else if self.ports.contains(&port) {
+            "provided port is already allocated".to_owned()
+        } else {
+            return Ok(());
         };
         Err(self.invalid(path.invalid(port, detail)))
     }
