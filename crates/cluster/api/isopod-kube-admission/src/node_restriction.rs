@@ -40,7 +40,7 @@ pub(crate) fn check(request: &Request<'_>, draft: &mut Draft<'_>) -> Verdict {
     let Some(node) = request.node else { return Ok(()) };
     require(!node.is_empty(), || "could not determine node from user \"system:node:\"")?;
 
-    // The stored object decides whose it is. Only a new one speaks for itself.
+    // Ownership is read from the stored object, and from the request only on creation.
     let object = &*draft.json();
     let current = if request.old.is_null() { object } else { request.old };
     let is_creation = request.operation == Operation::Create;
@@ -265,7 +265,7 @@ fn check_csr(node: &str, csr: &CertificateSigningRequest) -> Verdict {
 }
 
 fn check_token(request: &Request<'_>, node: &str, token: &TokenRequest) -> Verdict {
-    // The token must end with a pod of this node. The issuer compares the UID.
+    // The token must be bound to a pod of this node. The issuer compares the UID.
     let reference = match &token.spec.bound_object_ref {
         Some(bound)
             if bound.api_version == "v1" && bound.kind == "Pod" && !bound.name.is_empty() =>

@@ -31,24 +31,31 @@ const APP_ARMOR_ANNOTATION_PREFIX: &str = "container.apparmor.security.beta.kube
 /// Runs the checks. At the restricted level, four of them give way to stricter ones. The numbers
 /// are the minor versions of Kubernetes that introduced a check.
 pub(super) fn check(pod: &Pod<'_>, level: Level) -> Vec<Violation> {
-    let unless_replaced = |since: u32, violation: Option<Violation>| {
-        violation.filter(|_| level != Level::Restricted || pod.minor < since)
-    };
-    let results = [
-        app_armor(pod),
-        unless_replaced(22, capabilities(pod)),
-        host_namespaces(pod),
-        unless_replaced(0, host_paths(pod)),
-        host_ports(pod),
-        probe_hosts(pod).filter(|_| pod.minor >= 34),
-        privileged(pod),
-        unless_replaced(35, proc_mount(pod)).filter(|_| !pod.is_user_namespaced()),
-        se_linux(pod),
-        unless_replaced(19, seccomp(pod)),
-        sysctls(pod),
-        host_process(pod),
-    ];
-    results.into_iter().flatten().collect()
+    let is_replaced_since = |minor: u32| level == Level::Restricted && pod.minor >= minor;
+
+    let mut violations = Vec::from_iter(app_armor(pod));
+    if !is_replaced_since(22) {
+        violations.extend(capabilities(pod));
+    }
+    violations.extend(host_namespaces(pod));
+    if !is_replaced_since(0) {
+        violations.extend(host_paths(pod));
+    }
+    violations.extend(host_ports(pod));
+    if pod.minor >= 34 {
+        violations.extend(probe_hosts(pod));
+    }
+    violations.extend(privileged(pod));
+    if !is_replaced_since(35) && !pod.is_user_namespaced() {
+        violations.extend(proc_mount(pod));
+    }
+    violations.extend(se_linux(pod));
+    if !is_replaced_since(19) {
+        violations.extend(seccomp(pod));
+    }
+    violations.extend(sysctls(pod));
+    violations.extend(host_process(pod));
+    violations
 }
 
 fn app_armor(pod: &Pod<'_>) -> Option<Violation> {
@@ -98,7 +105,10 @@ fn host_namespaces(pod: &Pod<'_>) -> Option<Violation> {
         pod.spec.host_ipc.then_some("hostIPC=true"),
     ];
     let shared = Vec::from_iter(shared.into_iter().flatten());
-    violation("host namespaces", shared.join(", ")).filter(|_| !shared.is_empty())
+    if shared.is_empty() {
+        return None;
+    }
+    violation("host namespaces", shared.join(", "))
 }
 
 fn host_paths(pod: &Pod<'_>) -> Option<Violation> {
@@ -207,7 +217,10 @@ fn sysctls(pod: &Pod<'_>) -> Option<Violation> {
     let names =
         pod.spec.security_context.as_ref()?.sysctls.iter().map(|sysctl| sysctl.name.as_str());
     let forbidden = Vec::from_iter(names.filter(|name| !is_safe(name)));
-    violation("forbidden sysctls", forbidden.join(", ")).filter(|_| !forbidden.is_empty())
+    if forbidden.is_empty() {
+        return None;
+    }
+    violation("forbidden sysctls", forbidden.join(", "))
 }
 
 fn host_process(pod: &Pod<'_>) -> Option<Violation> {

@@ -10,20 +10,29 @@ use super::pod::{Pod, Violation, violation};
 pub(super) fn check(pod: &Pod<'_>) -> Vec<Violation> {
     // A Windows pod may not have the settings that are specific to Linux.
     let is_windows = pod.minor >= 25 && pod.spec.os.as_ref().is_some_and(|os| os.name == "windows");
-    let on_linux = |since: u32, violation: Option<Violation>| {
-        violation.filter(|_| pod.minor >= since && !is_windows)
-    };
+    let is_linux_since = |minor: u32| pod.minor >= minor && !is_windows;
 
-    let results = [
-        on_linux(8, privilege_escalation(pod)),
-        on_linux(22, capabilities(pod)),
-        baseline::proc_mount(pod).filter(|_| pod.minor >= 35),
-        volumes(pod),
-        non_root(pod).filter(|_| !pod.is_user_namespaced()),
-        root_user(pod).filter(|_| pod.minor >= 23 && !pod.is_user_namespaced()),
-        on_linux(19, seccomp(pod)),
-    ];
-    results.into_iter().flatten().collect()
+    let mut violations = Vec::new();
+    if is_linux_since(8) {
+        violations.extend(privilege_escalation(pod));
+    }
+    if is_linux_since(22) {
+        violations.extend(capabilities(pod));
+    }
+    if pod.minor >= 35 {
+        violations.extend(baseline::proc_mount(pod));
+    }
+    violations.extend(volumes(pod));
+    if !pod.is_user_namespaced() {
+        violations.extend(non_root(pod));
+        if pod.minor >= 23 {
+            violations.extend(root_user(pod));
+        }
+    }
+    if is_linux_since(19) {
+        violations.extend(seccomp(pod));
+    }
+    violations
 }
 
 fn privilege_escalation(pod: &Pod<'_>) -> Option<Violation> {
@@ -42,7 +51,10 @@ fn capabilities(pod: &Pod<'_>) -> Option<Violation> {
     let adding = pod.added_capabilities(&["NET_BIND_SERVICE"]);
 
     let details = Vec::from_iter(keeping.into_iter().chain(adding));
-    violation("unrestricted capabilities", details.join("; ")).filter(|_| !details.is_empty())
+    if details.is_empty() {
+        return None;
+    }
+    violation("unrestricted capabilities", details.join("; "))
 }
 
 fn volumes(pod: &Pod<'_>) -> Option<Violation> {

@@ -30,12 +30,15 @@ pub(super) fn add(request: &Request<'_>, claim: &Value, usage: &mut Usage) -> Ve
     Ok(())
 }
 
-/// Returns the pod for whose extended resources a claim stands. It has been charged for them.
+/// Returns the pod that a claim was made for, which has already been charged for these resources.
 fn paying_pod(request: &Request<'_>, claim: &Value) -> Result<Option<Pod>, Refusal> {
     let metadata = metadata(claim)?;
     let is_marked = metadata.annotations.get(ANNOTATION).is_some_and(|value| value == "true");
+    if !is_marked {
+        return Ok(None);
+    }
     let owner = metadata.owner_references.iter().find(|owner| owner.controller == Some(true));
-    let Some(owner) = owner.filter(|_| is_marked) else { return Ok(None) };
+    let Some(owner) = owner else { return Ok(None) };
 
     let pod: Option<Pod> = request.get(request.namespace, &owner.name)?;
     Ok(pod.filter(|pod| {

@@ -73,9 +73,10 @@ fn charge(quota: &mut ResourceQuota, before: &Usage, after: Usage) -> Verdict {
     for (key, amount) in after {
         // A write that adds nothing is admitted even if the quota is already exceeded.
         let added = amount - before.get(&key).copied().unwrap_or_default();
-        let Some(&hard) = quota.status.hard.get(&key).filter(|_| added.nanos() > 0) else {
+        if added.nanos() <= 0 {
             continue;
-        };
+        }
+        let Some(&hard) = quota.status.hard.get(&key) else { continue };
         let Some(&used) = quota.status.used.get(&key) else {
             return forbid(format!("status unknown for quota: {}, resources: {key}", quota.name()));
         };
