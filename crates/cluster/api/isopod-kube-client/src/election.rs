@@ -11,8 +11,10 @@ use crate::{Client, Error, Key, Object, Resource};
 
 const LEASE_SECONDS: u64 = 15;
 const LEASE_SECONDS_MAX: u64 = 120;
-/// A lengthened Lease is halved after this many renewals in a row that each took less than this time.
-const QUICK_RENEWALS: (u32, Duration) = (5, Duration::from_secs(1));
+/// A lengthened Lease is halved after this many quick renewals in a row.
+const QUICK_RENEWALS: u32 = 5;
+/// A renewal is quick if it takes less than this.
+const QUICK_RENEWAL_TIME: Duration = Duration::from_secs(1);
 const RENEW_INTERVAL: Duration = Duration::from_secs(4);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const FOLLOWER_INTERVAL: Duration = Duration::from_secs(2);
@@ -49,8 +51,8 @@ impl LeaseTerm {
 
     fn after_renewal(self, took: Duration) -> Self {
         match self.quick_renewals + 1 {
-            _ if took >= QUICK_RENEWALS.1 => Self::of(self.seconds),
-            count if count == QUICK_RENEWALS.0 => Self::of(self.seconds / 2),
+            _ if took >= QUICK_RENEWAL_TIME => Self::of(self.seconds),
+            QUICK_RENEWALS => Self::of(self.seconds / 2),
             quick_renewals => Self { quick_renewals, ..self },
         }
     }
@@ -118,7 +120,8 @@ impl Leadership {
             let deadline = self.renewed + self.term.deadline();
             match timeout_at(deadline, self.renew()).await {
                 Ok(Ok(true)) => {
-                    (self.renewed, pause) = (began, RENEW_INTERVAL);
+                    self.renewed = began;
+                    pause = RENEW_INTERVAL;
                     self.term = self.term.after_renewal(began.elapsed());
                 }
                 Ok(Ok(false)) => return LeaseTerm::default(),
@@ -130,7 +133,7 @@ impl Leadership {
 
     /// Returns the stored Leases if they show that this leader runs on the only server.
     async fn leases_if_alone(&mut self) -> Option<sole::Leases> {
-        // A lengthened term must stand in the Lease, since its deadline outlasts the usual wait.
+        // A rival waits only the usual time for a marked Lease, and a lengthened term outlasts that.
         if self.term.seconds != LEASE_SECONDS || Instant::now() < self.next_census {
             return None;
         }
@@ -217,7 +220,7 @@ async fn try_acquire(
     client.update(&Resource::LEASES, &lease).await.map(Some)
 }
 
-/// Returns the time for which another holder's Lease must stand still before `identity` takes it.
+/// Returns the time for which another holder's Lease must stay unchanged before `identity` takes it.
 async fn duration_for(client: &Client, lease: &Value, identity: &str) -> Duration {
     if sole::is_marked(lease) {
         let holder = lease["spec"]["holderIdentity"].text();

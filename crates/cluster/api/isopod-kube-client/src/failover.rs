@@ -32,7 +32,8 @@ pub(crate) enum Need {
 
 /// Returns the first server that passes, with a head start for the preferred ones.
 pub(crate) async fn find(dialer: &Arc<Dialer>, need: Need) -> Option<Arc<Endpoint>> {
-    let (mut waiting, mut checks) = (dialer.endpoints.iter(), JoinSet::new());
+    let mut waiting = dialer.endpoints.iter();
+    let mut checks = JoinSet::new();
     loop {
         if let Some(endpoint) = waiting.next() {
             checks.spawn(timeout(
@@ -77,13 +78,15 @@ pub(crate) async fn monitor(transport: Weak<Transport>) {
         if dialer.endpoints.len() < 2 || !transport.is_busy().await {
             continue;
         }
+
         let Some(request) = readiness_request(&dialer) else { continue };
         let answer = timeout(CHECK_TIMEOUT, transport.send(request)).await;
         if matches!(&answer, Ok(Ok(response)) if response.status().is_success()) {
             continue;
         }
         if let Some(ready) = find(&dialer, Need::Ready).await {
-            transport.switch_to(ready, answer.is_err()).await;
+            let has_timed_out = answer.is_err();
+            transport.switch_to(ready, has_timed_out).await;
         }
     }
 }

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use self::correlator::{Correlator, Limit, Write};
 use crate::{Client, Error, Object, Patch, Resource};
 
-/// Events beyond this many unwritten ones are dropped.
+/// The most Events that wait to be written. Further ones are dropped.
 const QUEUE_LENGTH: usize = 1000;
 
 /// A source of Events. As in client-go, a repeated Event raises the count of the first, similar
@@ -27,8 +27,8 @@ impl Recorder {
         Self::with_limit(client, component, host, Limit::Standard)
     }
 
-    /// Like [`Self::start`], but only counts repeats. It is for a component that limits its own
-    /// rate, and whose newest Event is read as its state.
+    /// Like [`Self::start`], but neither combines similar Events nor limits their rate. It is for a
+    /// component that has its own rate limit, and whose users read its newest Event as its state.
     #[doc(hidden)]
     pub fn start_unlimited(client: &Client, component: &str, host: &str) -> Self {
         Self::with_limit(client, component, host, Limit::None)
@@ -67,18 +67,34 @@ impl Recorder {
         reason: &str,
         message: &str,
     ) {
-        let namespace = Some(object.namespace()).filter(|namespace| !namespace.is_empty());
-        let name = format!("{:.200}", object.name());
-        let name = name.trim_end_matches(['.', '-']);
-        let (nanos, now) = (isopod_base::times::Timestamp::now().nanos(), crate::now());
+        let namespace = if object.namespace().is_empty() { "default" } else { object.namespace() };
+        // The suffix must fit into a name's 253 characters, and follow a letter or a digit.
+        let prefix = format!("{:.200}", object.name());
+        let prefix = prefix.trim_end_matches(['.', '-']);
+        let nanos = isopod_base::times::Timestamp::now().nanos();
+        let now = crate::now();
+
         let event = json!({
-            "apiVersion": "v1", "kind": "Event",
-            "metadata": {"name": format!("{name}.{nanos:x}"), "namespace": namespace.unwrap_or("default")},
-            "involvedObject": {"apiVersion": object["apiVersion"], "kind": object["kind"], "name": object.name(),
-                "namespace": object.namespace(), "uid": object.uid(), "fieldPath": field_path},
-            "type": kind, "reason": reason, "message": message, "source": self.source,
-            "reportingComponent": self.source["component"], "reportingInstance": self.source["host"],
-            "count": 1, "firstTimestamp": now, "lastTimestamp": now,
+            "apiVersion": "v1",
+            "kind": "Event",
+            "metadata": {"name": format!("{prefix}.{nanos:x}"), "namespace": namespace},
+            "involvedObject": {
+                "apiVersion": object["apiVersion"],
+                "kind": object["kind"],
+                "name": object.name(),
+                "namespace": object.namespace(),
+                "uid": object.uid(),
+                "fieldPath": field_path,
+            },
+            "type": kind,
+            "reason": reason,
+            "message": message,
+            "source": self.source,
+            "reportingComponent": self.source["component"],
+            "reportingInstance": self.source["host"],
+            "count": 1,
+            "firstTimestamp": now,
+            "lastTimestamp": now,
         });
         if let Err(error) = self.sender.try_send(event) {
             tracing::debug!(%error, reason, object = object.name(), "dropping an event");

@@ -62,12 +62,14 @@ impl Body {
     }
 }
 
+/// An HTTP/2 connection that many requests share.
 #[derive(Clone)]
 struct Shared {
     sender: http2::SendRequest<Full<Bytes>>,
     endpoint: Arc<Endpoint>,
-    /// Its certificate. After a renewal, the connection only finishes its streams.
+    /// The dialer whose certificate it presented. After a renewal it takes no new streams.
     dialer: Arc<Dialer>,
+    /// Each open stream holds a clone.
     load: Arc<()>,
     /// A duplicate, because hyper keeps a connection open while it has streams.
     socket: Arc<std::net::TcpStream>,
@@ -97,7 +99,7 @@ impl Transport {
         })
     }
 
-    /// Makes sure that a server that fails is left, if the kubeconfig lists others.
+    /// Starts the task that fails over to another server, if the kubeconfig lists any.
     pub(crate) fn start_monitor(self: &Arc<Self>) {
         if let Some(monitor) = &self.monitor {
             monitor.call_once(|| drop(tokio::spawn(failover::monitor(Arc::downgrade(self)))));
@@ -115,11 +117,13 @@ impl Transport {
             let stream = dialer.connect(&endpoint, Protocols::Http1).await?;
             return send_alone(stream, &endpoint, request).await;
         }
+
         let mut all = self.shared.lock().await;
         let is_current = |shared: &Shared| Arc::ptr_eq(&shared.dialer, &dialer);
         all.retain(|shared| {
             !shared.sender.is_closed() && (is_current(shared) || shared.streams() > 0)
         });
+
         let has_room = |it: &&Shared| is_current(it) && it.streams() < STREAMS_PER_CONNECTION;
         let mut shared = match all.iter().find(has_room) {
             Some(shared) => shared.clone(),
@@ -138,6 +142,7 @@ impl Transport {
             }
         };
         drop(all);
+
         let server = Arc::clone(&shared.endpoint.base);
         *request.uri_mut() = format!("{server}{}", request.uri()).parse()?;
         let response = shared.sender.send_request(request).await?;
