@@ -1,6 +1,7 @@
 //! Validation of a CustomResourceDefinition, and the warnings for what is not enforced.
 
-use std::collections::HashSet;
+use std::cell::RefCell;
+use std::collections::{BTreeSet, HashSet};
 
 use isopod_kube_kinds::{Resource, names, validate_conversion_webhook};
 use isopod_kube_schema::{FieldError, FieldPath};
@@ -160,15 +161,7 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
 
     for (index, version) in versions.iter().enumerate() {
         let path = list_path.at(index);
-        let name = text(&version["name"]);
-        let problems = names::dns_1035_label(name).join(",");
-        if !problems.is_empty() {
-            errors.push(path.child("name").invalid(name, &problems));
-            // v1beta1 repeats the first name in a field of its own.
-            if index == 0 && !name.is_empty() {
-                errors.push(FieldPath::new("spec.version").invalid(name, problems));
-            }
-        }
+        version_name(version, index, &path, errors);
 
         let schema_path = path.child("schema.openAPIV3Schema");
         match version["schema"].get("openAPIV3Schema") {
@@ -202,6 +195,20 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
     if versions.iter().filter(|version| version["storage"] == true).count() != 1 {
         let shown = if versions.is_empty() { Value::Null } else { names.into() };
         errors.push(list_path.invalid(shown, ONE_STORAGE_VERSION));
+    }
+}
+
+fn version_name(version: &Value, index: usize, path: &FieldPath, errors: &mut Vec<FieldError>) {
+    let name = text(&version["name"]);
+    let problems = names::dns_1035_label(name).join(",");
+    if problems.is_empty() {
+        return;
+    }
+
+    errors.push(path.child("name").invalid(name, &problems));
+    // v1beta1 repeats the first name in a field of its own.
+    if index == 0 && !name.is_empty() {
+        errors.push(FieldPath::new("spec.version").invalid(name, problems));
     }
 }
 
@@ -301,7 +308,7 @@ fn stored_versions(definition: &Value, errors: &mut Vec<FieldError>) {
         return errors.push(path.invalid(Value::Null, "must have at least one stored version"));
     }
 
-    // As in Kubernetes, an entry answers for only the first version of its name.
+    // As in Kubernetes, a stored version is matched only with the first version of its name.
     let mut unclaimed: HashSet<&str> = stored.iter().map(text).collect();
     for version in versions {
         let name = text(&version["name"]);
@@ -333,7 +340,8 @@ pub fn definition_warnings(definition: &Value) -> Vec<String> {
     };
     let mut warnings = Vec::new();
 
-    let unknown = std::cell::RefCell::new(std::collections::BTreeSet::new());
+    // The predicate never holds, so that the search visits every node.
+    let unknown = RefCell::new(BTreeSet::new());
     has(&|schema| {
         let format = text(&schema["format"]);
         if !formats::is_recognized(text(&schema["type"]), format) {

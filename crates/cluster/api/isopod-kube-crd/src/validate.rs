@@ -47,10 +47,10 @@ impl Validator<'_> {
         let expected =
             if schema[INT_OR_STRING] == true { "integer,string" } else { text(&schema["type"]) };
         let found = type_name(value);
-        if !(expected.is_empty()
+        let has_expected_type = expected.is_empty()
             || expected.contains(found)
-            || (expected, found) == ("number", "integer"))
-        {
+            || (expected, found) == ("number", "integer");
+        if !has_expected_type {
             return self.wrong_type(path, expected, found);
         }
 
@@ -62,7 +62,10 @@ impl Validator<'_> {
             Value::Object(_) => self.object(schema, value, old, path),
             _ => {}
         }
+        self.enumeration(schema, value, path);
+    }
 
+    fn enumeration(&mut self, schema: &Value, value: &Value, path: &FieldPath) {
         let allowed = items(&schema["enum"]);
         let is_same = |other: &Value| {
             other == value || (value.is_number() && other.as_f64() == value.as_f64())
@@ -170,11 +173,16 @@ impl Validator<'_> {
         for (index, element) in elements.iter().enumerate() {
             let key = identity(element);
             // Upstream pairs only the elements of a map with their old values.
-            let old = key.as_ref().and_then(|key| previous.get(key).copied());
-            let old = old.filter(|_| schema[LIST_TYPE] == "map");
+            let old = match &key {
+                Some(key) if schema[LIST_TYPE] == "map" => previous.get(key).copied(),
+                _ => None,
+            };
             self.value(&schema["items"], element, old, &path.at(index));
 
-            let Some(key) = key.filter(|_| was_unique) else { continue };
+            if !was_unique {
+                continue;
+            }
+            let Some(key) = key else { continue };
             let count = counts.entry(key.clone()).or_default();
             *count += 1;
             if *count == 2 && self.errors.len() < ERRORS_MAX {
@@ -206,15 +214,20 @@ impl Validator<'_> {
             items(&schema["required"]).iter().map(text).filter(|name| object.get(name).is_none());
         self.errors.extend(missing.map(|name| path.child(name).required("")));
         if schema[EMBEDDED] == true {
-            let missing =
-                ["apiVersion", "kind"].into_iter().filter(|name| text(&object[name]).is_empty());
-            self.errors.extend(missing.map(|name| path.child(name).required("")));
-            let metadata = &object["metadata"];
-            let path = path.child("metadata");
-            self.errors.extend(validate_labels(&metadata["labels"], &path.child("labels")));
-            self.errors
-                .extend(validate_annotations(&metadata["annotations"], &path.child("annotations")));
+            self.embedded_resource(object, path);
         }
+    }
+
+    fn embedded_resource(&mut self, object: &Value, path: &FieldPath) {
+        let missing =
+            ["apiVersion", "kind"].into_iter().filter(|name| text(&object[name]).is_empty());
+        self.errors.extend(missing.map(|name| path.child(name).required("")));
+
+        let metadata = &object["metadata"];
+        let path = path.child("metadata");
+        self.errors.extend(validate_labels(&metadata["labels"], &path.child("labels")));
+        self.errors
+            .extend(validate_annotations(&metadata["annotations"], &path.child("annotations")));
     }
 
     /// Checks `anyOf`, `oneOf`, `allOf` and `not`.
