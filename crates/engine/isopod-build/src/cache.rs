@@ -13,7 +13,7 @@ use isopod_images::{ContentError, Images};
 use isopod_journal::{Batch, Journal};
 use isopod_oci::image::Descriptor;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
@@ -111,7 +111,8 @@ pub struct Cache {
     journal: Journal,
     /// The last-use times and use counts of steps that are not yet in the journal.
     uses: Mutex<BTreeMap<String, (Timestamp, u64)>>,
-    mounts: Mutex<BTreeSet<String>>,
+    /// The number of holders of each cache mount that is in use.
+    mounts: Mutex<BTreeMap<String, usize>>,
     released: Condvar,
 }
 
@@ -255,7 +256,7 @@ impl Cache {
                 CacheUsage {
                     kind: "exec.cachemount",
                     description: format!("mount / from exec cache {id}"),
-                    in_use: held.contains(&id),
+                    in_use: held.contains_key(&id),
                     size: tree_size(&entry.path()),
                     created: time,
                     used: time,
@@ -311,7 +312,7 @@ impl Cache {
 
     fn remove_mount(&self, id: &str) -> Result<bool, CacheError> {
         let held = self.lock();
-        if held.contains(id) {
+        if held.contains_key(id) {
             return Ok(false);
         }
         let path = self.mount_path(id);
@@ -323,8 +324,8 @@ impl Cache {
         }
     }
 
-    /// Takes a cache mount's directory; `None` while it is in use and `wait` says not to wait.
-    /// Returns whether it is new.
+    /// Holds a cache mount's directory, so that it is not pruned. An `exclusive` caller first waits
+    /// for all other holders, and gets `None` once `wait` returns `false`.
     pub(crate) fn take_mount(
         &self,
         id: &str,
@@ -333,7 +334,7 @@ impl Cache {
     ) -> Option<HeldMount<'_>> {
         let mut held = self.lock();
         if exclusive {
-            while held.contains(id) {
+            while held.contains_key(id) {
                 if !wait() {
                     return None;
                 }
@@ -345,11 +346,11 @@ impl Cache {
                     .0;
             }
         }
-        let owned = held.insert(id.to_owned());
-        Some(HeldMount { cache: self, id: id.to_owned(), owned, path: self.mount_path(id) })
+        *held.entry(id.to_owned()).or_default() += 1;
+        Some(HeldMount { cache: self, id: id.to_owned(), path: self.mount_path(id) })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, usize>> {
         lock(&self.mounts)
     }
 }
@@ -363,14 +364,16 @@ fn put(batch: Batch, key: &str, entry: &CacheEntry) -> Batch {
 pub(crate) struct HeldMount<'a> {
     cache: &'a Cache,
     id: String,
-    owned: bool,
     pub(crate) path: PathBuf,
 }
 
 impl Drop for HeldMount<'_> {
     fn drop(&mut self) {
-        if self.owned {
-            self.cache.lock().remove(&self.id);
+        let mut held = self.cache.lock();
+        let Some(holders) = held.get_mut(&self.id) else { return };
+        *holders -= 1;
+        if *holders == 0 {
+            held.remove(&self.id);
             self.cache.released.notify_all();
         }
     }
@@ -395,6 +398,21 @@ fn tree_size(path: &Path) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shared_mount_is_in_use_until_its_last_holder_ends() {
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let cache = Cache::open(directory.path()).expect("opens");
+        let first = cache.take_mount("a", false, &|| false);
+        let second = cache.take_mount("a", false, &|| false);
+
+        drop(first);
+        assert!(!cache.remove_mount("a").expect("no failure"));
+        assert!(cache.take_mount("a", true, &|| false).is_none());
+
+        drop(second);
+        assert!(cache.remove_mount("a").expect("no failure"));
+    }
 
     #[test]
     fn uses_are_known_at_once_and_written_later() {
