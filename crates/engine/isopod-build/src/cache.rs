@@ -284,8 +284,9 @@ impl Cache {
                 continue;
             }
             if usage.kind == "regular" {
-                self.commit(Batch::new().delete(format!("{STEP}{}", usage.id)))?;
+                // The lease goes first: without its entry, no later prune would find it.
                 images.leases().release(&Self::lease(&usage.id))?;
+                self.commit(Batch::new().delete(format!("{STEP}{}", usage.id)))?;
             } else if !self.remove_mount(&usage.id)? {
                 continue;
             }
