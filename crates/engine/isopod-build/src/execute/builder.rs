@@ -376,7 +376,12 @@ impl Drop for Scratch {
 /// Removes what builds of an engine that was killed left in a store and a scratch directory.
 /// No build may be at work.
 pub fn clean(images: &Images, scratch: &Path) {
-    for snapshot in images.snapshots().list().unwrap_or_default() {
+    let snapshots = images.snapshots().list().unwrap_or_else(|error| {
+        let error = isopod_base::chain(&error);
+        tracing::warn!(%error, "cannot list the snapshots left by builds");
+        Vec::new()
+    });
+    for snapshot in snapshots {
         if snapshot.kind != SnapshotKind::Committed
             && snapshot.key.starts_with(PREFIX)
             && let Err(error) = images.snapshots().remove(&snapshot.key)

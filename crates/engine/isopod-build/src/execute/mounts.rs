@@ -149,7 +149,9 @@ impl<'a> Mounts<'a> {
             }
             _ => return Err(failed(mount, format!("{input} has no files"))),
         };
-        if super::tree::stat(fd.as_fd(), &path).ok().flatten().is_none() {
+        let stat = super::tree::stat(fd.as_fd(), &path)
+            .map_err(|error| failed(mount, format!("source {source}: {error}")))?;
+        if stat.is_none() {
             return Err(failed(mount, format!("source {source} does not exist in {input}")));
         }
         self.add(mount.target.clone(), fd, path, mount.read_only);
