@@ -57,12 +57,20 @@ impl Gate {
         // The sender lives as long as `self`.
         let _ = self.shut.subscribe().wait_for(|shut| *shut).await;
     }
+
+    /// Shuts it, and gives its connections time to end.
+    async fn close(&self) {
+        // `send` would drop the value while nobody waits yet, and the listener would stay open.
+        self.shut.send_replace(true);
+        // Everybody who waits for it holds a receiver.
+        let _ = tokio::time::timeout(CLOSING, self.shut.closed()).await;
+    }
 }
 
 /// The limited sockets at work, by name.
 #[derive(Debug, Default)]
 pub(crate) struct Gates {
-    /// Held by who makes or removes a socket.
+    /// Held while a socket is created or removed.
     pub(crate) turn: tokio::sync::Mutex<()>,
     by_name: Mutex<HashMap<String, Arc<Gate>>>,
 }
@@ -73,7 +81,7 @@ impl Gates {
     }
 }
 
-/// Listens on every limited socket that there is. One that cannot be had keeps no others away.
+/// Listens on every limited socket. One that fails is logged, and does not stop the others.
 pub(crate) fn open_all(api: &Arc<Api>) {
     for socket in api.engine.sockets() {
         let name = socket.name.clone();
@@ -99,10 +107,7 @@ pub(crate) fn open(api: &Arc<Api>, socket: Socket) -> Result<(), ListenError> {
 /// Listens no longer on a limited socket and ends its connections.
 pub(crate) async fn close(api: &Api, name: &str) {
     let Some(gate) = api.gates.lock().remove(name) else { return };
-    // This fails if no connection is open.
-    let _ = gate.shut.send(true);
-    // Everybody who waits for it holds a receiver.
-    let _ = tokio::time::timeout(CLOSING, gate.shut.closed()).await;
+    gate.close().await;
 }
 
 /// The path of a socket's audit log.
@@ -209,4 +214,26 @@ fn filter(scope: &Scope, permission: Permission, call: &mut Call) -> ApiResult<(
     }
     call.query.set("filters", filters.to_json());
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_gate_closes_before_its_listener_waits() {
+        let socket = Socket {
+            name: "ci".to_owned(),
+            path: PathBuf::new(),
+            owner: None,
+            group: None,
+            scope: Scope::default(),
+            created: None,
+        };
+        let audit = Audit::new(PathBuf::new());
+        let gate = Gate { socket, audit, shut: watch::Sender::new(false) };
+
+        gate.close().await;
+        assert!(tokio::time::timeout(CLOSING, gate.shut()).await.is_ok());
+    }
 }
