@@ -70,8 +70,8 @@ pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
     let data_root = call.api.engine.config().data_root.clone();
     let name = call.query.get("name").map(str::to_owned);
     let is_partial = call.query.get("partial").is_some();
-    let read = move || {
-        let mut names = names(&data_root);
+    let read = move || -> io::Result<Vec<Entry>> {
+        let mut names = names(&data_root)?;
         names.retain(|known| name.as_ref().is_none_or(|name| name == known));
 
         let mut entries = Vec::new();
@@ -130,7 +130,11 @@ pub(crate) async fn operate(mut call: Call) -> ApiResult<Reply> {
 /// Continues the releases and moves that the last engine, or the last boot, has left unfinished.
 pub(crate) fn resume(api: &Arc<Api>) {
     let data_root = &api.engine.config().data_root;
-    for name in names(data_root) {
+    let applications = names(data_root).unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot list the applications to resume their releases");
+        Vec::new()
+    });
+    for name in applications {
         let is_releasing = match record(data_root, &name) {
             Ok(found) => found.is_some_and(|application| application.transaction.is_some()),
             Err(error) => {
@@ -235,11 +239,20 @@ fn serve_run_directory(api: &Arc<Api>) -> io::Result<PathBuf> {
     Ok(path)
 }
 
-fn names(data_root: &Path) -> Vec<String> {
-    let entries = data_root.join(DIRECTORY).read_dir().into_iter().flatten().flatten();
-    let mut names = Vec::from_iter(entries.filter_map(|it| it.file_name().into_string().ok()));
+/// Returns the names of the applications' directories, sorted.
+fn names(data_root: &Path) -> io::Result<Vec<String>> {
+    let entries = match data_root.join(DIRECTORY).read_dir() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+
+    let mut names = Vec::new();
+    for entry in entries {
+        // A project's name is ASCII.
+        names.extend(entry?.file_name().into_string().ok());
+    }
     names.sort();
-    names
+    Ok(names)
 }
 
 pub(crate) fn record(data_root: &Path, name: &str) -> io::Result<Option<Application>> {
@@ -262,4 +275,18 @@ pub(crate) fn application_directory(engine: &Engine, name: &str) -> ApiResult<Pa
 
 pub(crate) fn internal(action: &str, error: &io::Error) -> ApiError {
     ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot {action}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_directory_means_no_applications() {
+        let data_root = tempfile::tempdir().expect("temporary directory");
+        assert!(names(data_root.path()).expect("an empty list").is_empty());
+
+        std::fs::write(data_root.path().join(DIRECTORY), "").expect("writable");
+        assert!(names(data_root.path()).is_err());
+    }
 }
