@@ -118,7 +118,9 @@ fn bring_up(group: &[Machine<'_>], flags: &Parsed) -> Result<()> {
     for machine in &machines {
         provision::run(machine, &selection(flags)).context(machine.name.clone())?;
         triggers::fire(machine, "after", "up")?;
-        machine.config.vm.text("post_up_message").inspect(|message| machine.say(message));
+        if let Some(message) = machine.config.vm.text("post_up_message") {
+            machine.say(&message);
+        }
     }
     Ok(())
 }
@@ -127,8 +129,9 @@ fn bring_up(group: &[Machine<'_>], flags: &Parsed) -> Result<()> {
 fn boot(machine: &Machine<'_>, destroys_on_error: bool) -> Result<()> {
     let is_new = machine.id().is_none();
     let booted = lifecycle::boot(machine);
-    if booted.is_err() && is_new && destroys_on_error {
-        lifecycle::destroy(machine)?;
+    let is_discarded = booted.is_err() && is_new && destroys_on_error;
+    if is_discarded && let Err(error) = lifecycle::destroy(machine) {
+        ui::warn(&format!("==> {}: The machine was not destroyed: {error:#}", machine.name));
     }
     booted
 }
