@@ -16,8 +16,8 @@
 //! ```
 
 #[doc(hidden)]
-#[doc(hidden)]
 pub mod account;
+#[doc(hidden)]
 pub mod engine;
 
 use std::pin::Pin;
