@@ -61,7 +61,7 @@ pub struct CacheEntry {
     pub size: u64,
 }
 
-/// One thing in the cache, for lists.
+/// A step or a cache mount, as `system df` lists it.
 #[derive(Debug, Clone)]
 pub struct CacheUsage {
     /// Key of a step, or name of a cache mount.
@@ -93,6 +93,15 @@ pub struct PruneCache {
     pub ids: Vec<String>,
     /// Only of this kind.
     pub kind: Option<String>,
+}
+
+impl PruneCache {
+    /// Reports whether an entry passes the filters. The size to keep is not among them.
+    fn matches(&self, usage: &CacheUsage) -> bool {
+        self.unused_since.is_none_or(|since| usage.used < since)
+            && (self.ids.is_empty() || self.ids.iter().any(|id| usage.id.starts_with(id)))
+            && self.kind.as_ref().is_none_or(|kind| kind == usage.kind)
+    }
 }
 
 /// The result of a prune.
@@ -159,8 +168,8 @@ impl Cache {
         Some(entry)
     }
 
-    /// Records steps. That some were only used again waits for [`Cache::flush`]: a build that
-    /// finds everything in the cache writes nothing.
+    /// Records steps. Cache hits stay in memory until [`Cache::flush`], so a build that finds
+    /// everything in the cache writes nothing.
     pub(crate) fn put(&self, entries: &[(String, CacheEntry)]) -> Result<(), CacheError> {
         let mut batch = Batch::new();
         let mut noted = self.uses();
@@ -176,7 +185,7 @@ impl Cache {
         self.commit(batch)
     }
 
-    /// Writes down which steps were used again. What a crash before it loses is only that.
+    /// Persists the cache hits. A crash before it loses only use counts and last-use times.
     pub fn flush(&self) -> Result<(), CacheError> {
         let noted = self.uses().clone();
         let entries = noted.keys().filter_map(|key| Some((key, self.step(key)?)));
@@ -205,7 +214,7 @@ impl Cache {
             .map_err(|source| CacheError::Journal { path: self.root.join("journal"), source })
     }
 
-    /// Everything in it.
+    /// Lists the steps and the cache mounts.
     #[must_use]
     pub fn list(&self) -> Vec<CacheUsage> {
         let mut all: Vec<CacheUsage> = self
@@ -267,7 +276,7 @@ impl Cache {
             .collect()
     }
 
-    /// Gives up what is not wanted, the least recently used first. The layers go with the next
+    /// Removes the selected entries, the least recently used first. The layers go with the next
     /// collection of the store.
     pub fn prune(&self, images: &Images, what: &PruneCache) -> Result<Pruned, CacheError> {
         let mut all = self.list();
@@ -275,12 +284,8 @@ impl Cache {
         let mut left: u64 = all.iter().map(|usage| usage.size).sum();
         let mut pruned = Pruned::default();
         for usage in all {
-            let wanted = !usage.in_use
-                && (what.keep_bytes == 0 || left > what.keep_bytes)
-                && what.unused_since.is_none_or(|since| usage.used < since)
-                && (what.ids.is_empty() || what.ids.iter().any(|id| usage.id.starts_with(id)))
-                && what.kind.as_ref().is_none_or(|kind| kind == usage.kind);
-            if !wanted {
+            let is_within_budget = what.keep_bytes != 0 && left <= what.keep_bytes;
+            if usage.in_use || is_within_budget || !what.matches(&usage) {
                 continue;
             }
             if usage.kind == "regular" {

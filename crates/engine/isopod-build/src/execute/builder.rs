@@ -18,6 +18,7 @@ use crate::export::{Export, Scan};
 use crate::plan::{Plan, Wanted};
 use crate::request::Request;
 use isopod_base::lock;
+use isopod_base::times::Timestamp;
 use isopod_images::snapshot::SnapshotKind;
 use isopod_images::{Image, Images, Transaction};
 use serde_json::Value;
@@ -27,6 +28,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 /// Stages that are built at once.
 const WORKERS: usize = 16;
+/// The length of a cache key: a SHA-256 digest in hexadecimal.
+const KEY_DIGITS: usize = 64;
 
 /// Builds images. Cheap to clone.
 #[derive(Clone)]
@@ -208,7 +211,7 @@ impl Builder {
         request: &Request,
     ) -> Result<Image, BuildError> {
         if let Some(image) = &state.untouched {
-            // Nothing was done upon it: it is the base itself.
+            // No step has changed the base image, so it only gets the names.
             let platform = &image.config.platform;
             return Ok(transaction.commit(&image.target, platform, &request.names)?);
         }
@@ -232,46 +235,47 @@ impl Builder {
     }
 }
 
-/// Takes over the steps that an image tells of, and the cache mounts that it has; returns how many
-/// steps.
+/// Imports the steps of an image's inline cache, and its cache mounts. Returns the number of steps
+/// that were new.
 pub fn import_cache(cache: &Cache, images: &Images, image: &Image) -> Result<usize, BuildError> {
-    use isopod_base::times::Timestamp;
     let Ok(Value::Object(config)) = serde_json::from_slice(&image.config_bytes) else {
         return Ok(0);
     };
     let Some(Value::Array(steps)) = config.get(super::state::INLINE) else { return Ok(0) };
-    let mut entries = Vec::new();
-    for step in steps {
-        let text = |name: &str| step.get(name).and_then(Value::as_str);
-        let (Some(key), Some(created)) = (text("key"), text("created")) else { continue };
-        let Ok(created) = Timestamp::parse(created) else { continue };
-        if key.len() != 64 || cache.step(key).is_some() {
-            continue;
-        }
-        let number = step.get("layer").and_then(Value::as_u64).map(|n| n as usize);
-        let layer = match number {
-            None => None,
-            Some(number) => match (image.layers.get(number), image.diff_ids.get(number)) {
-                (Some(blob), Some(diff_id)) => Some((blob.clone(), diff_id.clone())),
-                _ => continue,
-            },
-        };
-        entries.push((
-            key.to_owned(),
-            CacheEntry {
-                size: layer.as_ref().map_or(0, |(blob, _)| blob.size),
-                layer,
-                created,
-                used: Timestamp::now(),
-                uses: 0,
-                description: text("description").unwrap_or_default().to_owned(),
-            },
-        ));
-    }
+    let entries: Vec<(String, CacheEntry)> = steps
+        .iter()
+        .filter_map(|step| parse_inline_record(step, image))
+        .filter(|(key, _)| cache.step(key).is_none())
+        .collect();
+
     tracing::debug!(image = %image.id, steps = entries.len(), "importing a build cache");
     cache.put(&entries)?;
     import_mounts(cache, images, image)?;
     Ok(entries.len())
+}
+
+/// Returns the key and the entry of a record, unless it is malformed or `image` lacks its layer.
+fn parse_inline_record(record: &Value, image: &Image) -> Option<(String, CacheEntry)> {
+    let text = |name: &str| record.get(name).and_then(Value::as_str);
+    let key = text("key").filter(|key| key.len() == KEY_DIGITS)?;
+    let created = Timestamp::parse(text("created")?).ok()?;
+    let layer = match record.get("layer").and_then(Value::as_u64) {
+        Some(index) => {
+            let index = index as usize;
+            Some((image.layers.get(index)?.clone(), image.diff_ids.get(index)?.clone()))
+        }
+        None => None,
+    };
+
+    let entry = CacheEntry {
+        size: layer.as_ref().map_or(0, |(blob, _)| blob.size),
+        layer,
+        created,
+        used: Timestamp::now(),
+        uses: 0,
+        description: text("description").unwrap_or_default().to_owned(),
+    };
+    Some((key.to_owned(), entry))
 }
 
 impl std::fmt::Debug for Builder {
@@ -294,7 +298,7 @@ impl Job<'_> {
         self.lock().failed.is_some()
     }
 
-    /// Sees to it that an image's files are there, and stay as long as the build.
+    /// Unpacks an image if necessary. Its snapshot stays until the build ends.
     pub(super) fn unpack(&self, image: &Image) -> Result<(), BuildError> {
         let Some(chain) = &image.chain else { return Ok(()) };
         if !self.transaction.has_snapshot(chain)? {
@@ -304,7 +308,7 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// Does stages as long as there are any.
+    /// Builds stages until none is left or one has failed.
     fn work(&self) {
         while let Some(number) = self.take() {
             let outcome = Work { job: self }.stage(number);
@@ -323,7 +327,7 @@ impl Job<'_> {
         }
     }
 
-    /// The next stage whose inputs are there.
+    /// Waits for a stage whose dependencies are built, and claims it.
     fn take(&self) -> Option<usize> {
         let mut board = self.lock();
         loop {
@@ -355,7 +359,7 @@ impl Scratch {
         Self(parent.join(format!("{PREFIX}{}", isopod_base::id::full())))
     }
 
-    /// Sees to it that it is there.
+    /// Creates the directory if it is missing, and returns its path.
     pub(super) fn made(&self) -> Result<&Path, BuildError> {
         use std::os::unix::fs::DirBuilderExt;
         std::fs::DirBuilder::new()

@@ -30,7 +30,7 @@ pub(super) struct Prepared<'a> {
     exclude: IgnoreList,
 }
 
-/// The files of a repository, which go with this.
+/// A cloned repository, which is deleted when this is dropped.
 struct Files {
     path: PathBuf,
     root: OwnedFd,
@@ -49,7 +49,7 @@ impl<'a> Prepared<'a> {
     /// Finds the sources, fetches URLs, and adds to `key` what the result depends on.
     pub(super) fn new(
         copy: &'a CopyStep,
-        inputs: &Inputs<'_>,
+        inputs: &Inputs,
         work: &Work<'_>,
         key: &mut Key,
     ) -> Result<Self, BuildError> {
@@ -62,15 +62,11 @@ impl<'a> Prepared<'a> {
             repositories: Vec::new(),
             exclude,
         };
-        key.text(copy.keyword).text(&copy.destination).number(u64::from(copy.into_directory));
-        key.optional(copy.chown.as_deref()).optional(copy.chmod.as_deref());
-        key.number(u64::from(copy.link)).number(u64::from(copy.parents));
-        key.number(u64::from(copy.unpack)).list(&copy.exclude);
-        for (name, content) in &copy.inline {
-            key.text(name).text(content);
-        }
+
+        add_instruction_to_key(copy, key);
         prepared.fetch(work, key)?;
         prepared.fetch_repositories(work, key)?;
+
         let Some(root) = inputs.root.as_ref().map(AsFd::as_fd) else {
             // An empty stage has only its root directory.
             let is_missing = |source: &&String| {
@@ -87,29 +83,47 @@ impl<'a> Prepared<'a> {
         if work.job.builder.is_classic && !copy.sources.is_empty() && prepared.count() == 0 {
             return Err(failed("no source files were specified".to_owned()));
         }
-        // An image's or stage's files never change: their digest is found once.
-        let memo = inputs.identity.as_ref().map(|identity| {
-            let mut memo = Key::new("sum");
-            memo.text(identity).list(&copy.sources).list(&copy.exclude);
-            memo.finish()
-        });
-        if let Some(sum) = memo.as_ref().and_then(|memo| work.cache().sum(memo)) {
-            key.local(&sum);
-            return Ok(prepared);
-        }
-        let summing = Summing { owners: inputs.keeps_owners, exclude: &prepared.exclude };
-        let mut sum = Key::new("files");
-        summing
-            .add(&mut sum, root, &prepared.found)
-            .map_err(|error| failed(format!("read the sources: {error}")))?;
-        let sum = sum.finish();
-        if let Some(memo) = memo {
-            key.local(&sum);
-            work.cache().put_sum(&memo, &sum)?;
-        } else {
-            key.text(&sum);
-        }
+
+        prepared.add_files_to_key(root, inputs, work, key)?;
         Ok(prepared)
+    }
+
+    /// Adds the digest of the matches below `root` to `key`.
+    fn add_files_to_key(
+        &self,
+        root: BorrowedFd<'_>,
+        inputs: &Inputs,
+        work: &Work<'_>,
+        key: &mut Key,
+    ) -> Result<(), BuildError> {
+        let Some(identity) = &inputs.identity else {
+            key.text(&self.digest(root, inputs)?);
+            return Ok(());
+        };
+
+        // An image's or stage's files never change, so their digest is computed once.
+        let mut memo = Key::new("sum");
+        memo.text(identity).list(&self.copy.sources).list(&self.copy.exclude);
+        let memo = memo.finish();
+        if let Some(sum) = work.cache().sum(&memo) {
+            key.local(&sum);
+            return Ok(());
+        }
+
+        let sum = self.digest(root, inputs)?;
+        key.local(&sum);
+        work.cache().put_sum(&memo, &sum)?;
+        Ok(())
+    }
+
+    fn digest(&self, root: BorrowedFd<'_>, inputs: &Inputs) -> Result<String, BuildError> {
+        let summing = Summing { owners: inputs.keeps_owners, exclude: &self.exclude };
+        let mut sum = Key::new("files");
+        summing.add(&mut sum, root, &self.found).map_err(|error| BuildError::Copy {
+            keyword: self.copy.keyword,
+            reason: format!("read the sources: {error}"),
+        })?;
+        Ok(sum.finish())
     }
 
     /// Counts the files and directories to copy.
@@ -202,10 +216,10 @@ impl<'a> Prepared<'a> {
         Ok(())
     }
 
-    /// Does it.
+    /// Copies the sources into the file system at `root`.
     pub(super) fn carry_out(
         mut self,
-        inputs: &Inputs<'_>,
+        inputs: &Inputs,
         work: &Work<'_>,
         root: BorrowedFd<'_>,
     ) -> Result<(), BuildError> {
@@ -215,7 +229,8 @@ impl<'a> Prepared<'a> {
             Some(user) => Some(work.border().owner(root, user)?),
             None => None,
         };
-        let owner = chown.or((!inputs.keeps_owners).then_some((0, 0)));
+        let default_owner = if inputs.keeps_owners { None } else { Some((0, 0)) };
+        let owner = chown.or(default_owner);
         // A destination that is a symbolic link stands for its target, unless `--link` replaces it.
         let destination = match copy.link {
             true => copy.destination.clone(),
@@ -255,6 +270,17 @@ impl<'a> Prepared<'a> {
             target.fetched(name, file).map_err(|error| failed(error.to_string()))?;
         }
         Ok(())
+    }
+}
+
+/// Adds the destination, the flags and the here-documents of a copy to `key`.
+fn add_instruction_to_key(copy: &CopyStep, key: &mut Key) {
+    key.text(copy.keyword).text(&copy.destination).number(u64::from(copy.into_directory));
+    key.optional(copy.chown.as_deref()).optional(copy.chmod.as_deref());
+    key.number(u64::from(copy.link)).number(u64::from(copy.parents));
+    key.number(u64::from(copy.unpack)).list(&copy.exclude);
+    for (name, content) in &copy.inline {
+        key.text(name).text(content);
     }
 }
 
@@ -351,7 +377,7 @@ impl Target<'_> {
         Ok((make_dirs(self.root, above, self.make)?.0, name.to_owned()))
     }
 
-    /// Unpacks an archive; whether it was one.
+    /// Unpacks a file into the destination. Returns `false` if it is no archive.
     fn unpacked(
         &self,
         file: BorrowedFd<'_>,

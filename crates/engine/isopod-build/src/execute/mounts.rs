@@ -49,7 +49,7 @@ impl Drop for Mounts<'_> {
     }
 }
 
-/// Adds to `key` what the mounts show that a result depends on.
+/// Adds a step's mounts to `key`, with the content of its bind mounts.
 pub(super) fn add_to_key(run: &RunStep, work: &Work<'_>, key: &mut Key) -> Result<(), BuildError> {
     key.number(run.mounts.len() as u64);
     for (mount, input) in &run.mounts {
@@ -183,6 +183,7 @@ impl<'a> Mounts<'a> {
         let wait = || mount.sharing == Sharing::Locked && !work.cancel().is_cancelled();
         let exclusive = mount.sharing != Sharing::Shared;
         let mut held = work.cache().take_mount(&name, exclusive, &wait);
+        // A private mount that is in use takes the first numbered directory that is free.
         let mut number = 1;
         while held.is_none() && !work.cancel().is_cancelled() {
             held = work.cache().take_mount(&format!("{name}-{number}"), true, &|| false);
@@ -329,7 +330,7 @@ impl<'a> Mounts<'a> {
     }
 }
 
-/// A mount of a path of the host, standing nowhere.
+/// Returns a detached bind mount of a path of the host.
 pub(super) fn clone_tree(path: &Path) -> Result<OwnedFd, BuildError> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
     open_tree(CWD, path, flags).map_err(|error| BuildError::io("mount", path)(error.into()))

@@ -28,13 +28,12 @@ pub(super) struct Work<'a> {
 }
 
 /// The sources of a copy.
-pub(super) struct Inputs<'a> {
+pub(super) struct Inputs {
     pub(super) root: Option<Root>,
     /// An identifier of its content, if that never changes.
     pub(super) identity: Option<String>,
     /// Whether files keep their owners.
     pub(super) keeps_owners: bool,
-    pub(super) _marker: std::marker::PhantomData<&'a ()>,
 }
 
 /// The root of a tree of files.
@@ -214,8 +213,11 @@ impl<'a> Work<'a> {
                 run::add_to_key(run, self, &mut key)?;
 
                 // The classic builder mounts the image's volumes, so their directories exist.
-                let is_classic = self.job.builder.is_classic;
-                let volumes = Vec::from_iter(step.config.volumes.keys().filter(|_| is_classic));
+                let volumes: Vec<&String> = if self.job.builder.is_classic {
+                    step.config.volumes.keys().collect()
+                } else {
+                    Vec::new()
+                };
                 if !volumes.is_empty() {
                     key.text("volumes").list(volumes.iter().copied());
                 }
@@ -233,7 +235,6 @@ impl<'a> Work<'a> {
                     root: self.open_input(&input)?,
                     identity: self.identity(&input)?,
                     keeps_owners: matches!(input, Input::Stage(_) | Input::Image(_)),
-                    _marker: std::marker::PhantomData,
                 };
                 let mut key = self.file_key("copy", state);
                 let mut prepared = Some(Prepared::new(copy, &inputs, self, &mut key)?);
@@ -265,7 +266,7 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// A step that changes no file. Its date is the only thing to be found again.
+    /// Applies a step that changes no file. The cache supplies only its date.
     fn config(
         &self,
         number: usize,
@@ -278,21 +279,21 @@ impl<'a> Work<'a> {
         key.bytes(&serde_json::to_vec(&step.config).expect("plain data"));
         let key = key.finish();
         let known = self.known(&key, step);
+        if known.is_some() {
+            self.job.emit(Event::Cached(number));
+        }
+        // This key lacks the epoch, so the cached date may be that of a build with another one.
         let created = match &known {
-            Some(entry) => {
-                self.job.emit(Event::Cached(number));
-                entry.created
-            }
-            None => self.now(),
+            Some(entry) if self.request().epoch.is_none() => entry.created,
+            _ => self.now(),
         };
-        let created = if self.request().epoch.is_some() { self.now() } else { created };
         entries.push((key.clone(), renewed(known, None, created, step)));
         state.advance(step, created, None);
         state.keys.push((key, state.layers.len()));
         Ok(())
     }
 
-    /// A step that may change files: found again, or done.
+    /// Applies a step that may change files, from the cache or else with `carry_out`.
     fn files(
         &self,
         number: usize,
@@ -341,7 +342,7 @@ impl<'a> Work<'a> {
         if step.no_cache { None } else { self.cache().step(key) }
     }
 
-    /// Whether the layer of an entry is here upon this state; unpacks it if only that is missing.
+    /// Reports whether the store has an entry's layer, and unpacks it on top of `state` if necessary.
     fn is_here(&self, key: &str, entry: &CacheEntry, state: &State) -> Result<bool, BuildError> {
         let Some((blob, diff_id)) = &entry.layer else { return Ok(true) };
         let mut all = state.diff_ids.clone();
@@ -377,7 +378,7 @@ impl<'a> Work<'a> {
     }
 }
 
-/// The entry of a step that was done or found.
+/// Returns the updated entry of a cache hit, or a new one for a step that has run.
 fn renewed(
     known: Option<CacheEntry>,
     layer: Option<(Descriptor, Digest)>,

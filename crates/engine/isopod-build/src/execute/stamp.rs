@@ -103,6 +103,8 @@ fn has_hidden_inputs(step: &Step) -> bool {
 fn stamp_of(image: &Image, request: &Request) -> BuildStamp {
     let is_sibling =
         image.config.config.labels.get(PROJECT_LABEL) == request.labels.get(PROJECT_LABEL);
-    let own = image.config.comment.as_deref().filter(|_| is_sibling).and_then(BuildStamp::parse);
-    own.unwrap_or_else(|| BuildStamp { inputs: image.id.to_string(), refreshed_ns: 0 })
+    if is_sibling && let Some(own) = image.config.comment.as_deref().and_then(BuildStamp::parse) {
+        return own;
+    }
+    BuildStamp { inputs: image.id.to_string(), refreshed_ns: 0 }
 }

@@ -19,12 +19,12 @@ pub(super) struct State {
     pub(super) inputs: Vec<Digest>,
     /// The unknown fields of the base's configuration.
     unknown: Map<String, Value>,
-    /// The base, as long as nothing was done upon it.
+    /// The base image, until a step changes it.
     pub(super) untouched: Option<Image>,
 }
 
 impl State {
-    /// Nothing.
+    /// Returns the state of `FROM scratch`.
     pub(super) fn scratch(stage: &PlanStage) -> Self {
         let mut config = stage.base_config.clone();
         "layers".clone_into(&mut config.rootfs.kind);
@@ -39,7 +39,7 @@ impl State {
         }
     }
 
-    /// An image.
+    /// Returns the state of a stage that begins with `image`.
     pub(super) fn of_image(image: &Image) -> Self {
         let bytes = isopod_oci::image::CONFIG_KEYS.respell(&image.config_bytes);
         let mut unknown = match serde_json::from_slice(&bytes) {
@@ -106,7 +106,7 @@ impl State {
         }
     }
 
-    /// The configuration as a document; `inline` is what it tells of its steps.
+    /// Encodes the image configuration, with the `inline` cache if there is one.
     pub(super) fn encode(&self, inline: Option<Value>) -> Vec<u8> {
         let mut merged = self.unknown.clone();
         if let Ok(Value::Object(known)) = serde_json::to_value(&self.config) {
@@ -127,5 +127,5 @@ impl State {
     }
 }
 
-/// The field of a configuration in which an image tells of its steps.
+/// The field of an image configuration that holds the inline cache.
 pub(super) const INLINE: &str = "isopod.buildcache.v1";

@@ -46,51 +46,32 @@ pub fn main(args: Vec<OsString>) -> i32 {
     }
 }
 
-/// `None` if the engine does not want it any more.
+/// Runs the step that the engine sends. Returns `None` if the engine cancels it.
 fn work(socket: &OwnedFd) -> Result<Option<Answer>, String> {
-    let say = |what: &str| {
-        let what = what.to_owned();
-        move |error: io::Error| format!("{what}: {error}")
-    };
     // The step also runs without a session, a name and adopted orphans.
     let _ = rustix::process::setsid();
     let _ = rustix::thread::set_name(c"isopod-step");
     // Processes that outlive a container without a PID namespace come to us.
     let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
-    let (order, mut fds) = receive(socket).map_err(say("receive the step request"))?;
-    let null = rustix::fs::open("/dev/null", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())
-        .map_err(|error| say("open /dev/null")(error.into()))?;
-    let stdout = io::stdout()
-        .as_fd()
-        .try_clone_to_owned()
-        .map_err(say("duplicate the output descriptor"))?;
-    let stderr = io::stderr()
-        .as_fd()
-        .try_clone_to_owned()
-        .map_err(say("duplicate the output descriptor"))?;
+
+    let (order, mut fds) = receive(socket).map_err(failed_to("receive the step request"))?;
+    let stdio = container_stdio()?;
     let root = fds.remove(0);
-    isopod_sys::clone::unshare(isopod_sys::clone::NEW_MOUNT)
-        .map_err(say("unshare the mount namespace"))?;
-    let private = MountPropagationFlags::REC | MountPropagationFlags::DOWNSTREAM;
-    mount_change("/", private).map_err(|error| say("make mounts private")(error.into()))?;
-    for (number, (fd, path)) in fds.iter().zip(&order.mounts).enumerate() {
-        attach(fd, path, &order.bundle.join(place(number))).map_err(|error| {
-            format!("mount {:?}: {error}", if path.is_empty() { "/" } else { path })
-        })?;
-    }
-    drop(fds);
-    rustix::process::chdir(&order.bundle).map_err(|error| say("enter the bundle")(error.into()))?;
-    let bytes = std::fs::read("config.json").map_err(say("read the configuration"))?;
+    attach_all(&order, fds)?;
+
+    rustix::process::chdir(&order.bundle).map_err(failed_to("enter the bundle"))?;
+    let bytes = std::fs::read("config.json").map_err(failed_to("read the configuration"))?;
     let spec = Spec::parse(&bytes).map_err(|error| error.to_string())?;
     // It may exist; the runtime reports one that is missing.
     let _ = std::fs::create_dir("rootfs");
     let runtime = Runtime::new(&order.runtime_root).systemd_cgroup(order.systemd_cgroup);
     let mut options = CreateOptions::parsed(spec, &order.bundle);
-    options.stdio = Stdio::Fds { stdin: null, stdout, stderr };
+    options.stdio = stdio;
     options.rootfs_mount = Some(root);
-    // Its own copies stay with the helper's output otherwise, which then never ends.
+
     let created =
         runtime.run(&order.id, options).map_err(|error| isopod_base::chain(&error).to_string());
+    // Otherwise this process would hold the step's output open after the command has closed it.
     close_output();
     let created = match created {
         Ok(created) => created,
@@ -100,7 +81,8 @@ fn work(socket: &OwnedFd) -> Result<Option<Answer>, String> {
             return Err(reason);
         }
     };
-    let code = wait(socket, &created.pidfd).map_err(say("wait for the command"));
+
+    let code = wait(socket, &created.pidfd).map_err(failed_to("wait for the command"));
     // A failed cleanup must not hide the command's exit code, and this process has no log.
     match runtime.load(&order.id) {
         Ok(container) => {
@@ -113,7 +95,39 @@ fn work(socket: &OwnedFd) -> Result<Option<Answer>, String> {
     Ok(code?.map(Answer::Exited))
 }
 
-/// The helper itself prints nothing any more.
+fn failed_to<E: Into<io::Error>>(action: &'static str) -> impl FnOnce(E) -> String {
+    move |error: E| {
+        let error: io::Error = error.into();
+        format!("{action}: {error}")
+    }
+}
+
+/// Returns the container's standard streams: no input, and this process's output.
+fn container_stdio() -> Result<Stdio, String> {
+    const DUPLICATE: &str = "duplicate the output descriptor";
+    let stdin = rustix::fs::open("/dev/null", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())
+        .map_err(failed_to("open /dev/null"))?;
+    let stdout = io::stdout().as_fd().try_clone_to_owned().map_err(failed_to(DUPLICATE))?;
+    let stderr = io::stderr().as_fd().try_clone_to_owned().map_err(failed_to(DUPLICATE))?;
+    Ok(Stdio::Fds { stdin, stdout, stderr })
+}
+
+/// Enters a new mount namespace, and attaches the step's mounts in the bundle.
+fn attach_all(order: &Order, fds: Vec<OwnedFd>) -> Result<(), String> {
+    isopod_sys::clone::unshare(isopod_sys::clone::NEW_MOUNT)
+        .map_err(failed_to("unshare the mount namespace"))?;
+    let private = MountPropagationFlags::REC | MountPropagationFlags::DOWNSTREAM;
+    mount_change("/", private).map_err(failed_to("make mounts private"))?;
+
+    for (number, (fd, path)) in fds.iter().zip(&order.mounts).enumerate() {
+        attach(fd, path, &order.bundle.join(place(number))).map_err(|error| {
+            format!("mount {:?}: {error}", if path.is_empty() { "/" } else { path })
+        })?;
+    }
+    Ok(())
+}
+
+/// Redirects this process's standard output and error to `/dev/null`.
 fn close_output() {
     if let Ok(null) = rustix::fs::open("/dev/null", OFlags::RDWR | OFlags::CLOEXEC, Mode::empty()) {
         // If these fail, the output ends with this process instead.
@@ -156,7 +170,7 @@ fn attach(fd: &OwnedFd, path: &str, target: &Path) -> io::Result<()> {
         make_place(target, is_file(fd)?)?;
         return Ok(move_mount(fd, c"", CWD, target, empty)?);
     }
-    // The whole is shown first: only what stands somewhere can be cloned on older kernels.
+    // The whole mount is attached first, since older kernels cannot clone a detached one.
     let whole = target.with_extension("whole");
     make_place(&whole, false)?;
     move_mount(fd, c"", CWD, &whole, empty)?;
