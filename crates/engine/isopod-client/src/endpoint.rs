@@ -12,10 +12,10 @@ use crate::{Transport, ssh};
 /// The socket of the system's engine.
 pub const SYSTEM_SOCKET: &str = "/run/isopod.sock";
 
-/// The port of engines that speak plainly.
+/// The default port of an engine without TLS.
 pub const PLAIN_PORT: u16 = 2375;
 
-/// The port of engines under TLS.
+/// The default port of an engine with TLS.
 pub const TLS_PORT: u16 = 2376;
 
 /// An address of the engine.
@@ -84,9 +84,12 @@ impl Endpoint {
     /// Returns the `ssh` command, with further options, that runs a script without single quotes.
     #[doc(hidden)]
     pub fn ssh_command(&self, options: &[&str], script: &str) -> io::Result<std::process::Command> {
-        let destination = self.ssh_destination().filter(|_| !script.contains('\''));
+        if script.contains('\'') {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        let destination = self.ssh_destination().ok_or(io::ErrorKind::InvalidInput)?;
         let mut command = std::process::Command::new("ssh");
-        command.args(destination.ok_or(io::ErrorKind::InvalidInput)?.arguments(options, script));
+        command.args(destination.arguments(options, script));
         Ok(command)
     }
 

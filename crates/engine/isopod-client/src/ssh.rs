@@ -79,7 +79,9 @@ impl<'a> Destination<'a> {
             return Err("a password in the URL is not supported: use a key or an agent");
         }
 
-        let (host, port) = match address.rsplit_once(':').filter(|_| !address.ends_with(']')) {
+        let (host, port) = match address.rsplit_once(':') {
+            // The colons of an IPv6 address without a port.
+            Some((_, rest)) if rest.ends_with(']') => (address, None),
             Some((host, port)) => (host, Some(port)),
             None => (address, None),
         };

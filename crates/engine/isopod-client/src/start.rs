@@ -14,17 +14,14 @@ use isopod_base::Backoff;
 use rustix::fs::FlockOperation;
 use tokio::net::UnixStream;
 
-use crate::ServiceManager;
 use crate::error::StartError;
+use crate::{SYSTEM_SOCKET, ServiceManager};
 
 /// The timeout for a new engine's first response.
 const START_MAX: Duration = Duration::from_secs(90);
 
 /// The length of the engine's log tail that an error shows.
 const LOG_TAIL: u64 = 4096;
-
-/// The socket of the engine's unit on isopod's host OS.
-const HOST_SOCKET: &str = "/run/isopod.sock";
 
 /// Whether `error` means that no engine runs (rather than that we may not talk to it).
 ///
@@ -46,11 +43,14 @@ pub(crate) async fn engine(socket: &Path) -> Result<UnixStream, StartError> {
     if let Ok(stream) = UnixStream::connect(socket).await {
         return Ok(stream);
     }
-    if socket == Path::new(HOST_SOCKET) && ServiceManager::detect() == Some(ServiceManager::HostOs)
-    {
+
+    let is_host_unit = socket == Path::new(SYSTEM_SOCKET)
+        && ServiceManager::detect() == Some(ServiceManager::HostOs);
+    if is_host_unit {
         start_host_unit(deadline).await.map_err(io_error("start the engine for", socket))?;
         return UnixStream::connect(socket).await.map_err(io_error("connect to", socket));
     }
+
     let path = socket.to_owned();
     let by_systemd = tokio::task::spawn_blocking(move || crate::systemd::start_service(&path));
     if by_systemd.await.unwrap_or(false)
@@ -58,6 +58,12 @@ pub(crate) async fn engine(socket: &Path) -> Result<UnixStream, StartError> {
     {
         return Ok(stream);
     }
+
+    spawn_and_connect(socket, deadline).await
+}
+
+/// Starts an engine without a service manager, and waits until it listens.
+async fn spawn_and_connect(socket: &Path, deadline: Instant) -> Result<UnixStream, StartError> {
     let log_path = beside(socket, "log");
     let mut log = OpenOptions::new()
         .create(true)
@@ -68,6 +74,7 @@ pub(crate) async fn engine(socket: &Path) -> Result<UnixStream, StartError> {
         .map_err(io_error("open the engine's log", &log_path))?;
     let log_start = log.seek(SeekFrom::End(0)).unwrap_or(0);
     let mut child = spawn(socket, &log).map_err(io_error("start the engine for", socket))?;
+
     let mut backoff = Backoff::without_jitter(Duration::from_millis(1), Duration::from_millis(20));
     loop {
         match UnixStream::connect(socket).await {
