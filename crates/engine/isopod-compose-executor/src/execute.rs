@@ -127,12 +127,21 @@ impl<'a> Executor<'a> {
             }
         }
 
+        self.remove_unused_copies(plan).await;
+        match failure {
+            Some(error) => Err(error),
+            None if done.contains(&false) => Err(Error::Canceled),
+            None => Ok(()),
+        }
+    }
+
+    /// Removes the copies of files that went out of use with a plan's removed containers.
+    async fn remove_unused_copies(&self, plan: &Plan) {
         let removes = |step: &Step| matches!(step, Step::Recreate { .. } | Step::Remove { .. });
         if !self.supervision.is_on_server && plan.steps.iter().any(|(step, _)| removes(step)) {
             // A limited socket may not list volumes, and the next plan tries again.
             copies::remove_unused(self.client, &self.project.name).await.ok();
         }
-        failure.or_else(|| done.contains(&false).then_some(Error::Canceled)).map_or(Ok(()), Err)
     }
 
     /// Returns the limits of waits that begin now.
@@ -153,7 +162,6 @@ impl<'a> Executor<'a> {
             return Ok(());
         }
 
-        let containers = self.client.containers();
         let service = |name: &str| {
             self.project
                 .service(name)
@@ -177,7 +185,9 @@ impl<'a> Executor<'a> {
                 let replica = Replica { service: service(key)?, number: *number, name, id };
                 let will_start =
                     plan.steps.iter().any(|(step, _)| *step == Step::Start(name.clone()));
-                if !(will_start && rollouts.replace(self, &replica, pre_start, limits).await?) {
+                let is_rolled_out =
+                    will_start && rollouts.replace(self, &replica, pre_start, limits).await?;
+                if !is_rolled_out {
                     recreate(self, replica.service, *number, name, id).await?;
                 }
                 self.status(Object::Container, name, Status::Recreated);
@@ -189,13 +199,7 @@ impl<'a> Executor<'a> {
                 pre_start.run(self, name, limits).await?;
                 start_container(self, name).await?;
             }
-            Step::Restart(name) => {
-                self.status(Object::Container, name, Status::Restarting);
-                hooks::pre_stop(self, name).await?;
-                containers.restart(name, self.stop_timeout_s).await?;
-                self.status(Object::Container, name, Status::Restarted);
-                hooks::post_start(self, name).await?;
-            }
+            Step::Restart(name) => self.restart_container(name).await?,
             Step::Stop(name) => {
                 self.stop(name).await?;
                 self.status(Object::Container, name, Status::Stopped);
@@ -203,19 +207,7 @@ impl<'a> Executor<'a> {
             Step::Wait { service, containers, condition } => {
                 wait(self, service, containers, *condition, limits).await?
             }
-            Step::Remove { name, why } => {
-                let id = if *why == SCALED_DOWN { drain_surplus(self, name).await? } else { None };
-                let container = id.as_deref().unwrap_or(name);
-                self.stop(container).await?;
-                let options = RemoveOptions { force: true, volumes: self.remove_volumes };
-                match containers.remove(container, options).await {
-                    // A container of `run --rm` removes itself once it is stopped.
-                    Err(error) if !matches!(error.status(), Some(404 | 409)) => {
-                        return Err(error.into());
-                    }
-                    _ => self.status(Object::Container, name, Status::Removed),
-                }
-            }
+            Step::Remove { name, why } => self.remove_container(name, why).await?,
             Step::RemoveNetwork(name) => self.removed(
                 plan,
                 Object::Network,
@@ -225,6 +217,30 @@ impl<'a> Executor<'a> {
             Step::RemoveVolume(name) => {
                 self.removed(plan, Object::Volume, name, self.client.volumes().remove(name).await)?
             }
+        }
+        Ok(())
+    }
+
+    async fn restart_container(&self, name: &str) -> Result<()> {
+        self.status(Object::Container, name, Status::Restarting);
+        hooks::pre_stop(self, name).await?;
+        self.client.containers().restart(name, self.stop_timeout_s).await?;
+        self.status(Object::Container, name, Status::Restarted);
+        hooks::post_start(self, name).await?;
+        Ok(())
+    }
+
+    /// Stops and removes a container. A replica that is scaled away is drained first.
+    async fn remove_container(&self, name: &str, why: &str) -> Result<()> {
+        let id = if why == SCALED_DOWN { drain_surplus(self, name).await? } else { None };
+        let container = id.as_deref().unwrap_or(name);
+        self.stop(container).await?;
+
+        let options = RemoveOptions { force: true, volumes: self.remove_volumes };
+        match self.client.containers().remove(container, options).await {
+            // A container of `run --rm` removes itself once it is stopped.
+            Err(error) if !matches!(error.status(), Some(404 | 409)) => return Err(error.into()),
+            _ => self.status(Object::Container, name, Status::Removed),
         }
         Ok(())
     }
@@ -265,7 +281,10 @@ impl<'a> Executor<'a> {
         name: &str,
         result: std::result::Result<(), ClientError>,
     ) -> Result<()> {
-        let replaced = plan.steps.iter().any(|(step, _)| matches!(step, Step::CreateNetwork(_, new) | Step::CreateVolume(_, new) if new == name));
+        let replaced = plan.steps.iter().any(|(step, _)| match step {
+            Step::CreateNetwork(_, new) | Step::CreateVolume(_, new) => new == name,
+            _ => false,
+        });
         match optional(result) {
             Ok(_) => self.status(object, name, Status::Removed),
             Err(error) if !replaced && matches!(error.status(), Some(403 | 409)) => {

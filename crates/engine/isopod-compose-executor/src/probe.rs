@@ -32,8 +32,9 @@ pub(crate) async fn await_reachable(
     loop {
         let container = executor.client.containers().inspect(id).await?;
         // Process IDs mean something only on the engine's machine.
-        let predecessor = Some(predecessor).filter(|_| executor.supervision.is_on_server);
-        let fault = match predecessor.and_then(|old| port_fault(old, &container)) {
+        let is_on_server = executor.supervision.is_on_server;
+        let closed_port = if is_on_server { port_fault(predecessor, &container) } else { None };
+        let fault = match closed_port {
             Some(fault) => Some(fault),
             None => route_fault(executor.client, &container).await?,
         };

@@ -75,6 +75,7 @@ impl<'a> Rollouts<'a> {
         let services = executor.project.services.values().filter(|service| service.starts_first());
         let turns = services.map(|service| {
             let stated = service.at("deploy.update_config.parallelism").and_then(number);
+            // Zero means all at once.
             let parallelism = stated.map_or(1, |count| if count == 0 { u16::MAX } else { count });
             (service.name.as_str(), Semaphore::new(parallelism.into()))
         });
@@ -125,37 +126,13 @@ impl<'a> Rollouts<'a> {
         create_container(executor, service, &standby, spec).await?;
         let successor = containers.inspect(&standby).await?.id;
 
-        let prepare = async {
-            pre_start.run_for_successor(executor, &standby, limits).await?;
-            containers.start(&successor).await?;
-            hooks::post_start(executor, &successor).await?;
-            executor.reporter.report(Event::Waiting(name, service.readiness()));
-            let fault = match await_health(executor, service, &successor, limits).await? {
-                Some(fault) => Some(fault),
-                None => await_reachable(executor, service, &successor, &old, limits).await?,
-            };
-            let Some(fault) = fault else { return Ok(()) };
-            let output = output_of(executor, &successor).await;
-            Err(Error::Failed(format!(
-                "the new container {fault}; the old one keeps running{output}"
-            )))
-        };
-        if let Err(error) = prepare.await {
+        let started =
+            start_successor(executor, replica, &old, &standby, &successor, pre_start, limits).await;
+        if let Err(error) = started {
             optional(containers.remove(&successor, DISCARD).await)?;
             return Err(error);
         }
-
-        if let Err(error) = take_over(executor, &successor, &request).await {
-            // If only the answer was lost, the successor has the name by now.
-            let current = optional(containers.inspect(&successor).await)?;
-            if current.is_none_or(|current| current.name != old.name) {
-                // Without an answer the switch may still come. The next `up` removes the standby.
-                if is_refusal(&error) {
-                    optional(containers.remove(&successor, DISCARD).await)?;
-                }
-                return Err(error);
-            }
-        }
+        switch_over(executor, &old, &successor, &request).await?;
 
         lock(&self.begun).insert(service.name.clone());
         lock(&self.started).insert(name.to_owned());
@@ -169,6 +146,56 @@ impl<'a> Rollouts<'a> {
         }
         Ok(true)
     }
+}
+
+/// Starts a successor, which has the name `standby`, and waits until it is healthy and reachable.
+async fn start_successor(
+    executor: &Executor<'_>,
+    replica: &Replica<'_>,
+    old: &ContainerInspect,
+    standby: &str,
+    successor: &str,
+    pre_start: &PreStart<'_>,
+    limits: Limits<'_>,
+) -> Result<()> {
+    let Replica { service, name, .. } = *replica;
+    pre_start.run_for_successor(executor, standby, limits).await?;
+    executor.client.containers().start(successor).await?;
+    hooks::post_start(executor, successor).await?;
+
+    executor.reporter.report(Event::Waiting(name, service.readiness()));
+    let fault = match await_health(executor, service, successor, limits).await? {
+        Some(fault) => Some(fault),
+        None => await_reachable(executor, service, successor, old, limits).await?,
+    };
+    let Some(fault) = fault else { return Ok(()) };
+
+    let output = output_of(executor, successor).await;
+    Err(Error::Failed(format!("the new container {fault}; the old one keeps running{output}")))
+}
+
+/// Moves the old container's ports, aliases and name to its successor, which is removed if the
+/// engine refuses.
+async fn switch_over(
+    executor: &Executor<'_>,
+    old: &ContainerInspect,
+    successor: &str,
+    request: &TakeOver,
+) -> Result<()> {
+    let Err(error) = take_over(executor, successor, request).await else { return Ok(()) };
+
+    // If only the answer was lost, the successor has the name by now.
+    let containers = executor.client.containers();
+    let current = optional(containers.inspect(successor).await)?;
+    if current.is_some_and(|current| current.name == old.name) {
+        return Ok(());
+    }
+
+    // Without an answer the switch may still come. The next `up` removes the standby.
+    if is_refusal(&error) {
+        optional(containers.remove(successor, DISCARD).await)?;
+    }
+    Err(error)
 }
 
 /// Reports whether the engine itself answered with an error. The statuses 502 to 504 are a proxy's.

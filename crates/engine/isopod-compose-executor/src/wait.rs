@@ -52,66 +52,79 @@ pub(crate) async fn wait(
     limits: Limits<'_>,
 ) -> Result<()> {
     for name in containers {
-        let began = Instant::now();
-        let mut explain_at = Some(began + EXPLAIN_AFTER);
-        let mut watch = Watch::new(executor, service, awaited_kind(condition));
-        for attempt in 0_u64.. {
-            let container = executor.client.containers().inspect(name).await?;
-            let is_late = limits.is_late();
-            let failure = watch.as_mut().and_then(|it| it.failure(&container)).filter(|_| !is_late);
-            let state = container.state;
-            let progress = match (meets(&state, condition, watch.is_some()), failure) {
-                (Ok(None), Some(problem)) => Err(problem),
-                (progress, _) => progress,
-            };
-            match progress {
-                Ok(Some(status)) => {
-                    executor.status(Object::Container, name, status);
-                    break;
-                }
-                Err(_)
-                    if state.running && state.health.is_none() && began.elapsed() < EXIT_GRACE => {}
-                Err(reason) if executor.project.is_optional(service, condition) => {
-                    let verb = if condition == Condition::Completed { "complete" } else { "start" };
-                    executor.warn(format!(
-                        "optional dependency {service:?} failed to {verb}: container {name} {reason}"
-                    ));
-                    return Ok(());
-                }
-                Err(reason) if condition == Condition::Completed => {
-                    return Err(Error::Failed(format!(
-                        "service {service:?} didn't complete successfully: container {name} {reason}"
-                    )));
-                }
-                Err(reason) => {
-                    let heading = failure_heading(executor, service);
-                    return Err(Error::Failed(format!("{heading}container {name} {reason}")));
-                }
-                Ok(None) if limits.is_canceled() => return Err(Error::Canceled),
-                Ok(None) if is_late => {
-                    return Err(Error::Failed(format!(
-                        "{}timeout waiting for container {name}{}",
-                        timeout_heading(executor),
-                        last_check(&state)
-                    )));
-                }
+        let failure = await_condition(executor, service, name, condition, limits).await?;
+        let Some(reason) = failure else { continue };
 
-                Ok(None) if attempt == 0 => {
-                    executor.reporter.report(Event::Waiting(name, condition))
-                }
-                Ok(None) => {}
-            }
-
-            if explain_at.is_some_and(|time| Instant::now() > time)
-                && let Some(cause) = obstacle(&state)
-            {
-                executor.warn(format!("still waiting for container {name}, which {cause}"));
-                explain_at = None;
-            }
-            pause(began).await;
+        if executor.project.is_optional(service, condition) {
+            let verb = if condition == Condition::Completed { "complete" } else { "start" };
+            executor.warn(format!(
+                "optional dependency {service:?} failed to {verb}: container {name} {reason}"
+            ));
+            return Ok(());
         }
+        if condition == Condition::Completed {
+            return Err(Error::Failed(format!(
+                "service {service:?} didn't complete successfully: container {name} {reason}"
+            )));
+        }
+        let heading = failure_heading(executor, service);
+        return Err(Error::Failed(format!("{heading}container {name} {reason}")));
     }
     Ok(())
+}
+
+/// Polls one container until it meets the condition. Returns the reason if it never will.
+/// A timeout or a cancellation is an error, also for an optional dependency.
+async fn await_condition(
+    executor: &Executor<'_>,
+    service: &str,
+    name: &str,
+    condition: Condition,
+    limits: Limits<'_>,
+) -> Result<Option<String>> {
+    let began = Instant::now();
+    let mut explain_at = Some(began + EXPLAIN_AFTER);
+    let mut watch = Watch::new(executor, service, awaited_kind(condition));
+    let mut is_first_look = true;
+    loop {
+        let container = executor.client.containers().inspect(name).await?;
+        let is_late = limits.is_late();
+        let failure = watch.as_mut().and_then(|it| it.failure(&container));
+        let state = container.state;
+        let progress = match (meets(&state, condition, watch.is_some()), failure) {
+            (Ok(None), Some(problem)) if !is_late => Err(problem),
+            (progress, _) => progress,
+        };
+
+        let may_yet_exit = state.running && state.health.is_none() && began.elapsed() < EXIT_GRACE;
+        match progress {
+            Ok(Some(status)) => {
+                executor.status(Object::Container, name, status);
+                return Ok(None);
+            }
+            Err(_) if may_yet_exit => {}
+            Err(reason) => return Ok(Some(reason)),
+            Ok(None) if limits.is_canceled() => return Err(Error::Canceled),
+            Ok(None) if is_late => {
+                return Err(Error::Failed(format!(
+                    "{}timeout waiting for container {name}{}",
+                    timeout_heading(executor),
+                    last_check(&state)
+                )));
+            }
+            Ok(None) if is_first_look => executor.reporter.report(Event::Waiting(name, condition)),
+            Ok(None) => {}
+        }
+        is_first_look = false;
+
+        if explain_at.is_some_and(|time| Instant::now() > time)
+            && let Some(cause) = obstacle(&state)
+        {
+            executor.warn(format!("still waiting for container {name}, which {cause}"));
+            explain_at = None;
+        }
+        pause(began).await;
+    }
 }
 
 /// Sleeps between two looks at a container. A long wait leaves the processors to the services.
@@ -135,10 +148,12 @@ fn failure_heading(executor: &Executor<'_>, service: &str) -> &'static str {
 
 /// Returns the same for `--wait-timeout`.
 fn timeout_heading(executor: &Executor<'_>) -> String {
-    let timeout = executor.wait_timeout.filter(|_| !executor.supervision.is_on_server);
-    timeout.map_or_else(String::new, |timeout| {
-        format!("application not healthy after {}: ", go_duration(timeout))
-    })
+    match executor.wait_timeout {
+        Some(timeout) if !executor.supervision.is_on_server => {
+            format!("application not healthy after {}: ", go_duration(timeout))
+        }
+        _ => String::new(),
+    }
 }
 
 /// Returns the status that meets the condition, `None` to keep waiting, or why it cannot be met.

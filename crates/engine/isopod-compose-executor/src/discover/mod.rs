@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use isopod_compose::{
-    FILE_NAMES, LoadOptions, Project, Skip, Warning, join_path, load_environment, load_partly,
+    FILE_NAMES, LoadOptions, Project, Service, Skip, Warning, join_path, load_environment,
+    load_partly,
 };
 
 pub use self::source::load_source;
@@ -130,11 +131,12 @@ impl<'a> Finder<'a> {
         let absolute = |path: &str| join_path(current, path);
         let mut env_files: Vec<PathBuf> =
             lookup.env_files.iter().map(|path| absolute(path)).collect();
-        if let Some(variable) =
-            disk.variables.get("COMPOSE_ENV_FILES").filter(|_| env_files.is_empty())
+        if env_files.is_empty()
+            && let Some(variable) = disk.variables.get("COMPOSE_ENV_FILES")
         {
             env_files = variable.split(',').filter(|path| !path.is_empty()).map(absolute).collect();
         }
+
         let mut options = LoadOptions {
             files: lookup.files.iter().map(|path| absolute(path)).collect(),
             name: lookup.name.clone(),
@@ -148,12 +150,15 @@ impl<'a> Finder<'a> {
             .clone()
             .or_else(|| directory_of(&options.files))
             .unwrap_or_else(|| start.to_owned());
+
         let (variables, warnings) = load_environment(&disk, &options)?;
         disk.variables = variables;
         let variable = |name: &str| {
             disk.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
         };
-        if let Some(files) = variable("COMPOSE_FILE").filter(|_| options.files.is_empty()) {
+        if options.files.is_empty()
+            && let Some(files) = variable("COMPOSE_FILE")
+        {
             let separator = variable("COMPOSE_PATH_SEPARATOR").unwrap_or(":");
             options.files = files.split(separator).map(|path| join_path(start, path)).collect();
         }
@@ -198,6 +203,10 @@ impl<'a> Finder<'a> {
     /// Reports whether the files are in the start directory, or build the Dockerfile there.
     fn is_part_of(&self, files: &[PathBuf]) -> bool {
         let Some(directory) = directory_of(files) else { return false };
+        if directory == self.start {
+            return true;
+        }
+
         let options = LoadOptions {
             directory,
             files: files.to_vec(),
@@ -206,17 +215,10 @@ impl<'a> Finder<'a> {
         };
         let mut skip = Skip::default();
         (skip.env_files, skip.consistency) = (true, true);
-        options.directory == self.start
-            || load_partly(&self.disk, &options, skip).is_ok_and(|(project, _)| {
-                project.services.values().chain(project.disabled.values()).any(|service| {
-                    let (context, file) =
-                        (service.text("build.context"), service.text("build.dockerfile"));
-                    context.is_some_and(|context| {
-                        join_path(Path::new(context), file.unwrap_or_default()).parent()
-                            == Some(&self.start)
-                    })
-                })
-            })
+        // Files that do not load are not known to build it.
+        let Ok((project, _)) = load_partly(&self.disk, &options, skip) else { return false };
+        let mut services = project.services.values().chain(project.disabled.values());
+        services.any(|service| has_dockerfile_in(service, &self.start))
     }
 
     fn load_files(&mut self, files: Vec<PathBuf>) -> Result<Project> {
@@ -229,6 +231,13 @@ impl<'a> Finder<'a> {
         self.warnings.append(&mut warnings);
         Ok(project)
     }
+}
+
+/// Reports whether a service is built from a Dockerfile in `directory`.
+fn has_dockerfile_in(service: &Service, directory: &Path) -> bool {
+    let Some(context) = service.text("build.context") else { return false };
+    let file = service.text("build.dockerfile").unwrap_or_default();
+    join_path(Path::new(context), file).parent() == Some(directory)
 }
 
 /// Returns the directory of the first file that is not standard input.

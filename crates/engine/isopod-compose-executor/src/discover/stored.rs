@@ -150,7 +150,7 @@ fn replace_entries_of_files(
 
         for (key, value) in entries {
             let is_from_file = inline.is_none_or(|inline| inline.get(key).is_none());
-            if let Some(variable) = stored.get(key).filter(|_| is_from_file) {
+            if is_from_file && let Some(variable) = stored.get(key) {
                 value.kind = Kind::Text(variable.value.clone());
             }
         }
