@@ -18,6 +18,7 @@ pub const MAX_SCALE: u32 = 1000;
 pub(crate) fn services(project: &Project, context: &mut Context) -> Result<()> {
     for service in project.services.values() {
         fields(service)?;
+        policies(service)?;
         lists(service)?;
         dependencies(service, project, context)?;
         build(service, project)?;
@@ -80,6 +81,7 @@ pub(crate) fn warn_about_ignored(project: &Project, whole: &Node, context: &mut 
     if let Some(version) = whole.get("version") {
         context.warn(&version.place, "version is obsolete and ignored: remove it".to_owned());
     }
+
     let mut found = Vec::new();
     for service in project.services.values() {
         let mut own = limitations(&service.node, SERVICE, &format!("services.{}", service.name));
@@ -88,25 +90,37 @@ pub(crate) fn warn_about_ignored(project: &Project, whole: &Node, context: &mut 
             warn_about_update_config(service, context);
         }
         found.extend(own);
-        for node in
-            service.items("develop.watch").iter().filter_map(|rule| rule.get("x-initialSync"))
-        {
-            // Programs match docker compose's words.
-            let message =
-                "x-initialSync is DEPRECATED, please use the official `initial_sync` attribute";
-            context.warn(&node.place, message.to_owned());
-        }
-        if let Some(node) = service.at("healthcheck.start_interval")
-            && service.at("healthcheck.start_period").is_none()
-        {
-            let field = format!("services.{}.healthcheck.start_interval", service.name);
-            context.warn(&node.place, format!("{field} has no effect without a start_period"));
-        }
+        warn_about_watch_and_healthcheck(service, context);
     }
+    warn_about_limitations(&found, context);
+
+    if !project.has_all_resources {
+        warn_about_unused_resources(project, whole, context);
+    }
+}
+
+fn warn_about_watch_and_healthcheck(service: &Service, context: &mut Context) {
+    let rules = service.items("develop.watch");
+    for node in rules.iter().filter_map(|rule| rule.get("x-initialSync")) {
+        // Programs match docker compose's words.
+        let message =
+            "x-initialSync is DEPRECATED, please use the official `initial_sync` attribute";
+        context.warn(&node.place, message.to_owned());
+    }
+
+    if let Some(node) = service.at("healthcheck.start_interval")
+        && service.at("healthcheck.start_period").is_none()
+    {
+        let field = format!("services.{}.healthcheck.start_interval", service.name);
+        context.warn(&node.place, format!("{field} has no effect without a start_period"));
+    }
+}
+
+fn warn_about_limitations(found: &[(String, &Node, Support)], context: &mut Context) {
     // A field such as `selinux` may be on dozens of mounts, and gets one warning.
     let mut groups: Vec<(&str, &Node, &str, usize)> = Vec::new();
     let last = |field: &str| field.rsplit('.').next().map(str::to_owned);
-    for (field, node, support) in &found {
+    for (field, node, support) in found {
         let Support::Warn(reason) = support else { continue };
         match groups.iter_mut().find(|(first, ..)| last(first) == last(field)) {
             Some((.., more)) => *more += 1,
@@ -117,7 +131,10 @@ pub(crate) fn warn_about_ignored(project: &Project, whole: &Node, context: &mut 
         let others = if more == 0 { String::new() } else { format!(" (and {more} more like it)") };
         context.warn(&node.place, format!("{field} is ignored: {reason}{others}"));
     }
-    for section in ["networks", "volumes"].into_iter().filter(|_| !project.has_all_resources) {
+}
+
+fn warn_about_unused_resources(project: &Project, whole: &Node, context: &mut Context) {
+    for section in ["networks", "volumes"] {
         let all = project.services.values().chain(project.disabled.values());
         let used: BTreeSet<&str> =
             all.flat_map(|service| service.references(section)).map(|(key, _)| key).collect();
@@ -201,6 +218,11 @@ fn fields(service: &Service) -> Result<()> {
             format!("a container name must be unique, but there are {} replicas", service.scale());
         return refuse(service, "container_name", reason);
     }
+    Ok(())
+}
+
+/// Checks `restart` and `pull_policy`.
+fn policies(service: &Service) -> Result<()> {
     if let Some(text) = service.text("restart") {
         let counted =
             text.strip_prefix("on-failure:").is_some_and(|count| count.parse::<u32>().is_ok());

@@ -1,4 +1,4 @@
-//! Values of a file that know where they stand.
+//! YAML values with their positions in a file.
 
 use std::fmt;
 use std::sync::Arc;
@@ -54,9 +54,9 @@ pub enum Tag {
     /// None.
     #[default]
     None,
-    /// `!reset`: what was before goes.
+    /// `!reset`: removes the earlier value.
     Reset,
-    /// `!override`: this stands in the place of what was before.
+    /// `!override`: replaces the earlier value without merging.
     Override,
 }
 
@@ -142,7 +142,7 @@ impl Node {
         }
     }
 
-    /// Returns the node's type, for error messages.
+    /// Returns a scalar's value or a collection's type, for error messages.
     pub(crate) fn describe(&self) -> String {
         match &self.kind {
             Kind::Null => "null".to_owned(),

@@ -8,7 +8,7 @@ use crate::load::LoadOptions;
 use crate::node::Node;
 use crate::shape::parse_duration;
 
-/// A project: what is to be there. All values are in their long form.
+/// The desired state of a project. All values are in their long form.
 #[derive(Debug, Clone)]
 pub struct Project {
     /// Its name.
@@ -33,7 +33,7 @@ pub struct Project {
     pub extensions: Vec<(String, Node)>,
     /// The variables that its files can use: the caller's, and those of environment files.
     pub environment: BTreeMap<String, String>,
-    /// Whether variables stand in the values as in the files.
+    /// Whether the values were loaded without interpolation.
     pub(crate) has_variables: bool,
     /// Whether `up` also creates the networks and volumes that no service uses.
     pub(crate) has_all_resources: bool,
@@ -66,7 +66,7 @@ pub enum Condition {
 pub struct Dependency {
     /// The service's name.
     pub service: String,
-    /// Until when.
+    /// The condition that ends the wait.
     pub condition: Condition,
     /// Whether the project is broken without it.
     pub required: bool,
@@ -169,7 +169,7 @@ impl Service {
         self.node.at(path)
     }
 
-    /// A text.
+    /// Returns a string field.
     #[must_use]
     pub fn text(&self, path: &str) -> Option<&str> {
         self.at(path).and_then(Node::as_str)
@@ -187,14 +187,14 @@ impl Service {
         images.filter(|image| !image.is_empty())
     }
 
-    /// Texts of a list.
+    /// Returns the strings of a list.
     #[must_use]
     pub fn words(&self, path: &str) -> Vec<String> {
         let items = self.at(path).map(Node::items).unwrap_or_default();
         items.iter().filter_map(Node::as_str).map(str::to_owned).collect()
     }
 
-    /// Texts by name; those without a value are left out.
+    /// Returns the string entries of a mapping. Those without a value are left out.
     #[must_use]
     pub fn pairs(&self, path: &str) -> BTreeMap<String, String> {
         let entries = self.at(path).map(Node::entries).unwrap_or_default();
@@ -343,6 +343,7 @@ impl Dependency {
     /// Reports whether a service with these dependencies on it may fail: it has some, and none is required.
     #[doc(hidden)]
     pub fn are_optional(all: impl Iterator<Item = Self>) -> bool {
-        all.map(|dependency| dependency.required).max() == Some(false)
+        let mut dependencies = all.peekable();
+        dependencies.peek().is_some() && dependencies.all(|dependency| !dependency.required)
     }
 }

@@ -47,6 +47,7 @@ pub fn reconcile(
             planner.remove(container, "its service is not in the project");
         }
     }
+
     let selected: BTreeSet<&str> = selected.iter().map(|service| service.name.as_str()).collect();
     for service in ordered(project, &[], false) {
         let is_selected = selected.contains(service.name.as_str());
@@ -63,7 +64,9 @@ pub fn reconcile(
             after.extend(planner.wait_for_dependencies(service));
         }
         after.extend(service.shared_with().into_iter().flat_map(|owner| planner.starts_of(owner)));
-        if is_selected && !(options.prepare && options.services.contains(&service.name)) {
+
+        let is_only_prepared = options.prepare && options.services.contains(&service.name);
+        if is_selected && !is_only_prepared {
             let outcome = planner.containers(service, drift, &after);
             planner.done.insert(&service.name, outcome);
         } else {
@@ -272,7 +275,11 @@ impl<'a> Planner<'a> {
 
     /// Adds the steps of `--wait`, and returns the plan.
     pub(super) fn finish(mut self) -> Plan {
-        let names: Vec<&str> = self.done.keys().copied().filter(|_| self.options.wait).collect();
+        if !self.options.wait {
+            return self.plan;
+        }
+
+        let names: Vec<&str> = self.done.keys().copied().collect();
         for name in names {
             let service = &self.project.services[name];
             let condition = match service.readiness() {
@@ -293,8 +300,12 @@ impl<'a> Planner<'a> {
     fn starts_of(&self, service: &str) -> Vec<usize> {
         let is_own =
             |name: &str| service_of(self.project, name).is_some_and(|owner| owner.name == service);
-        let steps = self.plan.steps.iter().enumerate();
-        steps.filter(|(_, (step, _))| matches!(step, Step::Start(name) | Step::Restart(name) if is_own(name))).map(|(index, _)| index).collect()
+        let starts_own = |step: &Step| match step {
+            Step::Start(name) | Step::Restart(name) => is_own(name),
+            _ => false,
+        };
+        let steps = &self.plan.steps;
+        (0..steps.len()).filter(|index| starts_own(&steps[*index].0)).collect()
     }
 
     fn is_renewed(&self, service: &str) -> bool {
@@ -342,30 +353,14 @@ impl<'a> Planner<'a> {
     /// Adds the steps that bring a service's containers to the declared number and state.
     fn containers(&mut self, service: &Service, drift: &Drift, after: &[usize]) -> Outcome {
         let hash = config_hash(self.project, service);
-        let scale = self.scale(service);
-        let mut existing: Vec<&ObservedContainer> = self
-            .observed
-            .of(service)
-            .filter(|container| !self.removed.contains_key(container.id.as_str()))
-            .collect();
-        // Outdated replicas go first, so that current ones keep running.
-        existing.sort_by_cached_key(|container| {
-            let is_outdated = self.recreate_reason(service, container, &hash, drift).is_some();
-            (is_outdated, container.number, container.id.clone())
-        });
+        let (existing, surplus) = self.split_surplus(service, &hash, drift);
         let mut after = after.to_vec();
         // A surplus container may hold a port or a name that a new one needs.
-        for container in existing.split_off(existing.len().min(scale)) {
+        for container in surplus {
             after.push(self.remove(container, SCALED_DOWN));
         }
-        existing.sort_by_key(|container| (container.number, &container.id));
-        let restart = service
-            .dependencies()
-            .iter()
-            .any(|dependency| dependency.restart && self.is_renewed(&dependency.service))
-            || service.namespace_owners().any(|owner| !self.starts_of(owner).is_empty());
-        // A job runs at every `up`, because its mounts or its database may have changed.
-        let runs_once = service.at(RUN_ONCE).and_then(Node::as_bool) == Some(true);
+
+        let must_restart = self.must_restart(service);
         let mut outcome = Outcome::default();
         let first = self.plan.steps.len();
         for container in &existing {
@@ -382,29 +377,85 @@ impl<'a> Planner<'a> {
                 self.create(service, step, name, &after, &mut outcome);
                 continue;
             }
-            let name = container.name.clone();
-            outcome.containers.push(name.clone());
-            let step = match (container.running, self.stopped.contains_key(container.id.as_str())) {
-                (_, true) => Step::Start(name),
-                _ if self.options.no_start || (runs_once && container.completed) => continue,
-                (false, _) => Step::Start(name),
-                (true, _) if restart && !is_scheduled(service) => Step::Restart(name),
-                (true, _) => continue,
-            };
-            outcome.steps.push(self.plan.add(step, after.iter().copied()));
+            outcome.containers.push(container.name.clone());
+            if let Some(step) = self.step_for_kept(service, container, must_restart) {
+                outcome.steps.push(self.plan.add(step, after.iter().copied()));
+            }
         }
+
+        let missing = self.scale(service) - existing.len();
         let free =
             (1..).filter(|number| !existing.iter().any(|container| container.number == *number));
-        for number in free.take(scale - existing.len()) {
+        for number in free.take(missing) {
             let name = container_name(self.project, service, number);
             let step = Step::Create { service: service.name.clone(), number, name: name.clone() };
             self.create(service, step, name, &after, &mut outcome);
         }
+
         if !service.items("pre_start").is_empty() {
             self.start_last(first);
             outcome.steps = (first..self.plan.steps.len()).collect();
         }
         outcome
+    }
+
+    /// Returns the containers of a service that stay, by number, and those beyond its scale.
+    fn split_surplus(
+        &self,
+        service: &Service,
+        hash: &str,
+        drift: &Drift,
+    ) -> (Vec<&'a ObservedContainer>, Vec<&'a ObservedContainer>) {
+        let mut existing: Vec<&'a ObservedContainer> = self
+            .observed
+            .of(service)
+            .filter(|container| !self.removed.contains_key(container.id.as_str()))
+            .collect();
+        // Outdated replicas are the first to be removed, so that current ones keep running.
+        existing.sort_by_cached_key(|container| {
+            let is_outdated = self.recreate_reason(service, container, hash, drift).is_some();
+            (is_outdated, container.number, container.id.clone())
+        });
+
+        let surplus = existing.split_off(existing.len().min(self.scale(service)));
+        existing.sort_by_key(|container| (container.number, &container.id));
+        (existing, surplus)
+    }
+
+    /// Reports whether a dependency with `restart` has a new container, or the owner of a shared
+    /// namespace is started.
+    fn must_restart(&self, service: &Service) -> bool {
+        let follows_dependency = service
+            .dependencies()
+            .iter()
+            .any(|dependency| dependency.restart && self.is_renewed(&dependency.service));
+        follows_dependency
+            || service.namespace_owners().any(|owner| !self.starts_of(owner).is_empty())
+    }
+
+    /// Returns the start or restart that a container needs if it is not recreated.
+    fn step_for_kept(
+        &self,
+        service: &Service,
+        container: &ObservedContainer,
+        must_restart: bool,
+    ) -> Option<Step> {
+        // A job runs at every `up`, because its mounts or its database may have changed.
+        let runs_once = service.at(RUN_ONCE).and_then(Node::as_bool) == Some(true);
+        let is_stopped_by_plan = self.stopped.contains_key(container.id.as_str());
+        let name = container.name.clone();
+
+        if is_stopped_by_plan {
+            Some(Step::Start(name))
+        } else if self.options.no_start || (runs_once && container.completed) {
+            None
+        } else if !container.running {
+            Some(Step::Start(name))
+        } else if must_restart && !is_scheduled(service) {
+            Some(Step::Restart(name))
+        } else {
+            None
+        }
     }
 
     /// Makes the starts among the steps from `first` on follow the others, so that no replaced
