@@ -125,35 +125,35 @@ impl Container {
         let has_failed = verdict.as_ref().is_some_and(|verdict| verdict.shows_log);
 
         // The deeper causes come first: they explain the exit code or the health check.
-        let script = self.script.as_ref().filter(|_| verdict.is_some());
-        let mut causes =
-            Vec::from_iter(script.and_then(|(path, line)| interpreter_cause(path, line)));
+        let mut causes: Vec<Cause> = Vec::new();
+        if verdict.is_some()
+            && let Some((path, line)) = &self.script
+        {
+            causes.extend(interpreter_cause(path, line));
+        }
+        // These are the exit codes after SIGINT and SIGTERM.
         let was_stopped =
             self.status() == "exited" && [130, 143].contains(&self.inspect.state.exit_code);
-        if has_failed && !was_stopped || self.is_running() {
-            causes.extend(format_error(&self.seen.log).filter(|_| has_failed));
-            let gave_up = has_failed && (1..128).contains(&self.inspect.state.exit_code);
-            let startup = startup_cause(&self.seen.log, Some(&self.variables()), self.neighbour());
-            let storage = storage_cause(&self.seen.log, &self.mounts(), has_failed);
-            let program =
-                program_cause(&self.recent_log).filter(|_| has_failed && causes.is_empty());
-            let logged = match self.is_running() {
-                true => errors::while_serving(self),
-                false => errors::known(&self.seen.log, &self.secrets).filter(|_| gave_up),
-            };
-            causes.extend(program.or(storage).or(startup.filter(|_| gave_up)).or(logged));
+        if (has_failed && !was_stopped) || self.is_running() {
+            if has_failed {
+                causes.extend(format_error(&self.seen.log));
+            }
+            let is_unexplained = has_failed && causes.is_empty();
+            let program = if is_unexplained { program_cause(&self.recent_log) } else { None };
+            causes.extend(program.or_else(|| self.logged_cause(has_failed)));
             causes.extend(self.connection_causes(all, has_failed));
             causes.extend(self.unserved_port());
         }
         // A mount may hide the command, unless that was found and its interpreter was not.
         let error = &self.inspect.state.error;
-        if verdict.is_some() && script.is_none() && error.contains("no such file") {
+        if verdict.is_some() && self.script.is_none() && error.contains("no such file") {
             causes.extend(storage_cause(std::slice::from_ref(error), &self.mounts(), true));
         }
         causes.extend(verdict.as_ref().map(|verdict| verdict.cause.clone()));
 
         let mut problems = Vec::from_iter(causes.into_iter().map(|cause| self.has(cause)));
-        if let Some(last) = problems.last_mut().filter(|_| has_failed || verdict.is_none()) {
+        let shows_log = has_failed || verdict.is_none();
+        if shows_log && let Some(last) = problems.last_mut() {
             last.log.clone_from(&self.seen.log);
         }
         let advice = "Fix that service first, then run `isopod up` again.";
@@ -161,6 +161,30 @@ impl Container {
         Diagnosis {
             problems,
             culprits: failed.iter().filter_map(|(_, culprit)| *culprit).collect(),
+        }
+    }
+
+    /// Returns the first cause in its log or its mounts: storage, start-up, then known errors.
+    fn logged_cause(&self, has_failed: bool) -> Option<Cause> {
+        let log = &self.seen.log;
+        if let Some(cause) = storage_cause(log, &self.mounts(), has_failed) {
+            return Some(cause);
+        }
+
+        // The codes from 128 on stand for signals, so the program has not chosen to exit.
+        let gave_up = has_failed && (1..128).contains(&self.inspect.state.exit_code);
+        if gave_up
+            && let Some(cause) = startup_cause(log, Some(&self.variables()), self.neighbour())
+        {
+            return Some(cause);
+        }
+
+        if self.is_running() {
+            errors::while_serving(self)
+        } else if gave_up {
+            errors::known(log, &self.secrets)
+        } else {
+            None
         }
     }
 

@@ -96,7 +96,8 @@ pub async fn trace(
     if let Some(index) = crate::trace::target(entrance, &all) {
         look_into(client, &mut all[index]).await;
     }
-    let hint = crate::trace::unpublished(&all, entrance.port).filter(|_| entrance.is_local);
+    let hint =
+        if entrance.is_local { crate::trace::unpublished(&all, entrance.port) } else { None };
     Ok((crate::trace::follow(entrance, &all, now), hint))
 }
 
@@ -119,7 +120,8 @@ pub async fn examine_behind(
     let since = Timestamp::from_nanos(failed_at.nanos() - SKEW_S * NANOS_PER_S);
     let mut ids = VecDeque::new();
     for (index, container) in all.iter_mut().enumerate() {
-        if index == first || project.is_some() && container.project() == project.as_deref() {
+        let is_in_project = project.is_some() && container.project() == project.as_deref();
+        if index == first || is_in_project {
             ids.push_back(container.inspect.id.clone());
             if container.is_running() {
                 container.site_log = log_since(client, container, since).await;
@@ -224,9 +226,11 @@ pub(crate) fn read_sockets(client: &Client, container: &mut Container) {
     container.seen = observe(client, &container.inspect, &[]);
 
     // The listeners are known only if the process number is the container's on this machine.
-    let pid = u32::try_from(container.inspect.state.pid).ok();
-    let pid = pid.filter(|_| container.seen.listeners.is_some());
-    container.peers = pid.map(isopod_diagnosis::peers_of).unwrap_or_default();
+    let is_local = container.seen.listeners.is_some();
+    container.peers = match u32::try_from(container.inspect.state.pid) {
+        Ok(pid) if is_local => isopod_diagnosis::peers_of(pid),
+        _ => BTreeSet::new(),
+    };
 }
 
 fn observe(client: &Client, inspect: &ContainerInspect, mounts: &[Mount]) -> Observation {
@@ -279,8 +283,10 @@ async fn log(client: &Client, id: &str, lines: usize, since: String) -> Vec<Stri
 async fn unrunnable_script(client: &Client, container: &Container) -> Option<(String, String)> {
     let ContainerInspect { path: command, state, config, id, .. } = &container.inspect;
     // The runtime or the init says so last, and names the command.
-    let message =
-        container.seen.log.last().filter(|_| state.error.is_empty()).unwrap_or(&state.error);
+    let message = match container.seen.log.last() {
+        Some(line) if state.error.is_empty() => line,
+        _ => &state.error,
+    };
     let is_missing = message.to_lowercase().contains("no such file") && message.contains(command);
     let is_own_error = !message.contains("exec") && !message.starts_with("init: ");
     if container.is_running() || !is_missing || is_own_error {
