@@ -19,6 +19,19 @@ fn long_running(pod: &Value) -> impl Iterator<Item = &Value> {
         .chain(list(&pod["status"]["containerStatuses"]))
 }
 
+/// Returns the index and the status of the init container that a pod is waiting for.
+fn pending_init_container(pod: &Value) -> Option<(usize, &Value)> {
+    if condition(pod, "Initialized") == "True" {
+        return None;
+    }
+    let is_done = |status: &Value| {
+        status["state"]["terminated"]["exitCode"] == 0
+            || (is_sidecar(pod, &status["name"]) && status["started"] == true)
+    };
+    let statuses = list(&pod["status"]["initContainerStatuses"]);
+    statuses.iter().enumerate().find(|(_, status)| !is_done(status))
+}
+
 pub(super) fn ready(pod: &Value, _: i64) -> String {
     let sidecars =
         list(&pod["spec"]["initContainers"]).iter().filter(|own| own["restartPolicy"] == "Always");
@@ -28,7 +41,7 @@ pub(super) fn ready(pod: &Value, _: i64) -> String {
 
 pub(super) fn restarts(pod: &Value, now: i64) -> String {
     let init = list(&pod["status"]["initContainerStatuses"]);
-    let counted: Vec<&Value> = if status(pod, now).starts_with("Init:") {
+    let counted: Vec<&Value> = if pending_init_container(pod).is_some() {
         init.iter().collect()
     } else {
         long_running(pod).collect()
@@ -62,13 +75,7 @@ pub(super) fn status(pod: &Value, _: i64) -> String {
     {
         return "Terminating".to_owned();
     }
-    let is_done = |status: &Value| {
-        status["state"]["terminated"]["exitCode"] == 0
-            || (is_sidecar(pod, &status["name"]) && status["started"] == true)
-    };
-    let pending =
-        list(&own["initContainerStatuses"]).iter().enumerate().find(|(_, status)| !is_done(status));
-    if let Some((index, status)) = pending.filter(|_| condition(pod, "Initialized") != "True") {
+    if let Some((index, status)) = pending_init_container(pod) {
         let progress = || format!("{index}/{}", list(&pod["spec"]["initContainers"]).len());
         let reason = reason(status).filter(|reason| reason != "PodInitializing");
         return format!("Init:{}", reason.unwrap_or_else(progress));
@@ -100,4 +107,23 @@ pub(super) fn readiness_gates(pod: &Value, _: i64) -> String {
     let gates = list(&pod["spec"]["readinessGates"]);
     let open = gates.iter().filter(|gate| condition(pod, &text(&gate["conditionType"])) == "True");
     if gates.is_empty() { NONE.to_owned() } else { format!("{}/{}", open.count(), gates.len()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_pod_that_is_deleted_while_it_initializes_keeps_its_restarts() {
+        let init = json!({"name": "i", "restartCount": 4, "state": {"waiting": {}}});
+        let pod = json!({
+            "metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"},
+            "spec": {"initContainers": [{"name": "i"}]},
+            "status": {"phase": "Pending", "initContainerStatuses": [init]},
+        });
+        assert_eq!(status(&pod, 0), "Terminating");
+        assert_eq!(restarts(&pod, 0), "4");
+    }
 }
