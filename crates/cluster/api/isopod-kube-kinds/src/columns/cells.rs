@@ -153,10 +153,16 @@ pub(super) fn node_address(node: &Value, kind: &str) -> String {
 }
 
 pub(super) fn job_status(job: &Value, _: i64) -> String {
-    let is = |kind: &&str| condition(job, kind) == "True";
-    let terminating = job["metadata"].get("deletionTimestamp").map(|_| "Terminating");
-    let status = ["Complete", "Failed"].into_iter().find(is).or(terminating);
-    status.or(["Suspended", "FailureTarget"].into_iter().find(is)).unwrap_or("Running").to_owned()
+    let first_true =
+        |kinds: &[&'static str]| kinds.iter().copied().find(|kind| condition(job, kind) == "True");
+    let status = if let Some(outcome) = first_true(&["Complete", "Failed"]) {
+        outcome
+    } else if job["metadata"].get("deletionTimestamp").is_some() {
+        "Terminating"
+    } else {
+        first_true(&["Suspended", "FailureTarget", "SuccessCriteriaMet"]).unwrap_or("Running")
+    };
+    status.to_owned()
 }
 
 pub(super) fn job_completions(job: &Value, _: i64) -> String {
@@ -226,4 +232,19 @@ pub(super) fn event_object(event: &Value, _: i64) -> String {
     let object = &event["involvedObject"];
     let name = object.get("name").map(|name| format!("/{}", text(name)));
     text(&object["kind"]).to_lowercase() + &name.unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_job_shows_its_outcome_while_its_pods_end() {
+        for kind in ["FailureTarget", "SuccessCriteriaMet"] {
+            let job = json!({"status": {"conditions": [{"type": kind, "status": "True"}]}});
+            assert_eq!(job_status(&job, 0), kind);
+        }
+    }
 }
