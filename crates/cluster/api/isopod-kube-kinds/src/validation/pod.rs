@@ -318,9 +318,17 @@ fn name_resolution(spec: &Cursor<'_>) {
 /// Checks a subdomain that may hold underscores and end with a dot.
 fn search_domain(domain: &str) -> Vec<String> {
     const MESSAGE: &str = r"a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?(\._?[a-z0-9]([-_a-z0-9]*[a-z0-9])?)*')";
-    let is_valid = domain == "."
-        || names::dns_subdomain(&domain.trim_end_matches('.').replace('_', "a")).is_empty();
-    (!is_valid).then(|| MESSAGE.to_owned()).into_iter().collect()
+    let is_edge = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_label = |label: &str| {
+        let label = label.strip_prefix('_').unwrap_or(label);
+        label.starts_with(is_edge)
+            && label.ends_with(is_edge)
+            && label.chars().all(|c| is_edge(c) || c == '-' || c == '_')
+    };
+
+    let name = domain.strip_suffix('.').unwrap_or(domain);
+    let is_valid = domain == "." || (name.len() <= 253 && name.split('.').all(is_label));
+    if is_valid { Vec::new() } else { vec![MESSAGE.to_owned()] }
 }
 
 fn resource_claims(spec: &Cursor<'_>) {
@@ -332,6 +340,21 @@ fn resource_claims(spec: &Cursor<'_>) {
             [] => claim.invalid("must specify one of: `resourceClaimName`, `resourceClaimTemplateName`"),
             [source] => claim.get(source).check(names::dns_subdomain),
             _ => claim.invalid("at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_search_domain_fits_the_pattern_in_its_message() {
+        for domain in [".", "a.b.", "_x.y", "a_b.c-d"] {
+            assert!(search_domain(domain).is_empty(), "{domain}");
+        }
+        for domain in ["", "a.b..", "a_.b", "_", "__a", "A.b"] {
+            assert_eq!(search_domain(domain).len(), 1, "{domain}");
         }
     }
 }

@@ -14,7 +14,7 @@ pub(super) fn service(spec: &Cursor<'_>, old: Option<&Value>) {
     let is_headless = spec.get("clusterIP").text() == "None";
     if kind == "ExternalName" {
         spec.get("externalName")
-            .required_name(|name| names::dns_subdomain(name.trim_end_matches('.')));
+            .required_name(|name| names::dns_subdomain(name.strip_suffix('.').unwrap_or(name)));
     } else if !is_headless {
         spec.require_all(&["ports"]);
     } else if kind == "NodePort" || kind == "LoadBalancer" {
