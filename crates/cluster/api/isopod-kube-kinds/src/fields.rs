@@ -32,6 +32,7 @@ const SELECTABLE: &[(&str, &str)] = &[
 ];
 
 impl Resource {
+    /// Returns each field's name, its path, and its value when it is absent.
     fn selectable(&self) -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
         let own = SELECTABLE.iter().find(|(kind, _)| *kind == self.kind).map_or("", |(_, own)| own);
         ["metadata.name", "metadata.namespace"].into_iter().chain(own.split_whitespace()).map(
@@ -45,13 +46,13 @@ impl Resource {
 
     /// Returns the selectable fields of an object in its stored form, with their values.
     pub fn selectable_fields(&self, stored: &Value) -> Vec<(&'static str, String)> {
-        let value = |(name, path, absent): (&'static str, &str, &str)| match path
-            .split('.')
-            .fold(stored, |value, key| &value[key])
-        {
-            Value::Null => (name, absent.to_owned()),
-            Value::String(text) => (name, text.clone()),
-            other => (name, other.to_string()),
+        let value = |(name, path, absent): (&'static str, &str, &str)| {
+            let text = match path.split('.').fold(stored, |parent, key| &parent[key]) {
+                Value::Null => absent.to_owned(),
+                Value::String(text) => text.clone(),
+                other => other.to_string(),
+            };
+            (name, text)
         };
         let mut fields = Vec::from_iter(self.selectable().map(value));
 

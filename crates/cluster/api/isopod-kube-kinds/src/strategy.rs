@@ -36,6 +36,11 @@ impl Resource {
         GENERATIONS.split_whitespace().any(|kind| kind == self.kind)
     }
 
+    /// A CSIDriver starts without a generation, and a PriorityClass keeps its first.
+    fn advances_generation(&self) -> bool {
+        self.kind == "CSIDriver" || (self.has_generation() && self.kind != "PriorityClass")
+    }
+
     fn status_keeps_metadata(&self) -> bool {
         STATUS_ONLY.split_whitespace().any(|kind| kind == self.kind)
     }
@@ -110,30 +115,7 @@ impl Resource {
     pub fn prepare_update(&self, subresource: &str, new: &mut Value, old: &Value) {
         crate::disabled_fields::drop_disabled(self.kind, new);
         match subresource {
-            "" | "scale" => {
-                if self.has_status() {
-                    new["status"] = old["status"].clone();
-                }
-                if self.kind == "Namespace" || self.kind == "CertificateSigningRequest" {
-                    new["spec"] = old["spec"].clone();
-                }
-                if self.kind == "PersistentVolumeClaim" {
-                    mirror_data_source(&mut new["spec"]);
-                }
-                if self.kind == "PodDisruptionBudget"
-                    && new["spec"]["selector"] != old["spec"]["selector"]
-                {
-                    drop_beta_expressions(&mut new["spec"]["selector"]);
-                }
-                if self.kind == "DaemonSet" {
-                    let before = respelled(self.message(), old, new);
-                    let step = i64::from(new["spec"]["template"] != before["spec"]["template"]);
-                    let generation = template_generation(old).saturating_add(step);
-                    new["metadata"]["annotations"][TEMPLATE_GENERATION] =
-                        generation.to_string().into();
-                }
-                self.prepare_write(new);
-            }
+            "" | "scale" => self.prepare_object_update(new, old),
             "finalize" => new["status"] = old["status"].clone(),
             "ephemeralcontainers" => {
                 let containers = new["spec"]["ephemeralContainers"].take();
@@ -149,13 +131,35 @@ impl Resource {
 
         new["metadata"]["generation"] = old["metadata"]["generation"].clone();
         self.renormalize(new);
-        // A CSIDriver starts without a generation, and a PriorityClass keeps its first.
-        let counts =
-            self.kind == "CSIDriver" || (self.has_generation() && self.kind != "PriorityClass");
-        if counts && subresource != "status" && self.changes_generation(new, old) {
+        if self.advances_generation()
+            && subresource != "status"
+            && self.changes_generation(new, old)
+        {
             let generation = old["metadata"]["generation"].as_i64().unwrap_or(0);
             new["metadata"]["generation"] = generation.saturating_add(1).into();
         }
+    }
+
+    /// Prepares a write to the object itself or to `scale`.
+    fn prepare_object_update(&self, new: &mut Value, old: &Value) {
+        if self.has_status() {
+            new["status"] = old["status"].clone();
+        }
+        match self.kind {
+            "Namespace" | "CertificateSigningRequest" => new["spec"] = old["spec"].clone(),
+            "PersistentVolumeClaim" => mirror_data_source(&mut new["spec"]),
+            "PodDisruptionBudget" if new["spec"]["selector"] != old["spec"]["selector"] => {
+                drop_beta_expressions(&mut new["spec"]["selector"]);
+            }
+            "DaemonSet" => {
+                let before = respelled(self.message(), old, new);
+                let step = i64::from(new["spec"]["template"] != before["spec"]["template"]);
+                let generation = template_generation(old).saturating_add(step);
+                new["metadata"]["annotations"][TEMPLATE_GENERATION] = generation.to_string().into();
+            }
+            _ => {}
+        }
+        self.prepare_write(new);
     }
 
     /// Prepares a write to `status` or `approval`.
@@ -218,13 +222,17 @@ impl Resource {
     /// Returns the seconds for which a deleted object stays, or `None` if it has no graceful
     /// deletion. `requested` is the request's `gracePeriodSeconds`.
     pub fn grace_period(&self, object: &Value, requested: Option<i64>) -> Option<i64> {
+        if self.kind != "Pod" {
+            return None;
+        }
         let has_ended = matches!(object["status"]["phase"].as_str(), Some("Succeeded" | "Failed"));
-        let seconds = requested.or(object["spec"]["terminationGracePeriodSeconds"].as_i64());
-        (self.kind == "Pod").then(|| match seconds.unwrap_or(0) {
-            _ if has_ended || object["spec"]["nodeName"].is_null() => 0,
-            ..0 => 1,
-            seconds => seconds,
-        })
+        if has_ended || object["spec"]["nodeName"].is_null() {
+            return Some(0);
+        }
+
+        let own = object["spec"]["terminationGracePeriodSeconds"].as_i64();
+        let seconds = requested.or(own).unwrap_or(0);
+        Some(if seconds < 0 { 1 } else { seconds })
     }
 
     /// Restores the normal form after an edit of a normalized object.

@@ -218,14 +218,8 @@ pub(super) fn reference(reference: &Value, first: &str) -> String {
 
 pub(super) fn last_seen(event: &Value, now: i64) -> String {
     let paths = ["/series/lastObservedTime", "/lastTimestamp", "/firstTimestamp", "/eventTime"];
-    age(
-        paths
-            .map(|path| at(event, path))
-            .into_iter()
-            .find(|time| !time.is_null())
-            .unwrap_or(&Value::Null),
-        now,
-    )
+    let newest = paths.into_iter().map(|path| at(event, path)).find(|time| !time.is_null());
+    age(newest.unwrap_or(&Value::Null), now)
 }
 
 pub(super) fn event_object(event: &Value, _: i64) -> String {

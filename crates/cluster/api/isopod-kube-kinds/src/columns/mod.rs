@@ -90,8 +90,10 @@ fn duration(seconds: i64) -> String {
     };
     let (_, (unit, letter), smaller) =
         STEPS[STEPS.partition_point(|(limit, ..)| *limit <= seconds)];
-    let rest = smaller.map(|(small, letter)| (seconds % unit / small, letter));
-    let rest =
-        rest.filter(|(count, _)| *count > 0).map(|(count, letter)| format!("{count}{letter}"));
-    format!("{}{letter}{}", seconds / unit, rest.unwrap_or_default())
+    let whole = format!("{}{letter}", seconds / unit);
+    let Some((small_unit, small_letter)) = smaller else { return whole };
+    match seconds % unit / small_unit {
+        0 => whole,
+        rest => format!("{whole}{rest}{small_letter}"),
+    }
 }

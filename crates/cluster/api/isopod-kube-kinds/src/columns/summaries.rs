@@ -25,29 +25,39 @@ pub(super) fn ingress_hosts(ingress: &Value, _: i64) -> String {
     }
 }
 
+/// Shows the first three pairs of an address and a port, and counts the rest.
 pub(super) fn endpoints(endpoints: &Value, _: i64) -> String {
     let subsets = list(&endpoints["subsets"]);
-    let mut shown = Vec::new();
+    if subsets.is_empty() {
+        return NONE.to_owned();
+    }
+
+    // A subset without ports shows each address once.
+    let no_port = [Value::Null];
+    let mut shown: Vec<String> = Vec::new();
     let mut count = 0;
     for subset in subsets {
         let addresses = list(&subset["addresses"]);
-        let ports = Some(list(&subset["ports"]))
-            .filter(|ports| !ports.is_empty())
-            .unwrap_or(&[Value::Null]);
+        let declared = list(&subset["ports"]);
+        let ports = if declared.is_empty() { &no_port[..] } else { declared };
         let pairs = ports
             .iter()
-            .flat_map(|port| addresses.iter().map(move |own| (text(&own["ip"]), &port["port"])));
-        shown.extend(pairs.take(3 - shown.len()).map(|(ip, port)| match port {
-            Value::Null => ip,
-            _ if ip.contains(':') => format!("[{ip}]:{port}"),
-            _ => format!("{ip}:{port}"),
-        }));
+            .flat_map(|port| addresses.iter().map(move |own| host_port(&own["ip"], &port["port"])));
+        shown.extend(pairs.take(3 - shown.len()));
         count += ports.len() * addresses.len();
     }
     match count - shown.len() {
-        _ if subsets.is_empty() => NONE.to_owned(),
         0 => shown.join(","),
         rest => format!("{} + {rest} more...", shown.join(",")),
+    }
+}
+
+fn host_port(ip: &Value, port: &Value) -> String {
+    let ip = text(ip);
+    match port {
+        Value::Null => ip,
+        _ if ip.contains(':') => format!("[{ip}]:{port}"),
+        _ => format!("{ip}:{port}"),
     }
 }
 
@@ -155,7 +165,7 @@ pub(super) fn qualified(
     let parts = [
         part("", kind),
         part(".", group),
-        part("/", "namespace").filter(|_| with_namespace),
+        if with_namespace { part("/", "namespace") } else { None },
         part("/", "name"),
     ];
     or(parts.into_iter().flatten().collect(), NONE)
@@ -166,15 +176,17 @@ pub(super) fn requested_duration(request: &Value, _: i64) -> String {
 }
 
 pub(super) fn request_condition(request: &Value, _: i64) -> String {
-    let has = |kind: &&str| !condition(request, kind).is_empty();
-    let decision = ["Denied", "Approved"].into_iter().find(has).unwrap_or("Pending");
-    let issued = request["status"].get("certificate").map(|_| "Issued");
-    join(
-        [Some(decision), Some("Failed").filter(has), issued]
-            .into_iter()
-            .flatten()
-            .map(str::to_owned),
-    )
+    let has = |kind: &str| !condition(request, kind).is_empty();
+    let decision = ["Denied", "Approved"].into_iter().find(|kind| has(kind));
+
+    let mut parts = vec![decision.unwrap_or("Pending")];
+    if has("Failed") {
+        parts.push("Failed");
+    }
+    if request["status"].get("certificate").is_some() {
+        parts.push("Issued");
+    }
+    parts.join(",")
 }
 
 pub(super) fn availability(service: &Value, _: i64) -> String {

@@ -19,18 +19,11 @@ pub(super) fn apply(message: &Message, object: &mut Value) {
         ("core.v1", "PodStatus") => mirror_first(object, "podIP", "podIPs", Some("ip")),
         ("core.v1", "NodeSpec") => mirror_first(object, "podCIDR", "podCIDRs", None),
         ("core.v1", "Service") if object["spec"]["type"] == "LoadBalancer" => {
-            for entry in items(&mut object["status"]["loadBalancer"], "ingress")
-                .filter(|entry| entry["ip"].is_string())
-            {
-                fill(entry, "ipMode", "VIP");
-            }
+            load_balancer_status(&mut object["status"]["loadBalancer"]);
         }
         ("core.v1", "Container" | "EphemeralContainer") => {
-            fill(
-                object,
-                "imagePullPolicy",
-                pull_policy(object["image"].as_str().unwrap_or_default()),
-            );
+            let policy = pull_policy(object["image"].as_str().unwrap_or_default());
+            fill(object, "imagePullPolicy", policy);
         }
         ("core.v1", "Volume") if object.as_object().is_some_and(|volume| volume.len() == 1) => {
             object["emptyDir"] = json!({});
@@ -46,13 +39,7 @@ pub(super) fn apply(message: &Message, object: &mut Value) {
                 object["metadata"]["name"].clone();
         }
         ("core.v1", "NodeStatus") => fill(object, "allocatable", object["capacity"].clone()),
-        ("core.v1", "LimitRangeItem") if object["type"] == "Container" => {
-            for (to, from) in
-                [("default", "max"), ("defaultRequest", "default"), ("defaultRequest", "min")]
-            {
-                fill_entries(object, to, from);
-            }
-        }
+        ("core.v1", "LimitRangeItem") if object["type"] == "Container" => container_limits(object),
         ("core.v1", "ReplicationController") => {
             let labels = object["spec"]["template"]["metadata"]["labels"].clone();
             fill(&mut object["spec"], "selector", labels.clone());
@@ -66,25 +53,12 @@ pub(super) fn apply(message: &Message, object: &mut Value) {
         ("apps.v1", "StatefulSetUpdateStrategy") => stateful_set_strategy(object),
         ("batch.v1", "Job") => job(object),
         ("autoscaling.v2", "HorizontalPodAutoscalerSpec") => autoscaler(object),
-        ("networking.v1", "NetworkPolicySpec") => {
-            let has_egress = !object["egress"].is_null();
-            fill(
-                object,
-                "policyTypes",
-                if has_egress { json!(["Ingress", "Egress"]) } else { json!(["Ingress"]) },
-            );
-        }
+        ("networking.v1", "NetworkPolicySpec") => network_policy(object),
         ("rbac.v1", "Subject") if object["kind"] == "User" || object["kind"] == "Group" => {
             fill(object, "apiGroup", "rbac.authorization.k8s.io");
         }
         ("apiextensions.v1", "CustomResourceDefinition") => {
-            let names = &mut object["spec"]["names"];
-            if let Some(kind) =
-                names["kind"].as_str().filter(|kind| !kind.is_empty()).map(str::to_owned)
-            {
-                fill(names, "singular", kind.to_lowercase());
-                fill(names, "listKind", kind + "List");
-            }
+            definition_names(&mut object["spec"]["names"]);
         }
         ("resource.v1", "ExactDeviceRequest" | "DeviceSubRequest")
             if object["allocationMode"] == "ExactCount" =>
@@ -130,8 +104,10 @@ fn pod(spec: &mut Value) {
     for list in ["containers", "initContainers"] {
         for container in items(spec, list) {
             fill_entries(&mut container["resources"], "requests", "limits");
-            for port in items(container, "ports").filter(|_| uses_host_network) {
-                fill(port, "hostPort", port["containerPort"].clone());
+            if uses_host_network {
+                for port in items(container, "ports") {
+                    fill(port, "hostPort", port["containerPort"].clone());
+                }
             }
         }
     }
@@ -183,6 +159,33 @@ fn service(spec: &mut Value) {
     }
     if is_balanced {
         fill(spec, "allocateLoadBalancerNodePorts", true);
+    }
+}
+
+fn load_balancer_status(status: &mut Value) {
+    for entry in items(status, "ingress").filter(|entry| entry["ip"].is_string()) {
+        fill(entry, "ipMode", "VIP");
+    }
+}
+
+/// Completes a LimitRange's item for containers. Each step reads the results of the one before.
+fn container_limits(item: &mut Value) {
+    fill_entries(item, "default", "max");
+    fill_entries(item, "defaultRequest", "default");
+    fill_entries(item, "defaultRequest", "min");
+}
+
+fn network_policy(spec: &mut Value) {
+    let has_egress = !spec["egress"].is_null();
+    let types = if has_egress { json!(["Ingress", "Egress"]) } else { json!(["Ingress"]) };
+    fill(spec, "policyTypes", types);
+}
+
+fn definition_names(names: &mut Value) {
+    let kind = names["kind"].as_str().unwrap_or_default().to_owned();
+    if !kind.is_empty() {
+        fill(names, "singular", kind.to_lowercase());
+        fill(names, "listKind", kind + "List");
     }
 }
 
