@@ -200,9 +200,7 @@ impl MemberLoop {
         first: Input,
         inputs: &Receiver<Input>,
     ) -> Result<bool, StoreError> {
-        let mut next = Some(first);
-        for _ in 0..ROUND {
-            let Some(input) = next else { break };
+        for input in std::iter::once(first).chain(inputs.try_iter()).take(ROUND) {
             if matches!(input, Input::Stop) {
                 let log = &mut self.replica.log;
                 if let Err(error) = log.settle().and_then(|()| log.seal()) {
@@ -216,7 +214,6 @@ impl MemberLoop {
             if self.pending.gathered_bytes() > GATHERED_BYTES {
                 break;
             }
-            next = inputs.try_recv().ok();
         }
         if self.is_rolled_back {
             return Err(StoreError::RolledBack);

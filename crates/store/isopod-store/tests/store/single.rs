@@ -1,6 +1,7 @@
 //! A store of one member: durable, quick to restart, patient with a full disk.
 
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use isopod_mvcc::{
@@ -70,6 +71,24 @@ fn the_status_is_true_before_anything_has_happened() {
     let (store, _stepped) = Store::open_stepped(small(&dir), 1).unwrap();
     let status = store.status();
     assert!(status.log_bytes > 0 && status.committed > 0, "{status:?}");
+}
+
+#[test]
+fn a_queue_of_several_rounds_loses_no_request() {
+    let dir = TempDir::new().unwrap();
+    let (store, mut stepped) = Store::open_stepped(small(&dir), 1).unwrap();
+    let mut context = Context::from_waker(Waker::noop());
+
+    // A round takes 4,096 inputs. A sole member answers this request as soon as it takes it.
+    let mut requests = Vec::from_iter((0..5000).map(|_| Box::pin(store.step_aside())));
+    for request in &mut requests {
+        assert!(request.as_mut().poll(&mut context).is_pending());
+    }
+
+    stepped.step().unwrap();
+    for (index, request) in requests.iter_mut().enumerate() {
+        assert_eq!(request.as_mut().poll(&mut context), Poll::Ready(Ok(())), "request {index}");
+    }
 }
 
 #[test]
