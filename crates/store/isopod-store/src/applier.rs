@@ -91,6 +91,8 @@ pub(crate) struct Applier {
     compacting: Option<Duration>,
     /// The time at which compaction may resume.
     compacts_at: Duration,
+    /// Whether a committed entry could not be decoded, so that the state lacks its commands.
+    is_halted: bool,
 }
 
 impl Applier {
@@ -119,6 +121,7 @@ impl Applier {
             // What an earlier run had not forgotten yet.
             compacting: Some(now),
             compacts_at: Duration::ZERO,
+            is_halted: false,
         }
     }
 
@@ -169,6 +172,12 @@ impl Applier {
     }
 
     pub(crate) fn carry_out(&mut self, task: Task) {
+        // A state with a gap must not advance, be checkpointed or reach another member. A caller
+        // whose reply is dropped here gets the store's failure.
+        if self.is_halted {
+            return;
+        }
+
         match task {
             Task::Commit(Committed::Entry(entry), waiting) => self.entry(&entry, waiting),
             Task::Commit(Committed::Change(change), waiting) => {
@@ -274,6 +283,7 @@ impl Applier {
                     Err(error) => {
                         let failure = format!("entry {} cannot be read: {error}", entry.index);
                         self.shared.fail(StoreError::LogFailed(failure));
+                        self.is_halted = true;
                         return;
                     }
                 };
