@@ -1,8 +1,8 @@
-//! Which revision was current when, and how much of what is compacted stays readable.
+//! The map from times to revisions, and the budget of compacted history that stays readable.
 //!
-//! Both are the same on every member because they follow from commands alone: whoever leads dates
-//! the state now and then ([`crate::Request::Date`]), and a compaction looks at these dates to find
-//! from which revision on the history fits its budget. While nobody wants history there are no dates.
+//! Both are the same on every member, because they follow from commands alone. The leader dates the
+//! state periodically ([`crate::Request::Date`]), and a compaction uses these dates to find the oldest
+//! revision whose history fits the budget. With a budget of 0 there are no dates.
 
 use std::collections::VecDeque;
 
@@ -18,7 +18,7 @@ const MOMENTS_PER_CHUNK: usize = 16 << 10;
 /// The base from which a snapshot's first moment is counted.
 const START: Moment = Moment { time_s: 0, revision: 0, superseded_bytes: 0 };
 
-/// A moment at which it was noted what the newest revision was.
+/// A time, and the revision that was the newest then.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Moment {
     /// Seconds since 1970.
@@ -36,7 +36,7 @@ pub struct Timeline {
     budget_bytes: u64,
     /// The size of all versions that were superseded since there is history.
     superseded_bytes: u64,
-    /// The size of what is compacted and kept.
+    /// The size of the compacted versions that are kept as history.
     kept_bytes: u64,
     /// In the order of revisions, and of times.
     moments: VecDeque<Moment>,
@@ -97,11 +97,11 @@ impl Timeline {
         self.moments.get(at).map_or(self.superseded_bytes, |moment| moment.superseded_bytes)
     }
 
-    /// The oldest revision from which on the history up to a compaction fits the budget. Forgets the
+    /// Returns the oldest revision whose history up to `compacted` fits the budget, and drops the
     /// dates before it.
     fn cut(&mut self, compacted: Revision) -> Revision {
         let superseded = self.superseded_at(compacted);
-        // What is kept if history begins with this moment.
+        // The size of the history if it begins at this moment.
         let kept = |moment: &Moment| superseded.saturating_sub(moment.superseded_bytes);
         let budget = self.budget_bytes;
         let first = self
@@ -114,13 +114,14 @@ impl Timeline {
         first.map_or(compacted, |moment| moment.revision)
     }
 
-    /// The chunks of a snapshot: each has the numbers, and some of the moments by how far they are from
-    /// those before them. None while there is no history.
+    /// Returns the chunks of a snapshot, or none without history. Each repeats the totals, and holds
+    /// some of the moments as deltas from their predecessors.
     pub(crate) fn chunks(&self, tag: u8, retained: Revision) -> Vec<Vec<u8>> {
         let mut chunks = Vec::new();
         let mut before = START;
         let mut rest = self.moments.iter().copied();
-        while chunks.is_empty() && self.budget_bytes > 0 || rest.len() > 0 {
+        // A budget without moments still needs one chunk, for the totals.
+        while (chunks.is_empty() && self.budget_bytes > 0) || rest.len() > 0 {
             let mut chunk = vec![tag];
             put_signed(&mut chunk, retained);
             put(&mut chunk, self.budget_bytes);
@@ -140,7 +141,7 @@ impl Timeline {
         chunks
     }
 
-    /// Takes a chunk's fields in. The oldest revision that can be read.
+    /// Reads one chunk of a snapshot, and returns its retained revision.
     pub(crate) fn read(&mut self, reader: &mut Reader<'_>) -> Result<Revision, DecodeError> {
         let retained = reader.signed("retained revision")?;
         self.budget_bytes = reader.number("budget of the history")?;
@@ -183,7 +184,7 @@ impl State {
         self.revision.retained
     }
 
-    /// Bytes that are kept for the history alone, about.
+    /// Returns the approximate size of the versions that are kept only as history.
     pub fn history_bytes(&self) -> u64 {
         self.timeline.kept_bytes
     }
@@ -197,9 +198,9 @@ impl State {
     }
 
     pub(crate) fn date(&mut self, date: DateRequest) {
-        let is_other = date.history_bytes != self.timeline.budget_bytes;
+        let has_new_budget = date.history_bytes != self.timeline.budget_bytes;
         self.timeline.date(date, self.revision.newest);
-        if is_other {
+        if has_new_budget {
             self.cut_history();
         }
     }

@@ -77,11 +77,11 @@ async fn serve(
     };
     if let Some(refusal) = refusal(inner, &store, hello) {
         tracing::warn!(
-        peer = format!("{:x}", hello.from),
-        peer_cluster = format!("{:x}", hello.cluster_id),
-        own_cluster = format!("{:x}", inner.membership.borrow().cluster_id),
-        reason = %refusal,
-        "refused a member"
+            peer = format!("{:x}", hello.from),
+            peer_cluster = format!("{:x}", hello.cluster_id),
+            own_cluster = format!("{:x}", inner.membership.borrow().cluster_id),
+            reason = %refusal,
+            "refused a member"
         );
         return Ok(reply(&mut stream, Some(refusal)).await?);
     }

@@ -109,7 +109,7 @@ async fn run(inner: Arc<Inner>, id: u64, mut queue: Queue) {
         store.unreachable(id);
         drop(store);
         tokio::time::sleep(backoff.next_wait()).await;
-        // What waited is out of date.
+        // The queued messages are stale, and Raft sends again those that still matter.
         while queue.try_next().is_some() {}
     }
 }
@@ -141,14 +141,14 @@ async fn connect(inner: &Inner, id: u64) -> Result<Stream, PeerError> {
     connect_for(inner, id, Purpose::Messages).await
 }
 
-/// Writes what is in the queue until the link is dropped.
+/// Writes the queued messages until the link is dropped.
 async fn speak(stream: Stream, queue: &mut Queue) -> Result<(), PeerError> {
     let (mut reader, writer) = tokio::io::split(stream);
     let mut writer = BufWriter::with_capacity(64 << 10, writer);
     loop {
         let first = tokio::select! {
             first = queue.next() => first,
-            // The other side says nothing here: it can only hang up.
+            // The peer never writes on this connection, so a read ends only when it closes.
             ended = reader.read_u8() => {
                 return Err(ended.err().map_or(PeerError::Protocol("an answer"), PeerError::Io));
             }

@@ -66,8 +66,8 @@ impl Peers {
         lock(&self.inner.callers).get_or_insert_default();
     }
 
-    /// Begins to speak with the others on behalf of `store`, whose network this is. Those who call
-    /// at `listeners` are served; the flag says which of them speak TLS.
+    /// Connects to the other members on behalf of `store`, and accepts their connections on
+    /// `listeners`. Each listener's flag says whether it uses TLS.
     pub fn serve(&self, store: Store, listeners: Vec<(TcpListener, bool)>) {
         let mut links = self.inner.links();
         links.own_id = store.member_id();
@@ -152,7 +152,7 @@ impl Network for Peers {
     fn members(&self, membership: &Arc<Membership>) {
         let mut links = self.inner.links();
         self.inner.membership.send_replace(Arc::clone(membership));
-        // Before there is a store, nobody would know who speaks.
+        // A link needs this member's id, which comes with the store. `serve` connects then.
         if self.inner.store.borrow().is_some() {
             self.connect(&mut links);
         }

@@ -63,15 +63,23 @@ pub(crate) enum Task {
     Offer,
 }
 
+/// The fields of the last [`Task::Role`].
+#[derive(Clone, Copy)]
+struct CurrentRole {
+    role: Role,
+    sole_voter: bool,
+    epoch: u64,
+}
+
 /// Commands applied under one lock of the state.
 const COMMANDS_PER_LOCK: usize = 64;
-/// Records that compaction looks at between other work, and how long others have the state to
-/// themselves then: a lock that is taken again at once starves those who wait for it.
+/// The records that one step of compaction examines.
 const COMPACTION_STEP: usize = 64;
+/// The pause between two steps. A lock that is taken again at once starves those who wait for it.
 const COMPACTION_PAUSE: Duration = Duration::from_micros(500);
-/// After this time a step does twice as much, and so on up to sixteen times, so that no rate of writes
-/// leaves compaction behind for ever.
+/// A step doubles each time that this passes, so that no rate of writes outruns compaction.
 const COMPACTION_PATIENCE: Duration = Duration::from_secs(10);
+const COMPACTION_DOUBLINGS_MAX: u64 = 4;
 /// The longest sleep of the thread.
 const IDLE: Duration = Duration::from_secs(3600);
 
@@ -84,7 +92,7 @@ pub(crate) struct Applier {
     conf_state: ConfState,
     /// The membership history, which a witness keeps in place of data.
     past: Option<Past>,
-    role: Option<(Role, bool, u64)>,
+    role: Option<CurrentRole>,
     /// Reads that wait for an index.
     reads: BTreeMap<u64, Vec<Reply<()>>>,
     /// The time at which the pending compaction began.
@@ -118,7 +126,7 @@ impl Applier {
             conf_state,
             role: None,
             reads: BTreeMap::new(),
-            // What an earlier run had not forgotten yet.
+            // An earlier run may have left a compaction unfinished.
             compacting: Some(now),
             compacts_at: Duration::ZERO,
             is_halted: false,
@@ -162,7 +170,8 @@ impl Applier {
 
     fn compact(&mut self, since: Duration) {
         let lasted = self.shared.clock.now().saturating_sub(since);
-        let doublings = (lasted.as_secs() / COMPACTION_PATIENCE.as_secs()).min(4);
+        let doublings =
+            (lasted.as_secs() / COMPACTION_PATIENCE.as_secs()).min(COMPACTION_DOUBLINGS_MAX);
         let mut state = self.shared.write();
         if state.compact_step(COMPACTION_STEP << doublings) {
             tracing::debug!(?lasted, "compaction has caught up");
@@ -181,34 +190,14 @@ impl Applier {
         match task {
             Task::Commit(Committed::Entry(entry), waiting) => self.entry(&entry, waiting),
             Task::Commit(Committed::Change(change), waiting) => {
-                let Change { entry, outcome, conf_state, membership } = *change;
-                if let Some(past) = &mut self.past {
-                    past.push(entry.index, conf_state.clone(), Arc::clone(&membership));
-                }
-
-                self.conf_state = conf_state;
-                self.shared.write().skip(entry.index, entry.term);
-                self.shared.set_membership(membership);
-                self.applied(entry.index, entry.term);
-                if let Some(Waiting::Change(reply)) = waiting {
-                    reply.send(outcome);
-                }
+                self.change_members(*change, waiting)
             }
             Task::Read(index, replies) => {
                 self.reads.entry(index).or_default().extend(replies);
                 self.answer_reads();
             }
             Task::Role { role, sole_voter, epoch } => {
-                let leads_on = self.role.is_some_and(|(before, ..)| {
-                    before.leading && role.leading && before.term == role.term
-                });
-                if !leads_on {
-                    self.shared.leases.demote();
-                }
-
-                self.role = Some((role, sole_voter, epoch));
-                let (index, term) = self.shared.read().applied();
-                self.applied(index, term);
+                self.change_role(CurrentRole { role, sole_voter, epoch });
             }
             Task::Checkpoint => {
                 let (metadata, snapshot) = self.snapshot();
@@ -226,11 +215,40 @@ impl Applier {
             Task::Offer if !self.shared.trust.is_sound() => {}
             Task::Offer => {
                 let (metadata, snapshot) = self.snapshot();
-                // Never waits for consensus, which may wait for this thread: it asks again.
+                // The consensus thread may be waiting for this one, so this must not block. It asks
+                // again if the snapshot is dropped.
                 let _ =
                     self.member.try_send(Input::Offered(Arc::new(Offer { metadata, snapshot })));
             }
         }
+    }
+
+    fn change_members(&mut self, change: Change, waiting: Option<Waiting>) {
+        let Change { entry, outcome, conf_state, membership } = change;
+        if let Some(past) = &mut self.past {
+            past.push(entry.index, conf_state.clone(), Arc::clone(&membership));
+        }
+
+        self.conf_state = conf_state;
+        self.shared.write().skip(entry.index, entry.term);
+        self.shared.set_membership(membership);
+        self.applied(entry.index, entry.term);
+        if let Some(Waiting::Change(reply)) = waiting {
+            reply.send(outcome);
+        }
+    }
+
+    fn change_role(&mut self, new: CurrentRole) {
+        let keeps_leading = self.role.is_some_and(|old| {
+            old.role.leading && new.role.leading && old.role.term == new.role.term
+        });
+        if !keeps_leading {
+            self.shared.leases.demote();
+        }
+
+        self.role = Some(new);
+        let (index, term) = self.shared.read().applied();
+        self.applied(index, term);
     }
 
     fn install(&mut self, received: Received) {
@@ -265,7 +283,7 @@ impl Applier {
             _ => Vec::new().into_iter(),
         };
 
-        // A witness carries nothing out.
+        // A witness applies no commands.
         let data = if self.past.is_some() { Bytes::new() } else { entry.data.clone() };
         let mut commands = batch::commands(&data).peekable();
         if commands.peek().is_none() {
@@ -289,13 +307,7 @@ impl Applier {
                 };
 
                 let outcome = state.apply(entry.index, entry.term, &command);
-                self.shared.leases.applied(&command, &outcome);
-                self.shared.counters.applied(&outcome);
-                if let Some(payload) = announcement::decode(&command)
-                    && let Some(subscriber) = self.shared.announcements.get()
-                {
-                    subscriber(payload);
-                }
+                self.observe(&command, &outcome);
                 outcomes.push(outcome);
             }
 
@@ -307,26 +319,47 @@ impl Applier {
             drop(state);
 
             // Callers and watchers are woken outside the lock.
-            let changes: Vec<_> =
-                outcomes.iter().filter_map(|outcome| outcome.events.clone()).collect();
-            for outcome in outcomes.drain(..) {
-                if let Some(reply) = replies.next() {
-                    let applied = Applied { outcome, term: entry.term, index: entry.index };
-                    reply.send(Ok(applied));
-                }
-            }
-            if !changes.is_empty() && !self.shared.watches.is_empty() {
-                self.shared.watches.tell(News::Changes(changes));
-            }
+            self.deliver(entry, &mut outcomes, &mut replies);
         }
 
         self.applied(entry.index, entry.term);
     }
 
+    /// Shows an applied command to the lease timer, the counters and the subscriber of
+    /// announcements. The state is still locked.
+    fn observe(&self, command: &Command, outcome: &Outcome) {
+        self.shared.leases.applied(command, outcome);
+        self.shared.counters.applied(outcome);
+        if let Some(payload) = announcement::decode(command)
+            && let Some(subscriber) = self.shared.announcements.get()
+        {
+            subscriber(payload);
+        }
+    }
+
+    /// Moves each outcome to the caller of its command, and then gives the events to the watchers.
+    fn deliver(
+        &self,
+        entry: &Entry,
+        outcomes: &mut Vec<Outcome>,
+        replies: &mut impl Iterator<Item = Reply<Applied>>,
+    ) {
+        let changes: Vec<_> =
+            outcomes.iter().filter_map(|outcome| outcome.events.clone()).collect();
+        for outcome in outcomes.drain(..) {
+            if let Some(reply) = replies.next() {
+                reply.send(Ok(Applied { outcome, term: entry.term, index: entry.index }));
+            }
+        }
+        if !changes.is_empty() && !self.shared.watches.is_empty() {
+            self.shared.watches.tell(News::Changes(changes));
+        }
+    }
+
     /// Publishes the applied index, and answers the reads that waited for it.
     fn applied(&mut self, index: u64, term: u64) {
         self.shared.applied.store(index, Ordering::Release);
-        if let Some((role, sole_voter, epoch)) = self.role {
+        if let Some(CurrentRole { role, sole_voter, epoch }) = self.role {
             // An entry of the leader's term: all that was committed before it is in the state.
             if role.leader != 0 && term == role.term {
                 if role.leading && sole_voter {

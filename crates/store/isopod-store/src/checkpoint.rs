@@ -21,6 +21,10 @@ const BLOCK_LIMIT_BYTES: u32 = 1 << 30;
 const UNFINISHED: &str = "checkpoint.new";
 /// Chunks that are read before the state takes them.
 const CHUNKS_AHEAD: usize = 16;
+/// The bits of the metadata's flags.
+const FLAG_AUTO_LEAVE: u8 = 1;
+const FLAG_WITNESS: u8 = 2;
+const KNOWN_FLAGS: u8 = FLAG_AUTO_LEAVE | FLAG_WITNESS;
 
 /// A checkpoint could not be written or read.
 #[derive(Debug, thiserror::Error)]
@@ -93,7 +97,8 @@ impl Metadata {
             bytes.extend_from_slice(&number.to_le_bytes());
         }
         let conf = &self.conf_state;
-        bytes.push(u8::from(conf.auto_leave) | u8::from(self.witness) << 1);
+        let flag = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
+        bytes.push(flag(conf.auto_leave, FLAG_AUTO_LEAVE) | flag(self.witness, FLAG_WITNESS));
         for ids in [&conf.voters, &conf.learners, &conf.voters_outgoing, &conf.learners_next] {
             let count = u32::try_from(ids.len()).expect("a cluster has few members");
             bytes.extend_from_slice(&count.to_le_bytes());
@@ -107,8 +112,9 @@ impl Metadata {
         let mut reader = Reader::new(bytes);
         let member_id = reader.u64()?;
         let applied = (reader.u64()?, reader.u64()?);
-        let flags = reader.u8().filter(|flags| *flags < 4)?;
-        let mut conf_state = ConfState { auto_leave: flags & 1 != 0, ..ConfState::default() };
+        let flags = reader.u8().filter(|flags| (*flags & !KNOWN_FLAGS) == 0)?;
+        let auto_leave = flags & FLAG_AUTO_LEAVE != 0;
+        let mut conf_state = ConfState { auto_leave, ..ConfState::default() };
         let mut ids = || {
             let count = reader.u32()?;
             (0..count).map(|_| reader.u64()).collect::<Option<Vec<_>>>()
@@ -118,7 +124,7 @@ impl Metadata {
         conf_state.voters_outgoing = ids()?;
         conf_state.learners_next = ids()?;
         let membership = Membership::decode(&mut reader)?;
-        let witness = flags & 2 != 0;
+        let witness = flags & FLAG_WITNESS != 0;
         reader.is_empty().then_some(Self { member_id, applied, conf_state, membership, witness })
     }
 }
@@ -132,8 +138,8 @@ fn index(name: &str) -> Option<u64> {
     u64::from_str_radix(digits, 16).ok()
 }
 
-/// Writes a checkpoint durably and then removes older ones. What was there before stays in force
-/// until the new one is whole.
+/// Writes a checkpoint durably and then removes older ones. The previous one stays valid until the
+/// new one is complete.
 pub fn write(
     disk: &dyn Disk,
     dir: &Path,
@@ -329,8 +335,9 @@ impl Blocks<'_> {
         let crc = u32::from_le_bytes([e, f, g, h]);
 
         if length == 0 {
-            let all = crc == crc32fast::hash(&self.count.to_le_bytes()) && self.at == self.size;
-            return if all {
+            let is_complete =
+                crc == crc32fast::hash(&self.count.to_le_bytes()) && self.at == self.size;
+            return if is_complete {
                 Ok(None)
             } else {
                 Err(self.damaged(start, "not all blocks are there"))

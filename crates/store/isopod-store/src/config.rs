@@ -11,7 +11,7 @@ use crate::log::LogOptions;
 use crate::membership::{MemberChange, Membership};
 use crate::network::{Alone, Network};
 
-/// A witness's log is short: this is soon given back.
+/// A witness's log is short, and small segments free their space sooner.
 const WITNESS_SEGMENT_BYTES: u64 = 8 << 20;
 
 /// Settings of a member. The default is a cluster of one, named `default`.
@@ -29,15 +29,15 @@ pub struct StoreConfig {
     pub initial_cluster: Vec<(String, Vec<String>)>,
     /// Tells clusters apart that begin with the same addresses.
     pub cluster_token: String,
-    /// The cluster that this member joins, as another member tells it; none if one begins. Counts
-    /// only while the data folder is empty.
+    /// The cluster that this member joins, as an existing member reports it, or `None` to found one.
+    /// It is ignored once the data directory holds a member.
     pub joins: Option<Membership>,
     /// Whether this member votes and logs but holds no data.
     pub witness: bool,
     /// Most bytes of entries that a witness keeps for members that lack them.
     pub witness_log_bytes: u64,
-    /// The other members are lost for good: this one goes on alone with what it has. What only they
-    /// had is lost, and they are refused should they come back.
+    /// Whether to continue as a cluster of one, because the other members are lost for good. Entries
+    /// that only they had are lost, and they are refused if they return.
     pub force_new_cluster: bool,
     /// The interval of the leader's heartbeats.
     pub heartbeat: Duration,
@@ -51,16 +51,15 @@ pub struct StoreConfig {
     pub compare_first: bool,
     /// Most bytes that keys, values and history may take; 0 is no limit.
     pub quota_bytes: u64,
-    /// Bytes of compacted versions that stay readable for who asks for history; 0 is none. That of
-    /// the leader counts.
+    /// The budget for compacted versions that stay readable as history; 0 keeps none. The leader's
+    /// value applies to all members.
     pub history_bytes: u64,
     /// Most bytes of a request.
     pub max_request_bytes: usize,
-    /// The rules for keys that need not wait for the disk. Several members wait all the same, for
-    /// all of them together: what one of them forgets, the others could not rely on.
+    /// The rules for keys that need not wait for the disk. A cluster of several members syncs every
+    /// write regardless, since Raft relies on each member to keep what it has acknowledged.
     pub durability: DurabilityRules,
-    /// Bytes of log after which a checkpoint is written, at least; a state that is larger than
-    /// twice this has more.
+    /// The least growth of the log between two checkpoints.
     pub checkpoint_bytes: u64,
     /// Sizes of the log's files.
     pub log: LogOptions,

@@ -26,8 +26,8 @@ pub struct DriverOptions {
     pub pre_vote: bool,
     /// The seed of the election timeouts.
     pub seed: u64,
-    /// Whether this member stands for election only where the others have failed: one that holds no
-    /// data leads for want of a better one.
+    /// Whether this member stands for election only after the others have had their chance, as a
+    /// witness does.
     pub last_resort: bool,
 }
 
@@ -168,16 +168,16 @@ impl Driver {
         self.node.tick();
         self.set_election_timeout();
 
-        // A member wants a state that is as far as its own log, whose end may never be committed. Where
-        // nobody writes, it would wait for ever.
+        // A follower may ask for a snapshot that reaches the end of its own log, which may never be
+        // committed. An empty entry moves an idle cluster on, so that it does not wait for ever.
         if self.node.store().take_beyond() && self.role().leading {
             // If it is dropped, the member asks again.
             let _ = self.propose(Bytes::new(), Bytes::new());
         }
     }
 
-    /// Lets most of the time pass that a member waits for a leader: for one that has just started
-    /// and need not fear to disturb, because it asks before it stands for election.
+    /// Skips most of the election timeout, for a member that has just started. Use it only with
+    /// pre-vote, which keeps the early election from disturbing a leader.
     pub fn hurry(&mut self) {
         for _ in 2..self.election_ticks {
             self.node.tick();
@@ -239,26 +239,26 @@ impl Driver {
         self.set_election_timeout();
     }
 
-    /// Asks from which index on the state may answer read `number`. The answer may never come.
+    /// Requests the read index for read `number`. The answer may never come.
     pub fn read(&mut self, number: u64) {
         let mut context = self.id.to_le_bytes().to_vec();
         context.extend_from_slice(&number.to_le_bytes());
         self.node.read_index(context);
     }
 
-    /// Asks the leader for its whole state, to have it in place of this member's, which takes no
-    /// entries until then. Nothing comes of it while there is no leader: ask again.
+    /// Asks the leader for a snapshot to replace this member's state. The member accepts no entries
+    /// until it arrives. Without a leader nothing happens, and the caller must ask again.
     pub fn request_state(&mut self) {
         // It fails without a leader, and the caller repeats it.
         let _ = self.node.request_snapshot();
     }
 
-    /// Takes a message of another member. What does not fit is dropped, as the network might have:
-    /// false for a proposal that is.
+    /// Steps Raft with another member's message. One that Raft refuses is dropped, as the network
+    /// might have done. Returns false if it was a proposal that was dropped.
     pub fn receive(&mut self, message: Message) -> bool {
         let raft = &self.node.raft;
-        // A state on request replaces the log too: one from before the request would take entries
-        // along that this member has acknowledged.
+        // A requested snapshot replaces the log too. One that was taken before the request would
+        // discard entries that this member has acknowledged.
         if raft.pending_request_snapshot != raft::INVALID_INDEX
             && message.get_msg_type() == MessageType::MsgSnapshot
             && message.get_snapshot().get_metadata().index < raft.raft_log.last_index()
@@ -277,7 +277,7 @@ impl Driver {
         self.node.raft.has_pending_conf()
     }
 
-    /// Hands leadership to a member, if it is up to it.
+    /// Begins a transfer of leadership to a member.
     pub fn transfer(&mut self, to: u64) {
         self.node.transfer_leader(to);
     }
@@ -291,10 +291,12 @@ impl Driver {
         able.map(|(id, progress)| (progress.matched, *id)).max().map(|(_, id)| id)
     }
 
-    /// Hands leadership to the member that is best up to it, if any is.
+    /// Transfers leadership to [`Driver::successor`], unless a transfer is under way. Returns whether
+    /// there is a successor.
     pub fn step_aside(&mut self) -> bool {
         let successor = self.successor();
-        if let Some(id) = successor.filter(|_| self.node.raft.lead_transferee.is_none()) {
+        let is_transferring = self.node.raft.lead_transferee.is_some();
+        if !is_transferring && let Some(id) = successor {
             self.transfer(id);
         }
         successor.is_some()
@@ -450,8 +452,7 @@ impl Driver {
         self.witness = id;
     }
 
-    /// The last entry that all voters but this one have for certain, as far as the leader has heard
-    /// of them in its term.
+    /// Returns the lowest match index of all voters but `id`, as the leader knows them in its term.
     #[must_use]
     pub fn held_by_all_but(&self, id: u64) -> u64 {
         let progress = self.node.raft.prs();

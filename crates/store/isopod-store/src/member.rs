@@ -1,5 +1,5 @@
-//! The thread of consensus: gathers what came in, steps Raft, writes the log, hands on what is
-//! committed. While it waits for the disk the next batch gathers.
+//! The consensus thread: batches its inputs, steps Raft, writes the log, and passes committed
+//! entries to the applier. The next batch builds up while it waits for the disk.
 
 mod comparison;
 mod events;
@@ -261,7 +261,8 @@ impl MemberLoop {
             }
             Input::StepAside(reply) => {
                 let driver = &mut self.replica.driver;
-                match driver.successor().filter(|_| driver.role().leading) {
+                let successor = if driver.role().leading { driver.successor() } else { None };
+                match successor {
                     Some(id) => self.pending.transfer(id, reply, driver),
                     None => reply.send(Ok(())),
                 }
@@ -288,12 +289,14 @@ impl MemberLoop {
                 self.replica.driver.snapshot_sent(id, delivered);
             }
             Input::Hashed(asker, number, found) => self.hashed(asker, number, found),
+            // The others know already, so the grace period in `tick` counts as over.
             Input::Removed => self.removed = Some(Duration::ZERO),
             Input::SpareDone(laid_out) => self.spare.finish(laid_out, self.shared.clock.now()),
             Input::CheckpointDone(Ok(())) => {
                 self.checkpoint.finish(true, self.shared.clock.now());
                 self.log_bytes_at_checkpoint = self.replica.log.used_bytes();
             }
+            // The disk worker has logged the error.
             Input::CheckpointDone(Err(_)) => {
                 self.checkpoint.finish(false, self.shared.clock.now());
             }
@@ -332,8 +335,8 @@ impl MemberLoop {
         self.shared.drop_old_part();
         self.pending.tick(now, &mut self.replica.driver);
         let pending = &self.pending;
-        let since = now.saturating_sub(self.config.request_timeout());
-        self.questions.tick(since, |since| pending.too_late(since));
+        let cutoff = now.saturating_sub(self.config.request_timeout());
+        self.questions.tick(cutoff, |asked_at| pending.too_late(asked_at));
 
         match self.config.witness {
             true => self.bear_witness(),
@@ -353,7 +356,7 @@ impl MemberLoop {
 
         self.advance()?;
 
-        // One that is removed stays for a moment, so that the others hear of it.
+        // A removed member runs for one more election timeout, so that the others learn of it.
         match self.removed {
             Some(removed) if now.saturating_sub(removed) >= self.config.election => {
                 Err(StoreError::Removed)

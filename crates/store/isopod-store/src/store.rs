@@ -303,8 +303,8 @@ impl Store {
         self.membership().members.values().cloned().collect()
     }
 
-    /// Has a member join that is reached at these addresses: to vote, or at first to learn only.
-    /// `salt` makes its id another than that of members before it; etcd takes the time in seconds.
+    /// Adds a voter or a learner with these peer URLs. `salt` tells its id from those of earlier
+    /// members with the same URLs; etcd uses the time in seconds.
     pub async fn member_add(
         &self,
         peer_urls: Vec<String>,
@@ -336,8 +336,8 @@ impl Store {
     async fn change(&self, change: MemberChange) -> Result<(), StoreError> {
         let leaves = change == MemberChange::Remove(self.member_id());
         self.ask(|reply| Input::Ask(Question::Change(change.clone()), reply)).await?;
-        // One that has left itself learns nothing more, and the leader knows already: reading the
-        // newest state would wait for a quorum which a member that was just added may belong to.
+        // A member that has removed itself learns nothing more. One that already has the change must
+        // not read either: the quorum for that may need the member that was just added.
         if leaves || self.membership().shows(&change) {
             Ok(())
         } else {
@@ -360,8 +360,8 @@ impl Store {
         published
     }
 
-    /// Takes a message that another member gave to its [`crate::Network`]. What does not read back
-    /// is refused; what finds no place is dropped, as the network might have.
+    /// Takes a message that another member gave to its [`crate::Network`]. One that cannot be decoded
+    /// is refused. If the queue is full, it is dropped, as the network might have done.
     pub fn receive(&self, from: u64, message: &Bytes) -> Result<(), NotAMessage> {
         let message = PeerMessage::decode(message).ok_or(NotAMessage)?;
         let _ = self.inner.inputs.try_send(Input::Receive(from, message));
@@ -377,7 +377,7 @@ impl Store {
         Incoming::begin(from, id, shared, disk, data_dir, self.inner.inputs.clone())
     }
 
-    /// Says how it went to send the whole state to a member.
+    /// Reports whether a snapshot was delivered to a member.
     pub fn snapshot_sent(&self, to: u64, delivered: bool) {
         // This fails only once the member has stopped.
         let _ = self.inner.inputs.send(Input::SnapshotSent(to, delivered));
@@ -389,13 +389,13 @@ impl Store {
         let _ = self.inner.inputs.try_send(Input::Unreachable(id));
     }
 
-    /// Says that the others do not know this member any more: it stops.
+    /// Reports that the cluster has removed this member, which then stops.
     pub fn removed(&self) {
         // If the queue is full, the links to the other members still report it.
         let _ = self.inner.inputs.try_send(Input::Removed);
     }
 
-    /// Watches that are read together; about `window` events may wait for the reader.
+    /// Returns a set of watches with one reader, for which about `window` events are buffered.
     #[must_use]
     pub fn watcher(&self, window: usize) -> Watcher {
         Watcher::new(Arc::clone(&self.inner.shared), window)
@@ -438,13 +438,13 @@ impl Store {
         self.ask(|reply| Input::Transfer(to, reply)).await
     }
 
-    /// Lets another member lead, if this one does and another one can: when this one is about to
-    /// stop, nobody has to wait for an election then.
+    /// Transfers leadership, if this member leads and another one can. Before a shutdown, this spares
+    /// the cluster an election.
     pub async fn step_aside(&self) -> Result<(), StoreError> {
         self.ask(Input::StepAside).await
     }
 
-    /// Returns once a leader is known and all is applied that was committed before it led.
+    /// Returns once a leader is known and all entries of earlier terms are applied.
     pub async fn wait_ready(&self) -> Result<(), StoreError> {
         let mut ready = self.inner.shared.ready.subscribe();
         tokio::select! {

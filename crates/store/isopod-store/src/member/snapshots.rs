@@ -16,10 +16,17 @@ use crate::network::{Network, Offer, Outgoing, StateId};
 /// A snapshot pins the memory of its moment, so it is offered only for this long.
 const OFFERED: Duration = Duration::from_secs(10);
 
+/// The snapshot that can be sent.
+struct CurrentOffer {
+    offer: Arc<Offer>,
+    /// Its [`StateId::number`].
+    number: u64,
+    taken_at: Duration,
+}
+
 #[derive(Default)]
 pub(super) struct Snapshots {
-    /// The snapshot that can be sent, its number, and the time at which it was taken.
-    offer: Option<(Arc<Offer>, u64, Duration)>,
+    offer: Option<CurrentOffer>,
     /// The time at which a snapshot was requested from the applier, until it arrives.
     awaited: Option<Duration>,
     /// The number of snapshots that are being sent.
@@ -27,12 +34,12 @@ pub(super) struct Snapshots {
     /// Members to which nothing could be sent.
     failed: Vec<u64>,
     received: Option<Box<Received>>,
-    /// The member that wants no data, as it said itself.
+    /// The member that has declared itself a witness. Its snapshots carry no data.
     witness: Option<u64>,
 }
 
 impl Snapshots {
-    /// Asks for the state if consensus wants it, and drops what is not up to date any more.
+    /// Reports failed sends to Raft, withdraws an old offer, and asks for a snapshot if Raft needs one.
     pub(super) fn maintain(
         &mut self,
         now: Duration,
@@ -43,13 +50,13 @@ impl Snapshots {
             driver.snapshot_sent(id, false);
         }
 
-        if self.offer.as_ref().is_some_and(|(_, _, since)| now.saturating_sub(*since) > OFFERED) {
+        if self.offer.as_ref().is_some_and(|it| now.saturating_sub(it.taken_at) > OFFERED) {
             self.offer = None;
             driver.withdraw_snapshot();
         }
 
-        let awaited = |since| now.saturating_sub(since) < OFFERED;
-        if driver.wants_snapshot() && !self.awaited.is_some_and(awaited) {
+        let is_on_its_way = self.awaited.is_some_and(|since| now.saturating_sub(since) < OFFERED);
+        if driver.wants_snapshot() && !is_on_its_way {
             self.ask(now, applier);
         }
     }
@@ -78,7 +85,7 @@ impl Snapshots {
         let (index, term) = metadata.applied;
         tracing::debug!(index, term, "took a snapshot for a member that lags behind the log");
         driver.offer_snapshot(index, term, metadata.conf_state.clone());
-        self.offer = Some((offer, number, now));
+        self.offer = Some(CurrentOffer { offer, number, taken_at: now });
     }
 
     pub(super) fn set_witness(&mut self, id: u64) {
@@ -89,7 +96,7 @@ impl Snapshots {
     pub(super) fn send(&mut self, message: &Message, network: &dyn Network) {
         let index = message.get_snapshot().get_metadata().index;
         match &self.offer {
-            Some((offer, number, _)) if offer.metadata.applied.0 == index => {
+            Some(CurrentOffer { offer, number, .. }) if offer.metadata.applied.0 == index => {
                 self.sending += 1;
                 let id = StateId { term: message.term, number: *number };
                 let offer = match self.witness == Some(message.to) {

@@ -37,9 +37,11 @@ impl MemberLoop {
 
 /// Trims the tail to the slowest of the live members. Only the leader knows their progress.
 fn trim(driver: &mut Driver, live: impl Iterator<Item = u64>, limit_bytes: u64) {
-    let is_leading = driver.role().leading;
-    let progress = live.filter(|_| is_leading).filter_map(|id| driver.progress(id));
-    let slowest = progress.map(|(matched, _)| matched).min();
+    let slowest = if driver.role().leading {
+        live.filter_map(|id| driver.progress(id)).map(|(matched, _)| matched).min()
+    } else {
+        None
+    };
 
     driver.forget_to_keeping(slowest.unwrap_or(u64::MAX), RESERVE_BYTES);
     driver.forget(LAGGING_BYTES.min(limit_bytes));
