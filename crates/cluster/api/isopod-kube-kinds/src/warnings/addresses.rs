@@ -11,7 +11,7 @@ fn standard(text: &str) -> Option<(IpAddr, bool)> {
     Some((address, address.is_ipv4() && address.to_string() != text))
 }
 
-pub(super) fn ip(Place(path, value): &Place<'_>) -> Option<String> {
+pub(super) fn ip(Place { path, value }: &Place<'_>) -> Option<String> {
     let text = value.as_str()?;
     let (address, is_odd) = standard(text)?;
     if is_odd {
@@ -26,7 +26,7 @@ pub(super) fn ip(Place(path, value): &Place<'_>) -> Option<String> {
     })
 }
 
-pub(super) fn cidr(Place(path, value): &Place<'_>) -> Option<String> {
+pub(super) fn cidr(Place { path, value }: &Place<'_>) -> Option<String> {
     let (text, length) = value.as_str()?.split_once('/')?;
     let length: u32 = length.parse().ok()?;
     let (address, is_odd) = standard(text)?;

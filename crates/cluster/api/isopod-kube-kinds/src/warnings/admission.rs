@@ -17,7 +17,7 @@ const REVIEWS: [(&str, &str); 6] = [
 
 pub(super) fn warn(object: &Place<'_>, out: &mut Vec<String>) {
     // Only an object from before the suffix was reserved gets this far.
-    if object.1["metadata"]["name"].text().ends_with(STATIC_SUFFIX) {
+    if object.value["metadata"]["name"].text().ends_with(STATIC_SUFFIX) {
         out.push(format!(
             "metadata.name: names ending with {STATIC_SUFFIX:?} are reserved for static \
              manifest-based configurations and cannot be managed via the API"
@@ -28,16 +28,16 @@ pub(super) fn warn(object: &Place<'_>, out: &mut Vec<String>) {
 
 fn named_reviews(rule: &Place<'_>, out: &mut Vec<String>) {
     let resources = rule.all("resources.*");
-    if resources.iter().any(|resource| resource.1 == "*") {
+    if resources.iter().any(|resource| resource.value == "*") {
         return;
     }
 
     for group in rule.all("apiGroups.*") {
-        let named = resources.iter().map(|resource| (resource.1.text(), group.1.text()));
+        let named = resources.iter().map(|resource| (resource.value.text(), group.value.text()));
         for (resource, group) in named.filter(|pair| REVIEWS.contains(pair)) {
             let warning = format!(
                 "{}: {resource}.{group} is excluded from admission webhooks; this rule will have no effect",
-                rule.0
+                rule.path
             );
             if !out.contains(&warning) {
                 out.push(warning);

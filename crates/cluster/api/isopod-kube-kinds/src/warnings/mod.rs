@@ -35,24 +35,30 @@ const DRIVERS: [(&str, &str, &str); 9] = [
     ("cephfs", "cephfs", "v1.28, non-functional in v1.31+"),
     ("rbd", "rbd", "v1.28, non-functional in v1.31+"),
 ];
-const STORAGE_CLASS: (&str, &str) = (
-    "volume.beta.kubernetes.io/storage-class",
-    "deprecated since v1.8; use \"storageClassName\" attribute instead",
-);
-const MOUNTABLE: (&str, &str) = (
-    "kubernetes.io/enforce-mountable-secrets",
-    "deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets",
-);
+const STORAGE_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+const STORAGE_CLASS_ADVICE: &str =
+    "deprecated since v1.8; use \"storageClassName\" attribute instead";
+const MOUNTABLE: &str = "kubernetes.io/enforce-mountable-secrets";
+const MOUNTABLE_ADVICE: &str =
+    "deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets";
 
 /// A value with its path.
 #[derive(Clone)]
-struct Place<'a>(String, &'a Value);
+struct Place<'a> {
+    /// The path as warnings spell it. It is empty for the object itself.
+    path: String,
+    value: &'a Value,
+}
 
 impl<'a> Place<'a> {
+    fn root(object: &'a Value) -> Self {
+        Self { path: String::new(), value: object }
+    }
+
     /// Moves through dotted fields. `*` stands for each element of a list.
     fn all(&self, path: &str) -> Vec<Self> {
         // Most fields are absent, and their paths need not be built.
-        if !has_path(self.1, path) {
+        if !has_path(self.value, path) {
             return Vec::new();
         }
         path.split('.').fold(vec![self.clone()], |places, step| {
@@ -62,30 +68,23 @@ impl<'a> Place<'a> {
 
     /// Returns the advice about an annotation, if the object has it.
     fn annotation(&self, key: &str, advice: &str) -> Option<String> {
-        self.1.annotation(key)?;
-        let Self(path, _) = self.all("metadata.annotations").pop()?;
+        self.value.annotation(key)?;
+        let Self { path, .. } = self.all("metadata.annotations").pop()?;
         Some(format!("{path}[{key}]: {advice}"))
     }
 
     fn step(&self, name: &str) -> Vec<Self> {
-        let Self(path, value) = self;
-        match (name, value) {
-            ("*", Value::Array(items)) => items
-                .iter()
-                .enumerate()
-                .map(|(index, item)| Self(format!("{path}[{index}]"), item))
-                .collect(),
-            _ => value
-                .get(name)
-                .map(|member| {
-                    Self(
-                        if path.is_empty() { name.into() } else { format!("{path}.{name}") },
-                        member,
-                    )
-                })
-                .into_iter()
-                .collect(),
+        let path = &self.path;
+        if let ("*", Value::Array(items)) = (name, self.value) {
+            let items = items.iter().enumerate();
+            return items
+                .map(|(index, value)| Self { path: format!("{path}[{index}]"), value })
+                .collect();
         }
+
+        let Some(value) = self.value.get(name) else { return Vec::new() };
+        let path = if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
+        vec![Self { path, value }]
     }
 }
 
@@ -103,12 +102,12 @@ impl Resource {
     /// Returns the warnings for a new object that is not prepared yet. An invalid one gets them too.
     #[doc(hidden)]
     pub fn early_warnings(&self, new: &Value) -> Vec<String> {
-        if self.kind == "Pod" { pod::app_armor(&Place(String::new(), new)) } else { Vec::new() }
+        if self.kind == "Pod" { pod::app_armor(&Place::root(new)) } else { Vec::new() }
     }
 
     /// Returns the warnings for a valid object. `old` is the stored one, for an update.
     pub fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
-        let root = Place(String::new(), new);
+        let root = Place::root(new);
         let spec = &new["spec"];
         let mut out = workloads::warnings(self.kind, new, old);
         match self.kind {
@@ -119,70 +118,21 @@ impl Resource {
                 out.extend(resources.iter().filter_map(|name| quota(&spec["hard"], name)));
             }
             "Secret" if new["type"] == "kubernetes.io/tls" => out.extend(key_pair(&new["data"])),
-            "ServiceAccount" if old.is_none_or(|old| old.annotation(MOUNTABLE.0).is_none()) => {
-                out.extend(root.annotation(MOUNTABLE.0, MOUNTABLE.1));
+            "ServiceAccount" if old.is_none_or(|old| old.annotation(MOUNTABLE).is_none()) => {
+                out.extend(root.annotation(MOUNTABLE, MOUNTABLE_ADVICE));
             }
-            "Endpoints" => {
-                for subset in root.all("subsets.*") {
-                    let ips = [subset.all("addresses.*.ip"), subset.all("notReadyAddresses.*.ip")];
-                    out.extend(ips.concat().iter().filter_map(addresses::ip));
-                }
-            }
-            "EndpointSlice" => {
-                if old.is_none() && new["addressType"] == "FQDN" {
-                    out.push("spec.addressType: FQDN endpoints are deprecated".into());
-                }
-                out.extend(root.all("endpoints.*.addresses.*").iter().filter_map(addresses::ip));
-            }
-            "NetworkPolicy" => {
-                let blocks = ["spec.ingress.*.from.*.ipBlock", "spec.egress.*.to.*.ipBlock"];
-                for block in blocks.iter().flat_map(|path| root.all(path)) {
-                    let ranges = [block.all("cidr"), block.all("except.*")].concat();
-                    out.extend(ranges.iter().filter_map(addresses::cidr));
-                }
-            }
-            "StorageClass" => {
-                for Place(path, key) in root.all("allowedTopologies.*.matchLabelExpressions.*.key")
-                {
-                    out.extend(
-                        deprecated_label(key.text()).map(|advice| format!("{path}: {advice}")),
-                    );
-                }
-            }
-            "RuntimeClass" => {
-                let labels = new["scheduling"]["nodeSelector"].as_object().into_iter().flatten();
-                let advice = labels.filter_map(|(label, _)| deprecated_label(label));
-                out.extend(advice.map(|advice| format!("scheduling.nodeSelector: {advice}")));
-            }
+            "Endpoints" => endpoints(&root, &mut out),
+            "EndpointSlice" => endpoint_slice(&root, old, &mut out),
+            "NetworkPolicy" => network_policy(&root, &mut out),
+            "StorageClass" => storage_class(&root, &mut out),
+            "RuntimeClass" => runtime_class(new, &mut out),
             "PersistentVolumeClaim" => {
-                out.extend(root.annotation(STORAGE_CLASS.0, STORAGE_CLASS.1));
-                claim(&Place("spec".into(), spec), &mut out);
+                out.extend(root.annotation(STORAGE_CLASS, STORAGE_CLASS_ADVICE));
+                claim(&Place { path: "spec".into(), value: spec }, &mut out);
             }
-            "PersistentVolume" => {
-                out.extend(root.annotation(STORAGE_CLASS.0, STORAGE_CLASS.1));
-                if spec["persistentVolumeReclaimPolicy"] == "Recycle" {
-                    out.push("spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic provisioning.".into());
-                }
-                let terms = root.all("spec.nodeAffinity.required.nodeSelectorTerms.*");
-                terms.iter().for_each(|term| node_selector_term(term, &mut out));
-                drivers(&Place("spec".into(), spec), &["flocker", "quobyte"], &mut out);
-            }
-            "Node" => {
-                if !spec["externalID"].is_null() {
-                    out.push(
-                        "spec.externalID: this field is deprecated, and is unused by Kubernetes"
-                            .into(),
-                    );
-                }
-                out.extend(root.all("spec.podCIDRs.*").iter().filter_map(addresses::cidr));
-            }
-            "Ingress"
-                if old.is_none()
-                    && spec["ingressClassName"].is_null()
-                    && !new["metadata"]["annotations"]["kubernetes.io/ingress.class"].is_null() =>
-            {
-                out.push("annotation \"kubernetes.io/ingress.class\" is deprecated, please use 'spec.ingressClassName' instead".into());
-            }
+            "PersistentVolume" => persistent_volume(&root, &mut out),
+            "Node" => node(&root, &mut out),
+            "Ingress" if old.is_none() => ingress_class(new, &mut out),
             "ResourceSlice" if spec["driver"].text().contains(char::is_uppercase) => {
                 out.push(format!(
                     "spec.driver: driver names should be lowercase; {} contains uppercase characters",
@@ -198,16 +148,81 @@ impl Resource {
     /// Returns the warnings for a valid write to the status.
     #[doc(hidden)]
     pub fn status_warnings(&self, new: &Value) -> Vec<String> {
-        let root = Place(String::new(), new);
+        let root = Place::root(new);
         let ips = match self.kind {
             "Pod" => [root.all("status.podIPs.*.ip"), root.all("status.hostIPs.*.ip")].concat(),
             // Kubernetes names the entry here, not its field.
             "Service" | "Ingress" => (root.all("status.loadBalancer.ingress.*").into_iter())
-                .map(|Place(path, entry)| Place(path, &entry["ip"]))
+                .map(|Place { path, value: entry }| Place { path, value: &entry["ip"] })
                 .collect(),
             _ => Vec::new(),
         };
         ips.iter().filter_map(addresses::ip).collect()
+    }
+}
+
+fn endpoints(root: &Place<'_>, out: &mut Vec<String>) {
+    for subset in root.all("subsets.*") {
+        let ips = [subset.all("addresses.*.ip"), subset.all("notReadyAddresses.*.ip")];
+        out.extend(ips.concat().iter().filter_map(addresses::ip));
+    }
+}
+
+fn endpoint_slice(root: &Place<'_>, old: Option<&Value>, out: &mut Vec<String>) {
+    if old.is_none() && root.value["addressType"] == "FQDN" {
+        out.push("spec.addressType: FQDN endpoints are deprecated".into());
+    }
+    out.extend(root.all("endpoints.*.addresses.*").iter().filter_map(addresses::ip));
+}
+
+fn network_policy(root: &Place<'_>, out: &mut Vec<String>) {
+    let blocks = ["spec.ingress.*.from.*.ipBlock", "spec.egress.*.to.*.ipBlock"];
+    for block in blocks.iter().flat_map(|path| root.all(path)) {
+        let ranges = [block.all("cidr"), block.all("except.*")].concat();
+        out.extend(ranges.iter().filter_map(addresses::cidr));
+    }
+}
+
+fn storage_class(root: &Place<'_>, out: &mut Vec<String>) {
+    for Place { path, value: key } in root.all("allowedTopologies.*.matchLabelExpressions.*.key") {
+        out.extend(deprecated_label(key.text()).map(|advice| format!("{path}: {advice}")));
+    }
+}
+
+fn runtime_class(class: &Value, out: &mut Vec<String>) {
+    let labels = class["scheduling"]["nodeSelector"].as_object().into_iter().flatten();
+    let advice = labels.filter_map(|(label, _)| deprecated_label(label));
+    out.extend(advice.map(|advice| format!("scheduling.nodeSelector: {advice}")));
+}
+
+fn persistent_volume(root: &Place<'_>, out: &mut Vec<String>) {
+    let spec = &root.value["spec"];
+    out.extend(root.annotation(STORAGE_CLASS, STORAGE_CLASS_ADVICE));
+    if spec["persistentVolumeReclaimPolicy"] == "Recycle" {
+        let advice = "The Recycle reclaim policy is deprecated. Instead, the recommended approach \
+                      is to use dynamic provisioning.";
+        out.push(format!("spec.persistentVolumeReclaimPolicy: {advice}"));
+    }
+    let terms = root.all("spec.nodeAffinity.required.nodeSelectorTerms.*");
+    terms.iter().for_each(|term| node_selector_term(term, out));
+    drivers(&Place { path: "spec".into(), value: spec }, &["flocker", "quobyte"], out);
+}
+
+fn node(root: &Place<'_>, out: &mut Vec<String>) {
+    if !root.value["spec"]["externalID"].is_null() {
+        out.push("spec.externalID: this field is deprecated, and is unused by Kubernetes".into());
+    }
+    out.extend(root.all("spec.podCIDRs.*").iter().filter_map(addresses::cidr));
+}
+
+/// Warns of an Ingress that names its class only in the deprecated annotation.
+fn ingress_class(ingress: &Value, out: &mut Vec<String>) {
+    const CLASS: &str = "kubernetes.io/ingress.class";
+    let is_annotated = !ingress["metadata"]["annotations"][CLASS].is_null();
+    if is_annotated && ingress["spec"]["ingressClassName"].is_null() {
+        out.push(format!(
+            "annotation {CLASS:?} is deprecated, please use 'spec.ingressClassName' instead"
+        ));
     }
 }
 
@@ -245,14 +260,14 @@ fn deprecated_label(label: &str) -> Option<String> {
     })
 }
 
-fn deprecated_key(Place(path, key): &Place<'_>) -> Option<String> {
+fn deprecated_key(Place { path, value: key }: &Place<'_>) -> Option<String> {
     Some(format!("{path}: {} is {}", key.text(), deprecated_label(key.text())?))
 }
 
 fn node_selector_term(term: &Place<'_>, out: &mut Vec<String>) {
     for expression in term.all("matchExpressions.*") {
         out.extend(expression.all("key").iter().filter_map(deprecated_key));
-        for Place(path, value) in expression.all("values.*") {
+        for Place { path, value } in expression.all("values.*") {
             let value = value.text();
             let problems = names::label_value(value);
             out.extend(
@@ -269,7 +284,7 @@ fn claim(spec: &Place<'_>, out: &mut Vec<String>) {
 }
 
 /// Warns of an amount such as `100m`, where `100M` was meant.
-fn fraction(Place(path, list): &Place<'_>, name: &str) -> Option<String> {
+fn fraction(Place { path, value: list }: &Place<'_>, name: &str) -> Option<String> {
     let amount = &list[name];
     let is_fraction = amount.text().parse::<Quantity>().ok()?.millis() % 1000 != 0;
     is_fraction.then(|| {
@@ -290,10 +305,11 @@ fn key_pair(data: &Value) -> Option<String> {
 
 /// Warns of removed drivers, apart from those about which Kubernetes is `silent` in this place.
 fn drivers(volume: &Place<'_>, silent: &[&str], out: &mut Vec<String>) {
-    let used =
-        DRIVERS.iter().filter(|(field, ..)| !volume.1[field].is_null() && !silent.contains(field));
+    let used = DRIVERS
+        .iter()
+        .filter(|(field, ..)| !volume.value[field].is_null() && !silent.contains(field));
     out.extend(
-        used.map(|(_, name, history)| format!("{}.{name}: deprecated in {history}", volume.0)),
+        used.map(|(_, name, history)| format!("{}.{name}: deprecated in {history}", volume.path)),
     );
 }
 

@@ -22,7 +22,8 @@ const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 pub(super) fn warn(template: &Place<'_>, out: &mut Vec<String>) {
     scheduling(template, out);
-    for (key, advice) in ANNOTATIONS.iter().filter(|(key, _)| template.1.annotation(key).is_some())
+    for (key, advice) in
+        ANNOTATIONS.iter().filter(|(key, _)| template.value.annotation(key).is_some())
     {
         out.extend(template.annotation(key, &format!("non-functional in {advice} field instead")));
     }
@@ -32,10 +33,10 @@ pub(super) fn warn(template: &Place<'_>, out: &mut Vec<String>) {
         drivers(volume, &[], out);
         volume.all("ephemeral.volumeClaimTemplate.spec").iter().for_each(|spec| claim(spec, out));
     }
-    volumes.iter().for_each(|volume| overlapping_paths(volume.1, out));
+    volumes.iter().for_each(|volume| overlapping_paths(volume.value, out));
     duplicates(template, out);
 
-    let context = &template.1["spec"]["securityContext"];
+    let context = &template.value["spec"]["securityContext"];
     if context["seccompProfile"].is_null() {
         out.extend(template.annotation("seccomp.security.alpha.kubernetes.io/pod", SECCOMP));
     }
@@ -43,7 +44,7 @@ pub(super) fn warn(template: &Place<'_>, out: &mut Vec<String>) {
     containers.iter().for_each(|own| container(own, template, out));
     ports(&Vec::from_iter(containers.iter().flat_map(|own| own.all("ports.*"))), out);
 
-    for Place(path, seconds) in template.all("spec.terminationGracePeriodSeconds") {
+    for Place { path, value: seconds } in template.all("spec.terminationGracePeriodSeconds") {
         if seconds.int() < 0 {
             out.push(format!(
                 "{path}: must be >= 0; negative values are invalid and will be treated as 1"
@@ -63,13 +64,13 @@ pub(super) fn warn(template: &Place<'_>, out: &mut Vec<String>) {
 
 /// Warns of each AppArmor annotation of a new pod that its fields do not already express.
 pub(super) fn app_armor(pod: &Place<'_>) -> Vec<String> {
-    let inherited = &pod.1["spec"]["securityContext"]["appArmorProfile"];
-    let warning = |Place(_, container): &Place<'_>| {
+    let inherited = &pod.value["spec"]["securityContext"]["appArmorProfile"];
+    let warning = |Place { value: container, .. }: &Place<'_>| {
         let key = format!("{APP_ARMOR_PREFIX}{}", container["name"].text());
-        let profile = app_armor_profile(pod.1.annotation(&key)?);
+        let profile = app_armor_profile(pod.value.annotation(&key)?);
         let is_expressed = !container["securityContext"]["appArmorProfile"].is_null()
             || profile.as_ref() == Some(inherited);
-        pod.annotation(&key, APP_ARMOR).filter(|_| !is_expressed)
+        if is_expressed { None } else { pod.annotation(&key, APP_ARMOR) }
     };
     containers(pod).iter().filter_map(warning).collect()
 }
@@ -80,7 +81,7 @@ fn containers<'a>(template: &Place<'a>) -> Vec<Place<'a>> {
 }
 
 fn scheduling(template: &Place<'_>, out: &mut Vec<String>) {
-    for Place(path, selector) in template.all("spec.nodeSelector") {
+    for Place { path, value: selector } in template.all("spec.nodeSelector") {
         for label in selector.as_object().into_iter().flat_map(|labels| labels.keys()) {
             out.extend(deprecated_label(label).map(|advice| format!("{path}[{label}]: {advice}")));
         }
@@ -96,7 +97,7 @@ fn scheduling(template: &Place<'_>, out: &mut Vec<String>) {
     }
 }
 
-fn null_selector(Place(path, term): &Place<'_>) -> Option<String> {
+fn null_selector(Place { path, value: term }: &Place<'_>) -> Option<String> {
     let is_null = term["labelSelector"].is_null();
     is_null
         .then(|| format!("{path}.labelSelector: a null labelSelector results in matching no pod"))
@@ -180,14 +181,14 @@ fn overlaps<'a>(
 fn duplicates(template: &Place<'_>, out: &mut Vec<String>) {
     for (list, field) in [("spec.hostAliases.*", "ip"), ("spec.imagePullSecrets.*", "name")] {
         let mut seen = HashSet::new();
-        for Place(path, item) in template.all(list) {
+        for Place { path, value: item } in template.all(list) {
             let value = item[field].text();
             if !seen.insert(value) {
                 out.push(format!("{path}.{field}: duplicate {field} {value:?}"));
             }
         }
     }
-    for Place(path, secret) in template.all("spec.imagePullSecrets.*") {
+    for Place { path, value: secret } in template.all("spec.imagePullSecrets.*") {
         if secret["name"].text().is_empty() {
             out.push(format!("{path}.name: invalid empty name \"\""));
         }
@@ -195,15 +196,15 @@ fn duplicates(template: &Place<'_>, out: &mut Vec<String>) {
 }
 
 fn container(container: &Place<'_>, template: &Place<'_>, out: &mut Vec<String>) {
-    let name = container.1["name"].text();
-    let context = &container.1["securityContext"];
+    let name = container.value["name"].text();
+    let context = &container.value["securityContext"];
     if context["seccompProfile"].is_null() {
         let key = format!("container.seccomp.security.alpha.kubernetes.io/{name}");
         out.extend(template.annotation(&key, SECCOMP));
     }
     // A pod, whose path is empty, has had this warning before its validation.
-    let inherited = &template.1["spec"]["securityContext"]["appArmorProfile"];
-    if !template.0.is_empty() && context["appArmorProfile"].is_null() && inherited.is_null() {
+    let inherited = &template.value["spec"]["securityContext"]["appArmorProfile"];
+    if !template.path.is_empty() && context["appArmorProfile"].is_null() && inherited.is_null() {
         out.extend(template.annotation(&format!("{APP_ARMOR_PREFIX}{name}"), APP_ARMOR));
     }
 
@@ -214,7 +215,7 @@ fn container(container: &Place<'_>, template: &Place<'_>, out: &mut Vec<String>)
     }
 
     let mut seen = HashSet::new();
-    for Place(path, variable) in container.all("env.*") {
+    for Place { path, value: variable } in container.all("env.*") {
         let name = variable["name"].text();
         let value = variable["value"].text();
         let reference = format!("$({name})");
@@ -227,7 +228,7 @@ fn container(container: &Place<'_>, template: &Place<'_>, out: &mut Vec<String>)
 
 fn ports(ports: &[Place<'_>], out: &mut Vec<String>) {
     let mut by_number: HashMap<_, Vec<&Place<'_>>> = HashMap::new();
-    for place @ Place(path, port) in ports {
+    for place @ Place { path, value: port } in ports {
         let number = port["containerPort"].int();
         let protocol = port["protocol"].text();
         let ip = port["hostIP"].text();
@@ -237,7 +238,7 @@ fn ports(ports: &[Place<'_>], out: &mut Vec<String>) {
         }
 
         let earlier = by_number.entry((number, protocol)).or_default();
-        for Place(other_path, other) in earlier.iter().take(COMPARED_MAX) {
+        for Place { path: other_path, value: other } in earlier.iter().take(COMPARED_MAX) {
             let fault = conflict(port, other);
             out.extend(
                 fault.map(|fault| format!("{path}: {fault} port definition with {other_path}")),
@@ -247,7 +248,7 @@ fn ports(ports: &[Place<'_>], out: &mut Vec<String>) {
     }
 
     let mut by_name = HashMap::new();
-    for Place(path, port) in ports {
+    for Place { path, value: port } in ports {
         let Some(name) = port["name"].as_str() else { continue };
         let first = *by_name.entry(name).or_insert(path);
         if first != path {

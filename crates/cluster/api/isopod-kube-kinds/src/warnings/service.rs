@@ -7,12 +7,12 @@ use super::{Place, addresses};
 const TOPOLOGY_HINTS: &str = "service.kubernetes.io/topology-aware-hints";
 
 pub(super) fn warn(service: &Place<'_>, out: &mut Vec<String>) {
-    let spec = &service.1["spec"];
+    let spec = &service.value["spec"];
     let is_headless = spec["clusterIP"] == "None";
     let is_alias = spec["type"] == "ExternalName";
     let has = |field: &str| !spec[field].is_null();
 
-    if service.1.annotation(TOPOLOGY_HINTS).is_some() {
+    if service.value.annotation(TOPOLOGY_HINTS).is_some() {
         out.push(format!(
             "annotation {TOPOLOGY_HINTS} is deprecated, please use service.kubernetes.io/topology-mode instead"
         ));

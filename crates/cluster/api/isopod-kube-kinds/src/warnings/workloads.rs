@@ -9,7 +9,7 @@ use crate::strategy::template_generation;
 
 /// Returns the warnings for a prepared object. Other kinds have none here.
 pub(super) fn warnings(kind: &str, new: &Value, old: Option<&Value>) -> Vec<String> {
-    let root = Place(String::new(), new);
+    let root = Place::root(new);
     let mut out = Vec::from_iter(old.is_none().then(|| name(kind, new)).flatten());
 
     match old {
@@ -17,7 +17,7 @@ pub(super) fn warnings(kind: &str, new: &Value, old: Option<&Value>) -> Vec<Stri
         Some(old) if !repeats_warnings(kind, new, old) => {}
         // Kubernetes examines the template that is being replaced, for this kind alone.
         Some(old) if kind == "ReplicationController" => {
-            template(kind, &Place(String::new(), old), &mut out);
+            template(kind, &Place::root(old), &mut out);
         }
         Some(_) => template(kind, &root, &mut out),
     }
@@ -25,8 +25,8 @@ pub(super) fn warnings(kind: &str, new: &Value, old: Option<&Value>) -> Vec<Stri
     if kind == "StatefulSet" {
         // The path of an update is Kubernetes' own.
         let suffix = if old.is_some() { ".Spec" } else { "" };
-        for Place(path, template) in root.all("spec.volumeClaimTemplates.*") {
-            claim(&Place(path + suffix, &template["spec"]), &mut out);
+        for Place { path, value: template } in root.all("spec.volumeClaimTemplates.*") {
+            claim(&Place { path: path + suffix, value: &template["spec"] }, &mut out);
         }
         if new["spec"]["revisionHistoryLimit"].int() < 0 {
             out.push("spec.revisionHistoryLimit: a negative value retains all historical revisions; a value >= 0 is recommended".into());
@@ -69,7 +69,7 @@ fn template(kind: &str, root: &Place<'_>, out: &mut Vec<String>) {
     }
 }
 
-fn job(place @ Place(path, spec): &Place<'_>, out: &mut Vec<String>) {
+fn job(place @ Place { path, value: spec }: &Place<'_>, out: &mut Vec<String>) {
     let is_large = spec["completions"].int() > 100_000 && spec["parallelism"].int() > 10_000;
     if spec["completionMode"] == "Indexed" && is_large {
         out.push(format!(
