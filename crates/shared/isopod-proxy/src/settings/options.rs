@@ -273,10 +273,18 @@ fn rate_limit(value: &str) -> Result<Middleware, SettingError> {
     parse().ok_or_else(|| SettingError::invalid(value, "a rate such as 10/s, 100/m or 5/15m"))
 }
 
+/// Reads a switch, or else the text of the page. YAML 1.1's booleans count as switches, so that
+/// `maintenance: no` does not take a site down with "no" as its message.
 fn maintenance(value: &str) -> Option<Middleware> {
-    match switch(value) {
-        Ok(is_on) => is_on.then(|| Middleware::maintenance("")),
-        Err(_) => (!value.is_empty() && value != OFF).then(|| Middleware::maintenance(value)),
+    let is_on = match value.trim().to_ascii_lowercase().as_str() {
+        "" | OFF | "no" => Ok(false),
+        "on" | "yes" => Ok(true),
+        _ => switch(value),
+    };
+    match is_on {
+        Ok(false) => None,
+        Ok(true) => Some(Middleware::maintenance("")),
+        Err(_) => Some(Middleware::maintenance(value)),
     }
 }
 
@@ -323,6 +331,17 @@ fn hold(value: &str) -> Result<Duration, SettingError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn maintenance_is_a_switch_or_a_message() {
+        for value in ["", "false", "0", "off", "Off", "no", "NO"] {
+            assert_eq!(maintenance(value), None, "{value:?}");
+        }
+        for value in ["true", "1", "on", "Yes"] {
+            assert_eq!(maintenance(value), Some(Middleware::maintenance("")), "{value:?}");
+        }
+        assert_eq!(maintenance("No orders"), Some(Middleware::maintenance("No orders")));
+    }
 
     #[test]
     fn every_listed_key_is_known_and_refuses_nonsense() {
