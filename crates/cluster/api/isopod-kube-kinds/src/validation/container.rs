@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::cursor::Cursor;
 use super::{security, volume};
+use crate::metadata::mask_trailing_dash;
 use crate::names;
 
 pub(super) const PROTOCOLS: &str = "SCTP TCP UDP";
@@ -17,25 +18,23 @@ pub(super) fn validate(container: &Cursor<'_>, pod: &Cursor<'_>, volumes: &HashS
     container.get("terminationMessagePolicy").one_of("File FallbackToLogsOnError");
     ports(&container.get("ports"));
     container.get("env").items().for_each(|variable| environment(&variable));
-    for source in container.get("envFrom").items() {
-        source.get("prefix").name(names::environment_variable);
-        match source.set_fields(&["prefix"])[..] {
-            [kind] => source.get(kind).get("name").required_name(source_name),
-            [] => source.report([container
-                .path
-                .child("envFrom")
-                .invalid("", "must specify one of: `configMapRef` or `secretRef`")]),
-            _ => source.report([container
-                .path
-                .child("envFrom")
-                .invalid("", "may not have more than one field specified at a time")]),
-        }
-    }
+    environment_sources(container);
     mounts(container, volumes);
     devices(container, pod, volumes);
     container.get("imagePullPolicy").one_of("Always IfNotPresent Never");
     resources(&container.get("resources"));
     claims(container, pod);
+    resize_policies(container, pod);
+    if let Some(mount) = container.find("securityContext.procMount")
+        && mount.text() == "Unmasked"
+        && pod.value["hostUsers"] != false
+    {
+        mount.invalid("`hostUsers` must be false to use `Unmasked`");
+    }
+    security::context(&container.get("securityContext"));
+}
+
+fn resize_policies(container: &Cursor<'_>, pod: &Cursor<'_>) {
     let policies = container.get("resizePolicy");
     for policy in policies.items() {
         let [resource, restart] = ["resourceName", "restartPolicy"]
@@ -46,13 +45,6 @@ pub(super) fn validate(container: &Cursor<'_>, pod: &Cursor<'_>, volumes: &HashS
             restart.invalid("must be 'NotRequired' when pod `restartPolicy` is 'Never'");
         }
     }
-    if let Some(mount) = container.find("securityContext.procMount")
-        && mount.text() == "Unmasked"
-        && pod.value["hostUsers"] != false
-    {
-        mount.invalid("`hostUsers` must be false to use `Unmasked`");
-    }
-    security::context(&container.get("securityContext"));
 }
 
 /// Checks the restart policy, the hooks and the probes of a container that is not ephemeral.
@@ -128,9 +120,7 @@ fn hooks_and_probes(container: &Cursor<'_>, pod: &Cursor<'_>) {
 
 /// Checks the name in an `envFrom`, which Kubernetes treats as a prefix: it may end with a dash.
 fn source_name(name: &str) -> Vec<String> {
-    names::dns_subdomain(
-        &name.strip_suffix('-').map_or(name.to_owned(), |start| format!("{start}a")),
-    )
+    names::dns_subdomain(&mask_trailing_dash(name))
 }
 
 pub(super) fn claims(container: &Cursor<'_>, pod: &Cursor<'_>) {
@@ -222,6 +212,18 @@ fn environment(variable: &Cursor<'_>) {
     }
 }
 
+fn environment_sources(container: &Cursor<'_>) {
+    let sources = container.get("envFrom");
+    for source in sources.items() {
+        source.get("prefix").name(names::environment_variable);
+        match source.set_fields(&["prefix"])[..] {
+            [kind] => source.get(kind).get("name").required_name(source_name),
+            [] => sources.invalid_as("", "must specify one of: `configMapRef` or `secretRef`"),
+            _ => sources.invalid_as("", "may not have more than one field specified at a time"),
+        }
+    }
+}
+
 fn devices(container: &Cursor<'_>, pod: &Cursor<'_>, volumes: &HashSet<&Value>) {
     for device in container.get("volumeDevices").items() {
         let name = device.get("name");
@@ -251,33 +253,34 @@ fn mounts(container: &Cursor<'_>, volumes: &HashSet<&Value>) {
         if !paths.insert(path.text()) {
             path.invalid("must be unique");
         }
-        for field in ["subPath", "subPathExpr"] {
-            // Kubernetes reports these without the mount's index.
-            let mut sub_path = mount.get(field);
-            sub_path.path = container.path.child("volumeMounts").child(field);
-            descending_path(&sub_path);
-        }
-        if mount.get("subPath").is_set() && mount.get("subPathExpr").is_set() {
-            mount.get("subPathExpr").invalid("subPathExpr and subPath are mutually exclusive");
-        }
-        let recursive = mount
-            .get("recursiveReadOnly")
-            .moved(container.path.child("volumeMounts.recursiveReadOnly"));
-        recursive.one_of("Disabled Enabled IfPossible");
-        if ["Enabled", "IfPossible"].contains(&recursive.text()) && mount.value["readOnly"] != true
-        {
-            recursive.forbidden("may only be specified when readOnly is true");
-        }
-        let mut propagation = mount.get("mountPropagation");
-        propagation.path = container.path.child("volumeMounts.mountPropagation");
-        propagation.one_of("Bidirectional HostToContainer None");
-        if propagation.text() == "Bidirectional"
-            && container.get("securityContext.privileged").value != true
-        {
-            propagation.forbidden(
-                "Bidirectional mount propagation is available only to privileged containers",
-            );
-        }
+        mount_options(&mount, container);
+    }
+}
+
+fn mount_options(mount: &Cursor<'_>, container: &Cursor<'_>) {
+    // Kubernetes reports these without the mount's index.
+    let unindexed =
+        |name: &str| mount.get(name).moved(container.path.child("volumeMounts").child(name));
+
+    descending_path(&unindexed("subPath"));
+    descending_path(&unindexed("subPathExpr"));
+    if mount.get("subPath").is_set() && mount.get("subPathExpr").is_set() {
+        mount.get("subPathExpr").invalid("subPathExpr and subPath are mutually exclusive");
+    }
+
+    let recursive = unindexed("recursiveReadOnly");
+    recursive.one_of("Disabled Enabled IfPossible");
+    if ["Enabled", "IfPossible"].contains(&recursive.text()) && mount.value["readOnly"] != true {
+        recursive.forbidden("may only be specified when readOnly is true");
+    }
+
+    let propagation = unindexed("mountPropagation");
+    propagation.one_of("Bidirectional HostToContainer None");
+    let is_privileged = container.value["securityContext"]["privileged"] == true;
+    if propagation.text() == "Bidirectional" && !is_privileged {
+        propagation.forbidden(
+            "Bidirectional mount propagation is available only to privileged containers",
+        );
     }
 }
 

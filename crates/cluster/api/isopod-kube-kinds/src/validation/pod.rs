@@ -53,19 +53,21 @@ pub(super) fn pod(pod: &Cursor<'_>, subresource: &str, old: Option<&Value>) {
             }
         }
         (Some(old), "") => update(&own, &old["spec"]),
-        (Some(old), _) => {
-            let containers = own.get("ephemeralContainers");
-            for before in old["spec"]["ephemeralContainers"].as_array().into_iter().flatten() {
-                let now = containers.items().find(|now| now.value["name"] == before["name"]);
-                if now.as_ref().is_none_or(|now| now.value != before) {
-                    let verb = if now.is_some() { "changed" } else { "removed" };
-                    containers.forbidden(&format!(
-                        "existing ephemeral containers {} may not be {verb}\n",
-                        before["name"]
-                    ));
-                }
-            }
-        }
+        (Some(old), _) => ephemeral_containers_update(&own, &old["spec"]),
+    }
+}
+
+/// Checks that an update only adds ephemeral containers.
+fn ephemeral_containers_update(spec: &Cursor<'_>, old: &Value) {
+    let containers = spec.get("ephemeralContainers");
+    for before in old["ephemeralContainers"].items() {
+        let name = &before["name"];
+        let verb = match containers.items().find(|now| now.value["name"] == *name) {
+            None => "removed",
+            Some(now) if now.value != before => "changed",
+            Some(_) => continue,
+        };
+        containers.forbidden(&format!("existing ephemeral containers {name} may not be {verb}\n"));
     }
 }
 
@@ -119,28 +121,14 @@ fn update(spec: &Cursor<'_>, old: &Value) {
             return spec.get(list).forbidden("pod updates may not add or remove containers");
         }
     }
-    let deadline = spec.get("activeDeadlineSeconds");
-    match old["activeDeadlineSeconds"].as_i64() {
-        Some(_) if !deadline.is_set() => {
-            deadline.invalid_as(Value::Null, "must not update from a positive integer to nil value")
-        }
-        Some(before) if deadline.int() > before => {
-            deadline.invalid("must be less than or equal to previous value")
-        }
-        _ => {}
-    }
+
+    deadline_update(&spec.get("activeDeadlineSeconds"), &old["activeDeadlineSeconds"]);
     let tolerations = spec.get("tolerations");
-    for before in old["tolerations"].as_array().into_iter().flatten() {
-        let is_same = |now: Cursor<'_>| {
-            ["key", "operator", "value", "effect"]
-                .iter()
-                .all(|name| now.value[name] == before[name])
-        };
-        if !tolerations.items().any(is_same) {
-            return tolerations
-                .forbidden("existing toleration can not be modified except its tolerationSeconds");
-        }
+    if !old["tolerations"].items().iter().all(|before| has_toleration(&tolerations, before)) {
+        return tolerations
+            .forbidden("existing toleration can not be modified except its tolerationSeconds");
     }
+
     let gates = old["schedulingGates"].as_array().map(Vec::as_slice).unwrap_or_default();
     for gate in spec.get("schedulingGates").items().filter(|gate| !gates.contains(gate.value)) {
         let name = gate.get("name");
@@ -149,6 +137,7 @@ fn update(spec: &Cursor<'_>, old: &Value) {
             name.text()
         ));
     }
+
     let mut mutable = vec!["activeDeadlineSeconds", "tolerations", "schedulingGates"];
     if !gates.is_empty() {
         mutable.extend(["nodeSelector", "affinity"]);
@@ -163,34 +152,24 @@ fn update(spec: &Cursor<'_>, old: &Value) {
     }
 }
 
+fn deadline_update(deadline: &Cursor<'_>, old: &Value) {
+    let Some(before) = old.as_i64() else { return };
+    if !deadline.is_set() {
+        deadline.invalid_as(Value::Null, "must not update from a positive integer to nil value");
+    } else if deadline.int() > before {
+        deadline.invalid("must be less than or equal to previous value");
+    }
+}
+
+/// Returns whether a list has a toleration, with any `tolerationSeconds`.
+fn has_toleration(tolerations: &Cursor<'_>, wanted: &Value) -> bool {
+    let fields = ["key", "operator", "value", "effect"];
+    tolerations.items().any(|own| fields.iter().all(|name| own.value[name] == wanted[name]))
+}
+
 fn spec(spec: &Cursor<'_>) {
-    // An invalid volume cannot be mounted.
-    let mut volumes = HashSet::new();
-    for own in spec.get("volumes").items() {
-        let name = own.get("name");
-        let is_valid = own.passes(|| {
-            volume::source(&own, volume::POD_SOURCES);
-            name.required_name(names::dns_label);
-            name.report(volumes.contains(name.value).then(|| name.path.duplicate(name.text())));
-        });
-        volumes.extend(is_valid.then_some(name.value));
-    }
-    spec.require_all(&["containers"]);
-    let mut seen = HashSet::new();
-    for list in LISTS {
-        for own in spec.get(list).items() {
-            container::validate(&own, spec, &volumes);
-            if list != "ephemeralContainers" {
-                container::lifecycle(&own, spec, list == "initContainers");
-            }
-            let name = own.get("name");
-            // Only this list counts a missing name as a duplicate too.
-            if list == "containers" && !name.is_set() && !seen.insert(name.value) {
-                name.report([name.path.duplicate("")]);
-            }
-            name.unique(&mut seen);
-        }
-    }
+    let volumes = mountable_volumes(spec);
+    container_lists(spec, &volumes);
     spec.get("restartPolicy").one_of("Always OnFailure Never");
     spec.get("dnsPolicy").one_of("ClusterFirstWithHostNet ClusterFirst Default None");
     spec.get("ephemeralContainers").items().for_each(|own| ephemeral_container(&own, spec));
@@ -215,6 +194,45 @@ fn spec(spec: &Cursor<'_>) {
     });
     spec.find("resources").inspect(|own| pod_resources::validate(own, spec));
     env_file_volumes(spec);
+}
+
+/// Checks the volumes, and returns the names of the valid ones. Only those can be mounted.
+fn mountable_volumes<'a>(spec: &Cursor<'a>) -> HashSet<&'a Value> {
+    let mut valid: HashSet<&'a Value> = HashSet::new();
+    for own in spec.get("volumes").items() {
+        let name = own.get("name");
+        let is_valid = own.passes(|| {
+            volume::source(&own, volume::POD_SOURCES);
+            name.required_name(names::dns_label);
+            if valid.contains(name.value) {
+                name.report([name.path.duplicate(name.text())]);
+            }
+        });
+        if is_valid {
+            valid.insert(name.value);
+        }
+    }
+    valid
+}
+
+/// Checks the containers of all three lists, which share one set of names.
+fn container_lists(spec: &Cursor<'_>, volumes: &HashSet<&Value>) {
+    spec.require_all(&["containers"]);
+    let mut seen = HashSet::new();
+    for list in LISTS {
+        for own in spec.get(list).items() {
+            container::validate(&own, spec, volumes);
+            if list != "ephemeralContainers" {
+                container::lifecycle(&own, spec, list == "initContainers");
+            }
+            let name = own.get("name");
+            // Only this list counts a missing name as a duplicate too.
+            if list == "containers" && !name.is_set() && !seen.insert(name.value) {
+                name.report([name.path.duplicate("")]);
+            }
+            name.unique(&mut seen);
+        }
+    }
 }
 
 fn hostname_override(spec: &Cursor<'_>) {

@@ -63,7 +63,7 @@ pub(super) fn host_processes(spec: &Cursor<'_>) {
     let mut flags = Vec::new();
     for container in containers(spec) {
         let flag = container.find(HOST_PROCESS);
-        if let Some((flag, inherited)) = flag.as_ref().zip(inherited)
+        if let (Some(flag), Some(inherited)) = (&flag, inherited)
             && *flag.value != inherited
         {
             flag.invalid(&format!(

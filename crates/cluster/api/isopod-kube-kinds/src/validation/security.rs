@@ -63,30 +63,48 @@ pub(super) fn context(context: &Cursor<'_>) {
     }
     context.get("windowsOptions.gmsaCredentialSpecName").name(crate::names::dns_subdomain);
     context.get("procMount").one_of("Default Unmasked");
-    for (name, noun) in [("seccompProfile", "seccomp"), ("appArmorProfile", "AppArmor")] {
-        let Some(profile) = context.find(name) else { continue };
-        let kind = profile.get("type");
-        let file = profile.get("localhostProfile");
-        kind.need(&format!("type is required when {name} is set"));
-        kind.one_of("Localhost RuntimeDefault Unconfined");
-        match (kind.text() == "Localhost", file.value.is_null()) {
-            (true, true) => file.missing(&format!("must be set when {noun} type is Localhost")),
-            (true, false) if noun == "seccomp" => descending_path(&file),
-            (false, false)
-                if noun == "AppArmor"
-                    && !["RuntimeDefault", "Unconfined"].contains(&kind.text()) => {}
-            (false, false) if noun == "seccomp" => file.invalid_struct(
-                "core.v1.SeccompProfile",
-                profile.value,
-                "can only be set when seccomp type is Localhost",
-            ),
-            (false, false) => file.invalid_as(
-                file.value.clone(),
-                &format!("can only be set when {noun} type is Localhost"),
-            ),
-            _ => {}
+    context.find("seccompProfile").inspect(seccomp_profile);
+    context.find("appArmorProfile").inspect(app_armor_profile);
+    privilege_escalation(context);
+}
+
+fn seccomp_profile(profile: &Cursor<'_>) {
+    let kind = profile_type(profile, "seccompProfile");
+    match (kind, profile.present("localhostProfile")) {
+        ("Localhost", None) => {
+            profile.get("localhostProfile").missing("must be set when seccomp type is Localhost")
         }
+        ("Localhost", Some(file)) => descending_path(&file),
+        (_, Some(file)) => {
+            let rule = "can only be set when seccomp type is Localhost";
+            file.invalid_struct("core.v1.SeccompProfile", profile.value, rule);
+        }
+        (_, None) => {}
     }
+}
+
+fn app_armor_profile(profile: &Cursor<'_>) {
+    let kind = profile_type(profile, "appArmorProfile");
+    match (kind, profile.present("localhostProfile")) {
+        ("Localhost", None) => {
+            profile.get("localhostProfile").missing("must be set when AppArmor type is Localhost")
+        }
+        ("RuntimeDefault" | "Unconfined", Some(file)) => {
+            file.invalid("can only be set when AppArmor type is Localhost")
+        }
+        _ => {}
+    }
+}
+
+/// Checks the type of the profile in the field `name`, and returns it.
+fn profile_type<'a>(profile: &Cursor<'a>, name: &str) -> &'a str {
+    let kind = profile.get("type");
+    kind.need(&format!("type is required when {name} is set"));
+    kind.one_of("Localhost RuntimeDefault Unconfined");
+    kind.text()
+}
+
+fn privilege_escalation(context: &Cursor<'_>) {
     if context.value["allowPrivilegeEscalation"] != false {
         return;
     }
