@@ -27,21 +27,21 @@ pub(super) fn validate(spec: &Cursor<'_>) {
     {
         metrics.forbidden("must specify at least one Object or External metric to support scaling to zero replicas");
     }
-    for rules in ["behavior.scaleUp", "behavior.scaleDown"].map(|path| spec.get(path)) {
-        rules
-            .get("stabilizationWindowSeconds")
-            .within(0.., "must be greater than or equal to zero");
-        rules
-            .get("stabilizationWindowSeconds")
-            .within(..=3600, "must be less than or equal to 3600");
-        rules.get("selectPolicy").one_of("Disabled Max Min");
-        rules.get("tolerance").non_negative();
-        for policy in rules.get("policies").items() {
-            policy.get("type").required_one_of("Percent Pods");
-            policy.get("value").positive();
-            policy.get("periodSeconds").positive();
-            policy.get("periodSeconds").within(..=1800, "must be less than or equal to 1800");
-        }
+    scaling_rules(&spec.get("behavior.scaleUp"));
+    scaling_rules(&spec.get("behavior.scaleDown"));
+}
+
+fn scaling_rules(rules: &Cursor<'_>) {
+    let window = rules.get("stabilizationWindowSeconds");
+    window.within(0.., "must be greater than or equal to zero");
+    window.within(..=3600, "must be less than or equal to 3600");
+    rules.get("selectPolicy").one_of("Disabled Max Min");
+    rules.get("tolerance").non_negative();
+    for policy in rules.get("policies").items() {
+        policy.get("type").required_one_of("Percent Pods");
+        policy.get("value").positive();
+        policy.get("periodSeconds").positive();
+        policy.get("periodSeconds").within(..=1800, "must be less than or equal to 1800");
     }
 }
 
@@ -49,6 +49,7 @@ fn metric(metric: &Cursor<'_>) {
     let kind = metric.get("type");
     kind.need("must specify a metric source type");
     kind.required_one_of("ContainerResource External Object Pods Resource");
+    // The source's field is named after the type: `containerResource` for `ContainerResource`.
     let mut field = kind.text().to_owned();
     field.get_mut(..1).into_iter().for_each(str::make_ascii_lowercase);
     let source = metric.get(&field);

@@ -17,28 +17,12 @@ fn job_spec(spec: &Cursor<'_>) {
     ] {
         spec.get(name).non_negative();
     }
-    spec.get("completionMode").one_of("NonIndexed Indexed");
-    if spec.get("completionMode").text() == "Indexed" && !spec.get("completions").is_set() {
-        spec.get("completions").missing("when completion mode is Indexed");
-    }
-    for name in ["backoffLimitPerIndex", "maxFailedIndexes", "successPolicy"] {
-        spec.get(name).non_negative();
-        if spec.get(name).is_set() && spec.get("completionMode").text() != "Indexed" {
-            let field = spec.get(name);
-            let detail = "requires indexed completion mode";
-            match name {
-                "successPolicy" => {
-                    field.invalid_struct("batch.v1.SuccessPolicy", field.value, detail)
-                }
-                _ => field.invalid(detail),
-            }
-        }
-    }
-    spec.get("podReplacementPolicy").one_of(if spec.get("podFailurePolicy").is_set() {
-        "Failed"
-    } else {
-        "Failed TerminatingOrFailed"
-    });
+    completion_mode(spec);
+
+    let has_failure_policy = spec.get("podFailurePolicy").is_set();
+    let replacement_policies =
+        if has_failure_policy { "Failed" } else { "Failed TerminatingOrFailed" };
+    spec.get("podReplacementPolicy").one_of(replacement_policies);
     spec.get("podFailurePolicy.rules").items().for_each(|rule| failure_rule(&rule, spec));
     if spec.get("maxFailedIndexes").is_set() {
         spec.get("backoffLimitPerIndex").need("when maxFailedIndexes is specified");
@@ -49,6 +33,31 @@ fn job_spec(spec: &Cursor<'_>) {
     }
     indexed_job::validate(spec);
     pod::template(&spec.get("template"));
+    restart_policy(spec);
+}
+
+/// Checks the mode, and the fields that only an Indexed Job may have.
+fn completion_mode(spec: &Cursor<'_>) {
+    let mode = spec.get("completionMode");
+    mode.one_of("NonIndexed Indexed");
+    let is_indexed = mode.text() == "Indexed";
+    if is_indexed {
+        spec.get("completions").need("when completion mode is Indexed");
+    }
+
+    let rule = "requires indexed completion mode";
+    for limit in ["backoffLimitPerIndex", "maxFailedIndexes"].map(|name| spec.get(name)) {
+        limit.non_negative();
+        if limit.is_set() && !is_indexed {
+            limit.invalid(rule);
+        }
+    }
+    if !is_indexed && let Some(policy) = spec.find("successPolicy") {
+        policy.invalid_struct("batch.v1.SuccessPolicy", policy.value, rule);
+    }
+}
+
+fn restart_policy(spec: &Cursor<'_>) {
     let policy = spec.get("template.spec.restartPolicy");
     if policy.text() == "Always" {
         policy.missing("valid values: \"OnFailure\", \"Never\"");
@@ -67,13 +76,8 @@ fn failure_rule(rule: &Cursor<'_>, spec: &Cursor<'_>) {
     rule.get("action").required().inspect(|own| own.one_of("Count FailIndex FailJob Ignore"));
     if let Some(codes) = rule.find("onExitCodes") {
         codes.get("operator").required().inspect(|own| own.one_of("In NotIn"));
-        let mut containers = spec
-            .get("template.spec.containers")
-            .items()
-            .chain(spec.get("template.spec.initContainers").items());
-        if let Some(name) = codes
-            .find("containerName")
-            .filter(|name| !containers.any(|own| own.value["name"] == *name.value))
+        if let Some(name) = codes.find("containerName")
+            && !has_container(&spec.get("template.spec"), name.value)
         {
             name.invalid("must be one of the container or initContainer names in the pod template");
         }
@@ -92,8 +96,14 @@ fn failure_rule(rule: &Cursor<'_>, spec: &Cursor<'_>) {
     }
 }
 
+fn has_container(pod: &Cursor<'_>, name: &Value) -> bool {
+    let mut containers = pod.get("containers").items().chain(pod.get("initContainers").items());
+    containers.any(|own| own.value["name"] == *name)
+}
+
 pub(super) fn job(job: &Cursor<'_>, old: Option<&Value>) {
-    let (spec, selector) = (&job.get("spec"), job.get("spec.selector"));
+    let spec = &job.get("spec");
+    let selector = spec.get("selector");
     job_spec(spec);
     selector.clone().required().inspect(Cursor::selector);
     workloads::selects_template(spec);
@@ -226,5 +236,5 @@ fn time_zone(name: &str) -> Vec<String> {
         ];
     }
     let is_valid = name.parse::<chrono_tz::Tz>().is_ok();
-    (!is_valid).then(|| format!("unknown time zone {name}")).into_iter().collect()
+    if is_valid { Vec::new() } else { vec![format!("unknown time zone {name}")] }
 }

@@ -67,7 +67,9 @@ impl Resource {
     /// default that is newer than the stored object is no change to an immutable field.
     pub fn validate(&self, subresource: &str, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         let errors = self.new_faults(subresource, new, old);
-        if let Some(old) = old.filter(|_| !errors.is_empty()) {
+        if !errors.is_empty()
+            && let Some(old) = old
+        {
             let mut defaulted = old.clone();
             self.set_defaults(&mut defaulted);
             if defaulted != *old && self.new_faults(subresource, new, Some(&defaulted)).is_empty() {
@@ -77,9 +79,12 @@ impl Resource {
         errors
     }
 
+    /// Returns the faults of `new`, without those that an unchanged write of `old` would have too.
     fn new_faults(&self, subresource: &str, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         let mut errors = self.faults(subresource, new, old);
-        if let Some(old) = old.filter(|_| !errors.is_empty()) {
+        if !errors.is_empty()
+            && let Some(old) = old
+        {
             let stored = self.faults(subresource, old, Some(old));
             errors.retain(|error| !stored.contains(error));
         }
@@ -99,14 +104,7 @@ impl Resource {
         let errors = RefCell::new(errors);
         let object = Cursor::new(new, &errors);
         if self.needs_qualified_finalizers() {
-            let before = old.and_then(|old| old["metadata"]["finalizers"].as_array());
-            let is_new =
-                |name: &Cursor<'_>| before.is_none_or(|before| !before.contains(name.value));
-            object
-                .get("metadata.finalizers")
-                .items()
-                .filter(is_new)
-                .for_each(|name| cluster::finalizer(&name));
+            added_finalizers(&object, old);
         }
         match (subresource, old) {
             ("status" | "approval", Some(old)) => {
@@ -236,6 +234,16 @@ impl Resource {
             "storagemigration.k8s.io",
         ];
         groups.contains(&self.group) && self.kind != "Event"
+    }
+}
+
+/// Checks the names of the finalizers that a write adds.
+fn added_finalizers(object: &Cursor<'_>, old: Option<&Value>) {
+    let before = old.and_then(|old| old["metadata"]["finalizers"].as_array());
+    for name in object.get("metadata.finalizers").items() {
+        if before.is_none_or(|before| !before.contains(name.value)) {
+            cluster::finalizer(&name);
+        }
     }
 }
 

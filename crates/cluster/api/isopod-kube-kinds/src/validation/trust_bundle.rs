@@ -53,7 +53,10 @@ fn anchors(content: &Cursor<'_>) {
             }
         }
     });
-    for indexes in positions.values().filter(|indexes| are_valid && indexes.len() > 1) {
+    if !are_valid {
+        return;
+    }
+    for indexes in positions.values().filter(|indexes| indexes.len() > 1) {
         let detail = format!("duplicate trust anchor (indices [{}])", indexes.join(" "));
         content.invalid_as(OMITTED, &detail);
     }

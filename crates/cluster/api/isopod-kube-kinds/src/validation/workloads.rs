@@ -25,11 +25,13 @@ fn controller(spec: &Cursor<'_>, kind: &str, old: Option<&Value>) {
         selector.invalid_struct(SELECTOR, selector.value, detail);
     }
     if *selector.value == json!({}) {
-        let noun = kind.replace("ReplicaSet", "Deployment").to_lowercase();
+        // Kubernetes calls a ReplicaSet a deployment here.
+        let noun = if kind == "ReplicaSet" { "Deployment" } else { kind }.to_lowercase();
         selector.invalid(&format!("empty selector is invalid for {noun}"));
     }
     selects_template(spec);
-    long_running_template(spec, &kind.replace("Deployment", "ReplicaSet"));
+    // Kubernetes checks a Deployment's template as that of a ReplicaSet.
+    long_running_template(spec, if kind == "Deployment" { "ReplicaSet" } else { kind });
     old.inspect(|old| selector.immutable_struct(SELECTOR, &old["spec"]["selector"]));
 }
 
@@ -82,11 +84,12 @@ fn stateful_template(spec: &Value) -> Value {
         .into_iter()
         .filter(|volume| !names.contains(&volume["name"]));
     template["spec"]["volumes"] = claims.chain(own).collect();
-    (template["spec"]["hostname"], template["spec"]["subdomain"]) = (Value::Null, Value::Null);
+    template["spec"]["hostname"] = Value::Null;
+    template["spec"]["subdomain"] = Value::Null;
     template
 }
 
-/// Checks a count or a percentage, and returns its number.
+/// Checks a count or a percentage, and returns its number. `at_most_all` refuses more than 100%.
 fn count_or_percent(field: &Cursor<'_>, at_most_all: bool) -> i64 {
     if !field.value.is_string() {
         field.non_negative();
@@ -146,9 +149,8 @@ pub(super) fn daemon_set(spec: &Cursor<'_>, old: Option<&Value>) {
         let error = strategy.path.not_supported(strategy.value.clone(), &kinds);
         strategy.report_struct("apps.v1.DaemonSetUpdateStrategy", error);
     }
-    if let Some(rolling) = spec
-        .find("updateStrategy.rollingUpdate")
-        .filter(|_| spec.get("updateStrategy.type").text() == "RollingUpdate")
+    if strategy.get("type").text() == "RollingUpdate"
+        && let Some(rolling) = strategy.find("rollingUpdate")
     {
         let unavailable = rolling.get("maxUnavailable");
         let surge = rolling.get("maxSurge");
@@ -172,11 +174,10 @@ pub(super) fn stateful_set(spec: &Cursor<'_>, old: Option<&Value>) {
     }
     if old.is_none() {
         spec.get("serviceName").name(names::dns_label);
+        for claim in spec.get("volumeClaimTemplates").items() {
+            storage::claim(&claim.get("spec"), None);
+        }
     }
-    spec.get("volumeClaimTemplates")
-        .items()
-        .filter(|_| old.is_none())
-        .for_each(|claim| storage::claim(&claim.get("spec"), None));
     controller(spec, "StatefulSet", old);
 
     let Some(old) = old.map(|old| &old["spec"]) else { return };

@@ -107,7 +107,9 @@ impl Rule {
     /// Reports a fault, and returns whether the field's other rules and its content are checked.
     fn check(self, field: &Field, own: &Cursor<'_>, old: Option<&Value>) -> bool {
         let refuse_change = |rule: &str| {
-            old.inspect(|_| own.invalid_as(Value::Null, rule));
+            if old.is_some() {
+                own.invalid_as(Value::Null, rule);
+            }
             old.is_none()
         };
         match self {

@@ -27,7 +27,9 @@ pub(in crate::validation) fn claim_status(claim: &Cursor<'_>, old: &Value) {
     status.get("devices").items().for_each(|own| device_report(&own, &allocated));
     consumers(claim, old);
 
-    if let Some(own) = status.find("allocation").filter(|_| old["allocation"].is_null()) {
+    if old["allocation"].is_null()
+        && let Some(own) = status.find("allocation")
+    {
         allocation(&own, &RequestNames::of(&claim.get("spec.devices")));
     }
 }
