@@ -65,11 +65,16 @@ pub(super) fn cidr(text: &str) -> Vec<String> {
         return vec!["must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)".to_owned()];
     };
     let has_host_bits = bits.trailing_zeros() < u128::BITS - length;
-    let message = match address.parse().ok().filter(|_| digits == length.to_string()) {
-        None => "must not have leading 0s in IP or prefix length",
-        Some(address) if is_mapped(address) => "must not have an IPv4-mapped IPv6 address",
-        Some(_) if has_host_bits => "must not have bits set beyond the prefix length",
-        Some(_) => return Vec::new(),
+    // Unlike `parse_range`, Rust's parser refuses an address with leading zeros.
+    let strict = address.parse::<IpAddr>().ok();
+    let message = if strict.is_none() || digits != length.to_string() {
+        "must not have leading 0s in IP or prefix length"
+    } else if strict.is_some_and(is_mapped) {
+        "must not have an IPv4-mapped IPv6 address"
+    } else if has_host_bits {
+        "must not have bits set beyond the prefix length"
+    } else {
+        return Vec::new();
     };
     vec![message.to_owned()]
 }
@@ -104,11 +109,13 @@ pub(super) fn interface_address(text: &str) -> Vec<String> {
     };
     let address = address.to_canonical();
     // The length of an IPv4-mapped address counts the 96 bits before it.
-    let length = length.checked_sub(96).filter(|_| address.is_ipv4()).unwrap_or(length);
+    let length = if address.is_ipv4() && length >= 96 { length - 96 } else { length };
     let canonical = format!("{address}/{length}");
-    Vec::from_iter(
-        (canonical != text).then(|| format!("must be in canonical form ({canonical:?})")),
-    )
+    if canonical == text {
+        Vec::new()
+    } else {
+        vec![format!("must be in canonical form ({canonical:?})")]
+    }
 }
 
 /// Checks that other hosts can send traffic to an address. [`ip`] checks its form.

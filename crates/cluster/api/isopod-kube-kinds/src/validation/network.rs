@@ -42,35 +42,43 @@ pub(super) fn ingress(ingress: &Cursor<'_>, old: Option<&Value>) {
         }
         host.name(host_pattern);
         rule.find("http").inspect(|http| http.require_all(&["paths"]));
-        for route in rule.get("http.paths").items() {
-            let kind = route.get("pathType");
-            let path = route.get("path");
-            if kind.value.is_null() {
-                kind.missing("pathType must be specified");
-                continue;
-            }
-            kind.required_one_of("Exact ImplementationSpecific Prefix");
-            // The path of an unknown type has no rules.
-            let is_portable = ["Exact", "Prefix"].contains(&kind.text());
-            let is_specific = kind.text() == "ImplementationSpecific" && path.is_set();
-            if (is_portable || is_specific) && !path.text().starts_with('/') {
-                path.invalid("must be an absolute path");
-            }
-            if is_portable {
-                for part in ["//", "/./", "/../", "%2f", "%2F"]
-                    .iter()
-                    .filter(|part| path.text().contains(**part))
-                {
-                    path.invalid(&format!("must not contain '{part}'"));
-                }
-                for end in ["/..", "/."].iter().filter(|end| path.text().ends_with(**end)) {
-                    path.invalid(&format!("cannot end with '{end}'"));
-                }
-            }
-            backend(&route.get("backend"));
-        }
+        rule.get("http.paths").items().for_each(|route| http_route(&route));
     }
     spec.get("ingressClassName").name(names::dns_subdomain);
+}
+
+fn http_route(route: &Cursor<'_>) {
+    let kind = route.get("pathType");
+    if kind.value.is_null() {
+        return kind.missing("pathType must be specified");
+    }
+    kind.required_one_of("Exact ImplementationSpecific Prefix");
+
+    // The path of an unknown type has no rules.
+    let path = route.get("path");
+    let is_portable = ["Exact", "Prefix"].contains(&kind.text());
+    let is_specific = kind.text() == "ImplementationSpecific" && path.is_set();
+    if (is_portable || is_specific) && !path.text().starts_with('/') {
+        path.invalid("must be an absolute path");
+    }
+    if is_portable {
+        normalized_path(&path);
+    }
+    backend(&route.get("backend"));
+}
+
+/// Refuses empty segments, dot segments and encoded slashes.
+fn normalized_path(path: &Cursor<'_>) {
+    for part in ["//", "/./", "/../", "%2f", "%2F"] {
+        if path.text().contains(part) {
+            path.invalid(&format!("must not contain '{part}'"));
+        }
+    }
+    for end in ["/..", "/."] {
+        if path.text().ends_with(end) {
+            path.invalid(&format!("cannot end with '{end}'"));
+        }
+    }
 }
 
 fn backend(backend: &Cursor<'_>) {

@@ -21,32 +21,12 @@ pub(super) fn service(spec: &Cursor<'_>, old: Option<&Value>) {
         let detail = format!("may not be set to 'None' for {kind} services");
         spec.report([spec.path.child("clusterIPs").at(0).invalid("None", detail)]);
     }
-    spec.get("clusterIPs")
-        .items()
-        .filter(|_| !is_headless)
-        .for_each(|address| address.check(addresses::ip));
+    if !is_headless {
+        spec.get("clusterIPs").items().for_each(|address| address.check(addresses::ip));
+    }
     spec.get("ipFamilies").items().for_each(|family| family.required_one_of("IPv4 IPv6"));
     spec.get("ipFamilyPolicy").present_one_of("PreferDualStack RequireDualStack SingleStack");
-    let mut seen = HashSet::new();
-    let mut numbers = HashSet::new();
-    let mut node_ports = HashSet::new();
-    ports(&spec.get("ports"));
-    for port in spec.get("ports").items() {
-        port.get("name").unique(&mut seen);
-        port_or_name(&port.get("targetPort"));
-        if let Some(node_port) = port.find("nodePort").filter(|_| kind == "ClusterIP") {
-            node_port.forbidden("may not be used when `type` is 'ClusterIP'");
-        }
-        let node_port = port.get("nodePort");
-        if node_port.is_set() && !node_ports.insert((node_port.int(), port.get("protocol").text()))
-        {
-            node_port.report([node_port.path.duplicate(node_port.int())]);
-        }
-        if !numbers.insert((port.get("port").int(), port.get("protocol").text())) {
-            let key = json!({"port": port.value["port"], "protocol": port.value["protocol"]});
-            port.report_struct("core.v1.ServicePort", port.path.duplicate(key));
-        }
-    }
+    service_ports(spec);
     spec.get("selector").labels();
     spec.get("sessionAffinity").one_of("ClientIP None");
     spec.find("sessionAffinityConfig.clientIP.timeoutSeconds").inspect(|seconds| {
@@ -61,6 +41,29 @@ pub(super) fn service(spec: &Cursor<'_>, old: Option<&Value>) {
     spec.get("type").one_of("ClusterIP ExternalName LoadBalancer NodePort");
     traffic_policies(spec, old);
     load_balancer(spec, old);
+}
+
+fn service_ports(spec: &Cursor<'_>) {
+    let mut port_names = HashSet::new();
+    let mut numbers = HashSet::new();
+    let mut node_ports = HashSet::new();
+    ports(&spec.get("ports"));
+    for port in spec.get("ports").items() {
+        port.get("name").unique(&mut port_names);
+        port_or_name(&port.get("targetPort"));
+        let node_port = port.get("nodePort");
+        if node_port.is_set() && spec.get("type").text() == "ClusterIP" {
+            node_port.forbidden("may not be used when `type` is 'ClusterIP'");
+        }
+        if node_port.is_set() && !node_ports.insert((node_port.int(), port.get("protocol").text()))
+        {
+            node_port.report([node_port.path.duplicate(node_port.int())]);
+        }
+        if !numbers.insert((port.get("port").int(), port.get("protocol").text())) {
+            let key = json!({"port": port.value["port"], "protocol": port.value["protocol"]});
+            port.report_struct("core.v1.ServicePort", port.path.duplicate(key));
+        }
+    }
 }
 
 /// Returns whether a list of the stored spec has an address or a range. An update may keep it, at
@@ -95,13 +98,13 @@ fn traffic_policies(spec: &Cursor<'_>, old: Option<&Value>) {
         external.one_of("Cluster Local");
     }
     let has_health_check = kind == "LoadBalancer" && external.text() == "Local";
-    spec.find("healthCheckNodePort").filter(|_| !has_health_check).inspect(|port| {
+    let port = spec.get("healthCheckNodePort");
+    if port.is_set() && !has_health_check {
         port.invalid(
             "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'",
         );
-    });
+    }
     let old_port = old.and_then(|old| old["spec"].get("healthCheckNodePort"));
-    let port = spec.get("healthCheckNodePort");
     if has_health_check && old_port.is_some_and(|old| old != port.value) {
         port.forbidden("field is immutable");
     }
@@ -175,28 +178,10 @@ pub(super) fn endpoint_slice(slice: &Cursor<'_>, old: Option<&Value>) {
     slice.get("addressType").required().inspect(|family| family.one_of("FQDN IPv4 IPv6"));
     slice.get("endpoints").at_most(1000);
     let has_changed = old.is_none_or(|old| old["endpoints"] != slice.value["endpoints"]);
-    for endpoint in slice.get("endpoints").items().filter(|_| has_changed) {
-        let list = endpoint.get("addresses");
-        list.need("");
-        list.at_most(100);
-        for address in list.items().filter(|_| ["IPv4", "IPv6"].contains(&family)) {
-            let form = if family == "IPv4" { addresses::ip } else { addresses::canonical_ip };
-            if !address.passes(|| address.check(form)) {
-                continue;
-            }
-            address.check(routable_ip);
-            if addresses::parse(address.text()).is_some_and(|ip| ip.is_ipv4() != (family == "IPv4"))
-            {
-                list.invalid_as(address.text(), &format!("must be an {family} address"));
-            }
-        }
-        endpoint.get("hostname").name(names::dns_label);
-        endpoint.get("nodeName").name(names::dns_subdomain);
-        endpoint
-            .get("hints.forNodes")
-            .items()
-            .for_each(|node| node.get("name").check(names::dns_subdomain));
+    if has_changed {
+        slice.get("endpoints").items().for_each(|endpoint| slice_endpoint(&endpoint, family));
     }
+
     let mut seen = HashSet::new();
     for port in slice.get("ports").items() {
         let name = port.get("name");
@@ -208,4 +193,33 @@ pub(super) fn endpoint_slice(slice: &Cursor<'_>, old: Option<&Value>) {
         port.present("appProtocol").inspect(|own| own.check(names::qualified_name));
     }
     old.inspect(|old| slice.frozen(old, &["addressType"]));
+}
+
+fn slice_endpoint(endpoint: &Cursor<'_>, family: &str) {
+    let list = endpoint.get("addresses");
+    list.need("");
+    list.at_most(100);
+    if ["IPv4", "IPv6"].contains(&family) {
+        slice_addresses(&list, family);
+    }
+
+    endpoint.get("hostname").name(names::dns_label);
+    endpoint.get("nodeName").name(names::dns_subdomain);
+    for node in endpoint.get("hints.forNodes").items() {
+        node.get("name").check(names::dns_subdomain);
+    }
+}
+
+fn slice_addresses(list: &Cursor<'_>, family: &str) {
+    let wants_ipv4 = family == "IPv4";
+    let form = if wants_ipv4 { addresses::ip } else { addresses::canonical_ip };
+    for address in list.items() {
+        if !address.passes(|| address.check(form)) {
+            continue;
+        }
+        address.check(routable_ip);
+        if addresses::parse(address.text()).is_some_and(|ip| ip.is_ipv4() != wants_ipv4) {
+            list.invalid_as(address.text(), &format!("must be an {family} address"));
+        }
+    }
 }
