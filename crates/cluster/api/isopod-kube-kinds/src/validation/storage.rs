@@ -8,17 +8,29 @@ use crate::names;
 
 const DATA_BYTES_MAX: usize = 1 << 20;
 
+/// The form in which a map holds its values.
+#[derive(Clone, Copy)]
+enum Encoding {
+    Text,
+    Base64,
+}
+
+impl Encoding {
+    fn decoded_bytes(self, text: &str) -> usize {
+        match self {
+            Self::Text => text.len(),
+            Self::Base64 => text.trim_end_matches('=').len() * 3 / 4,
+        }
+    }
+}
+
 /// Checks the keys and the size of the named maps, and that immutable data stays as it is.
-fn data(object: &Cursor<'_>, maps: &[(&str, bool)], old: Option<&Value>) {
+fn data(object: &Cursor<'_>, maps: &[(&str, Encoding)], old: Option<&Value>) {
     let mut bytes = 0;
-    for (name, is_base64) in maps {
+    for (name, encoding) in maps {
         for (key, value) in object.get(name).entries() {
-            value.report(
-                names::data_key(key).into_iter().map(|message| value.path.invalid(key, message)),
-            );
-            let length = value.text().len();
-            bytes +=
-                if *is_base64 { value.text().trim_end_matches('=').len() * 3 / 4 } else { length };
+            names::data_key(key).iter().for_each(|message| value.invalid_as(key, message));
+            bytes += encoding.decoded_bytes(value.text());
         }
     }
     if bytes > DATA_BYTES_MAX {
@@ -32,7 +44,7 @@ fn data(object: &Cursor<'_>, maps: &[(&str, bool)], old: Option<&Value>) {
 }
 
 pub(super) fn config_map(map: &Cursor<'_>, old: Option<&Value>) {
-    data(map, &[("data", false), ("binaryData", true)], old);
+    data(map, &[("data", Encoding::Text), ("binaryData", Encoding::Base64)], old);
     for (key, value) in
         map.get("data").entries().filter(|(key, _)| !map.value["binaryData"][key].is_null())
     {
@@ -42,35 +54,45 @@ pub(super) fn config_map(map: &Cursor<'_>, old: Option<&Value>) {
 
 pub(super) fn secret(secret: &Cursor<'_>, old: Option<&Value>) {
     old.inspect(|old| secret.immutable(old, &["type"]));
-    data(secret, &[("data", true)], old);
-    let lacks = |key: &&&str| secret.value["data"].get(**key).is_none();
-    let keys: &[&str] = match secret.get("type").text() {
-        "kubernetes.io/tls" => &["tls.crt", "tls.key"],
-        "kubernetes.io/dockercfg" => &[".dockercfg"],
-        "kubernetes.io/dockerconfigjson" => &[".dockerconfigjson"],
-        "kubernetes.io/ssh-auth" => &["ssh-privatekey"],
-        "kubernetes.io/basic-auth" if ["username", "password"].iter().all(|key| lacks(&key)) => {
-            &["username", "password"]
+    data(secret, &[("data", Encoding::Base64)], old);
+
+    let entries = secret.get("data");
+    match secret.get("type").text() {
+        "kubernetes.io/tls" => require_keys(&entries, &["tls.crt", "tls.key"]),
+        "kubernetes.io/dockercfg" => docker_config(&entries, ".dockercfg"),
+        "kubernetes.io/dockerconfigjson" => docker_config(&entries, ".dockerconfigjson"),
+        "kubernetes.io/ssh-auth" => require_keys(&entries, &["ssh-privatekey"]),
+        "kubernetes.io/basic-auth" => {
+            // Either key is enough.
+            let keys = ["username", "password"];
+            if keys.iter().all(|key| entries.value.get(*key).is_none()) {
+                require_keys(&entries, &keys);
+            }
         }
         "kubernetes.io/service-account-token" => {
             let annotations = secret.get("metadata.annotations");
-            let key = "kubernetes.io/service-account.name";
-            secret.report(
-                annotations.value.get(key).is_none().then(|| annotations.path.at(key).required("")),
-            );
-            &[]
+            require_keys(&annotations, &["kubernetes.io/service-account.name"]);
         }
-        _ => &[],
-    };
-    for key in keys.iter().filter(|key| key.starts_with(".docker") && !lacks(key)) {
-        docker_config(&secret.get("data").entry(key));
+        _ => {}
     }
-    secret.report(
-        keys.iter().filter(lacks).map(|key| secret.path.child("data").at(key).required("")),
-    );
 }
 
-fn docker_config(config: &Cursor<'_>) {
+/// Reports each of these keys that a map lacks. An empty value counts as present.
+fn require_keys(map: &Cursor<'_>, keys: &[&str]) {
+    for &key in keys {
+        if map.value.get(key).is_none() {
+            map.entry(key).missing("");
+        }
+    }
+}
+
+/// Checks that a Secret's data has a JSON object under `key`.
+fn docker_config(entries: &Cursor<'_>, key: &str) {
+    let config = entries.entry(key);
+    if entries.value.get(key).is_none() {
+        return config.missing("");
+    }
+
     let bytes = config.bytes();
     let Err(error) = serde_json::from_slice::<Option<serde_json::Map<String, Value>>>(&bytes)
     else {
@@ -105,14 +127,9 @@ fn access_modes(spec: &Cursor<'_>, detail: &str) {
 pub(super) fn claim(spec: &Cursor<'_>, old: Option<&Value>) {
     access_modes(spec, "at least 1 access mode is required");
     spec.get("selector").selector();
-    let mut size = spec.get("resources.requests.storage");
-    let shrink_path = std::mem::replace(&mut size.path, spec.path.child("resources").at("storage"));
-    if size
-        .clone()
-        .required()
-        .and_then(|size| size.quantity())
-        .is_some_and(|size| size.nanos() <= 0)
-    {
+    let size =
+        spec.get("resources.requests.storage").moved(spec.path.child("resources").at("storage"));
+    if size.need("") && size.quantity().is_some_and(|amount| amount.nanos() <= 0) {
         size.invalid("must be greater than zero");
     }
     spec.get("storageClassName").name(names::dns_subdomain);
@@ -129,7 +146,12 @@ pub(super) fn claim(spec: &Cursor<'_>, old: Option<&Value>) {
             );
         }
     }
-    let Some(old) = old else { return };
+    if let Some(old) = old {
+        claim_update(spec, old);
+    }
+}
+
+fn claim_update(spec: &Cursor<'_>, old: &Value) {
     let is_bound = old["status"]["phase"] == "Bound";
     let may_change = |name: &str| match name {
         "volumeName" | "storageClassName" => old["spec"][name].is_null(),
@@ -145,26 +167,20 @@ pub(super) fn claim(spec: &Cursor<'_>, old: Option<&Value>) {
     if fields.any(|name| spec.value[name] != old["spec"][name] && !may_change(name)) {
         spec.forbidden("spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims");
     }
+
+    let size = spec.get("resources.requests.storage");
     let amount = |value: &Value| value.as_str().and_then(|text| text.parse().ok());
     if size.quantity() < amount(&old["spec"]["resources"]["requests"]["storage"])
         && size.quantity() <= amount(&old["status"]["capacity"]["storage"])
     {
-        spec.report([shrink_path.forbidden("field can not be less than status.capacity")]);
+        size.forbidden("field can not be less than status.capacity");
     }
 }
 
 pub(super) fn volume(volume: &Cursor<'_>, old: Option<&Value>) {
-    let (spec, capacity) = (&volume.get("spec"), volume.get("spec.capacity"));
+    let spec = &volume.get("spec");
     access_modes(spec, "");
-    capacity.need("");
-    for (_, size) in
-        capacity.entries().filter(|(_, size)| size.quantity().is_some_and(|size| size.nanos() <= 0))
-    {
-        size.invalid("must be greater than zero");
-    }
-    if capacity.set_fields(&[]) != ["storage"] {
-        spec.report([capacity.path.not_supported(capacity.value.clone(), &["storage"])]);
-    }
+    volume_capacity(&spec.get("capacity"));
     spec.get("persistentVolumeReclaimPolicy").one_of("Delete Recycle Retain");
     let source = super::volume::source(spec, super::volume::PERSISTENT_SOURCES);
     let policy = spec.get("persistentVolumeReclaimPolicy");
@@ -172,10 +188,10 @@ pub(super) fn volume(volume: &Cursor<'_>, old: Option<&Value>) {
     if policy.text() == "Recycle" && host_path == std::path::Path::new("/") {
         policy.forbidden("may not be 'recycle' for a hostPath mount of '/'");
     }
-    if source == "csi" {
+    if source == Some("csi") {
         spec.require_all(&["csi.volumeHandle"]);
     }
-    if source == "iscsi" {
+    if source == Some("iscsi") {
         let portal = spec.get("iscsi.targetPortal").moved(spec.path.child("iscsi.targetportal"));
         let name = volume.get("metadata.name");
         volume_drivers::iscsi_interface(&spec.get("iscsi"), name.text(), &portal);
@@ -189,12 +205,24 @@ pub(super) fn volume(volume: &Cursor<'_>, old: Option<&Value>) {
     if let Some(affinity) = spec.find("nodeAffinity") {
         affinity.get("required").need("must specify required node constraints");
         affinity.find("required").inspect(scheduling::strict_node_selector);
-    } else if source == "local" {
+    } else if source == Some("local") {
         spec.get("nodeAffinity").missing("Local volume requires node affinity");
     }
     spec.get("storageClassName").name(names::dns_subdomain);
     spec.get("volumeMode").required_one_of("Block Filesystem");
     old.inspect(|old| volume_update(volume, &old["spec"]));
+}
+
+fn volume_capacity(capacity: &Cursor<'_>) {
+    capacity.need("");
+    for (_, size) in
+        capacity.entries().filter(|(_, size)| size.quantity().is_some_and(|size| size.nanos() <= 0))
+    {
+        size.invalid("must be greater than zero");
+    }
+    if capacity.set_fields(&[]) != ["storage"] {
+        capacity.report([capacity.path.not_supported(capacity.value.clone(), &["storage"])]);
+    }
 }
 
 fn volume_update(volume: &Cursor<'_>, old: &Value) {

@@ -44,11 +44,11 @@ fn required_fields(kind: &str) -> &'static [&'static str] {
 }
 
 /// Checks the one source of a pod's volume or a persistent volume's spec, and returns its field.
-pub(super) fn source(volume: &Cursor<'_>, order: &'static str) -> &'static str {
+pub(super) fn source(volume: &Cursor<'_>, order: &'static str) -> Option<&'static str> {
     let mut kinds = order.split_whitespace().filter(|kind| volume.value.get(kind).is_some());
     let Some(kind) = kinds.next() else {
         volume.missing("must specify a volume type");
-        return "";
+        return None;
     };
     let holder = if order == POD_SOURCES { Holder::Pod } else { Holder::PersistentVolume };
     for extra in kinds {
@@ -63,11 +63,9 @@ pub(super) fn source(volume: &Cursor<'_>, order: &'static str) -> &'static str {
         let reported = extra.replace("cephfs", "cephFS").replace("downwardAPI", "downwarAPI");
         volume.get(&reported).forbidden("may not specify more than 1 volume type");
     }
-    let source = volume.get(kind).moved(volume.path.child(if kind == "gcePersistentDisk" {
-        "persistentDisk"
-    } else {
-        kind
-    }));
+
+    let reported = if kind == "gcePersistentDisk" { "persistentDisk" } else { kind };
+    let source = volume.get(kind).moved(volume.path.child(reported));
     source.require_all(required_fields(kind));
     settings(kind, &source);
     volume_drivers::validate(kind, &source, holder);
@@ -75,7 +73,7 @@ pub(super) fn source(volume: &Cursor<'_>, order: &'static str) -> &'static str {
         let name = volume.get("name");
         volume_drivers::iscsi_interface(&source, name.text(), &name);
     }
-    kind
+    Some(kind)
 }
 
 fn settings(kind: &str, source: &Cursor<'_>) {
@@ -172,41 +170,51 @@ fn downward_files(source: &Cursor<'_>) {
 
 /// Checks a `fieldRef` and a `resourceFieldRef`. `allowed` holds the blank-separated field paths.
 pub(super) fn references(parent: &Cursor<'_>, allowed: &str) {
+    parent.find("fieldRef").inspect(|reference| field_reference(reference, allowed));
+    parent.find("resourceFieldRef").inspect(resource_reference);
+}
+
+fn field_reference(reference: &Cursor<'_>, allowed: &str) {
     const KNOWN: &str = "metadata.annotations metadata.labels metadata.name metadata.namespace metadata.uid \
         spec.nodeName spec.restartPolicy spec.serviceAccountName spec.schedulerName status.phase \
         status.hostIP status.hostIPs status.podIP status.podIPs";
-    if let Some(path) = parent.find("fieldRef").and_then(|own| own.get("fieldPath").required()) {
-        let text = path.text();
-        let is_entry = ["metadata.labels['", "metadata.annotations['"]
-            .iter()
-            .any(|start| text.starts_with(start) && text.ends_with("']"));
-        let version = parent.get("fieldRef.apiVersion").text();
-        if version != "v1" {
-            path.invalid(&format!(
-                "error converting fieldPath: unsupported pod version: {version}"
-            ));
-        } else if KNOWN.split(' ').any(|known| known == text) {
-            path.one_of(allowed);
-        } else if !is_entry && text != "spec.host" {
-            path.invalid(&format!("error converting fieldPath: field label not supported: {text}"));
-        }
+    let Some(path) = reference.get("fieldPath").required() else { return };
+    let text = path.text();
+    let is_entry = ["metadata.labels['", "metadata.annotations['"]
+        .iter()
+        .any(|start| text.starts_with(start) && text.ends_with("']"));
+
+    let version = reference.get("apiVersion").text();
+    if version != "v1" {
+        path.invalid(&format!("error converting fieldPath: unsupported pod version: {version}"));
+    } else if KNOWN.split(' ').any(|known| known == text) {
+        path.one_of(allowed);
+    } else if !is_entry && text != "spec.host" {
+        path.invalid(&format!("error converting fieldPath: field label not supported: {text}"));
     }
-    let resource = parent.find("resourceFieldRef").and_then(|own| own.get("resource").required());
-    if let Some(resource) = resource.filter(|own| !own.text().contains(".hugepages-")) {
-        let divisor = parent.get("resourceFieldRef.divisor");
-        if resource.text().ends_with(".cpu") && !["0", "1", "1m"].contains(&divisor.text()) {
-            divisor.invalid_as(
-                resource.text(),
-                "only divisor's values 1m and 1 are supported with the cpu resource",
-            );
-        }
-        const UNITS: &str = "1, 1k, 1M, 1G, 1T, 1P, 1E, 1Ki, 1Mi, 1Gi, 1Ti, 1Pi, 1Ei";
-        let is_unit = UNITS.split(", ").chain(["0"]).any(|unit| unit == divisor.text());
-        if resource.text().ends_with(".memory") && !is_unit {
-            let detail =
-                format!("only divisor's values {UNITS} are supported with the memory resource");
-            divisor.invalid_as(resource.text(), &detail);
-        }
-        resource.one_of("limits.cpu limits.ephemeral-storage limits.memory requests.cpu requests.ephemeral-storage requests.memory");
+}
+
+fn resource_reference(reference: &Cursor<'_>) {
+    const UNITS: &str = "1, 1k, 1M, 1G, 1T, 1P, 1E, 1Ki, 1Mi, 1Gi, 1Ti, 1Pi, 1Ei";
+    let Some(resource) = reference.get("resource").required() else { return };
+    let name = resource.text();
+    if name.contains(".hugepages-") {
+        return;
     }
+
+    let divisor = reference.get("divisor");
+    if name.ends_with(".cpu") && !["0", "1", "1m"].contains(&divisor.text()) {
+        let detail = "only divisor's values 1m and 1 are supported with the cpu resource";
+        divisor.invalid_as(name, detail);
+    }
+    let is_unit = UNITS.split(", ").chain(["0"]).any(|unit| unit == divisor.text());
+    if name.ends_with(".memory") && !is_unit {
+        let detail =
+            format!("only divisor's values {UNITS} are supported with the memory resource");
+        divisor.invalid_as(name, &detail);
+    }
+    resource.one_of(
+        "limits.cpu limits.ephemeral-storage limits.memory \
+         requests.cpu requests.ephemeral-storage requests.memory",
+    );
 }
