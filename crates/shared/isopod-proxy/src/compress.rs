@@ -27,7 +27,7 @@ const TYPE_ENDINGS: [&str; 7] = ["/javascript", "/json", "+json", "/xml", "+xml"
 /// that is one of those must get its own tags back.
 const TAG_ENDING: &str = "-isopod-gzip\"";
 
-/// The tags in a request's `If-None-Match`.
+/// The form of the response that the client has cached, going by the tags in its `If-None-Match`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CachedForm {
     Compressed,

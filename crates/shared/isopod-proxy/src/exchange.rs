@@ -102,15 +102,19 @@ impl<'a> Exchange<'a> {
             authority(&head).ok_or_else(|| bad_request("its host is missing or ambiguous"))?;
 
         let original = head.uri.path();
-        let has_target = match original {
+        let is_valid_target = match original {
             "*" => head.method == Method::OPTIONS,
             path => path.starts_with('/') && head.method != Method::CONNECT,
         };
+        let invalid_path = || bad_request("its path is invalid");
+        if !is_valid_target {
+            return Err(invalid_path().into());
+        }
+
         let plain = path::normalize(original);
         let may_hide_parent_segment = plain.is_none();
         let normal = plain.or_else(|| path::normalize_doubtful(original).map(Cow::Owned));
-        let normal =
-            normal.filter(|_| has_target).ok_or_else(|| bad_request("its path is invalid"))?;
+        let normal = normal.ok_or_else(invalid_path)?;
         let normalized = (normal != original).then(|| normal.into_owned());
 
         // hyper removes only the last coding, and the backend would take the rest for content.

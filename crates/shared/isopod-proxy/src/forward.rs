@@ -110,12 +110,7 @@ impl Session {
         });
         let (mut exchange, active) = match routed {
             Ok(routed) => routed,
-            Err(refusal) => {
-                let response = refusal.into_response();
-                self.proxy.metrics.observe(began.elapsed());
-                self.proxy.metrics.unrouted.count(response.status());
-                return response;
-            }
+            Err(refusal) => return self.refuse_unrouted(refusal, began),
         };
         exchange.is_probe = is_probe;
         tracing::debug!(
@@ -130,19 +125,8 @@ impl Session {
         let cached =
             active.route.compresses.then(|| compress::restore_tags(&mut exchange.head.headers));
         let result = self.forward(active, &mut exchange, &mut delivery.request).await;
-        let fault = match &result {
-            Ok(response) => response.status().is_server_error().then_some(Fault::ServerError),
-            Err(Refusal::Incident(incident)) => Some(incident.fault),
-            Err(_) => None,
-        };
         if !is_probe {
-            active.state.count(fault, now_ms());
-            if result.is_ok() || fault.is_some() {
-                active.state.set_last_fault(fault);
-            }
-            if let Some(fault) = fault {
-                self.log_failure(active, &exchange, fault, &result, began, delivery);
-            }
+            self.count_outcome(active, &exchange, &result, began, delivery);
         }
         describe(delivery, active, &exchange);
 
@@ -158,6 +142,39 @@ impl Session {
             active.responses.count(response.status());
         }
         response
+    }
+
+    /// Answers and counts a request that no route has admitted.
+    fn refuse_unrouted(&self, refusal: Refusal, began: Instant) -> Response<Body> {
+        let response = refusal.into_response();
+        self.proxy.metrics.observe(began.elapsed());
+        self.proxy.metrics.unrouted.count(response.status());
+        response
+    }
+
+    /// Adds a request's outcome to its route's health, and logs a failure.
+    fn count_outcome(
+        &self,
+        active: &ActiveRoute,
+        exchange: &Exchange<'_>,
+        result: &Result<Response<Body>, Refusal>,
+        began: Instant,
+        delivery: &mut Delivery,
+    ) {
+        let fault = match result {
+            Ok(response) => response.status().is_server_error().then_some(Fault::ServerError),
+            Err(Refusal::Incident(incident)) => Some(incident.fault),
+            Err(_) => None,
+        };
+        active.state.count(fault, now_ms());
+
+        let was_for_backend = result.is_ok() || fault.is_some();
+        if was_for_backend {
+            active.state.set_last_fault(fault);
+        }
+        if let Some(fault) = fault {
+            self.log_failure(active, exchange, fault, result, began, delivery);
+        }
     }
 
     async fn forward(
@@ -202,7 +219,8 @@ impl Session {
 
         if let Some(sticky) = &route.sticky {
             let value = sticky.value(endpoint);
-            if let Some(header) = sticky.header(&value).filter(|_| cookie != Some(value.clone())) {
+            let has_cookie = cookie.as_ref() == Some(&value);
+            if !has_cookie && let Some(header) = sticky.header(&value) {
                 response.headers_mut().append(SET_COOKIE, header);
             }
         }
@@ -246,25 +264,19 @@ impl Session {
             }
 
             times_sent += usize::from(progress != Progress::Unsent);
-            let may_retry = match progress {
-                Progress::Unsent => true,
-                Progress::Sent => is_repeatable && times_sent < ATTEMPTS,
-                Progress::Answered => false,
-            };
-            // During a rollout the table changes. The request has passed only this route's guards.
-            let Some(next) = self.proxy.table().successor(&first.route).filter(|_| may_retry)
-            else {
-                let reason = match progress {
-                    _ if may_retry => "its route is gone",
-                    Progress::Sent if is_repeatable => "it was sent too often",
-                    _ => "the backend may have acted on it",
-                };
+            if let Some(reason) = why_not_repeat(progress, is_repeatable, times_sent) {
                 tracing::debug!("not repeating the request: {reason}");
+                return Err(incident.into());
+            }
+            // During a rollout the table changes. The request has passed only this route's guards.
+            let Some(next) = self.proxy.table().successor(&first.route) else {
+                tracing::debug!("not repeating the request: its route is gone");
                 return Err(incident.into());
             };
 
             let has_untried = next.route.endpoints.iter().any(|address| !tried.contains(address));
-            if progress == Progress::Unsent && !(has_untried && tried.len() < ATTEMPTS) {
+            let may_try_another = has_untried && tried.len() < ATTEMPTS;
+            if progress == Progress::Unsent && !may_try_another {
                 let limits = &self.proxy.metrics.limits;
                 if exchange.is_probe || !Box::pin(Hold::wait(&mut hold, &next, limits)).await {
                     tracing::debug!(held = hold.is_some(), "giving up: {}", incident.cause);
@@ -365,6 +377,20 @@ impl Session {
     }
 }
 
+/// Returns the reason why a request must not be sent again after a failed attempt, if there is one.
+fn why_not_repeat(
+    progress: Progress,
+    is_repeatable: bool,
+    times_sent: usize,
+) -> Option<&'static str> {
+    match progress {
+        Progress::Unsent => None,
+        Progress::Sent if is_repeatable && times_sent < ATTEMPTS => None,
+        Progress::Sent if is_repeatable => Some("it was sent too often"),
+        Progress::Sent | Progress::Answered => Some("the backend may have acted on it"),
+    }
+}
+
 /// Returns the host that a request names, before it has been checked.
 fn shown_host(head: &Parts) -> Option<&str> {
     let header = || head.headers.get(HOST)?.to_str().ok();
@@ -414,7 +440,12 @@ fn challenge_answer(table: &Table, path: &str) -> Option<String> {
 fn client_fault(cause: &Cause) -> Option<StatusCode> {
     let top: &(dyn Error + 'static) = &**cause;
     std::iter::successors(Some(top), |&error| error.source()).find_map(|error| {
-        let too_large = error.is::<LengthLimitError>().then_some(StatusCode::PAYLOAD_TOO_LARGE);
-        too_large.or(error.is::<UploadError>().then_some(StatusCode::BAD_REQUEST))
+        if error.is::<LengthLimitError>() {
+            Some(StatusCode::PAYLOAD_TOO_LARGE)
+        } else if error.is::<UploadError>() {
+            Some(StatusCode::BAD_REQUEST)
+        } else {
+            None
+        }
     })
 }

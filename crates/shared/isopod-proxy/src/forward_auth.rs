@@ -39,8 +39,10 @@ impl ForwardAuth {
         let invalid =
             || SettingError::invalid(url, "a service's URL, such as http://auth:9091/verify");
         let uri: Uri = url.parse().map_err(|_| invalid())?;
-        let authority = uri.authority().filter(|_| uri.scheme_str() == Some("http"));
-        let authority = authority.ok_or_else(invalid)?.as_str();
+        if uri.scheme_str() != Some("http") {
+            return Err(invalid());
+        }
+        let authority = uri.authority().ok_or_else(invalid)?.as_str();
 
         let (service, port) = authority.split_once(':').unwrap_or((authority, "80"));
         let is_label = |label: &str| {
@@ -51,7 +53,10 @@ impl ForwardAuth {
             Some((name, namespace)) => is_label(name) && is_label(namespace),
             None => is_label(service),
         };
-        let port = crate::settings::port(port).ok().filter(|_| is_name).ok_or_else(invalid)?;
+        if !is_name {
+            return Err(invalid());
+        }
+        let port = crate::settings::port(port).map_err(|_| invalid())?;
 
         let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
         let target = format!("{}{query}", uri.path());

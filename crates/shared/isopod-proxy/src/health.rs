@@ -1,4 +1,4 @@
-//! The recent fate of a route's requests, and the limits that were reached.
+//! The recent outcomes of a route's requests, and the limits that were reached.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -118,8 +118,8 @@ impl RouteHealth {
     /// Returns the cause of the last failure, if so many requests fail that the route counts as down.
     pub fn outage(&self) -> Option<Fault> {
         let Self { requests, errors, last_fault } = *self;
-        last_fault
-            .filter(|_| errors >= ERRORS_MIN && errors.saturating_mul(ERROR_RATIO) >= requests)
+        let is_down = errors >= ERRORS_MIN && errors.saturating_mul(ERROR_RATIO) >= requests;
+        if is_down { last_fault } else { None }
     }
 }
 
@@ -246,8 +246,10 @@ impl RouteState {
                 health.errors += minute.errors.load(Ordering::Relaxed);
             }
         }
-        let last_fault = Fault::from_code(self.last_fault.load(Ordering::Relaxed));
-        RouteHealth { last_fault: last_fault.filter(|_| health.errors > 0), ..health }
+        if health.errors > 0 {
+            health.last_fault = Fault::from_code(self.last_fault.load(Ordering::Relaxed));
+        }
+        health
     }
 
     pub(crate) fn mark_answered(&self) {

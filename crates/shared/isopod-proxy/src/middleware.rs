@@ -266,18 +266,23 @@ fn strip_prefix(exchange: &mut Exchange<'_>, prefixes: &[String]) -> Result<(), 
         let normal = exchange.rewritten.as_deref().unwrap_or(exchange.routed_path());
         let Some(rest) = normal.strip_prefix(&prefix) else { continue };
         let rest = format!("/{}", rest.trim_start_matches('/'));
-        let spelled = exchange.path().strip_prefix(&prefix).filter(|rest| rest.starts_with('/'));
-        let spelled = spelled.filter(|_| exchange.keeps_path).map(String::from);
+        let spelled = match exchange.path().strip_prefix(&prefix) {
+            Some(tail) if exchange.keeps_path && tail.starts_with('/') => Some(tail.to_owned()),
+            _ => None,
+        };
 
         // A proxy in front may have removed a prefix of its own.
         let headers = &mut exchange.head.headers;
-        let outer = headers.get(X_FORWARDED_PREFIX).filter(|_| exchange.is_relayed);
+        let outer = if exchange.is_relayed { headers.get(X_FORWARDED_PREFIX) } else { None };
         let outer = outer.and_then(|value| value.to_str().ok()).unwrap_or_default();
         let whole = format!("{}{prefix}", outer.trim_end_matches('/'));
         set(headers, X_FORWARDED_PREFIX, &whole);
 
+        // The normalized path is checked even if the backend gets the client's spelling.
         replace_path(exchange, &rest)?;
-        exchange.rewritten = spelled.or(exchange.rewritten.take());
+        if spelled.is_some() {
+            exchange.rewritten = spelled;
+        }
         break;
     }
     Ok(())

@@ -43,7 +43,11 @@ impl Redirects {
             return None;
         }
 
-        let last = self.0.last().filter(|_| self.0.len() <= MAX_REDIRECTS)?;
+        if self.0.len() > MAX_REDIRECTS {
+            return None;
+        }
+
+        let last = self.0.last()?;
         let next = last.join(headers.get(LOCATION)?.to_str().ok()?).ok()?;
         next.host().eq_ignore_ascii_case(last.host()).then_some(next)
     }

@@ -19,10 +19,21 @@ use crate::rate::RateLimiter;
 use crate::router::Router;
 use crate::{certificates, path};
 
-/// The name, host and path by which a route is recognised in the next configuration.
-type Identity = (String, String, String);
-/// The name, part and path that the domains of one route have in common.
-type Family = (String, String, String);
+/// The key by which a route is recognised in the next configuration.
+#[derive(PartialEq, Eq, Hash)]
+struct Identity {
+    name: String,
+    host: String,
+    path: String,
+}
+
+/// The key that the domains of one route have in common.
+#[derive(PartialEq, Eq, Hash)]
+struct Family {
+    name: String,
+    part: String,
+    path: String,
+}
 
 #[derive(Default)]
 pub(crate) struct Table {
@@ -83,15 +94,16 @@ impl Table {
             log_route(&route);
         }
 
-        let values = |cookie| {
-            route
-                .endpoints
-                .iter()
-                .map(move |&endpoint| crate::StickyCookie::value(cookie, endpoint))
+        let cookies: Vec<String> = match &route.sticky {
+            Some(cookie) => route.endpoints.iter().map(|&address| cookie.value(address)).collect(),
+            None => Vec::new(),
         };
-        let cookies = route.sticky.iter().flat_map(values).collect();
 
-        let family = (route.name.clone(), route.part.clone(), route.path.text().to_owned());
+        let family = Family {
+            name: route.name.clone(),
+            part: route.part.clone(),
+            path: route.path.text().to_owned(),
+        };
         let earlier_rate = previous.rates.get(&family).cloned();
         let rate = self.rates.entry(family).or_insert_with(|| earlier_rate.unwrap_or_default());
 
@@ -232,7 +244,11 @@ fn log_route(route: &Route) {
 }
 
 fn identity(route: &Route) -> Identity {
-    (route.name.clone(), route.host.clone(), route.path.text().to_owned())
+    Identity {
+        name: route.name.clone(),
+        host: route.host.clone(),
+        path: route.path.text().to_owned(),
+    }
 }
 
 fn literal_prefix(path: &PathMatch) -> Option<String> {

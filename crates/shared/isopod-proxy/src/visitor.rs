@@ -54,7 +54,10 @@ impl Origin {
 
     /// Returns the address that has opened the connection, as far as a route believes it.
     fn sender(&self, route: &Route) -> IpAddr {
-        self.announced.filter(|_| is_listed(&route.proxy_protocol, self.peer)).unwrap_or(self.peer)
+        match self.announced {
+            Some(announced) if is_listed(&route.proxy_protocol, self.peer) => announced,
+            _ => self.peer,
+        }
     }
 
     /// Returns the nearest sender that a route does not trust, or `None` if a trusted one names

@@ -130,7 +130,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Returns the recent fate of the configured routes.
+    /// Returns the recent health of the configured routes.
     #[doc(hidden)]
     pub async fn health(&mut self) -> io::Result<Health> {
         let count = Limit::ALL.len() + ROUTE_NUMBERS * self.running()?.config.routes.len();

@@ -75,8 +75,10 @@ impl<'a> Job<'a> {
         let mut job = Self { host, options, dns: None, current, failure_key: host.to_owned() };
         let needs_dns = job.port_method(0).is_none();
         if job.is_address() {
-            let refusal = || "an IP address needs the HTTP-01 challenge".to_owned();
-            return (!needs_dns).then_some(job).ok_or_else(refusal);
+            if needs_dns {
+                return Err("an IP address needs the HTTP-01 challenge".into());
+            }
+            return Ok(job);
         }
 
         job.dns = match providers {
@@ -105,8 +107,10 @@ impl<'a> Job<'a> {
         let Some(provider) = &self.dns else {
             return self.port_method(failures).expect("a job without a provider has a port");
         };
-        let port = self.port_method(failures / 2).filter(|_| !failures.is_multiple_of(2));
-        port.unwrap_or(Method::Dns(provider))
+        if failures.is_multiple_of(2) {
+            return Method::Dns(provider);
+        }
+        self.port_method(failures / 2).unwrap_or(Method::Dns(provider))
     }
 
     /// Returns one of the challenges that the proxy itself may answer for the host, in turn.
@@ -198,7 +202,15 @@ impl Session {
         let result = self.obtain(shared, job, &mut proof, replaced).await;
         match proof {
             // A challenge that stays is harmless, and the next one replaces it.
-            Proof::Port(_, slot) => drop(shared.withdraw(slot).await),
+            Proof::Port(_, slot) => {
+                if let Err(error) = shared.withdraw(slot).await {
+                    tracing::debug!(
+                        host = job.host,
+                        "cannot withdraw a challenge: {}",
+                        chain(&*error)
+                    );
+                }
+            }
             Proof::Dns(provider, Some(record)) => provider.withdraw(record).await,
             Proof::Dns(_, None) => {}
         }

@@ -14,9 +14,10 @@ impl<S: Store> Turn<'_, '_, S> {
     /// Orders at the name's CA, and at its fallback if that one fails or must be left alone.
     pub(super) async fn order_anywhere(&mut self, job: &Job<'_>) -> Result<Option<Issued>, Cause> {
         let issued = self.order(job).await?;
-        let Some(options) = job.options.fallback.as_deref().filter(|_| issued.is_none()) else {
+        if issued.is_some() {
             return Ok(issued);
-        };
+        }
+        let Some(options) = job.options.fallback.as_deref() else { return Ok(None) };
 
         let host = job.host;
         let first_reason = self.outcome.failure.take().unwrap_or_default();
@@ -33,7 +34,8 @@ impl<S: Store> Turn<'_, '_, S> {
 
     /// Orders at one CA, by the challenge whose turn it is.
     async fn order(&mut self, job: &Job<'_>) -> Result<Option<Issued>, Cause> {
-        if self.is_waiting(job) {
+        if let Some(failure) = self.back_off(job) {
+            self.report_back_off(&failure);
             return Ok(None);
         }
         let failures = self.last_failure(job).map_or(0, |failure| failure.count);
@@ -82,7 +84,8 @@ impl<S: Store> Turn<'_, '_, S> {
 
         // The CA may have failed for another name meanwhile.
         let account = shared.acquire(Resource::Account(directory.clone())).await;
-        if self.is_waiting(job) {
+        if let Some(failure) = self.back_off(job) {
+            self.report_back_off(&failure);
             return Ok(None);
         }
         let earlier = self.count_attempt(job).await?;
@@ -147,13 +150,17 @@ impl<S: Store> Turn<'_, '_, S> {
         );
 
         // With closed ports, the failure of DNS-01 is the one to correct.
-        if let Some(earlier) = earlier.as_ref().filter(|_| follows_dns && penalty == Penalty::Order)
+        if follows_dns
+            && penalty == Penalty::Order
+            && let Some(earlier) = &earlier
         {
             message = format!("{message}. Before that: {}", earlier.message);
         }
         self.restore_failure(job, earlier);
         self.penalize(job, penalty, message);
-        self.is_waiting(job);
+        if let Some(failure) = self.back_off(job) {
+            self.report_back_off(&failure);
+        }
     }
 
     /// Returns the identifier of the certificate that an order replaces, if its CA takes those.
@@ -163,21 +170,24 @@ impl<S: Store> Turn<'_, '_, S> {
 
         let state = lock(&self.shared.state);
         let renewal = state.renewal_of(current)?;
-        renewal.renew_s.map(|_| renewal.id.clone())
+        let has_renewal_information = renewal.renew_s.is_some();
+        has_renewal_information.then(|| renewal.id.clone())
     }
 
-    /// Returns whether the name must not be ordered yet, and if so reports why.
-    fn is_waiting(&mut self, job: &Job<'_>) -> bool {
+    /// Returns the failure because of which the name must not be ordered yet.
+    fn back_off(&self, job: &Job<'_>) -> Option<Failure> {
         let now_s = self.shared.now_s();
         let directory = &job.options.directory;
         let failure = lock(&self.shared.state).failure_of(&job.failure_key, directory).cloned();
-        let Some(failure) = failure.filter(|it| it.retry_s > now_s) else { return false };
+        failure.filter(|it| it.retry_s > now_s)
+    }
 
-        let wait_s = failure.retry_s - now_s;
-        tracing::debug!(host = job.host, wait_s, "the next order waits for the back-off");
+    /// Makes a failure the turn's outcome, and plans the next turn for the end of its back-off.
+    fn report_back_off(&mut self, failure: &Failure) {
+        let wait_s = failure.retry_s - self.shared.now_s();
+        tracing::debug!(host = self.host, wait_s, "the next order waits for the back-off");
         self.wake_at(failure.retry_s);
         self.fail(failure.to_string());
-        true
     }
 
     fn last_failure(&self, job: &Job<'_>) -> Option<Failure> {
@@ -186,8 +196,11 @@ impl<S: Store> Turn<'_, '_, S> {
 
     fn restore_failure(&self, job: &Job<'_>, failure: Option<Failure>) {
         let failures = &mut lock(&self.shared.state).failures;
-        failures.remove(&job.failure_key);
-        failures.extend(failure.map(|failure| (job.failure_key.clone(), failure)));
+        if let Some(failure) = failure {
+            failures.insert(job.failure_key.clone(), failure);
+        } else {
+            failures.remove(&job.failure_key);
+        }
     }
 
     fn penalize(&self, job: &Job<'_>, penalty: Penalty, message: String) {

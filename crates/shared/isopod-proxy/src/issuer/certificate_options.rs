@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::options::{self, AcmeOptions, ChallengeChoice, RouteChoice};
 use crate::SettingError;
 
-/// A route's wishes for its certificate. The default leaves all to the proxy's own settings.
+/// A route's options for its certificate. The default leaves all to the proxy's own settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CertificateOptions {
     directory: Option<String>,
@@ -88,7 +88,7 @@ impl CertificateOptions {
         self.fallback_directory.as_deref()
     }
 
-    /// Returns the settings for an order, given those that hold without any wish.
+    /// Returns the settings for an order, given those of a route without options.
     pub fn resolve(&self, usual: Option<&AcmeOptions>) -> Option<AcmeOptions> {
         self.resolve_with(usual, usual)
     }

@@ -73,8 +73,10 @@ impl Authority {
             let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
             Description::of_der(&der).ok()
         };
-        let both = describe(&self.certificate).zip(describe(&certificate.chain));
-        both.is_some_and(|(own, leaf)| own.subject == leaf.issuer)
+        match (describe(&self.certificate), describe(&certificate.chain)) {
+            (Some(own), Some(leaf)) => own.subject == leaf.issuer,
+            _ => false,
+        }
     }
 
     /// Returns a certificate and its new key.

@@ -143,8 +143,12 @@ pub(super) async fn run_once<S: Store>(
     for (host, outcome) in names.into_iter().zip(outcomes) {
         let outcome = outcome?;
         next_s = next_s.min(outcome.next_s);
-        report.issued.extend(outcome.is_issued.then(|| host.clone()));
-        report.failures.extend(outcome.failure.map(|reason| (host, reason)));
+        if outcome.is_issued {
+            report.issued.push(host.clone());
+        }
+        if let Some(reason) = outcome.failure {
+            report.failures.insert(host, reason);
+        }
     }
     report.pause = pause_until(next_s, clock());
     Ok(report)
@@ -196,10 +200,13 @@ impl Schedule {
         self.demand = demand;
     }
 
+    fn may_start(&self, host: &str) -> bool {
+        !self.is_paused && !self.running.contains_key(host)
+    }
+
     /// Returns the names that may begin a turn, each with its time.
     fn idle(&self) -> impl Iterator<Item = (&String, Instant)> {
-        let names = self.names.iter().filter(|_| !self.is_paused);
-        let idle = names.filter(|(host, _)| !self.running.contains_key(*host));
+        let idle = self.names.iter().filter(|(host, _)| self.may_start(host));
         idle.filter_map(|(host, name)| Some((host, name.due?)))
     }
 
@@ -251,9 +258,10 @@ impl Schedule {
         let running = self.running.remove(host)?;
         let outcome = outcome?;
 
-        let followers = self.names.values_mut().filter(|name| name.source.follows(host));
-        for follower in followers.filter(|_| outcome.is_issued) {
-            follower.due = Some(Instant::now());
+        if outcome.is_issued {
+            for follower in self.names.values_mut().filter(|name| name.source.follows(host)) {
+                follower.due = Some(Instant::now());
+            }
         }
 
         let name = self.names.get_mut(host)?;

@@ -45,11 +45,15 @@ impl Source {
         let authority = Authority::of(host, options);
 
         let has_choice = options.is_some_and(|it| it.route_choice != RouteChoice::None);
-        let wildcard = wildcard_of(host).filter(|_| !has_choice);
-        let wildcard = wildcard.and_then(|name| match demand.supplied_wildcards.get(host) {
-            Some(certificate) => Some(Wildcard::Supplied(certificate.clone())),
-            None => Wildcard::find(name, &authority, demand),
-        });
+        if has_choice {
+            return Self { wildcard: None, authority };
+        }
+
+        let wildcard =
+            wildcard_of(host).and_then(|name| match demand.supplied_wildcards.get(host) {
+                Some(certificate) => Some(Wildcard::Supplied(certificate.clone())),
+                None => Wildcard::find(name, &authority, demand),
+            });
         Self { wildcard, authority }
     }
 

@@ -209,6 +209,7 @@ impl State {
             Penalty::Outage(_) | Penalty::Transient(_) => OUTAGE_WAITS,
         };
         let mut backoff = Backoff::new(first, ceiling, now_s.unsigned_abs());
+        // The wait has reached its ceiling long before 32 steps.
         let wait = (0..count.min(32)).fold(first, |_, _| backoff.next_wait());
 
         let is_rate_limit = matches!(penalty, Penalty::RateLimit(_));
@@ -217,7 +218,10 @@ impl State {
             now_s + asked.unwrap_or_default().min(RETRY_AFTER_MAX).as_secs().cast_signed();
 
         refusals_s.retain(|&time_s| time_s + HOUR_S > now_s);
-        refusals_s.extend((penalty == Penalty::Order).then_some(now_s));
+        if penalty == Penalty::Order {
+            refusals_s.push(now_s);
+        }
+        // After five refusals in an hour, the next order waits until the oldest no longer counts.
         let fifth_last_s = refusals_s.iter().rev().nth(FAILURES_PER_HOUR - 1);
         let earliest_s = fifth_last_s.map_or(asked_s, |time_s| asked_s.max(time_s + HOUR_S + 1));
 

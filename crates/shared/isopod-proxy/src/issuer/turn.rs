@@ -105,6 +105,7 @@ impl<S: Store> Turn<'_, '_, S> {
         let own = stored.filter(|it| issuers.contains(&it.issuer.as_str()) && !it.is_copy());
         let can_order = matches!(source.authority, Authority::Acme(_));
 
+        // Whether the user has forced a renewal of this name alone, which a copy does not satisfy.
         let mut wants_own = false;
         let found = match &source.wildcard {
             None => None,
@@ -217,12 +218,15 @@ impl<S: Store> Turn<'_, '_, S> {
     fn is_due(&mut self, current: Option<&Issued>) -> bool {
         let Some(current) = current else { return true };
         let suggested_s = lock(&self.shared.state).renewal_of(current).and_then(|it| it.renew_s);
-        let renewal_s = current.renewal_s().map(|own_s| own_s.min(suggested_s.unwrap_or(i64::MAX)));
+        // A certificate without a renewal time cannot be served.
+        let Some(own_s) = current.renewal_s() else { return true };
+        let renewal_s = suggested_s.map_or(own_s, |it| it.min(own_s));
 
-        let later_s =
-            renewal_s.filter(|&it| it > self.shared.now_s() && !self.is_forced(self.host));
-        self.wake_at(later_s.unwrap_or(i64::MAX));
-        later_s.is_none()
+        if renewal_s <= self.shared.now_s() || self.is_forced(self.host) {
+            return true;
+        }
+        self.wake_at(renewal_s);
+        false
     }
 
     /// Asks the CA when to renew a certificate (RFC 9773), if it is time to ask.
@@ -255,7 +259,9 @@ impl<S: Store> Turn<'_, '_, S> {
             self.wake_at(renewal.check_s);
         }
         // An urgent renewal right after an order is left to the next turn.
-        self.wake_at(renewal.renew_s.unwrap_or(i64::MAX));
+        if let Some(renew_s) = renewal.renew_s {
+            self.wake_at(renew_s);
+        }
         Ok(())
     }
 
@@ -264,8 +270,11 @@ impl<S: Store> Turn<'_, '_, S> {
         self.clear_forced().await?;
 
         // A certificate that is born due, as under a wrong clock, waits for the longest pause.
-        let renewal_s = issued.renewal_s().filter(|&renewal_s| renewal_s > self.shared.now_s());
-        self.wake_at(renewal_s.unwrap_or(i64::MAX));
+        if let Some(renewal_s) = issued.renewal_s()
+            && renewal_s > self.shared.now_s()
+        {
+            self.wake_at(renewal_s);
+        }
         self.outcome.is_issued = true;
         self.outcome.failure = None;
         Ok(())

@@ -200,9 +200,11 @@ impl RouteOptions {
         route.middlewares.extend(steps.into_iter().flatten());
 
         // A backend that trusts these headers must not get a visitor's, with or without the guard.
-        for name in self.forward_auth_headers.iter().filter(|_| self.is_forward_auth_off) {
-            for spelling in [name.replace('_', "-"), name.replace('-', "_")] {
-                route.middlewares.push(Middleware::RequestHeader(spelling, String::new()));
+        if self.is_forward_auth_off {
+            for name in &self.forward_auth_headers {
+                for spelling in [name.replace('_', "-"), name.replace('-', "_")] {
+                    route.middlewares.push(Middleware::RequestHeader(spelling, String::new()));
+                }
             }
         }
 

@@ -62,9 +62,8 @@ impl Api for Hetzner {
             match action.status {
                 Status::Success => return Ok(()),
                 Status::Error => {
-                    return Err(action
-                        .error
-                        .map_or("the action failed".into(), |it| it.message.into()));
+                    let message = action.error.map(|problem| problem.message);
+                    return Err(message.unwrap_or_else(|| "the action failed".to_owned()).into());
                 }
                 Status::Running => std::thread::sleep(POLL_INTERVAL),
             }

@@ -121,7 +121,7 @@ impl DnsProvider {
             .map_err(|why| format!("the DNS provider of {zone}: {why}"))
     }
 
-    /// Turns to the zone that really holds a record. A subdomain may be a zone of its own, and the
+    /// Switches to the zone that really holds a record. A subdomain may be a zone of its own, and the
     /// name that the settings were given for may be none.
     pub(super) async fn find_zone(&mut self, record: &Record) -> Result<(), Cause> {
         if let Some(zone) = self.propagation.zone_of(&record.name, &self.zone).await? {
@@ -198,12 +198,11 @@ impl Settings {
     }
 
     fn duration(&mut self, name: &str) -> Result<Option<Duration>, String> {
-        let parsed = self
-            .take(name)
-            .map(|text| parse_duration(&text).ok().filter(|it| it.as_secs() <= 3600));
-        parsed
-            .map(|it| it.ok_or_else(|| format!("{name} is not a duration of at most 1h")))
-            .transpose()
+        let Some(text) = self.take(name) else { return Ok(None) };
+        match parse_duration(&text) {
+            Ok(duration) if duration.as_secs() <= 3600 => Ok(Some(duration)),
+            _ => Err(format!("{name} is not a duration of at most 1h")),
+        }
     }
 
     fn endpoint(&mut self, usual: &str) -> String {

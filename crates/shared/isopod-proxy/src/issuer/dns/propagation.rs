@@ -140,12 +140,24 @@ fn closest_zone(server: SocketAddr, name: &str) -> Option<String> {
 
 /// One address of a server is enough, since this machine may lack IPv6.
 fn has_record(server: &str, record: &Record) -> bool {
-    let is_ours = |found: &isopod_dns::Record| matches!(&found.data, Data::Text(pieces) if pieces.concat() == record.value);
-    addresses(server).unwrap_or_default().into_iter().any(|address| {
+    let is_ours = |found: &isopod_dns::Record| match &found.data {
+        Data::Text(pieces) => pieces.concat() == record.value,
+        _ => false,
+    };
+    let candidates = match addresses(server) {
+        Ok(candidates) => candidates,
+        Err(error) => {
+            tracing::debug!(server, "cannot resolve a name server: {error}");
+            return false;
+        }
+    };
+    candidates.into_iter().any(|address| {
         ask(address, &record.name, kinds::TXT).is_some_and(|it| it.answers.iter().any(is_ours))
     })
 }
 
 fn ask(server: SocketAddr, name: &str, kind: u16) -> Option<Records> {
-    Records::read(&isopod_dns::ask(server, &Query::new(name, kind).ok()?, QUERY_TIMEOUT).ok()?).ok()
+    let query = Query::new(name, kind).ok()?;
+    let answer = isopod_dns::ask(server, &query, QUERY_TIMEOUT).ok()?;
+    Records::read(&answer).ok()
 }

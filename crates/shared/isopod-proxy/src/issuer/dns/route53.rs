@@ -48,8 +48,11 @@ impl Route53 {
         let (usual_endpoint, usual_region) = partition(region.as_deref().unwrap_or_default());
         let endpoint = settings.endpoint(usual_endpoint);
         // Another service with this API has regions of its own.
-        let region = region.filter(|_| endpoint != usual_endpoint);
-        credentials.insert("region", region.unwrap_or_else(|| usual_region.into()));
+        let signing_region = match region {
+            Some(region) if endpoint != usual_endpoint => region,
+            _ => usual_region.to_owned(),
+        };
+        credentials.insert("region", signing_region);
 
         Ok(Self {
             endpoint,
@@ -69,7 +72,10 @@ impl Api for Route53 {
 
         let mut wanted = existing.clone();
         wanted.retain(|value| *value != record.quoted_value());
-        wanted.extend((change == Change::Add).then(|| record.quoted_value()));
+        if change == Change::Add {
+            wanted.push(record.quoted_value());
+        }
+
         // A deletion must name the set exactly as it is.
         let (action, values) = match wanted.is_empty() {
             true if existing.is_empty() => return Ok(()),
@@ -97,10 +103,11 @@ impl Client<'_> {
         let answer = self.aws.send(call)?;
 
         let text = String::from_utf8_lossy(&answer.body).into_owned();
-        match (first(&text, "Code"), first(&text, "Message")) {
-            _ if (200..300).contains(&answer.status) => Ok(text),
-            (code, message) => Err(format!("status {}: {code}: {message}", answer.status).into()),
+        if (200..300).contains(&answer.status) {
+            return Ok(text);
         }
+        let (code, message) = (first(&text, "Code"), first(&text, "Message"));
+        Err(format!("status {}: {code}: {message}", answer.status).into())
     }
 
     /// The list starts at the name, so the first page has all zones of that name.
