@@ -224,9 +224,12 @@ impl FieldManager<'_> {
         new: &Value,
     ) -> Result<BTreeMap<String, Changes>, V::Error> {
         let mut changes = BTreeMap::new();
+        if old == new {
+            return Ok(changes);
+        }
 
         for version in versions::others(entries, self.api_version) {
-            let Some(schema) = versions.schema(version).filter(|_| old != new) else { continue };
+            let Some(schema) = versions.schema(version) else { continue };
             let old = versions.convert(old, version).await?;
             let new = versions.convert(new, version).await?;
 
@@ -260,8 +263,10 @@ impl FieldManager<'_> {
     /// Returns the fields that kubectl's client-side apply set and nobody changed since. kubectl
     /// may take them over when it moves to server-side apply.
     fn client_side_fields(&self, live: &Value) -> FieldSet {
-        let text = live["metadata"]["annotations"][LAST_APPLIED].as_str();
-        let text = text.filter(|_| self.name == "kubectl").unwrap_or_default();
+        if !self.is_kubectl() {
+            return FieldSet::default();
+        }
+        let text = live["metadata"]["annotations"][LAST_APPLIED].as_str().unwrap_or_default();
         let Ok(applied) = serde_json::from_str::<Value>(text) else { return FieldSet::default() };
         let mut fields = FieldSet::of(self.schema.into(), &applied);
         let changes = self.changes(&applied, live);
@@ -272,16 +277,21 @@ impl FieldManager<'_> {
 
     /// Keeps kubectl's annotation current, so that the user can return to client-side apply.
     fn update_last_applied(&self, merged: &mut Value, config: &Value) {
-        let pointer = format!("/metadata/annotations/{}", LAST_APPLIED.replace('/', "~1"));
-        let Some(annotation) = merged.pointer_mut(&pointer).filter(|_| self.name == "kubectl")
-        else {
+        if !self.is_kubectl() {
             return;
-        };
+        }
+        let pointer = format!("/metadata/annotations/{}", LAST_APPLIED.replace('/', "~1"));
+        let Some(annotation) = merged.pointer_mut(&pointer) else { return };
+
         let mut config = config.clone();
         if let Some(Value::Object(annotations)) = config.pointer_mut("/metadata/annotations") {
             annotations.remove(LAST_APPLIED);
         }
         *annotation = format!("{config}\n").into();
+    }
+
+    fn is_kubectl(&self) -> bool {
+        self.name == "kubectl"
     }
 
     fn changes(&self, old: &Value, new: &Value) -> Changes {
@@ -316,8 +326,9 @@ impl FieldManager<'_> {
 /// Drops the managers of versions that no longer exist, and adapts the others to their schemas.
 fn follow_schemas(versions: &impl Versions, entries: &mut Vec<Entry>) {
     entries.retain_mut(|entry| {
-        let schema = versions.schema(&entry.api_version);
-        schema.map(|schema| entry.fields.follow_schema(schema.into())).is_some()
+        let Some(schema) = versions.schema(&entry.api_version) else { return false };
+        entry.fields.follow_schema(schema.into());
+        true
     });
 }
 

@@ -216,10 +216,11 @@ impl Changes {
 
         for (step, (node, [old, new])) in pairs {
             let inner = Self::between_elements(node, &old, &new);
-            for (set, inner) in
-                [(&mut changes.written, inner.written), (&mut changes.removed, inner.removed)]
-            {
-                set.children.extend((!inner.is_empty()).then(|| (step.clone(), inner)));
+            if !inner.written.is_empty() {
+                changes.written.children.insert(step.clone(), inner.written);
+            }
+            if !inner.removed.is_empty() {
+                changes.removed.children.insert(step, inner.removed);
             }
         }
         changes
@@ -228,8 +229,8 @@ impl Changes {
     /// Compares the values at one path element. A list may have several, if validation allows
     /// them the same key, as for a container's `env`. Those are owned together, without parts.
     fn between_elements(node: Node<'_>, old: &[&Value], new: &[&Value]) -> Self {
-        let [single_old, single_new] =
-            [old, new].map(|all| all.first().copied().filter(|_| all.len() == 1));
+        let single_old = if let [only] = old { Some(*only) } else { None };
+        let single_new = if let [only] = new { Some(*only) } else { None };
         let mut changes = Self::between(node, single_old, single_new);
         changes.written.is_member |= new.len() > 1 && old != new;
         changes.removed.is_member |= old.len() > 1 && new.len() <= 1;
