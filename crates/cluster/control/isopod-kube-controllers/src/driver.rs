@@ -64,7 +64,7 @@ impl Extend<Value> for List {
     }
 }
 
-/// The decoded news of one resource.
+/// A decoded list or watch event of one resource.
 enum Change {
     Listed(Vec<Observed>, u64),
     Applied(Observed),
@@ -107,7 +107,29 @@ struct Watches<'a> {
     unlisted: BTreeSet<Collection>,
 }
 
-impl Watches<'_> {
+impl<'a> Watches<'a> {
+    /// Starts the watches of the resources that a new manager knows.
+    fn start(
+        client: Client,
+        pods: &'a SharedReflector<WatchedPod>,
+        sender: mpsc::UnboundedSender<(Arc<Collection>, Change)>,
+        manager: &mut Manager,
+    ) -> Self {
+        let mut watches = Self {
+            client,
+            pods,
+            sender,
+            tasks: JoinSet::new(),
+            running: BTreeMap::new(),
+            unlisted: BTreeSet::new(),
+        };
+        watches.follow(manager);
+        watches.unlisted = watches.running.keys().cloned().collect();
+        // The list of a kind that the server lacks would never come. Its watch keeps trying.
+        watches.unlisted.retain(|own| manager.cache().is_served(&own.kind_name()));
+        watches
+    }
+
     /// Starts and stops watches to match the resources that the manager knows.
     fn follow(&mut self, manager: &mut Manager) {
         let wanted: BTreeSet<Collection> = manager
@@ -128,29 +150,36 @@ impl Watches<'_> {
 
         while self.tasks.try_join_next().is_some() {}
         for collection in wanted {
-            self.running.entry(collection).or_insert_with_key(|collection| {
-                let Collection { api_version, kind, plural, namespaced } = collection.clone();
-                let resource = Resource {
-                    api_version: api_version.into(),
-                    kind: kind.into(),
-                    plural: plural.into(),
-                    namespaced,
-                };
-                let sender = self.sender.clone();
-                let collection = Arc::new(collection.clone());
-                let is_pods = collection.kind_name() == Pod::KIND;
-                let send = move |change| drop(sender.send((collection.clone(), change)));
-                if is_pods {
-                    let subscription = self.pods.subscribe(move |pods| send(Change::of_pods(pods)));
-                    return self.tasks.spawn(async move {
-                        let _subscription = subscription;
-                        std::future::pending().await
-                    });
-                }
-                let sink = move |update| Change::of_json(update).into_iter().for_each(&send);
-                self.tasks.spawn(reflect_unmanaged(self.client.clone(), resource, sink))
+            if self.running.contains_key(&collection) {
+                continue;
+            }
+            let task = self.spawn(&collection);
+            self.running.insert(collection, task);
+        }
+    }
+
+    /// Starts the task that sends a resource's changes. Those of pods come from the shared watch.
+    fn spawn(&mut self, collection: &Collection) -> AbortHandle {
+        let sender = self.sender.clone();
+        let source = Arc::new(collection.clone());
+        let send = move |change: Change| drop(sender.send((Arc::clone(&source), change)));
+        if collection.kind_name() == Pod::KIND {
+            let subscription = self.pods.subscribe(move |pods| send(Change::of_pods(pods)));
+            return self.tasks.spawn(async move {
+                let _subscription = subscription;
+                std::future::pending().await
             });
         }
+
+        let Collection { api_version, kind, plural, namespaced } = collection.clone();
+        let resource = Resource {
+            api_version: api_version.into(),
+            kind: kind.into(),
+            plural: plural.into(),
+            namespaced,
+        };
+        let sink = move |update| Change::of_json(update).into_iter().for_each(&send);
+        self.tasks.spawn(reflect_unmanaged(self.client.clone(), resource, sink))
     }
 
     fn deliver(&mut self, manager: &mut Manager, collection: &Collection, change: Change) {
@@ -179,19 +208,7 @@ pub(crate) async fn drive(
 ) {
     let mut manager = manager.with_workers(WORKERS);
     let (sender, mut updates) = mpsc::unbounded_channel();
-    let client = executor.client.clone();
-    let mut watches = Watches {
-        client,
-        pods,
-        sender,
-        tasks: JoinSet::new(),
-        running: BTreeMap::new(),
-        unlisted: BTreeSet::new(),
-    };
-    watches.follow(&mut manager);
-    watches.unlisted = watches.running.keys().cloned().collect();
-    // The list of a kind that the server lacks would never come. Its watch keeps trying.
-    watches.unlisted.retain(|own| manager.cache().is_served(&own.kind_name()));
+    let mut watches = Watches::start(executor.client.clone(), pods, sender, &mut manager);
 
     let mut running: JoinSet<(Task, Outcome)> = JoinSet::new();
     let clock = Clock::start();
@@ -200,29 +217,16 @@ pub(crate) async fn drive(
         manager.set_clock_offset(clock.offset());
         let can_run = watches.unlisted.is_empty();
         while can_run && let Some((task, work)) = manager.poll(now()) {
-            let lane = executor.lane(task.component());
-            let span = task.span();
-            match work {
-                Work::Queries(queries) => {
-                    let run = async move { (task, Outcome::Answers(lane.ask(queries).await)) };
-                    running.spawn(run.instrument(span))
-                }
-                Work::Writes(writes, events) => {
-                    record(recorder, &task, events);
-                    let run = async move { (task, Outcome::Results(lane.write(writes).await)) };
-                    running.spawn(run.instrument(span))
-                }
-            };
+            start_requests(&mut running, executor, recorder, task, work);
         }
 
         if let Some(metrics) = metrics {
             metrics.record(manager.queue_log().take());
         }
 
-        let pause = manager
-            .next_deadline()
-            .filter(|_| can_run)
-            .map(|time| (time - now()).clamp(1, SLEEP_MAX_MS));
+        let deadline = if can_run { manager.next_deadline() } else { None };
+        let pause_ms = deadline.map(|time| (time - now()).clamp(1, SLEEP_MAX_MS));
+        let pause = Duration::from_millis(pause_ms.unwrap_or_default() as u64);
         tokio::select! {
             Some((collection, update)) = updates.recv() => {
                 manager.queue_log().now = now();
@@ -236,10 +240,36 @@ pub(crate) async fn drive(
                 manager.queue_log().now = now();
                 match finished.expect("a request does not panic") {
                     (task, Outcome::Answers(answers)) => manager.answer(task, answers),
-                    (task, Outcome::Results(results)) => record(recorder, &task, manager.finish(task.clone(), results, now())),
+                    (task, Outcome::Results(results)) => {
+                        let events = manager.finish(task.clone(), results, now());
+                        record(recorder, &task, events);
+                    }
                 }
             }
-            () = tokio::time::sleep(Duration::from_millis(pause.unwrap_or_default() as u64)), if pause.is_some() => {}
+            () = tokio::time::sleep(pause), if deadline.is_some() => {}
+        }
+    }
+}
+
+/// Sends a task's requests in the background. Their outcome comes back through `running`.
+fn start_requests(
+    running: &mut JoinSet<(Task, Outcome)>,
+    executor: &Arc<Executor>,
+    recorder: &Recorder,
+    task: Task,
+    work: Work,
+) {
+    let lane = executor.lane(task.component());
+    let span = task.span();
+    match work {
+        Work::Queries(queries) => {
+            let run = async move { (task, Outcome::Answers(lane.ask(queries).await)) };
+            running.spawn(run.instrument(span));
+        }
+        Work::Writes(writes, events) => {
+            record(recorder, &task, events);
+            let run = async move { (task, Outcome::Results(lane.write(writes).await)) };
+            running.spawn(run.instrument(span));
         }
     }
 }
