@@ -1,6 +1,6 @@
 //! The server's side of joining: the routes `join/*` and `tokens` under `/v1-isopod/`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -175,28 +175,16 @@ impl Enrollment {
 
         let authorities = self.authorities(server).await?;
         let mark = server.node_certificate_mark(&node.name);
-        // The caller's certificate may have been revoked while it held back the request's body.
-        let is_node = request.user.node() == Some(&node.name)
-            && server.was_checked_in_epoch(&request.user, mark.as_deref());
-        let (proof, claimant) = match is_node {
-            true => (None, Claimant::Trusted),
-            false if proof.is_none() && mark.is_some() => {
-                let message = "this machine has no valid certificate, because it expired or the \
-                               Node was deleted; start it with --token";
-                return Err(ApiError::new(401, "Unauthorized", message));
-            }
-            false => {
-                let proof =
-                    tokens(server, &authorities).verify(proof.as_deref(), Role::Agent).await?;
-                (Some(proof), Claimant::Newcomer)
-            }
-        };
+        let (proof, claimant) =
+            authenticate_node(server, request, &authorities, &node.name, proof, mark.as_deref())
+                .await?;
         if !offer.follows_rotations && authorities.stage() < Stage::Finished {
             return Err(conflict(
                 "the CA is being rotated, which needs a newer isopod on this machine",
             ));
         }
         nodes::check_name(&node.name)?;
+
         let servers = server.server_urls().borrow().clone();
         let hosts = servers.iter().filter_map(|url| isopod_http::Url::parse(url).ok());
         let mut reserved = self.options.serving_names.clone();
@@ -206,7 +194,9 @@ impl Enrollment {
         let certificates = nodes::certify(&authorities, &node, names, mark, lifetime)?;
         nodes::claim(server.storage(), &node.name, &node.password, claimant).await?;
         tracing::info!(node = node.name, peer = %request.peer, "issued a node's certificates");
-        let (lifetime_s, settings) = (lifetime.as_secs(), self.options.settings.clone());
+
+        let lifetime_s = lifetime.as_secs();
+        let settings = self.options.settings.clone();
         let grant = NodeGrant { certificates, lifetime_s, settings, servers };
         let content = NodeAnswer { grant, trust: Some(authorities.trust.clone()) };
         encode(&Proven { proof, content })
@@ -221,6 +211,7 @@ impl Enrollment {
                            isopod cluster certificate rotate-ca --finish";
             return Err(ApiError::new(503, "ServiceUnavailable", message));
         }
+
         let joiner = request.content;
         nodes::check_name(&joiner.name)?;
         self.check_settings(&joiner)?;
@@ -233,20 +224,8 @@ impl Enrollment {
         if let Some(password) = &joiner.password {
             nodes::claim(server.storage(), &joiner.name, password, Claimant::Trusted).await?;
         }
-        let read = |name: &&str| {
-            let bytes = read_file(&self.options.directory.join(name));
-            Ok((
-                name.to_string(),
-                bytes.map_err(|error| ApiError::internal(isopod_base::chain(&error)))?,
-            ))
-        };
-        let names = if joiner.is_witness { WITNESS_FILES } else { ALL_SHARED_FILES };
-        let is_missing = |name: &str| {
-            matches!(crate::state::exists(&self.options.directory.join(name)), Ok(false))
-        };
-        // Only a rotation of the CA creates its files.
-        let is_needed = |name: &&&str| !ROTATION_FILES.contains(name) || !is_missing(name);
-        let files = names.iter().filter(is_needed).map(read).collect::<Result<_>>()?;
+
+        let files = self.shared_files(&joiner)?;
         let membership = match (&self.options.member, joiner.peer) {
             (Some(member), Some(peer)) => Some(member.admit(&joiner, peer).await?.to_bytes()),
             _ => None,
@@ -254,6 +233,23 @@ impl Enrollment {
         tracing::info!(server = joiner.name, "admitted a server");
         let grant = ServerGrant { files, settings: self.options.settings.clone(), membership };
         encode(&Proven { proof: Some(proof), content: grant })
+    }
+
+    /// Reads the files that a joining server gets.
+    fn shared_files(&self, joiner: &ServerRequest) -> Result<BTreeMap<String, Vec<u8>>> {
+        let names = if joiner.is_witness { WITNESS_FILES } else { ALL_SHARED_FILES };
+        let mut files = BTreeMap::new();
+        for &name in names {
+            let path = self.options.directory.join(name);
+            // Only a rotation of the CA creates its files.
+            if ROTATION_FILES.contains(&name) && matches!(crate::state::exists(&path), Ok(false)) {
+                continue;
+            }
+            let bytes =
+                read_file(&path).map_err(|error| ApiError::internal(isopod_base::chain(&error)))?;
+            files.insert(name.to_owned(), bytes);
+        }
+        Ok(files)
     }
 
     fn check_settings(&self, joiner: &ServerRequest) -> Result<()> {
@@ -330,6 +326,30 @@ impl Routes for Enrollment {
 
 fn tokens<'a>(server: &'a Server, authorities: &'a Authorities) -> TokenRecords<'a> {
     TokenRecords { storage: server.storage(), ca: &authorities.trust.ca }
+}
+
+/// Authenticates a node by its certificate, or else by its token. Returns the server's own proof
+/// of that token, if one was used, and the standing with which the node claims its name.
+async fn authenticate_node(
+    server: &Server,
+    request: &RouteRequest,
+    authorities: &Authorities,
+    name: &str,
+    proof: Option<String>,
+    mark: Option<&str>,
+) -> Result<(Option<String>, Claimant)> {
+    // The caller's certificate may have been revoked while it held back the request's body.
+    if request.user.node() == Some(name) && server.was_checked_in_epoch(&request.user, mark) {
+        return Ok((None, Claimant::Trusted));
+    }
+    if proof.is_none() && mark.is_some() {
+        let message = "this machine has no valid certificate, because it expired or the \
+                       Node was deleted; start it with --token";
+        return Err(ApiError::new(401, "Unauthorized", message));
+    }
+
+    let own_proof = tokens(server, authorities).verify(proof.as_deref(), Role::Agent).await?;
+    Ok((Some(own_proof), Claimant::Newcomer))
 }
 
 /// Returns the URLs of the servers, once they differ from those in the query.

@@ -147,6 +147,7 @@ impl Member {
             sleep(ANNOUNCE_INTERVAL).await;
             let Some(address) = *isopod_base::lock(&self.listening) else { continue };
             match self.standing(address) {
+                // The next round repeats an attempt that has failed.
                 Standing::Moved => drop(self.record_move(address).await),
                 Standing::Unheard => self.announce(address).await,
                 Standing::Recorded | Standing::Unroutable => {}
@@ -357,18 +358,21 @@ impl Member {
             )));
         }
         self.store.catch_up().await.map_err(unavailable)?;
-        let (urls, members) = (peer_urls(peer), self.store.members());
+        let urls = peer_urls(peer);
+        let members = self.store.members();
         check_newcomer(joiner, &urls, &members)?;
         if !is_open(peer).await {
             return Err(unavailable(format!(
                 "the server cannot connect to {peer}; open that TCP port in the firewall"
             )));
         }
+
         let own = self.listen(None).map_err(|error| unavailable(isopod_base::chain(&error)))?;
         let id = self.store.member_id();
         if members.iter().any(|member| member.id == id && member.peer_urls != peer_urls(own)) {
             self.store.member_update(id, peer_urls(own)).await.map_err(unavailable)?;
         }
+
         // The group takes one learner at a time, so one that has given up must not stay.
         if let Some(learner) = members.iter().find(|member| member.learner) {
             let address = learner.peer_urls.iter().find_map(|url| peer_address(url));
@@ -379,6 +383,7 @@ impl Member {
             }
             self.store.member_remove(learner.id).await.map_err(unavailable)?;
         }
+
         let salt = u64::from_le_bytes(isopod_base::id::random_bytes());
         self.store.member_add(urls, true, salt).await.map_err(unavailable)?;
         Ok(self.store.membership())
@@ -393,13 +398,14 @@ fn check_newcomer(
     members: &[isopod_store::Member],
 ) -> std::result::Result<(), ApiError> {
     for member in members.iter().filter(|member| !member.learner) {
-        let cause = match () {
-            () if member.name == joiner.name => "has this name; set --node-name",
-            () if member.peer_urls == urls => "has this address; set --node-ip",
-            () if member.witness && joiner.is_witness => {
-                "is the one witness that a cluster may have; join without --witness"
-            }
-            () => continue,
+        let cause = if member.name == joiner.name {
+            "has this name; set --node-name"
+        } else if member.peer_urls == urls {
+            "has this address; set --node-ip"
+        } else if member.witness && joiner.is_witness {
+            "is the one witness that a cluster may have; join without --witness"
+        } else {
+            continue;
         };
         let name = &member.name;
         return Err(conflict(format!(
