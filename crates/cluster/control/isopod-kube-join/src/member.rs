@@ -304,8 +304,10 @@ impl Member {
                 let request = Proven { proof, content: MoveRequest { member, peer } };
                 cluster.post::<Value>(None, "move", &request).await
             };
-            if let Ok(Ok(_)) = timeout(DIAL_TIMEOUT, report).await {
-                break;
+            match timeout(DIAL_TIMEOUT, report).await {
+                Ok(Ok(_)) => break,
+                Ok(Err(error)) => tracing::debug!(%url, %error, "cannot announce the address"),
+                Err(_) => tracing::debug!(%url, "announcing the address has timed out"),
             }
         }
         sleep(5 * STEP_INTERVAL).await;
