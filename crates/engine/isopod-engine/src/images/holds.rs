@@ -4,6 +4,7 @@
 //! pulled is never held, since it can be pulled again.
 
 use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -36,16 +37,21 @@ pub(crate) struct Holds {
 }
 
 impl Holds {
-    /// Reads the files. One that is not understood holds every image with a name.
+    /// Reads the files. Whatever cannot be read or understood holds every image with a name.
     pub(crate) fn read(data_root: &Path, store: &Images, journal: Arc<Journal>) -> Self {
         let applications = AppHolds::read(data_root);
         let mut holds = Self { journal, ids: BTreeSet::new(), all_named: false, applications };
-        let entries = std::fs::read_dir(data_root.join(DIRECTORY)).into_iter().flatten().flatten();
-        for path in entries.map(|entry| entry.path()) {
-            if path.extension().is_none_or(|extension| extension != "json") {
-                continue;
-            }
 
+        let directory = data_root.join(DIRECTORY);
+        let paths = match hold_files(&directory) {
+            Ok(paths) => paths,
+            Err(error) => {
+                tracing::warn!(path = %directory.display(), %error, "cannot list the clusters' holds, so no local image with a name is pruned");
+                return Self { all_named: true, ..holds };
+            }
+        };
+
+        for path in paths {
             let bytes = std::fs::read(&path).unwrap_or_default();
             match serde_json::from_slice(&bytes) {
                 Ok(HoldFile { owner, .. }) if matches!(owner.try_exists(), Ok(false)) => {}
@@ -76,5 +82,37 @@ impl Holds {
             true => has_local_name || image.names.is_empty(),
             false => has_local_name && self.all_named,
         }
+    }
+}
+
+/// Lists the clusters' files. A machine without a cluster has no such directory.
+fn hold_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = match std::fs::read_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        listed => listed?,
+    };
+
+    let mut paths = Vec::new();
+    for entry in entries {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "json") {
+            paths.push(path);
+        }
+    }
+    Ok(paths)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_directory_counts_as_empty() {
+        let root = tempfile::tempdir().expect("directory");
+        let directory = root.path().join(DIRECTORY);
+        assert!(hold_files(&directory).expect("no cluster").is_empty());
+
+        std::fs::write(&directory, "").expect("writes");
+        assert!(hold_files(&directory).is_err());
     }
 }
