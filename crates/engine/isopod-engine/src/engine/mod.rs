@@ -40,6 +40,7 @@ use crate::volumes::VolumeService;
 use crate::{data_root, journal};
 use isopod_images::Images;
 use isopod_journal::Journal;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -244,16 +245,39 @@ fn or_default_cdi(directories: Vec<PathBuf>) -> Vec<PathBuf> {
     }
 }
 
-/// Reads the engine's ID, which is chosen at the first start.
+/// Reads the engine's ID, which is chosen at the first start. The engine knows its bridges and
+/// its firewall rules by it, so only a missing, empty or garbled file is replaced.
 fn engine_id(data_root: &Path) -> Result<String> {
     let path = data_root.join("engine-id");
     match std::fs::read_to_string(&path) {
-        Ok(id) if !id.trim().is_empty() => Ok(id.trim().to_owned()),
-        _ => {
-            let id = isopod_base::uuid::random();
-            isopod_base::files::replace(&path, id.as_bytes(), 0o600)
-                .map_err(|source| Error::internal("store the engine's id").because(source))?;
-            Ok(id)
+        Ok(id) if !id.trim().is_empty() => return Ok(id.trim().to_owned()),
+        Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData) => {
+            return Err(Error::io(format!("read {}", path.display()))(error));
         }
+        _ => {}
+    }
+
+    let id = isopod_base::uuid::random();
+    isopod_base::files::replace(&path, id.as_bytes(), 0o600)
+        .map_err(|source| Error::internal("store the engine's id").because(source))?;
+    Ok(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::engine_id;
+
+    #[test]
+    fn an_id_that_cannot_be_read_is_not_replaced() {
+        let root = tempfile::tempdir().expect("directory");
+        let first = engine_id(root.path()).expect("chooses");
+        assert_eq!(engine_id(root.path()).expect("reads"), first);
+
+        // Unlike a file's mode, a loop of links stops root too.
+        let path = root.path().join("engine-id");
+        std::fs::remove_file(&path).expect("removes");
+        std::os::unix::fs::symlink("engine-id", &path).expect("links");
+        assert!(engine_id(root.path()).is_err());
+        assert!(path.is_symlink());
     }
 }
