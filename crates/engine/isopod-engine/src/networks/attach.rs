@@ -61,6 +61,9 @@ impl NetworkService {
         }
         let record = container.change(|record| record.networks = networks);
         journal::commit(&self.journal, batch.put(record.key(), record.to_bytes())).await?;
+        for endpoint in record.networks.endpoints.values() {
+            self.mark_recorded(&endpoint.network_id);
+        }
         tracing::debug!(ports = ?record.networks.published, "allocated addresses and ports");
         crate::failpoint::reach("network.taken");
 

@@ -397,6 +397,7 @@ impl NetworkService {
         }
 
         self.journal.commit(self.record(&network.id, Batch::new()))?;
+        self.mark_recorded(&network.id);
         Ok(self.host_network.ensure(&bridge_of(&network)?)?)
     }
 

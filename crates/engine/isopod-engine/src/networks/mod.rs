@@ -240,16 +240,22 @@ impl NetworkService {
         self.sandboxes().remove(container_id);
     }
 
-    /// Adds the record of a network that has none yet, which a container is about to join.
+    /// Adds the record of a network that has none yet, which a container is about to join. The
+    /// caller calls [`Self::mark_recorded`] once the batch is committed.
     fn record(&self, network_id: &str, batch: Batch) -> Batch {
-        let mut index = self.lock();
-        match index.by_id.get_mut(network_id) {
+        let index = self.lock();
+        match index.by_id.get(network_id) {
             Some(entry) if !entry.recorded && entry.network.driver == NetworkDriver::Bridge => {
-                entry.recorded = true;
                 let bytes = serde_json::to_vec(&entry.network).expect("plain data");
                 batch.put(key(&entry.network), bytes)
             }
             _ => batch,
+        }
+    }
+
+    fn mark_recorded(&self, network_id: &str) {
+        if let Some(entry) = self.lock().by_id.get_mut(network_id) {
+            entry.recorded = true;
         }
     }
 }
