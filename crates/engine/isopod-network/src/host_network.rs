@@ -275,8 +275,9 @@ impl HostNetwork {
         let mut state = self.lock();
         let link = self.make_bridge(links, bridge)?;
         if !known(&state) {
-            state.zones.insert(name.clone(), bridge.zone.clone());
+            // This may fail, so it comes first: a zone that is known counts as having its rules.
             state.firewall.guard = self.forwarding.guard()?;
+            state.zones.insert(name.clone(), bridge.zone.clone());
             if let Err(error) = state.update_rules() {
                 state.built = false;
                 return Err(error);
@@ -516,8 +517,13 @@ impl HostNetwork {
         }
         if was_removed || guard != state.firewall.guard {
             tracing::debug!(was_removed, ?guard, "the host's firewall or forwarding has changed");
-            state.firewall.guard = guard;
-            if was_removed { state.rebuild() } else { state.update_rules() }?;
+            let previous = std::mem::replace(&mut state.firewall.guard, guard);
+            let applied = if was_removed { state.rebuild() } else { state.update_rules() };
+            if let Err(error) = applied {
+                // The next call must still see the change, and not enable forwarding unguarded.
+                state.firewall.guard = previous;
+                return Err(error);
+            }
         }
         if self.forwarding.mode == FirewallMode::Cooperative {
             Forwarding::enable(&state.firewall.guard)?;
