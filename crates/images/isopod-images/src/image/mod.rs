@@ -301,22 +301,19 @@ impl Images {
         Ok(mounts)
     }
 
-    /// Notes that an image is being used, which puts its eviction off; not more often than
-    /// [`USE_PRECISION`] says.
+    /// Records a use of an image, which delays its eviction. It writes at most once in
+    /// [`USE_PRECISION`].
     fn touch(&self, target: &Digest) -> Result<(), ImageError> {
-        let key = format!("{}{target}", records::IMAGE);
-        let Some(mut record) = records::get::<ImageRecord>(&self.inner.journal, &key)? else {
-            return Ok(());
-        };
         let now = Timestamp::now();
-        if record.is_noted(now) {
+        if self.record_of(target)?.is_none_or(|record| record.is_noted(now)) {
             return Ok(());
         }
+
+        // The record may have changed or gone during the wait for the lock.
         let _naming = self.naming_lock();
-        if self.record_of(target)?.is_none() {
-            return Ok(());
-        }
+        let Some(mut record) = self.record_of(target)? else { return Ok(()) };
         record.used = now;
+        let key = format!("{}{target}", records::IMAGE);
         let batch = Batch::new().put(key, records::encode(&record));
         Ok(self.inner.journal.commit(batch)?)
     }
