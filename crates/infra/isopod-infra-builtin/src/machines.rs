@@ -45,7 +45,7 @@ pub(crate) fn schema() -> Schema {
 /// Returns the machine with its power state, or null if it is gone.
 pub(crate) fn read(machine: &Value) -> Result<Value, BuiltinError> {
     let name = text(machine, "name");
-    if !description_file(name)?.exists() {
+    if !description_file(name)?.try_exists()? {
         return Ok(Value::Null(machine.ty()));
     }
     let status = devbox(&["status", "--machine-readable", name])?;
@@ -112,7 +112,7 @@ pub(crate) fn set_running(machine: &Value, is_new: bool) -> Result<Value, Builti
 
 pub(crate) fn delete(machine: &Value) -> Result<(), BuiltinError> {
     let name = text(machine, "name");
-    if description_file(name)?.exists() {
+    if description_file(name)?.try_exists()? {
         devbox(&["destroy", "--force", name])?;
         fs::remove_file(description_file(name)?)?;
     }
