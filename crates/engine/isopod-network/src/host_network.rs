@@ -1,7 +1,7 @@
 //! The host's side of containers' networks: bridges, their ports, and the rules.
 //!
-//! Everything is compared with what there is before it is made, so that a call that was cut off
-//! by a crash can be made again, and what somebody else removed comes back.
+//! Every operation is idempotent. So a call that a crash interrupted can be repeated, and what
+//! another program has removed comes back.
 
 use crate::conntrack::{self, Change};
 use crate::error::{Error, Result};
@@ -23,20 +23,20 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, OnceLock};
 
-/// Largest packet of a bridge unless it is said.
+/// The default MTU of a bridge.
 pub(crate) const USUAL_MTU: u32 = 1500;
 const IPV6_FORWARDING: [&str; 4] = ["ipv6", "conf", "all", "forwarding"];
 
-/// A network's bridge as it shall be.
+/// The desired state of a network's bridge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bridge {
     /// The network's id, by which the bridge is known as its own.
     pub network_id: String,
     /// Addresses of the bridge, which are the containers' gateways.
     pub addresses: Vec<Subnet>,
-    /// Largest packet.
+    /// Its MTU, if the network sets one.
     pub mtu: Option<u32>,
-    /// Whether its containers may speak with each other.
+    /// Whether its containers may reach each other (inter-container communication).
     pub icc: bool,
     /// The network's facts for the firewall rules, with the bridge's name.
     pub zone: Zone,
@@ -45,14 +45,14 @@ pub struct Bridge {
 /// A macvlan's mode: which interfaces of one parent reach each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MacvlanMode {
-    /// Nobody hears another.
+    /// None reaches another.
     Private = 1,
-    /// They hear each other by way of the switch outside.
+    /// They reach each other through the external switch.
     Vepa = 2,
-    /// They hear each other.
+    /// They reach each other directly.
     #[default]
     Bridge = 4,
-    /// One only, which has the parent for itself.
+    /// A single interface has the parent to itself.
     Passthru = 8,
 }
 
@@ -67,7 +67,7 @@ pub struct Attachment {
     pub mac: Mac,
     /// Its addresses.
     pub addresses: Vec<Subnet>,
-    /// Default gateways; an unspecified address means that all is on the link.
+    /// Default gateways; an unspecified address makes the default route on-link.
     pub gateways: Vec<IpAddr>,
 }
 
@@ -90,7 +90,7 @@ pub struct HostNetwork {
     announcer: OnceLock<Announcer>,
     /// The bridge port of each announced address, by the bridge's index, until it is detached.
     holders: Mutex<BTreeMap<(u32, IpAddr), String>>,
-    /// The namespace in the host's place, for an engine without root's rights.
+    /// The namespace that stands in for the host's in rootless mode.
     home: Option<Home>,
 }
 
@@ -128,8 +128,8 @@ impl State {
 }
 
 impl HostNetwork {
-    /// The networks of the engine that is called `owner`; its rules are in `table`. In
-    /// `state_directory` is what need not survive the machine.
+    /// Creates the host network of the engine `owner`, with its rules in the nftables table `table`.
+    /// `state_directory` holds the state that need not survive a reboot.
     #[must_use]
     pub fn new(owner: &str, table: &str, state_directory: PathBuf) -> Self {
         let firewall = Firewall::new(table.to_owned());
@@ -182,8 +182,8 @@ impl HostNetwork {
         self
     }
 
-    /// The same for an engine without root's rights: everything is in a network namespace of its
-    /// own. `program` is what has [`crate::forwarder_main`].
+    /// Switches to rootless mode, where everything is in a network namespace of its own. `program`
+    /// is the executable that runs [`crate::forwarder_main`].
     pub fn without_root(mut self, program: PathBuf) -> Result<Self> {
         self.home = Some(Home::open(self.state_directory.clone(), program)?);
         // No other software forwards in that namespace.
@@ -191,7 +191,7 @@ impl HostNetwork {
         Ok(self)
     }
 
-    /// Runs something where the bridges are.
+    /// Runs `work` in the network namespace of the bridges.
     fn at_home<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         match &self.home {
             Some(home) => home.namespace.run(work),
@@ -250,7 +250,7 @@ impl HostNetwork {
         format!("isopod {} {network_id}", self.owner)
     }
 
-    /// Makes a bridge as it shall be, or repairs it.
+    /// Creates or repairs a bridge.
     pub fn ensure(&self, bridge: &Bridge) -> Result<()> {
         self.at_home(|| self.ensure_bridge(&Links::open()?, bridge).map(|_| ()))
     }
@@ -266,7 +266,7 @@ impl HostNetwork {
                 // These rules are polled, and may have changed a moment ago.
                 self.update_host_firewall();
             } else {
-                // The bridge's first container may still be exempting it.
+                // Wait for the bridge's first container, which may still be exempting it.
                 drop(self.host_firewall.lock());
             }
             return Ok(link);
@@ -399,7 +399,9 @@ impl HostNetwork {
             "attaching an interface"
         );
 
-        if let Some(home) = self.home.as_ref().filter(|_| !bridge.zone.internal) {
+        if !bridge.zone.internal
+            && let Some(home) = &self.home
+        {
             home.link();
         }
         self.at_home(|| {
@@ -418,7 +420,7 @@ impl HostNetwork {
         configure(namespace, attachment)
     }
 
-    /// Gives a namespace an interface that is another face of one of the host's.
+    /// Gives a namespace a macvlan interface on the host's interface `parent`.
     pub fn attach_macvlan(
         &self,
         namespace: &Namespace,
@@ -483,7 +485,7 @@ impl HostNetwork {
         Ok(())
     }
 
-    /// Publishes ports that were taken.
+    /// Publishes ports that the caller has reserved in [`Self::ports`].
     pub fn publish(&self, published: &[Publication]) -> Result<()> {
         tracing::debug!(?published, "publishing ports");
         self.at_home(|| self.publish_here(published))?;
@@ -598,8 +600,10 @@ impl HostNetwork {
         state.firewall.withdraw(&gone, &staying).or_else(|_| state.rebuild())
     }
 
-    /// Brings everything in line with what there shall be: bridges, the host's ends of running
-    /// containers' interfaces (name and bridge), and published ports. Removes what is left over.
+    /// Brings bridges, interfaces and published ports to their desired state, and removes leftovers.
+    ///
+    /// `bridges` must exist afterwards. `known` are those of all networks, which may stay. `ports`
+    /// maps the host's end of each running container's interface to the name of its bridge.
     pub fn reconcile(
         &self,
         bridges: &[Bridge],
