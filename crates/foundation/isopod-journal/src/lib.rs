@@ -51,7 +51,7 @@ pub struct Journal {
     _lock: File,
 }
 
-/// Callers that wait for the disk, and who is at it.
+/// The state of the group commit. The first waiting caller leads: it writes for all others.
 #[derive(Debug)]
 struct Queue {
     /// The log, absent while a leader writes to it.
@@ -160,6 +160,7 @@ impl Journal {
     fn lead<'a>(&'a self, mut queue: MutexGuard<'a, Queue>, mut log: Log) -> MutexGuard<'a, Queue> {
         let group = frame::take_group(&mut queue.waiting);
         drop(queue);
+
         let durable = group.iter().any(|caller| caller.durable);
         let outcome = self
             .renew_when_torn(&mut log)
@@ -170,11 +171,17 @@ impl Journal {
                 apply(&mut map, &caller.batch.ops);
             }
         }
+
+        // Only a failure that leaves the disk's state unknown stops the journal. The next commit
+        // repeats a checkpoint that has failed in any other way.
         let broken = match &outcome {
             Err(error @ Error::Unknown { .. }) => Some(error.clone()),
-            _ => None,
+            _ => match self.renew_when_large(&mut log) {
+                Err(error @ Error::Unknown { .. }) => Some(error),
+                _ => None,
+            },
         };
-        let renewed = if broken.is_none() { self.renew_when_large(&mut log) } else { Ok(()) };
+
         let mut queue = self.lock_queue();
         if let Some(last) = group.last() {
             queue.decided = last.ticket + 1;
@@ -182,9 +189,7 @@ impl Journal {
         if let Err(error) = outcome {
             queue.failed.extend(group.iter().map(|caller| (caller.ticket, error.clone())));
         }
-        if let Some(error) =
-            broken.or_else(|| renewed.err().filter(|e| matches!(e, Error::Unknown { .. })))
-        {
+        if let Some(error) = broken {
             queue.refuse_all(&error);
         }
         queue.log = Some(log);
@@ -251,7 +256,7 @@ fn lock(dir: &Path) -> Result<File, Error> {
     }
 }
 
-/// Reads the generation in force, and removes what is of no other use.
+/// Reads the newest generation, and removes all others.
 fn recover(dir: &Path) -> Result<(Map, Log), Error> {
     let newest = checkpoint::newest(dir)?;
     for generation in checkpoint::generations(dir, log::PREFIX)? {

@@ -1,4 +1,4 @@
-//! The log of one generation: frames in a file whose space is laid out beforehand.
+//! The log of one generation: frames in a preallocated file.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -12,6 +12,7 @@ use crate::frame::{self, Batch, HEADER_BYTES, Op, Unreadable};
 
 const MAGIC: &[u8; 8] = b"isoplog1";
 pub(crate) const PREFIX: &str = "log-";
+/// The offset of the first frame, after the magic and the generation.
 const START: u64 = 16;
 /// The file grows by this many zeroed bytes.
 const CHUNK_BYTES: u64 = 1 << 20;
@@ -93,8 +94,9 @@ impl Log {
         if bytes.get(..8) != Some(MAGIC) || bytes.get(8..16) != Some(&generation.to_le_bytes()) {
             return Err(damaged(0, "not the log of this generation"));
         }
+
         let mut end = START as usize;
-        // The others may be there by the kernel's memory only.
+        // Only the checkpoint is known to be durable. The frames may be in the page cache alone.
         let synced = sequence;
         let mut sequence = sequence;
         while let Some(frame) = frame::decode(&bytes[end..]) {
@@ -110,6 +112,7 @@ impl Log {
             sequence = frame.sequence;
             end += frame.len;
         }
+
         let is_torn = bytes[end..].iter().any(|byte| *byte != 0);
         if is_torn && later_frame(&bytes[end..], sequence) {
             return Err(damaged(end as u64, "a frame is bad and later ones are not"));
