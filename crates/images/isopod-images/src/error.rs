@@ -20,7 +20,7 @@ pub struct RecordError {
 /// The content store could not do what was asked.
 #[derive(Debug, thiserror::Error)]
 pub enum ContentError {
-    /// The content is not here.
+    /// The content is not in the store.
     #[error("content {digest} is not in the store")]
     NotFound {
         /// The digest that was looked up.
@@ -44,7 +44,7 @@ pub enum ContentError {
         /// Bytes that came (at least, when there were too many).
         actual: u64,
     },
-    /// A document is too large to be one.
+    /// A manifest, index or configuration exceeds the size limit.
     #[error("content {digest} of {size} bytes is over the limit of {limit} for a document")]
     TooLarge {
         /// The document's digest.
@@ -60,7 +60,7 @@ pub enum ContentError {
         /// The lease's ID.
         id: String,
     },
-    /// The file system refused.
+    /// A file operation failed.
     #[error(transparent)]
     File(#[from] FileError),
     /// The store's records could not be read or written.
@@ -85,7 +85,7 @@ pub enum LayerError {
     /// The archive ends in the middle of something.
     #[error("the archive ends early, in {place}")]
     Truncated {
-        /// In what.
+        /// The part that is cut short.
         place: String,
     },
     /// One entry cannot be unpacked.
@@ -107,7 +107,7 @@ pub enum LayerError {
         #[source]
         source: io::Error,
     },
-    /// A bound was passed.
+    /// A limit was exceeded.
     #[error("{what} is over the limit of {limit}")]
     Limit {
         /// The quantity that exceeded its limit.
@@ -118,9 +118,9 @@ pub enum LayerError {
     /// The decompressed layer is not the one that the configuration lists.
     #[error("the layer unpacks to {actual}, but the image's configuration lists {expected}")]
     WrongDiffId {
-        /// As listed.
+        /// The diff ID in the configuration.
         expected: Digest,
-        /// As found.
+        /// The digest of the decompressed layer.
         actual: Digest,
     },
     /// The layer's compression is broken.
@@ -132,7 +132,7 @@ pub enum LayerError {
         #[source]
         source: io::Error,
     },
-    /// The bytes that were to be unpacked never came.
+    /// The layer's source stopped before its end.
     #[error("the layer's content did not arrive whole")]
     Abandoned,
     /// Reading or writing failed.
@@ -144,7 +144,7 @@ pub enum LayerError {
         #[source]
         source: io::Error,
     },
-    /// The file system refused.
+    /// A file operation failed.
     #[error(transparent)]
     File(#[from] FileError),
 }
@@ -200,7 +200,7 @@ impl LayerError {
 /// A snapshot could not be made, mounted or removed.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// There is none of that name.
+    /// No snapshot has that name.
     #[error("snapshot {key} does not exist")]
     NotFound {
         /// The name.
@@ -222,12 +222,12 @@ pub enum SnapshotError {
         /// The required kind.
         expected: &'static str,
     },
-    /// Others stand upon it.
+    /// The snapshot is the parent of others.
     #[error("snapshot {key} is the parent of {child}")]
     HasChildren {
         /// The name.
         key: String,
-        /// One of those above it.
+        /// One of its children.
         child: String,
     },
     /// A mount could not be made.
@@ -260,7 +260,7 @@ pub enum SnapshotError {
         #[source]
         source: io::Error,
     },
-    /// The file system refused.
+    /// A file operation failed.
     #[error(transparent)]
     File(#[from] FileError),
     /// The store's records could not be written.
@@ -286,13 +286,13 @@ pub enum ImageError {
         /// The name that was looked up.
         name: String,
     },
-    /// More than one image has an identifier that begins so.
+    /// Several image IDs have this prefix.
     #[error("image id prefix {prefix:?} is ambiguous: more than one image begins with it")]
     Ambiguous {
         /// The prefix.
         prefix: String,
     },
-    /// The last name of an image that containers were made of.
+    /// The name is the last one of an image that a container uses.
     #[error(
         "conflict: unable to remove repository reference {name:?} (must force) - container {container} is using its referenced image {image}"
     )]
@@ -317,22 +317,22 @@ pub enum ImageError {
         image: String,
         /// The platform asked for.
         platform: String,
-        /// Those that there are.
+        /// The platforms that the index has.
         available: String,
     },
-    /// A document of the image is not what it should be.
+    /// A document of the image is invalid.
     #[error("image {image}: {what} {digest}: {reason}")]
     Document {
         /// Name or digest of the image.
         image: String,
         /// `manifest`, `index`, `configuration` or `layer`.
         what: &'static str,
-        /// Of which document.
+        /// The document's digest.
         digest: Digest,
         /// The fault, and the expected input.
         reason: String,
     },
-    /// A layer of the image could not be taken in.
+    /// A layer of the image could not be imported.
     #[error("image {image}: layer {layer}")]
     Layer {
         /// Name or digest of the image, or the file in the archive.
@@ -343,7 +343,7 @@ pub enum ImageError {
         #[source]
         source: LayerError,
     },
-    /// An archive of images is not one.
+    /// The input is not a valid image archive.
     #[error("image archive: {reason}")]
     Archive {
         /// The fault, and the expected input.

@@ -78,7 +78,7 @@ pub struct Options {
     pub limits: Limits,
     /// The platform whose images are meant when none is named.
     pub platform: Platform,
-    /// ID of the current boot. What another one left in memory only is not trusted.
+    /// ID of the current boot. Data that an earlier boot did not sync is not trusted.
     pub boot: String,
 }
 
@@ -146,7 +146,7 @@ pub(crate) struct ImageRecord {
 }
 
 impl ImageRecord {
-    /// Whether a use of now is noted well enough already.
+    /// Returns whether the recorded use is within [`USE_PRECISION`] of `now`.
     fn is_noted(&self, now: Timestamp) -> bool {
         self.used.elapsed_at(now) < USE_PRECISION
     }
@@ -178,9 +178,9 @@ pub struct Image {
     pub target: Descriptor,
     /// The manifest for the platform.
     pub manifest: Descriptor,
-    /// Its configuration, as far as it is known; the default for artifacts.
+    /// Its parsed configuration; the default for artifacts.
     pub config: ImageConfig,
-    /// The configuration as it is stored, with all that is not known.
+    /// The configuration as it is stored, including unknown fields.
     pub config_bytes: Vec<u8>,
     /// Digests of the decompressed layers, the lowest first.
     pub diff_ids: Vec<Digest>,
@@ -279,13 +279,13 @@ impl Images {
         bytes: Option<u64>,
     ) -> Result<Mounts, ImageError> {
         self.ensure_unpacked(image)?;
-        let _gate = self.read_gate();
+        let gate = self.read_gate();
         let parent = image.chain.as_ref().map(Digest::to_string);
         let mounts = match bytes {
             Some(bytes) => self.snapshots().prepare_sized(key, parent.as_deref(), bytes)?,
             None => self.snapshots().prepare(key, parent.as_deref())?,
         };
-        drop(_gate);
+        drop(gate);
         self.touch(&image.target.digest)?;
         Ok(mounts)
     }
@@ -355,7 +355,7 @@ impl Images {
     }
 }
 
-/// The kernel's name for its present run. Where it cannot be read, one that no other has.
+/// Returns the kernel's boot ID, or a unique one if that cannot be read.
 fn this_boot() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").map_or_else(
         |_| format!("unknown-{}-{}", Timestamp::now().rfc3339(), std::process::id()),

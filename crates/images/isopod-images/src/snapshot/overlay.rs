@@ -73,7 +73,7 @@ impl OverlaySnapshotter {
         Ok(())
     }
 
-    /// Makes hard links to files of the layers below: the file comes up, with the link beside it.
+    /// Makes the hard links whose targets are in lower layers, by copying each target up first.
     fn settle_links(
         &self,
         key: &str,
@@ -91,23 +91,17 @@ impl OverlaySnapshotter {
                         String::from_utf8_lossy(link)
                     ),
                 })?;
+
             let (target_dir, target_name) = self.bring_up(&layer.root(), lower, target)?;
             let (below_dir, below_name) = split(&below);
             let below_dir = open_dir(&below_dir)?;
-            let at = SnapshotError::tree("link", &below);
-            let linked = (|| {
-                if rustix::fs::statat(&target_dir, &target_name, AtFlags::SYMLINK_NOFOLLOW).is_err()
-                {
-                    tree::copy_file(
-                        below_dir.as_fd(),
-                        &below_name,
-                        target_dir.as_fd(),
-                        &target_name,
-                    )?;
-                }
-                Ok(())
-            })();
-            linked.map_err(at)?;
+            let is_copied_up =
+                rustix::fs::statat(&target_dir, &target_name, AtFlags::SYMLINK_NOFOLLOW).is_ok();
+            if !is_copied_up {
+                tree::copy_file(below_dir.as_fd(), &below_name, target_dir.as_fd(), &target_name)
+                    .map_err(SnapshotError::tree("link", &below))?;
+            }
+
             let (link_dir, link_name) = self.bring_up(&layer.root(), lower, link)?;
             linkat(&target_dir, &target_name, &link_dir, &link_name, AtFlags::empty())
                 .map_err(|error| SnapshotError::tree("link", &below)(error.into()))?;
@@ -115,7 +109,8 @@ impl OverlaySnapshotter {
         Ok(())
     }
 
-    /// Opens the parent directory of `path` in a layer, making it as it is below.
+    /// Opens the parent directory of `path` in a layer. Missing directories are created with the
+    /// attributes that they have in the lower layers.
     fn bring_up(
         &self,
         root: &Path,
@@ -210,7 +205,10 @@ impl Snapshotter for OverlaySnapshotter {
                 read_only: true,
             };
         }
-        if lower.len() < if writable { 1 } else { 2 } {
+
+        // Without an upper directory, overlayfs needs two lower ones.
+        let min_lower = if writable { 1 } else { 2 };
+        if lower.len() < min_lower {
             lower.push(self.empty.clone());
         }
         Mounts::Overlay(OverlayMount {
