@@ -26,7 +26,7 @@ pub(crate) struct Target<'d> {
 }
 
 impl<'d> Target<'d> {
-    /// The operand, or the file that the patch names.
+    /// Opens the operand, or else the file that the patch names.
     pub(crate) fn find(
         root: BorrowedFd<'d>,
         patch: &FilePatch,
@@ -61,10 +61,14 @@ impl<'d> Target<'d> {
                 target(&new, &old).opened(patch)
             }
             (Some(old), Some(new)) => {
-                let first = target(&new, &new);
-                let candidate = if first.is_there() { first } else { target(&old, &old) };
-                let candidate = if candidate.is_there() { candidate } else { target(&new, &new) };
-                candidate.opened(patch)
+                // The new name is preferred, also when neither file exists.
+                let by_new_name = target(&new, &new);
+                let by_old_name = target(&old, &old);
+                if !by_new_name.is_there() && by_old_name.is_there() {
+                    by_old_name.opened(patch)
+                } else {
+                    by_new_name.opened(patch)
+                }
             }
             (Some(name), None) | (None, Some(name)) => target(&name, &name).opened(patch),
             (None, None) => {
@@ -151,7 +155,7 @@ impl<'d> Target<'d> {
         }
     }
 
-    /// Puts a text in the place of the file.
+    /// Replaces the file's content, or creates the file.
     pub(crate) fn write(&self, text: &[u8], patch: &FilePatch) -> Result<()> {
         let failed = |error: std::io::Error| Error::path(&self.name, error);
         let (parent, base) = self.parent(&self.name)?;
@@ -193,7 +197,7 @@ impl<'d> Target<'d> {
         if self.exists() { self.write_beside(".orig", old) } else { Ok(()) }
     }
 
-    /// Writes what did not apply to a file that the user chose, or to `NAME.rej`.
+    /// Writes the rejected hunks to a file that the user chose, or to `NAME.rej`.
     pub(crate) fn write_reject(
         &self,
         cx: &mut Context<'_>,
