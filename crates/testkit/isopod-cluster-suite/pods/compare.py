@@ -148,6 +148,7 @@ def compare(name, theirs, ours):
     spec = generate.Case(int(name.removeprefix("pod-"))).spec
     found = differences(harmonise(theirs, spec), harmonise(ours, spec))
     found = [(path, left, right) for path, left, right in found if not is_lost_log(path, left)]
+    # A difference in "at rest" is already in `found`, so this reports a pod that rested on neither side.
     return found if found or ours["at rest"] else [(".at rest", False, False)]
 
 

@@ -107,6 +107,7 @@ def has_ended(pod):
 
 
 def is_at_rest(case, pod, blocked):
+    """Returns whether a pod has ended, is blocked, or has each container in the state that its behaviour leads to."""
     status = pod["status"]
     if has_ended(pod):
         return True
@@ -152,6 +153,7 @@ def settle(holds):
 
 
 def blocked_pods():
+    """Returns the names of the pods whose volumes or sandbox could not be set up."""
     names = set()
     for reason in ("FailedMount", "FailedCreatePodSandBox"):
         path = f"/api/v1/namespaces/{generate.NAMESPACE}/events?fieldSelector=reason%3D{reason}"
@@ -299,6 +301,7 @@ def anonymise(record, pod):
 
 
 def run(batch):
+    """Creates a batch's pods, records them at rest and after their deletion, and returns the records by name."""
     for directory in (path for case in batch for path in case.directories):
         write(f"{directory}/file", "on the node\n")
         os.mkdir(f"{directory}/sub", 0o750)

@@ -55,15 +55,17 @@ FAULTS = {
 }
 
 # The faults that no primary outlives.
-FATAL = list(FAULTS)[:6]
+FATAL = ["killed", "paused", "disk fails", "isolated", "cannot send", "cannot receive"]
+# The faults of one link, after which the victim still reaches another machine.
+PARTIAL = ["cut from its peer", "cut from the third", "cannot send to its peer"]
 
 # Each entry is a fault, and the project and the role of its victim.
 PLAN = [
-    *((name, "shop", "primary") for name in FATAL[:4]),
+    *((name, "shop", "primary") for name in ["killed", "paused", "disk fails", "isolated"]),
     ("all lose power", "shop", "primary"),
-    *((name, "shop", "standby") for name in list(FAULTS)[:11]),
-    *((name, "notes", "primary") for name in list(FAULTS)[:9]),
-    *((name, "shop", "primary") for name in list(FAULTS)[4:9]),
+    *((name, "shop", "standby") for name in [*FATAL, *PARTIAL, "DRBD's ports blocked", "all isolated"]),
+    *((name, "notes", "primary") for name in [*FATAL, *PARTIAL]),
+    *((name, "shop", "primary") for name in ["cannot send", "cannot receive", *PARTIAL]),
 ]
 
 

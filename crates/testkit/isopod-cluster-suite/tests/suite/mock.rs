@@ -18,6 +18,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener};
 
 const REGISTRY: &str = "/var/lib/kubelet/plugins_registry";
+/// The compression flag and the length before each gRPC message.
+const PREFIX_BYTES: usize = 5;
 
 /// Serves until the process ends.
 pub(crate) fn serve() {
@@ -42,8 +44,9 @@ fn connection(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
     let service = hyper::service::service_fn(|request: http::Request<Incoming>| async {
         let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
         let body = request.into_body().collect().await?.to_bytes();
-        let status = refusal(&method, &body[5..])?;
-        let message = if status == 0 { answer(&method, &body[5..])? } else { Vec::new() };
+        let status = refusal(&method, &body[PREFIX_BYTES..])?;
+        let message =
+            if status == 0 { answer(&method, &body[PREFIX_BYTES..])? } else { Vec::new() };
         let data = [&[0][..], &u32::try_from(message.len())?.to_be_bytes(), &message].concat();
         let trailers = http::HeaderMap::from_iter([("grpc-status".parse()?, status.into())]);
         let frames =
@@ -76,7 +79,7 @@ struct VolumeId {
     id: String,
 }
 
-/// A published volume is a directory with the pod's name in a file. Volume calls are logged.
+/// Returns the response to a call. Calls that change a volume are logged.
 fn answer(method: &str, request: &[u8]) -> Result<Vec<u8>> {
     let id = match method {
         // The empty service is serving, and any other is not.
@@ -126,22 +129,7 @@ fn answer(method: &str, request: &[u8]) -> Result<Vec<u8>> {
         "NodeStageVolume" => NodeStageVolume::decode(request)?.volume_id,
         "NodePublishVolume" => {
             let request = NodePublishVolume::decode(request)?;
-            if request.volume_capability.is_some_and(|capability| capability.mount.is_none()) {
-                Command::new("mknod").args([&request.target_path, "b", "7", "99"]).status()?;
-                return log(method, &request.volume_id).map(|()| Vec::new());
-            }
-            fs::create_dir_all(&request.target_path)?;
-            fs::write(
-                format!("{}/pod", request.target_path),
-                &request.volume_context["csi.storage.k8s.io/pod.name"],
-            )?;
-            for (file, map) in [("context", &request.volume_context), ("secrets", &request.secrets)]
-            {
-                fs::write(format!("{}/{file}", request.target_path), format!("{map:?}\n"))?;
-            }
-            for (key, value) in &request.publish_context {
-                fs::write(format!("{}/{key}", request.target_path), format!("{value}\n"))?;
-            }
+            publish(&request)?;
             request.volume_id
         }
         "NodeUnpublishVolume" | "NodeUnstageVolume" => {
@@ -152,6 +140,26 @@ fn answer(method: &str, request: &[u8]) -> Result<Vec<u8>> {
         _ => return Ok(Vec::new()),
     };
     log(method, &id).map(|()| Vec::new())
+}
+
+/// Creates a block device, or a directory with files that show the pod's name and the request's maps.
+fn publish(request: &NodePublishVolume) -> Result<()> {
+    let target = request.target_path.as_str();
+    let is_block = request.volume_capability.as_ref().is_some_and(|it| it.mount.is_none());
+    if is_block {
+        Command::new("mknod").args([target, "b", "7", "99"]).status()?;
+        return Ok(());
+    }
+
+    fs::create_dir_all(target)?;
+    fs::write(format!("{target}/pod"), &request.volume_context["csi.storage.k8s.io/pod.name"])?;
+    for (file, map) in [("context", &request.volume_context), ("secrets", &request.secrets)] {
+        fs::write(format!("{target}/{file}"), format!("{map:?}\n"))?;
+    }
+    for (key, value) in &request.publish_context {
+        fs::write(format!("{target}/{key}"), format!("{value}\n"))?;
+    }
+    Ok(())
 }
 
 fn log(method: &str, id: &str) -> Result<()> {

@@ -1,4 +1,5 @@
-# newer-etcd.sh FOLDER: unpacks Debian 13's etcd there.
+# shellcheck shell=sh disable=SC2016 # apt expands $(REPO_URI).
+# newer-etcd.sh FOLDER: unpacks Debian 13's etcd there. programs.rs runs it with `sh -eu`.
 folder=$1
 mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | head -n 1)
 rm -rf "$folder"

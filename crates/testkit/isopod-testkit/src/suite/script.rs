@@ -12,9 +12,9 @@
 //! the output and one that is not, `!` a piece of standard error, `?` the exit status (0 if not
 //! said, `? *` for any). Lines that begin with `#` do not count.
 //!
-//! Commands run one after the other, each in a shell of its own, with variables and tools that the
-//! suite gives them; `${NAME}` in what is expected stands for a variable, too. What a case needs
-//! beyond that are words that the suite knows.
+//! Commands run in order, each in a shell of its own, with the suite's variables and tools. An
+//! expectation may use a variable as `${NAME}`. The words after a case's name are its needs, such as
+//! `long`, and each suite defines their meaning.
 //!
 //! The shell has `set -e`, so `A; B` ends with the status of a failed `A`. It still ignores a failure
 //! of `A` in `A && B; C`, in `! A; B` and in `A | B`: give such a command a step of its own.
@@ -33,7 +33,7 @@ use crate::Limited;
 pub struct Case {
     /// Area and subject, such as `containers/run-prints`.
     pub name: String,
-    /// Words that the suite knows.
+    /// The prerequisites and tiers after its name, which each suite defines.
     pub needs: Vec<String>,
     pub(crate) steps: Vec<Step>,
 }
@@ -51,8 +51,7 @@ pub(crate) struct Step {
     pub(crate) status: Option<i32>,
 }
 
-/// The cases of all files, in order. A file is its name and its text; its name comes before those
-/// of its cases.
+/// Parses files, each given as its name and its text. A case is named `FILE/NAME`, and must be unique.
 pub fn all(files: &[(&str, &str)]) -> Result<Vec<Case>> {
     let mut cases: Vec<Case> = Vec::new();
     for (file, text) in files {
@@ -203,8 +202,8 @@ impl Case {
         self.steps.iter().map(|step| step.command.as_str())
     }
 
-    /// Runs the commands in `directory`, until one does not do what is expected of it. Those that
-    /// `own` answers are the suite's own and are seen by no shell.
+    /// Runs the commands in `directory`, until one misses its expectations. `own` sees each command
+    /// first, and returns `Some` for a built-in of the suite, which then gets no shell.
     pub fn carry_out(
         &self,
         directory: &Path,
@@ -265,8 +264,10 @@ impl Step {
                 self.command
             )
         };
-        if self.status.is_some() && self.status != status {
-            return fail(format!("the status is not {}", self.status.unwrap_or_default()));
+        if let Some(expected) = self.status
+            && status != Some(expected)
+        {
+            return fail(format!("the status is not {expected}"));
         }
         if let Some(expected) = &self.stdout {
             let expected: Vec<String> = expected.iter().map(|line| expand(line)).collect();
@@ -287,7 +288,7 @@ impl Step {
         }
         for text in self.complains.iter().map(|text| expand(text)) {
             if !has(stderr, &text) {
-                return fail(format!("{text:?} is not in the complaint"));
+                return fail(format!("{text:?} is not in standard error"));
             }
         }
         Ok(())

@@ -107,9 +107,8 @@ impl Debian {
         let (network, scratch) = (NetworkSandbox::new()?, temp_dir("debian")?);
         let forwards = [22].iter().chain(ports).map(|&port| Forward::tcp(port, port)).collect();
         let files_disk = scratch.path().join("files.img");
-        let mut mke2fs = Command::new(peer("mke2fs").context("mke2fs is not installed")?);
-        mke2fs.args(["-q", "-t", "ext4", "-d"]).arg(files).arg(&files_disk).arg("2G");
-        succeed(&mut mke2fs, BUILD_LIMIT)?;
+        make_files_disk(files, &files_disk)?;
+
         let disk = |file: PathBuf| Disk::new(file, DiskFormat::Raw).discarding_writes();
         let arguments = "root=/dev/nvme0n1 rw mitigations=off";
         let mut vm =
@@ -121,12 +120,14 @@ impl Debian {
         vm.console = Console::File(scratch.path().join("console"));
         vm.disks = vec![disk(image.join("root.img")).on(DiskBus::Nvme), disk(files_disk)];
         vm.nics = vec![Nic::new(Network::User { forwards, restricted: true })];
+
         let mut command = network.command(SETPRIV);
         command.args(IN_OWN_SESSION).arg(hardware.architecture.program());
         command.args(vm.arguments()?).stdin(Stdio::null());
         let qemu = ProcessGuard::spawn(&mut command)?;
         let machine = Self { _qemu: qemu, network, image, scratch, started };
         machine.wait_for("SSH", || machine.run("root", "true").is_ok())?;
+
         // Without lingering, every login would start root's user manager again.
         let prepare = "echo '/dev/vda /srv ext4 defaults' >>/etc/fstab; mount /srv
                        loginctl enable-linger root";
@@ -176,6 +177,14 @@ impl Debian {
     }
 }
 
+/// Creates an ext4 image with a copy of the directory `files`.
+fn make_files_disk(files: &Path, disk: &Path) -> Result<()> {
+    let mut mke2fs = Command::new(peer("mke2fs").context("mke2fs is not installed")?);
+    mke2fs.args(["-q", "-t", "ext4", "-d"]).arg(files).arg(disk).arg("2G");
+    succeed(&mut mke2fs, BUILD_LIMIT)?;
+    Ok(())
+}
+
 /// Returns the directory with the image, which is built if it is not in the cache.
 fn cached_image(architecture: Architecture, suite: &str, packages: &[&str]) -> Result<PathBuf> {
     let cache = kernel::cache_dir()?.with_file_name("debian");
@@ -183,11 +192,13 @@ fn cached_image(architecture: Architecture, suite: &str, packages: &[&str]) -> R
     (BUILD_SCRIPT, architecture.oci_name(), packages).hash(&mut hasher);
     let image = cache.join(format!("{suite}-{:016x}", hasher.finish()));
     fs::create_dir_all(&cache).with_context(|| format!("cannot make {}", cache.display()))?;
+
     let lock = File::create(image.with_extension("lock"))?;
     lock.lock()?;
     if image.exists() {
         return Ok(image);
     }
+
     let work = tempfile::Builder::new().prefix("build-").tempdir_in(&cache)?;
     // The namespace keeps the bootstrap's mounts from outliving it.
     let mut build = Command::new("unshare");
