@@ -349,7 +349,8 @@ fn answer(
     };
     // Nothing leads out of the directory.
     let resolve = rustix::fs::ResolveFlags::IN_ROOT | rustix::fs::ResolveFlags::NO_MAGICLINKS;
-    let mode = if creates { Mode::from_raw_mode(0o666) } else { Mode::empty() };
+    // Unlike `open`, `openat2` refuses a mode without `O_CREAT`.
+    let mode = Mode::from_raw_mode(if flags.contains(OFlags::CREATE) { 0o666 } else { 0 });
     let file = openat2(root, &*name, flags | OFlags::CLOEXEC, mode, resolve)
         .map_err(|errno| Error::path(&name, errno))?;
     let options: Vec<u8> = words.collect::<Vec<_>>().join(&0);

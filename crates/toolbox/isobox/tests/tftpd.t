@@ -16,6 +16,12 @@ same
 ~ busybox: not in this build
 ~ gnu: not a tool of GNU
 
+# -c still serves downloads
+$ mkdir w; echo a >w/f; unshare -rnpf sh -c 'ip link set lo up; udpsvd 127.0.0.1 69 tftpd -c w & until grep -q :0045 /proc/net/udp*; do sleep .01; done; tftp -g -r f 127.0.0.1'; cat f
+a
+~ busybox: not in this build
+~ gnu: not a tool of GNU
+
 # nothing new unless it is allowed
 $ mkdir w; echo a >f; unshare -rnpf sh -c 'ip link set lo up; udpsvd 127.0.0.1 69 tftpd w 2>/dev/null & until grep -q :0045 /proc/net/udp*; do sleep .01; done; tftp -p -l f 127.0.0.1 2>&1'; ls w
 tftp: server error: (1) File not found
