@@ -261,6 +261,10 @@ impl Session<'_, '_> {
 
     fn store(&mut self, path: &str, append: bool) -> Result<String> {
         let from = std::mem::take(&mut self.from);
+        // Checked before the file is opened, which creates or truncates it.
+        if self.passive.is_none() {
+            return Ok("425 Use PASV first".to_owned());
+        }
         let how = match (append, from) {
             (true, _) => OFlags::APPEND,
             (false, 0) => OFlags::TRUNC,

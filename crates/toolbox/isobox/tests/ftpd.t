@@ -34,6 +34,13 @@ g
 ~ busybox: not in this build
 ~ gnu: not a tool of GNU
 
+# an upload without PASV leaves the file alone
+$ mkdir w; echo a >w/f; unshare -rnpf sh -c 'ip link set lo up; tcpsvd 127.0.0.1 21 ftpd -w w & until grep -q :0015 /proc/net/tcp*; do sleep .01; done; curl -s -o /dev/null -Q "STOR f" ftp://127.0.0.1/'; cat w/f
+a
+% curl
+~ busybox: not in this build
+~ gnu: not a tool of GNU
+
 # size and date
 $ mkdir w; echo a >w/f; touch -d @1000000000 w/f; unshare -rnpf sh -c 'ip link set lo up; tcpsvd 127.0.0.1 21 ftpd w & until grep -q :0015 /proc/net/tcp*; do sleep .01; done; curl -sI ftp://127.0.0.1/f' | tr -d '\r'
 Last-Modified: Sun, 09 Sep 2001 01:46:40 GMT
