@@ -240,7 +240,7 @@ impl Session<'_, '_> {
     }
 
     fn list(&mut self, argument: &str, long: bool) -> Result<String> {
-        let name = argument.split_whitespace().find(|word| !word.starts_with('-')).unwrap_or("");
+        let name = without_options(argument);
         let directory = self.open(&self.path(name), OFlags::RDONLY | OFlags::DIRECTORY)?;
         let Some(data) = self.data()? else { return Ok("425 Use PASV first".to_owned()) };
         // The toolbox's own list, with the ends of lines that this protocol wants.
@@ -304,6 +304,15 @@ impl Session<'_, '_> {
         let code = if verb.ends_with("MKD") { 257 } else { 250 };
         Ok(format!("{code} Operation successful"))
     }
+}
+
+/// Returns the path in an argument such as `-la my files`. Clients pass options as if to `ls`.
+fn without_options(argument: &str) -> &str {
+    let mut rest = argument.trim();
+    while rest.starts_with('-') {
+        rest = rest.split_once(' ').map_or("", |(_, after)| after.trim_start());
+    }
+    rest
 }
 
 fn ended(whole: bool) -> String {

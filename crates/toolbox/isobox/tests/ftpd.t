@@ -41,6 +41,13 @@ a
 ~ busybox: not in this build
 ~ gnu: not a tool of GNU
 
+# lists a directory with a space in its name
+$ mkdir -p 'w/a b'; touch 'w/a b/f'; unshare -rnpf sh -c 'ip link set lo up; tcpsvd 127.0.0.1 21 ftpd w & until grep -q :0015 /proc/net/tcp*; do sleep .01; done; curl -sl --ftp-method nocwd ftp://127.0.0.1/a%20b/' | tr -d '\r'
+f
+% curl
+~ busybox: not in this build
+~ gnu: not a tool of GNU
+
 # size and date
 $ mkdir w; echo a >w/f; touch -d @1000000000 w/f; unshare -rnpf sh -c 'ip link set lo up; tcpsvd 127.0.0.1 21 ftpd w & until grep -q :0015 /proc/net/tcp*; do sleep .01; done; curl -sI ftp://127.0.0.1/f' | tr -d '\r'
 Last-Modified: Sun, 09 Sep 2001 01:46:40 GMT
