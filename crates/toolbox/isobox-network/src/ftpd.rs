@@ -14,6 +14,7 @@ use isobox_applet::{
 use isopod_sys::rooted::openat2;
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, SeekFrom};
 use rustix::io::Errno;
+use rustix::net::sockopt::{Timeout, set_socket_timeout};
 
 use crate::background::{become_user, plain};
 use crate::connection::failed;
@@ -60,7 +61,9 @@ fn ftpd(cx: &mut Context<'_>) -> Result<Status> {
     let broken = |error: std::io::Error| failed("use standard input", &error);
     let control: TcpStream = cx.stdin.try_clone_to_owned().map_err(broken)?.into();
     let own = control.local_addr().map_err(broken)?;
-    control.set_read_timeout(Some(idle).filter(|idle| !idle.is_zero())).map_err(broken)?;
+    let client = control.peer_addr().map_err(broken)?.ip();
+    let timeout = if idle.is_zero() { None } else { Some(idle) };
+    control.set_read_timeout(timeout).map_err(broken)?;
     let root = cx.open_with(directory, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())?;
     if let Some(user) = user {
         become_user(&user)?;
@@ -69,9 +72,10 @@ fn ftpd(cx: &mut Context<'_>) -> Result<Status> {
         cx,
         root,
         own,
+        client,
         writable,
         verbose,
-        idle,
+        timeout,
         place: "/".to_owned(),
         passive: None,
         from: 0,
@@ -108,9 +112,10 @@ struct Session<'s, 'a> {
     cx: &'s mut Context<'a>,
     root: OwnedFd,
     own: SocketAddr,
+    client: IpAddr,
     writable: bool,
     verbose: bool,
-    idle: Duration,
+    timeout: Option<Duration>,
     /// The directory that names start from, beginning with a slash.
     place: String,
     /// The listener for the client's passive data connection.
@@ -210,16 +215,16 @@ impl Session<'_, '_> {
     fn data(&mut self) -> Result<Option<TcpStream>> {
         let Some(listener) = self.passive.take() else { return Ok(None) };
         self.reply("150 Opening data connection")?;
-        let client = rustix::net::getpeername(self.cx.stdin).ok().flatten();
-        let client = client.and_then(|client| SocketAddr::try_from(client).ok());
+        // On Linux, the receive timeout also limits `accept`.
+        set_socket_timeout(&listener, Timeout::Recv, self.timeout)
+            .map_err(|errno| failed("accept a connection", &std::io::Error::from(errno)))?;
         for _ in 0..8 {
             let (stream, peer) =
                 listener.accept().map_err(|error| failed("accept a connection", &error))?;
-            if client.is_none_or(|client| client.ip() == peer.ip()) {
-                let timeout = Some(self.idle).filter(|idle| !idle.is_zero());
+            if peer.ip() == self.client {
                 // The timeouts are only a safeguard.
-                stream.set_read_timeout(timeout).ok();
-                stream.set_write_timeout(timeout).ok();
+                stream.set_read_timeout(self.timeout).ok();
+                stream.set_write_timeout(self.timeout).ok();
                 return Ok(Some(stream));
             }
         }
