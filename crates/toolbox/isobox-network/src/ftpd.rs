@@ -1,4 +1,4 @@
-//! `ftpd` (RFC 959, 2428, 3659): files of a directory for anybody. It serves one connection, which
+//! `ftpd` (RFC 959, 2428, 3659): an anonymous FTP server. It serves one control connection, which
 //! is its standard input and output.
 
 use std::ffi::OsStr;
@@ -12,7 +12,7 @@ use isobox_applet::{
     Applet, Context, Error, Place, Reason, Result, Spec, Status, copy, inner, number, write_all,
 };
 use isopod_sys::rooted::openat2;
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, SeekFrom};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, SeekFrom, Stat};
 use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 
@@ -39,6 +39,10 @@ pub(crate) const FTPD: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new("AwvSa:t:T:", "");
 
+/// The number of connections from other addresses after which a transfer is given up.
+const MAX_FOREIGN_CONNECTIONS: usize = 8;
+const NO_DATA_CONNECTION: &str = "425 Use PASV first";
+
 fn ftpd(cx: &mut Context<'_>) -> Result<Status> {
     let mut writable = false;
     let mut verbose = false;
@@ -58,6 +62,7 @@ fn ftpd(cx: &mut Context<'_>) -> Result<Status> {
     }
     let directories = arguments.operands_between(0, 1)?;
     let directory = directories.first().map_or(OsStr::new("."), |directory| directory);
+
     let broken = |error: std::io::Error| failed("use standard input", &error);
     let control: TcpStream = cx.stdin.try_clone_to_owned().map_err(broken)?.into();
     let own = control.local_addr().map_err(broken)?;
@@ -68,6 +73,7 @@ fn ftpd(cx: &mut Context<'_>) -> Result<Status> {
     if let Some(user) = user {
         become_user(&user)?;
     }
+
     let mut session = Session {
         cx,
         root,
@@ -76,38 +82,17 @@ fn ftpd(cx: &mut Context<'_>) -> Result<Status> {
         writable,
         verbose,
         timeout,
-        place: "/".to_owned(),
+        cwd: "/".to_owned(),
         passive: None,
-        from: 0,
-        old_name: None,
+        restart_offset: 0,
+        rename_from: None,
         logged_in: false,
     };
-    session.reply("220 Operation successful")?;
-    let mut reader = BufReader::new(control);
-    while let Some(line) = wire::line(&mut reader)? {
-        let (verb, argument) = line.split_once(' ').unwrap_or((&line, ""));
-        let verb = verb.trim_start_matches(|c: char| !c.is_ascii_alphabetic()).to_ascii_uppercase();
-        if verb == "QUIT" {
-            session.reply("221 Goodbye")?;
-            break;
-        }
-        let answer = match session.command(&verb, argument) {
-            Ok(answer) => answer,
-            Err(error) => match error.into_reason() {
-                Reason::Path { path, source } => {
-                    if session.verbose {
-                        session.cx.warn(&Error::path(path, std::io::Error::from(source.kind())));
-                    }
-                    format!("550 {}", isobox_applet::errno_text(&source))
-                }
-                other => return Err(other.into()),
-            },
-        };
-        session.reply(&answer)?;
-    }
+    session.serve(control)?;
     Ok(Status::SUCCESS)
 }
 
+/// The state of one control connection.
 struct Session<'s, 'a> {
     cx: &'s mut Context<'a>,
     root: OwnedFd,
@@ -116,17 +101,51 @@ struct Session<'s, 'a> {
     writable: bool,
     verbose: bool,
     timeout: Option<Duration>,
-    /// The directory that names start from, beginning with a slash.
-    place: String,
+    /// The working directory, as an absolute path below `root`.
+    cwd: String,
     /// The listener for the client's passive data connection.
     passive: Option<TcpListener>,
-    /// The start offset of the next transfer.
-    from: u64,
-    old_name: Option<String>,
+    /// The start offset of the next transfer, set by `REST`.
+    restart_offset: u64,
+    /// The path that `RNFR` named.
+    rename_from: Option<String>,
     logged_in: bool,
 }
 
 impl Session<'_, '_> {
+    /// Answers commands until the client quits or disconnects.
+    fn serve(&mut self, control: TcpStream) -> Result<()> {
+        self.reply("220 Operation successful")?;
+        let mut reader = BufReader::new(control);
+        while let Some(line) = wire::line(&mut reader)? {
+            let (verb, argument) = line.split_once(' ').unwrap_or((&line, ""));
+            let verb =
+                verb.trim_start_matches(|c: char| !c.is_ascii_alphabetic()).to_ascii_uppercase();
+            if verb == "QUIT" {
+                return self.reply("221 Goodbye");
+            }
+            let answer = match self.command(&verb, argument) {
+                Ok(answer) => answer,
+                Err(error) => self.refusal(error)?,
+            };
+            self.reply(&answer)?;
+        }
+        Ok(())
+    }
+
+    /// Turns a file's error into a 550 reply. Any other error ends the session.
+    fn refusal(&mut self, error: Error) -> Result<String> {
+        match error.into_reason() {
+            Reason::Path { path, source } => {
+                if self.verbose {
+                    self.cx.warn(&Error::path(path, std::io::Error::from(source.kind())));
+                }
+                Ok(format!("550 {}", isobox_applet::errno_text(&source)))
+            }
+            other => Err(other.into()),
+        }
+    }
+
     fn reply(&mut self, text: &str) -> Result<()> {
         write_all(self.cx.stdout.fd(), format!("{text}\r\n").as_bytes()).map_err(Error::output)
     }
@@ -151,20 +170,24 @@ impl Session<'_, '_> {
         let path = self.path(argument);
         match verb {
             "TYPE" | "MODE" | "STRU" | "ALLO" => Ok(ok),
-            "PWD" | "XPWD" => Ok(format!("257 \"{}\"", self.place.replace('"', "\"\""))),
+            "PWD" | "XPWD" => Ok(format!("257 \"{}\"", self.cwd.replace('"', "\"\""))),
             "CWD" | "CDUP" | "XCWD" => {
                 let path = if verb == "CDUP" { self.path("..") } else { path };
                 self.open(&path, OFlags::RDONLY | OFlags::DIRECTORY)?;
-                self.place = path;
+                self.cwd = path;
                 Ok("250 Operation successful".to_owned())
             }
             "PASV" | "EPSV" => self.listen(verb == "EPSV"),
             "PORT" | "EPRT" => Ok("502 Use PASV or EPSV".to_owned()),
             "REST" => {
-                self.from = argument.trim().parse().unwrap_or(0);
+                self.restart_offset = argument.trim().parse().unwrap_or(0);
                 Ok("350 Operation successful".to_owned())
             }
-            "SIZE" | "MDTM" => self.about(&path, verb == "SIZE"),
+            "SIZE" => Ok(format!("213 {}", self.stat_file(&path)?.st_size)),
+            "MDTM" => {
+                let modified = Civil::utc(self.stat_file(&path)?.st_mtime, 0);
+                Ok(format!("213 {}", modified.format("%Y%m%d%H%M%S")))
+            }
             "LIST" | "NLST" => self.list(argument, verb == "LIST"),
             "RETR" => self.retrieve(&path),
             "STOR" | "APPE" | "DELE" | "MKD" | "XMKD" | "RMD" | "XRMD" | "RNFR" | "RNTO"
@@ -174,7 +197,7 @@ impl Session<'_, '_> {
             }
             "STOR" | "APPE" => self.store(&path, verb == "APPE"),
             "RNFR" => {
-                self.old_name = Some(path);
+                self.rename_from = Some(path);
                 Ok("350 Operation successful".to_owned())
             }
             "DELE" | "MKD" | "XMKD" | "RMD" | "XRMD" | "RNTO" => self.change(verb, &path),
@@ -184,10 +207,10 @@ impl Session<'_, '_> {
 
     /// Returns the absolute path of `name`, without `.` and `..`. It never leads above the root.
     fn path(&self, name: &str) -> String {
-        isopod_base::path::resolve(&self.place, name)
+        isopod_base::path::resolve(&self.cwd, name)
     }
 
-    /// Opens below the root, whatever links say.
+    /// Opens a path below the root. Symbolic links cannot lead out of it.
     fn open(&self, path: &str, flags: OFlags) -> Result<OwnedFd> {
         let mode = if flags.contains(OFlags::CREATE) { 0o666 } else { 0 };
         let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
@@ -211,14 +234,14 @@ impl Session<'_, '_> {
         })
     }
 
-    /// Waits for the client's connection for data; only its own address is let in.
-    fn data(&mut self) -> Result<Option<TcpStream>> {
+    /// Accepts the data connection, which must come from the client's address.
+    fn accept_data(&mut self) -> Result<Option<TcpStream>> {
         let Some(listener) = self.passive.take() else { return Ok(None) };
         self.reply("150 Opening data connection")?;
         // On Linux, the receive timeout also limits `accept`.
         set_socket_timeout(&listener, Timeout::Recv, self.timeout)
             .map_err(|errno| failed("accept a connection", &std::io::Error::from(errno)))?;
-        for _ in 0..8 {
+        for _ in 0..MAX_FOREIGN_CONNECTIONS {
             let (stream, peer) =
                 listener.accept().map_err(|error| failed("accept a connection", &error))?;
             if peer.ip() == self.client {
@@ -231,61 +254,59 @@ impl Session<'_, '_> {
         Ok(None)
     }
 
-    fn about(&self, path: &str, size: bool) -> Result<String> {
+    /// Returns the status of a regular file.
+    fn stat_file(&self, path: &str) -> Result<Stat> {
         let file = self.open(path, OFlags::PATH)?;
         let status = rustix::fs::fstat(&file).map_err(|errno| Error::path(path, errno))?;
         if !FileType::from_raw_mode(status.st_mode).is_file() {
             return Err(Error::path(path, Errno::ISDIR));
         }
-        Ok(if size {
-            format!("213 {}", status.st_size)
-        } else {
-            format!("213 {}", Civil::utc(status.st_mtime, 0).format("%Y%m%d%H%M%S"))
-        })
+        Ok(status)
     }
 
     fn list(&mut self, argument: &str, long: bool) -> Result<String> {
         let name = without_options(argument);
         let directory = self.open(&self.path(name), OFlags::RDONLY | OFlags::DIRECTORY)?;
-        let Some(data) = self.data()? else { return Ok("425 Use PASV first".to_owned()) };
-        // The toolbox's own list, with the ends of lines that this protocol wants.
+        let Some(data) = self.accept_data()? else { return Ok(NO_DATA_CONNECTION.to_owned()) };
+        // The listing is the output of the `ls` applet, with CRLF line endings.
         let arguments = vec![if long { "-lA" } else { "-1A" }.into()];
         let (text, _) = inner::output_of(self.cx, "ls", arguments, directory.as_fd())?;
         let text = String::from_utf8_lossy(&text).replace('\n', "\r\n");
         let sent = write_all(data.as_fd(), text.as_bytes());
-        Ok(ended(sent.is_ok()))
+        Ok(transfer_reply(sent.is_ok()))
     }
 
     fn retrieve(&mut self, path: &str) -> Result<String> {
         let file = self.open(path, OFlags::RDONLY)?;
-        let from = std::mem::take(&mut self.from);
+        let from = std::mem::take(&mut self.restart_offset);
         rustix::fs::seek(&file, SeekFrom::Start(from)).map_err(|errno| Error::path(path, errno))?;
-        let Some(data) = self.data()? else { return Ok("425 Use PASV first".to_owned()) };
-        Ok(ended(copy::copy(file.as_fd(), data.as_fd(), u64::MAX).is_ok()))
+        let Some(data) = self.accept_data()? else { return Ok(NO_DATA_CONNECTION.to_owned()) };
+        Ok(transfer_reply(copy::copy(file.as_fd(), data.as_fd(), u64::MAX).is_ok()))
     }
 
     fn store(&mut self, path: &str, append: bool) -> Result<String> {
-        let from = std::mem::take(&mut self.from);
+        let from = std::mem::take(&mut self.restart_offset);
         // Checked before the file is opened, which creates or truncates it.
         if self.passive.is_none() {
-            return Ok("425 Use PASV first".to_owned());
+            return Ok(NO_DATA_CONNECTION.to_owned());
         }
-        let how = match (append, from) {
+        let write_mode = match (append, from) {
             (true, _) => OFlags::APPEND,
             (false, 0) => OFlags::TRUNC,
             _ => OFlags::empty(),
         };
-        let file = self.open(path, OFlags::WRONLY | OFlags::CREATE | how)?;
+        let file = self.open(path, OFlags::WRONLY | OFlags::CREATE | write_mode)?;
         if !append {
             rustix::fs::seek(&file, SeekFrom::Start(from))
                 .map_err(|errno| Error::path(path, errno))?;
         }
-        let Some(data) = self.data()? else { return Ok("425 Use PASV first".to_owned()) };
-        Ok(ended(copy::copy(data.as_fd(), file.as_fd(), u64::MAX).is_ok()))
+        let Some(data) = self.accept_data()? else { return Ok(NO_DATA_CONNECTION.to_owned()) };
+        Ok(transfer_reply(copy::copy(data.as_fd(), file.as_fd(), u64::MAX).is_ok()))
     }
 
+    /// Runs a command that deletes, renames or creates a directory entry.
     fn change(&mut self, verb: &str, path: &str) -> Result<String> {
-        // The parent is opened below the root; the last part is none of `.` and `..`.
+        // The parent is opened below the root; the last component is neither `.` nor `..`.
         let split = |path: &str| {
             let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
             (format!("{parent}/"), name.to_owned())
@@ -296,7 +317,7 @@ impl Session<'_, '_> {
             "DELE" => rustix::fs::unlinkat(&directory, &name, AtFlags::empty()),
             "RMD" | "XRMD" => rustix::fs::unlinkat(&directory, &name, AtFlags::REMOVEDIR),
             "RNTO" => {
-                let Some(old) = self.old_name.take() else {
+                let Some(old) = self.rename_from.take() else {
                     return Ok("503 Use RNFR first".to_owned());
                 };
                 let (old_parent, old_name) = split(&old);
@@ -320,6 +341,6 @@ fn without_options(argument: &str) -> &str {
     rest
 }
 
-fn ended(whole: bool) -> String {
-    if whole { "226 Operation successful" } else { "426 Transfer aborted" }.to_owned()
+fn transfer_reply(is_complete: bool) -> String {
+    if is_complete { "226 Operation successful" } else { "426 Transfer aborted" }.to_owned()
 }

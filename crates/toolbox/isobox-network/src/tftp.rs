@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use isobox_applet::{Applet, Context, Error, Input, Place, Result, Spec, Status, number};
 use isopod_sys::rooted::openat2;
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{Mode, OFlags, ResolveFlags};
 
 use crate::background;
 use crate::connection::{any, failed, port, resolve_one};
@@ -41,16 +41,28 @@ pub(crate) const TFTPD: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new("l:r:gpb:", "get:g put:p local=:l remote=:r blocksize=:b");
 
-const READ: u16 = 1;
-const WRITE: u16 = 2;
+// Opcodes.
+const RRQ: u16 = 1;
+const WRQ: u16 = 2;
 const DATA: u16 = 3;
-const ACKNOWLEDGED: u16 = 4;
+const ACK: u16 = 4;
 const ERROR: u16 = 5;
-const OPTIONS: u16 = 6;
+const OACK: u16 = 6;
 
-const STANDARD_BLOCK: usize = 512;
-/// The largest block that fits a packet.
-const MOST_BLOCK: usize = 65_464;
+// Error codes.
+const FILE_NOT_FOUND: u16 = 1;
+const ACCESS_VIOLATION: u16 = 2;
+const DISK_FULL: u16 = 3;
+const ILLEGAL_OPERATION: u16 = 4;
+
+const DEFAULT_PORT: u16 = 69;
+/// The size of an opcode and a block number.
+const HEADER_BYTES: usize = 4;
+const DEFAULT_BLOCK: usize = 512;
+/// The smallest block size that RFC 2348 allows.
+const MIN_BLOCK: usize = 8;
+/// The largest block size that RFC 2348 allows.
+const MAX_BLOCK: usize = 65_464;
 /// The number of times the same packet is sent, each after a longer wait.
 const TRIES: u32 = 6;
 const FIRST_WAIT: Duration = Duration::from_millis(500);
@@ -58,27 +70,21 @@ const FIRST_WAIT: Duration = Duration::from_millis(500);
 fn tftp(cx: &mut Context<'_>) -> Result<Status> {
     let mut local = None;
     let mut remote = None;
-    let mut verb = None;
-    let mut block = STANDARD_BLOCK;
+    let mut opcode = None;
+    let mut block = DEFAULT_BLOCK;
     let mut arguments = cx.parse(&SPEC);
     while let Some(option) = arguments.next()? {
         match option {
             'l' => local = Some(arguments.value()),
             'r' => remote = Some(arguments.value()),
-            'b' => {
-                let value = arguments.value();
-                let size = number::unsigned(&value)? as usize;
-                let good = (8..=MOST_BLOCK).contains(&size);
-                block = if good { size } else { return Err(bad_block(&value.to_string_lossy())) };
-            }
-            option => verb = Some(option),
+            'b' => block = parse_block_size(&arguments.value())?,
+            'g' => opcode = Some(RRQ),
+            'p' => opcode = Some(WRQ),
+            _ => return Err(arguments.unhandled(option)),
         }
     }
     let words = arguments.operands_between(1, 2)?;
-    let gets = match verb {
-        Some(verb) => verb == 'g',
-        None => return Err(Error::usage("-g or -p is required")),
-    };
+    let opcode = opcode.ok_or_else(|| Error::usage("-g or -p is required"))?;
     let last = |name: &OsString| isobox_applet::tree::last_part(name).to_owned();
     let (local, remote) = match (local, remote) {
         (Some(local), Some(remote)) => (local, remote),
@@ -86,48 +92,76 @@ fn tftp(cx: &mut Context<'_>) -> Result<Status> {
         (None, Some(remote)) => (last(&remote), remote),
         (None, None) => return Err(Error::usage("-l FILE or -r FILE is required")),
     };
+
     let address = resolve_one(&words[0].to_string_lossy(), None)?;
-    let number = words.get(1).map_or(Ok(69), |word| port(&word.to_string_lossy(), "udp"))?;
+    let number =
+        words.get(1).map_or(Ok(DEFAULT_PORT), |word| port(&word.to_string_lossy(), "udp"))?;
     let socket = UdpSocket::bind((any(address.is_ipv6()), 0))
         .map_err(|error| failed("open a socket", &error))?;
     let mut peer = Peer { socket, address: SocketAddr::new(address, number), fixed: false, block };
-    let mut request = if gets { READ } else { WRITE }.to_be_bytes().to_vec();
-    for word in [remote.as_encoded_bytes(), b"octet"] {
-        request.extend(word);
-        request.push(0);
-    }
-    if block != STANDARD_BLOCK {
-        request.extend(format!("blksize\0{block}\0").as_bytes());
-    }
-    if gets {
-        let answer =
-            peer.exchange(&request, |packet| matches!(packet, [0, 3, 0, 1, ..] | [0, 6, ..]))?;
-        let target = if local == "-" { None } else { Some(cx.create(&local)?) };
-        let outcome = peer.receive(cx, answer, target.as_ref(), &local);
-        if outcome.is_err() && target.is_some() {
-            // Half a file is none.
-            rustix::fs::unlinkat(cx.dir, &local, rustix::fs::AtFlags::empty()).ok();
-        }
-        outcome?;
+
+    let request = request_packet(opcode, &remote, block);
+    if opcode == RRQ {
+        download(cx, &mut peer, &request, &local)?;
     } else {
-        let mut input = cx.open(&local)?;
-        let answer =
-            peer.exchange(&request, |packet| matches!(packet, [0, 4, 0, 0, ..] | [0, 6, ..]))?;
-        peer.accept_options(&answer)?;
-        peer.send(&mut input, &local)?;
+        upload(cx, &mut peer, &request, &local)?;
     }
     Ok(Status::SUCCESS)
 }
 
-fn bad_block(text: &str) -> Error {
-    Error::message(format!("bad blocksize '{text}'"))
+fn parse_block_size(value: &OsStr) -> Result<usize> {
+    let size = number::unsigned(value)? as usize;
+    if !(MIN_BLOCK..=MAX_BLOCK).contains(&size) {
+        return Err(Error::message(format!("bad blocksize '{}'", value.to_string_lossy())));
+    }
+    Ok(size)
+}
+
+/// Returns a read or write request for a file.
+fn request_packet(opcode: u16, name: &OsStr, block: usize) -> Vec<u8> {
+    let mut request = opcode.to_be_bytes().to_vec();
+    request.extend_from_slice(name.as_encoded_bytes());
+    request.extend_from_slice(b"\0octet\0");
+    if block != DEFAULT_BLOCK {
+        request.extend(format!("blksize\0{block}\0").as_bytes());
+    }
+    request
+}
+
+/// Returns the start of a packet: its opcode, and a block number or an error code.
+fn header(opcode: u16, number: u16) -> Vec<u8> {
+    [opcode.to_be_bytes(), number.to_be_bytes()].concat()
+}
+
+fn is_oack(packet: &[u8]) -> bool {
+    packet.starts_with(&OACK.to_be_bytes())
+}
+
+fn download(cx: &mut Context<'_>, peer: &mut Peer, request: &[u8], local: &OsStr) -> Result<()> {
+    let answer =
+        peer.exchange(request, |packet| packet.starts_with(&header(DATA, 1)) || is_oack(packet))?;
+    let target = if local == "-" { None } else { Some(cx.create(local)?) };
+    let outcome = peer.receive(cx, answer, target.as_ref(), local);
+    if outcome.is_err() && target.is_some() {
+        // A partial download is removed. The transfer's error is the one to report.
+        rustix::fs::unlinkat(cx.dir, local, rustix::fs::AtFlags::empty()).ok();
+    }
+    outcome
+}
+
+fn upload(cx: &Context<'_>, peer: &mut Peer, request: &[u8], local: &OsStr) -> Result<()> {
+    let mut input = cx.open(local)?;
+    let answer =
+        peer.exchange(request, |packet| packet.starts_with(&header(ACK, 0)) || is_oack(packet))?;
+    peer.accept_options(&answer)?;
+    peer.send(&mut input, local)
 }
 
 /// The other side of a transfer.
 struct Peer {
     socket: UdpSocket,
     address: SocketAddr,
-    /// A server answers from a port of its own, and from then on only that counts.
+    /// Whether the port is known. A server answers from a new one, and then only that one counts.
     fixed: bool,
     block: usize,
 }
@@ -136,7 +170,7 @@ impl Peer {
     /// Sends a packet until an answer comes that `fits`.
     fn exchange(&mut self, packet: &[u8], fits: impl Fn(&[u8]) -> bool) -> Result<Vec<u8>> {
         let broken = |error: io::Error| failed("communicate with the peer", &error);
-        let mut buffer = vec![0; MOST_BLOCK + 4];
+        let mut buffer = vec![0; MAX_BLOCK + HEADER_BYTES];
         for attempt in 0..TRIES {
             self.socket.send_to(packet, self.address).map_err(broken)?;
             self.socket.set_read_timeout(Some(FIRST_WAIT * 2u32.pow(attempt))).map_err(broken)?;
@@ -154,7 +188,7 @@ impl Peer {
                 };
                 let answer = &buffer[..length];
                 if known && answer.starts_with(&ERROR.to_be_bytes()) {
-                    let text = answer.get(4..).unwrap_or_default();
+                    let text = answer.get(HEADER_BYTES..).unwrap_or_default();
                     let text =
                         String::from_utf8_lossy(text.split(|b| *b == 0).next().unwrap_or(b""));
                     let code = answer.get(3).copied().unwrap_or(0);
@@ -169,14 +203,14 @@ impl Peer {
         Err(Error::message("timeout"))
     }
 
-    /// The block size that both agree on; what is not spoken of is the standard.
+    /// Takes the block size from the server's OACK. Without that option, the default applies.
     fn accept_options(&mut self, answer: &[u8]) -> Result<()> {
         let asked = self.block;
-        self.block = STANDARD_BLOCK;
-        if answer.starts_with(&OPTIONS.to_be_bytes())
+        self.block = DEFAULT_BLOCK;
+        if is_oack(answer)
             && let Some(size) = option(&answer[2..], "blksize")
         {
-            let size = size.parse().ok().filter(|size| (8..=asked).contains(size));
+            let size = size.parse().ok().filter(|size| (MIN_BLOCK..=asked).contains(size));
             self.block = size.ok_or_else(|| Error::message("bad server option"))?;
         }
         Ok(())
@@ -190,13 +224,13 @@ impl Peer {
         name: &OsStr,
     ) -> Result<()> {
         self.accept_options(&answer)?;
-        if answer.starts_with(&OPTIONS.to_be_bytes()) {
+        if is_oack(&answer) {
             answer = self.next_block(0, 1)?;
         }
         self.receive_blocks(cx, answer, target, name)
     }
 
-    /// Everything from the first block on, which is there.
+    /// Writes all blocks to `target`, or else to standard output. `answer` is the first DATA packet.
     fn receive_blocks(
         &mut self,
         cx: &mut Context<'_>,
@@ -206,14 +240,14 @@ impl Peer {
     ) -> Result<()> {
         let mut expected = 1u16;
         loop {
-            let data = answer.get(4..).unwrap_or_default();
+            let data = answer.get(HEADER_BYTES..).unwrap_or_default();
             match target {
                 None => cx.stdout.put(data)?,
                 Some(file) => isobox_applet::write_all(file.as_fd(), data)
                     .map_err(|error| Error::path(name, error))?,
             }
             if data.len() < self.block {
-                // Should it get lost the other side asks in vain, which does no harm.
+                // A short block ends the transfer.
                 self.acknowledge(expected);
                 return Ok(());
             }
@@ -224,27 +258,26 @@ impl Peer {
     }
 
     fn acknowledge(&self, number: u16) {
-        let packet = [ACKNOWLEDGED.to_be_bytes(), number.to_be_bytes()].concat();
-        // A lost packet is normal over UDP; the peer sends its block again.
-        self.socket.send_to(&packet, self.address).ok();
+        // If the last ACK is lost, the peer retransmits until it gives up. The file is complete.
+        self.socket.send_to(&header(ACK, number), self.address).ok();
     }
 
+    /// Acknowledges the block `last`, and returns the packet of the block `expected`.
     fn next_block(&mut self, last: u16, expected: u16) -> Result<Vec<u8>> {
-        let packet = [ACKNOWLEDGED.to_be_bytes(), last.to_be_bytes()].concat();
-        let wanted = [DATA.to_be_bytes(), expected.to_be_bytes()].concat();
-        self.exchange(&packet, |packet| packet.starts_with(&wanted))
+        let wanted = header(DATA, expected);
+        self.exchange(&header(ACK, last), |packet| packet.starts_with(&wanted))
     }
 
     fn send(&mut self, input: &mut Input<'_>, name: &OsStr) -> Result<()> {
         let mut number = 1u16;
         loop {
-            let mut packet = vec![0; self.block + 4];
-            packet[..2].copy_from_slice(&DATA.to_be_bytes());
-            packet[2..4].copy_from_slice(&number.to_be_bytes());
-            let count =
-                input.read_full(&mut packet[4..]).map_err(|error| Error::path(name, error))?;
-            packet.truncate(count + 4);
-            let wanted = [ACKNOWLEDGED.to_be_bytes(), number.to_be_bytes()].concat();
+            let mut packet = header(DATA, number);
+            packet.resize(HEADER_BYTES + self.block, 0);
+            let count = input
+                .read_full(&mut packet[HEADER_BYTES..])
+                .map_err(|error| Error::path(name, error))?;
+            packet.truncate(HEADER_BYTES + count);
+            let wanted = header(ACK, number);
             self.exchange(&packet, |packet| packet == wanted)?;
             if count < self.block {
                 return Ok(());
@@ -254,7 +287,7 @@ impl Peer {
     }
 }
 
-/// The value of an option in a list of names and values, each with a zero at its end.
+/// Returns an option's value from a list of NUL-terminated names and values.
 fn option(list: &[u8], wanted: &str) -> Option<String> {
     let mut words = list.split(|byte| *byte == 0).map(String::from_utf8_lossy);
     while let (Some(name), Some(value)) = (words.next(), words.next()) {
@@ -284,6 +317,7 @@ fn tftpd(cx: &mut Context<'_>) -> Result<Status> {
     }
     let directories = arguments.operands_between(0, 1)?;
     let directory = directories.first().map_or(OsStr::new("."), |directory| directory);
+
     let broken = |error: io::Error| failed("read the request from standard input", &error);
     let given: UdpSocket = cx.stdin.try_clone_to_owned().map_err(broken)?.into();
     let mut request = vec![0; 1500];
@@ -292,17 +326,19 @@ fn tftpd(cx: &mut Context<'_>) -> Result<Status> {
     let own = given.local_addr().map_err(broken)?;
     let socket = UdpSocket::bind(SocketAddr::new(own.ip(), 0)).map_err(broken)?;
     drop(given);
-    let mut peer = Peer { socket, address: client, fixed: true, block: STANDARD_BLOCK };
+    let mut peer = Peer { socket, address: client, fixed: true, block: DEFAULT_BLOCK };
+
     let root = cx.open_with(directory, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())?;
     if let Some(user) = user {
         background::become_user(&user)?;
     }
-    let outcome = answer(&mut peer, cx, &root, &request[..length], read_only, creates);
+
+    let outcome = serve(&mut peer, cx, &root, &request[..length], read_only, creates);
     if let Some(source) = outcome.as_ref().err().and_then(Error::of_file) {
         let (code, text) = match source.kind() {
-            io::ErrorKind::NotFound => (1, "File not found"),
-            io::ErrorKind::StorageFull => (3, "Disk full"),
-            _ => (2, "Access violation"),
+            io::ErrorKind::NotFound => (FILE_NOT_FOUND, "File not found"),
+            io::ErrorKind::StorageFull => (DISK_FULL, "Disk full"),
+            _ => (ACCESS_VIOLATION, "Access violation"),
         };
         peer.refuse(code, text);
     }
@@ -318,7 +354,8 @@ impl Peer {
     }
 }
 
-fn answer(
+/// Checks a request, and carries out its transfer.
+fn serve(
     peer: &mut Peer,
     cx: &mut Context<'_>,
     root: &OwnedFd,
@@ -326,53 +363,78 @@ fn answer(
     read_only: bool,
     creates: bool,
 ) -> Result<()> {
-    let mut words = request.get(2..).unwrap_or_default().split(|byte| *byte == 0);
-    let verb = u16::from_be_bytes([
-        request.first().copied().unwrap_or(0),
-        request.get(1).copied().unwrap_or(0),
-    ]);
-    let name = words.next().unwrap_or_default();
-    let mode = words.next().unwrap_or_default().to_ascii_lowercase();
-    if !matches!(verb, READ | WRITE) || mode != b"octet" || name.is_empty() {
-        peer.refuse(4, "malformed packet");
+    let Some(Request { is_write, name, options }) = Request::parse(request) else {
+        peer.refuse(ILLEGAL_OPERATION, "malformed packet");
         return Err(Error::message("malformed packet"));
-    }
-    if verb == WRITE && read_only {
-        peer.refuse(2, "Access violation");
+    };
+    if is_write && read_only {
+        peer.refuse(ACCESS_VIOLATION, "Access violation");
         return Err(Error::message("upload is not allowed"));
     }
-    let name: OsString = String::from_utf8_lossy(name).into_owned().into();
-    let flags = match (verb, creates) {
-        (READ, _) => OFlags::RDONLY,
-        (_, true) => OFlags::WRONLY | OFlags::TRUNC | OFlags::CREATE,
-        (_, false) => OFlags::WRONLY | OFlags::TRUNC,
+
+    let flags = match (is_write, creates) {
+        (false, _) => OFlags::RDONLY,
+        (true, true) => OFlags::WRONLY | OFlags::TRUNC | OFlags::CREATE,
+        (true, false) => OFlags::WRONLY | OFlags::TRUNC,
     };
-    // Nothing leads out of the directory.
-    let resolve = rustix::fs::ResolveFlags::IN_ROOT | rustix::fs::ResolveFlags::NO_MAGICLINKS;
+    let file = open_below(root, &name, flags)?;
+
+    let mut accepted = String::new();
+    if let Some(size) = option(&options, "blksize").and_then(|size| size.parse::<usize>().ok()) {
+        peer.block = size.clamp(MIN_BLOCK, MAX_BLOCK);
+        accepted += &format!("blksize\0{}\0", peer.block);
+    }
+    if option(&options, "tsize").is_some() && !is_write {
+        let size = rustix::fs::fstat(&file).map_or(0, |status| status.st_size);
+        accepted += &format!("tsize\0{size}\0");
+    }
+    let oack = [&OACK.to_be_bytes()[..], accepted.as_bytes()].concat();
+
+    if is_write {
+        let opening = if accepted.is_empty() { header(ACK, 0) } else { oack };
+        let first = peer.exchange(&opening, |packet| packet.starts_with(&header(DATA, 1)))?;
+        return peer.receive_blocks(cx, first, Some(&file), &name);
+    }
+    if !accepted.is_empty() {
+        peer.exchange(&oack, |packet| packet.starts_with(&header(ACK, 0)))?;
+    }
+    peer.send(&mut Input::from(file), &name)
+}
+
+/// A read or write request.
+struct Request {
+    is_write: bool,
+    name: OsString,
+    /// The names and values, as [`option`] reads them.
+    options: Vec<u8>,
+}
+
+impl Request {
+    /// Returns `None` for any other packet, and for any mode but `octet`.
+    fn parse(packet: &[u8]) -> Option<Self> {
+        let (opcode, rest) = packet.split_first_chunk::<2>()?;
+        let opcode = u16::from_be_bytes(*opcode);
+        let mut words = rest.splitn(3, |byte| *byte == 0);
+        let name = words.next()?;
+        let mode = words.next()?;
+        if !matches!(opcode, RRQ | WRQ) || !mode.eq_ignore_ascii_case(b"octet") || name.is_empty() {
+            return None;
+        }
+        Some(Self {
+            is_write: opcode == WRQ,
+            name: String::from_utf8_lossy(name).into_owned().into(),
+            options: words.next().unwrap_or_default().to_vec(),
+        })
+    }
+}
+
+/// Opens a file below `root`. Neither `..` nor a symbolic link can lead out of it.
+fn open_below(root: &OwnedFd, name: &OsStr, flags: OFlags) -> Result<OwnedFd> {
+    let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
     // Unlike `open`, `openat2` refuses a mode without `O_CREAT`.
     let mode = Mode::from_raw_mode(if flags.contains(OFlags::CREATE) { 0o666 } else { 0 });
-    let file = openat2(root, &*name, flags | OFlags::CLOEXEC, mode, resolve)
-        .map_err(|errno| Error::path(&name, errno))?;
-    let options: Vec<u8> = words.collect::<Vec<_>>().join(&0);
-    let mut agreed = OPTIONS.to_be_bytes().to_vec();
-    if let Some(size) = option(&options, "blksize").and_then(|size| size.parse::<usize>().ok()) {
-        peer.block = size.clamp(8, MOST_BLOCK);
-        agreed.extend(format!("blksize\0{}\0", peer.block).as_bytes());
-    }
-    if option(&options, "tsize").is_some() && verb == READ {
-        let size = rustix::fs::fstat(&file).map_or(0, |status| status.st_size);
-        agreed.extend(format!("tsize\0{size}\0").as_bytes());
-    }
-    let speaks_of_options = agreed.len() > 2;
-    if verb == READ {
-        if speaks_of_options {
-            peer.exchange(&agreed, |packet| packet.starts_with(&[0, 4, 0, 0]))?;
-        }
-        return peer.send(&mut Input::from(file), &name);
-    }
-    let opening = if speaks_of_options { agreed } else { vec![0, 4, 0, 0] };
-    let first = peer.exchange(&opening, |packet| packet.starts_with(&[0, 3, 0, 1]))?;
-    peer.receive_blocks(cx, first, Some(&file), &name)
+    openat2(root, name, flags | OFlags::CLOEXEC, mode, resolve)
+        .map_err(|errno| Error::path(name, errno))
 }
 
 #[cfg(test)]
