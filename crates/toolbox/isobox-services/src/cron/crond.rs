@@ -37,8 +37,8 @@ pub(crate) const CROND: Applet = Applet::new(
 
 const SPEC: Spec = Spec::new("l:L:fbSc:d:", "");
 
-/// The maximum size of a crontab that is not root's.
-const LARGEST: u64 = 1 << 20;
+/// The number of bytes that are read of a crontab.
+const MAX_CRONTAB_BYTES: u64 = 1 << 20;
 
 enum Log {
     Syslog,
@@ -205,8 +205,15 @@ impl Daemon {
         let Some(user) = find(name).ok().filter(|_| !name.contains(['/', '.'])) else {
             return self.say(cx, 7, &format!("ignoring file '{name}' (no such user)"));
         };
-        let Ok(file) = File::open(self.directory.join(name)) else { return };
-        let Ok(status) = file.metadata() else { return };
+        let opened = File::open(self.directory.join(name));
+        let (status, file) = match opened.and_then(|file| Ok((file.metadata()?, file))) {
+            Ok(opened) => opened,
+            // The crontab has been removed.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return,
+            Err(error) => {
+                return self.say(cx, 8, &format!("can't read '{name}': {}", errno_text(&error)));
+            }
+        };
 
         // Without root's rights, the daemon runs its own user's jobs, from a file of that user or root.
         let own_uid = rustix::process::geteuid().as_raw();
@@ -223,8 +230,17 @@ impl Daemon {
         }
 
         let mut bytes = Vec::new();
-        if let Err(error) = file.take(LARGEST).read_to_end(&mut bytes) {
+        if let Err(error) = file.take(MAX_CRONTAB_BYTES).read_to_end(&mut bytes) {
             return self.say(cx, 8, &format!("can't read '{name}': {}", errno_text(&error)));
+        }
+        if status.len() > MAX_CRONTAB_BYTES {
+            // The limit may fall within a line, and a part of a command must not run.
+            bytes.truncate(bytes.iter().rposition(|byte| *byte == b'\n').unwrap_or(0));
+            self.say(
+                cx,
+                8,
+                &format!("user {name}: ignoring the lines after {MAX_CRONTAB_BYTES} bytes"),
+            );
         }
         let (jobs, wrong) = parse(&String::from_utf8_lossy(&bytes));
         for why in wrong {
