@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{Read, Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use isobox_applet::time::{self, Civil};
 use isobox_applet::users::{self, User};
@@ -40,10 +40,14 @@ const SPEC: Spec = Spec::new("l:L:fbSc:d:", "");
 /// The number of bytes that are read of a crontab.
 const MAX_CRONTAB_BYTES: u64 = 1 << 20;
 
+// BusyBox's log levels. A higher one is more important.
+const VERBOSE: u64 = 7;
+const NORMAL: u64 = 8;
+
 enum Log {
     Syslog,
     File(PathBuf),
-    Errors,
+    Stderr,
 }
 
 struct Daemon {
@@ -52,7 +56,8 @@ struct Daemon {
     level: u64,
     tabs: Vec<Tab>,
     running: Vec<Running>,
-    changed: Option<(i64, i64)>,
+    /// The directory's modification time when all crontabs were last read.
+    read_at_mtime: Option<SystemTime>,
 }
 
 /// The jobs of one user.
@@ -61,7 +66,7 @@ struct Tab {
     jobs: Vec<Job>,
 }
 
-/// A job that has not ended, or the mail about it.
+/// A job that has not ended.
 struct Running {
     pid: i32,
     user: String,
@@ -74,10 +79,10 @@ fn crond(cx: &mut Context<'_>) -> Result<Status> {
     let mut daemon = Daemon {
         directory: PathBuf::from(DIRECTORY),
         log: Log::Syslog,
-        level: 8,
+        level: NORMAL,
         tabs: Vec::new(),
         running: Vec::new(),
-        changed: None,
+        read_at_mtime: None,
     };
     let mut foreground = false;
     let mut arguments = cx.parse(&SPEC);
@@ -90,26 +95,27 @@ fn crond(cx: &mut Context<'_>) -> Result<Status> {
             'c' => daemon.directory = arguments.value().into(),
             'd' => {
                 daemon.level = number::unsigned(&arguments.value())?;
-                (daemon.log, foreground) = (Log::Errors, true);
+                (daemon.log, foreground) = (Log::Stderr, true);
             }
             'l' => daemon.level = number::unsigned(&arguments.value())?,
             _ => return Err(arguments.unhandled(option)),
         }
     }
     arguments.operands_between(0, 0)?;
-    // Names are meant from here, not from the root to which a daemon goes.
-    for path in [&mut daemon.directory].into_iter().chain(match &mut daemon.log {
-        Log::File(path) => Some(path),
-        _ => None,
-    }) {
-        *path = std::path::absolute(&*path).map_err(|error| Error::path(&*path, error))?;
+
+    // In the background, the daemon changes its working directory to `/`.
+    let absolute =
+        |path: &Path| std::path::absolute(path).map_err(|error| Error::path(path, error));
+    daemon.directory = absolute(&daemon.directory)?;
+    if let Log::File(path) = &mut daemon.log {
+        *path = absolute(path.as_path())?;
     }
     std::fs::read_dir(&daemon.directory).map_err(|error| Error::path(&daemon.directory, error))?;
     daemon::run(cx, foreground, &mut |cx| daemon.serve(cx))
 }
 
 impl Daemon {
-    /// Messages of a level that is not asked for are dropped; BusyBox uses 5, 7 and 8.
+    /// Logs a message, unless its level is below the configured one.
     fn say(&self, cx: &mut Context<'_>, level: u64, text: &str) {
         if level < self.level {
             return;
@@ -126,7 +132,7 @@ impl Daemon {
                     writeln!(file, "crond: {text}").ok();
                 }
             }
-            Log::Errors => cx.warn(&Error::message(text)),
+            Log::Stderr => cx.warn(&Error::message(text)),
         }
     }
 
@@ -134,7 +140,7 @@ impl Daemon {
         let events = Events::new()?;
         let version = isobox_applet::VERSION;
         let level = self.level;
-        self.say(cx, 8, &format!("crond (isobox {version}) started, log level {level}"));
+        self.say(cx, NORMAL, &format!("crond (isobox {version}) started, log level {level}"));
         let _pid = PidFile::of_service("crond");
         self.read_all(cx);
         if is_first_start() {
@@ -159,7 +165,7 @@ impl Daemon {
             self.refresh(cx);
             if !(0..=3600).contains(&(now - last)) {
                 let minutes = (now - last) / 60;
-                self.say(cx, 8, &format!("time disparity of {minutes} minutes detected"));
+                self.say(cx, NORMAL, &format!("time disparity of {minutes} minutes detected"));
             }
             for minute in minutes_between(last, now) {
                 self.start_due(cx, Some(&Civil::local(minute, 0)));
@@ -174,9 +180,7 @@ impl Daemon {
         let names = std::fs::read_to_string(&update).unwrap_or_default();
         // If the file stays, the tables are only read once more.
         std::fs::remove_file(&update).ok();
-        let changed = std::fs::metadata(&self.directory);
-        let changed = changed.ok().map(|status| (status.mtime(), status.mtime_nsec()));
-        if changed != self.changed {
+        if self.directory_mtime() != self.read_at_mtime {
             return self.read_all(cx);
         }
         for name in names.lines().filter_map(|line| line.split_whitespace().next()) {
@@ -184,12 +188,15 @@ impl Daemon {
         }
     }
 
+    fn directory_mtime(&self) -> Option<SystemTime> {
+        std::fs::metadata(&self.directory).and_then(|status| status.modified()).ok()
+    }
+
     fn read_all(&mut self, cx: &mut Context<'_>) {
         self.tabs.clear();
         // Usually there is no such file.
         std::fs::remove_file(self.directory.join(UPDATE)).ok();
-        let changed = std::fs::metadata(&self.directory);
-        self.changed = changed.ok().map(|status| (status.mtime(), status.mtime_nsec()));
+        self.read_at_mtime = self.directory_mtime();
         let entries = std::fs::read_dir(&self.directory).into_iter().flatten();
         for entry in entries.filter_map(std::result::Result::ok) {
             // Names with a dot are temporary files and notes.
@@ -202,8 +209,10 @@ impl Daemon {
     /// Reads one user's jobs in place of those that are known.
     fn read(&mut self, cx: &mut Context<'_>, name: &str) {
         self.tabs.retain(|tab| tab.user != name);
-        let Some(user) = find(name).ok().filter(|_| !name.contains(['/', '.'])) else {
-            return self.say(cx, 7, &format!("ignoring file '{name}' (no such user)"));
+        let is_plain_name = !name.contains(['/', '.']);
+        let user = match find(name) {
+            Ok(user) if is_plain_name => user,
+            _ => return self.say(cx, VERBOSE, &format!("ignoring file '{name}' (no such user)")),
         };
         let opened = File::open(self.directory.join(name));
         let (status, file) = match opened.and_then(|file| Ok((file.metadata()?, file))) {
@@ -211,45 +220,49 @@ impl Daemon {
             // The crontab has been removed.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return,
             Err(error) => {
-                return self.say(cx, 8, &format!("can't read '{name}': {}", errno_text(&error)));
+                return self.say(
+                    cx,
+                    NORMAL,
+                    &format!("can't read '{name}': {}", errno_text(&error)),
+                );
             }
         };
 
-        // Without root's rights, the daemon runs its own user's jobs, from a file of that user or root.
+        // An unprivileged daemon runs only its own user's jobs, from a file that this user or root owns.
         let own_uid = rustix::process::geteuid().as_raw();
         if own_uid != 0 && user.uid != own_uid {
             return self.say(
                 cx,
-                8,
+                NORMAL,
                 &format!("ignoring file '{name}' (crond runs as another user)"),
             );
         }
         if ![0, own_uid].contains(&status.uid()) || !status.is_file() {
             let owner = if own_uid == 0 { "root" } else { name };
-            return self.say(cx, 8, &format!("ignoring file '{name}' (not owned by {owner})"));
+            return self.say(cx, NORMAL, &format!("ignoring file '{name}' (not owned by {owner})"));
         }
 
         let mut bytes = Vec::new();
         if let Err(error) = file.take(MAX_CRONTAB_BYTES).read_to_end(&mut bytes) {
-            return self.say(cx, 8, &format!("can't read '{name}': {}", errno_text(&error)));
+            return self.say(cx, NORMAL, &format!("can't read '{name}': {}", errno_text(&error)));
         }
         if status.len() > MAX_CRONTAB_BYTES {
             // The limit may fall within a line, and a part of a command must not run.
             bytes.truncate(bytes.iter().rposition(|byte| *byte == b'\n').unwrap_or(0));
             self.say(
                 cx,
-                8,
+                NORMAL,
                 &format!("user {name}: ignoring the lines after {MAX_CRONTAB_BYTES} bytes"),
             );
         }
         let (jobs, wrong) = parse(&String::from_utf8_lossy(&bytes));
         for why in wrong {
-            self.say(cx, 8, &format!("user {name}: {why}"));
+            self.say(cx, NORMAL, &format!("user {name}: {why}"));
         }
         self.tabs.push(Tab { user: name.to_owned(), jobs });
     }
 
-    /// Starts the jobs of a minute, or those of the machine's start.
+    /// Starts the jobs of a minute, or with `None` the `@reboot` jobs.
     fn start_due(&mut self, cx: &mut Context<'_>, time: Option<&Civil>) {
         let is_due = |job: &Job| match (&job.schedule, time) {
             (Some(schedule), Some(time)) => schedule.includes(time),
@@ -265,18 +278,18 @@ impl Daemon {
             .collect();
         for (user, job) in due {
             let command = &job.command;
-            let same = |other: &&Running| other.user == user && other.command == *command;
-            if self.running.iter().any(|other| same(&other)) {
-                self.say(cx, 8, &format!("user {user}: process already running: {command}"));
+            let same = |other: &Running| other.user == user && other.command == *command;
+            if self.running.iter().any(same) {
+                self.say(cx, NORMAL, &format!("user {user}: process already running: {command}"));
                 continue;
             }
             match start(cx, &user, &job) {
                 Ok(running) => {
                     let pid = running.pid;
-                    self.say(cx, 8, &format!("USER {user} pid {pid:>3} cmd {command}"));
+                    self.say(cx, NORMAL, &format!("USER {user} pid {pid:>3} cmd {command}"));
                     self.running.push(running);
                 }
-                Err(error) => self.say(cx, 8, &format!("user {user}: {error}")),
+                Err(error) => self.say(cx, NORMAL, &format!("user {user}: {error}")),
             }
         }
     }
@@ -289,12 +302,13 @@ impl Daemon {
             };
             let done = self.running.swap_remove(at);
             let Some((to, mut output)) = done.mail else { continue };
-            let head = format!("To: {to}\nSubject: cron: {}\n\n", done.command).len() as u64;
-            if output.metadata().is_ok_and(|status| status.len() > head)
+            let header_bytes = mail_header(&to, &done.command).len() as u64;
+            let has_output = output.metadata().is_ok_and(|status| status.len() > header_bytes);
+            if has_output
                 && output.rewind().is_ok()
                 && let Err(error) = send_mail(cx, &done.user, &output)
             {
-                self.say(cx, 8, &format!("can't send mail to {to}: {error}"));
+                self.say(cx, NORMAL, &format!("can't send mail to {to}: {error}"));
             }
         }
     }
@@ -319,8 +333,7 @@ fn start(cx: &mut Context<'_>, name: &str, job: &Job) -> Result<Running> {
             let output = memfd_create("cron", MemfdFlags::CLOEXEC)
                 .map_err(|errno| Error::doing("can't capture", "the output", errno))?;
             let mut output = File::from(output);
-            write!(output, "To: {to}\nSubject: cron: {}\n\n", job.command)
-                .map_err(Error::output)?;
+            output.write_all(mail_header(to, &job.command).as_bytes()).map_err(Error::output)?;
             Some((to.to_owned(), output))
         }
         None => None,
@@ -338,14 +351,18 @@ fn start(cx: &mut Context<'_>, name: &str, job: &Job) -> Result<Running> {
     let words = [OsString::from(shell), "-c".into(), OsString::from(&job.command)];
     let output = mail.as_ref().map(|(_, output)| output);
     let pid = daemon::start(cx, &words, Some(variables), &mut |cx| {
-        // The job also runs in the daemon's process group.
+        // If this fails, the job still runs, in the daemon's process group.
         rustix::process::setpgid(None, None).ok();
         if let Some(output) = output {
             daemon::redirect(output, &[1, 2])?;
         }
-        settle(cx, &user)
+        enter_account(cx, &user)
     })?;
     Ok(Running { pid, user: name.to_owned(), command: job.command.clone(), mail })
+}
+
+fn mail_header(to: &str, command: &str) -> String {
+    format!("To: {to}\nSubject: cron: {command}\n\n")
 }
 
 fn find(name: &str) -> Result<User> {
@@ -353,8 +370,8 @@ fn find(name: &str) -> Result<User> {
     user.ok_or_else(|| Error::message(format!("can't get uid for {name}")))
 }
 
-/// Becomes the user, at home.
-fn settle(cx: &mut Context<'_>, user: &User) -> Result<()> {
+/// Switches to the user, and to the user's home directory.
+fn enter_account(cx: &mut Context<'_>, user: &User) -> Result<()> {
     // Only root may set its groups, and any other daemon is that user already.
     let own_uid = rustix::process::geteuid();
     if own_uid.is_root() || own_uid.as_raw() != user.uid {
@@ -372,7 +389,7 @@ fn send_mail(cx: &mut Context<'_>, name: &str, text: &File) -> Result<()> {
     let words = ["sendmail", "-ti"].map(OsString::from);
     daemon::start(cx, &words, None, &mut |cx| {
         daemon::redirect(text, &[0])?;
-        settle(cx, &user)
+        enter_account(cx, &user)
     })?;
     Ok(())
 }
