@@ -1,4 +1,4 @@
-//! The shell's state, and how what went wrong is said and carried.
+//! The shell's state, its error messages, and the unwinding of `break`, `return` and `exit`.
 
 use std::borrow::Cow;
 use std::rc::Rc;
@@ -21,14 +21,13 @@ use crate::vars::{Positional, ReadOnly, Vars};
 pub(crate) enum Escape {
     /// Out of this many loops.
     Break(u32),
-    /// To the next turn of the loop this many levels out.
+    /// To the next iteration of the loop this many levels out.
     Continue(u32),
     /// Out of the function or sourced file, with this status.
     Return(i32),
     /// Out of the shell or subshell, with this status.
     Exit(i32),
-    /// An error, already reported: ends a shell that reads a script, and the command of one that
-    /// reads from a person.
+    /// An error, already reported: ends a script, or the current command of an interactive shell.
     Abort(i32),
 }
 
@@ -69,34 +68,36 @@ pub(crate) struct Shell {
     pub(crate) out: Vec<u8>,
     /// A failure to write part of `out`, which is reported when the builtin ends.
     pub(crate) output_error: Option<rustix::io::Errno>,
+    /// The number of enclosing loops, which limits `break` and `continue`.
     pub(crate) loops: u32,
     pub(crate) functions_running: u32,
     pub(crate) sources_running: u32,
-    /// In a copy of the shell that was made for a part of the script.
+    /// Whether this process is a forked subshell.
     pub(crate) subshell: bool,
-    /// In a subshell that runs in the same process, how many deep.
+    /// The nesting depth of subshells that run without a fork.
     pub(crate) contained: u32,
     /// The directory to come back to after such a subshell.
     pub(crate) directory: Option<std::os::fd::OwnedFd>,
-    /// `PWD` as far as the shell believes it.
+    /// The logical working directory.
     pub(crate) pwd: Vec<u8>,
     /// The offset of `getopts` within an argument.
     pub(crate) getopts_offset: usize,
-    /// Whether errors end the shell: not where a person types.
+    /// Whether the shell is interactive, so that errors do not end it.
     pub(crate) interactive: bool,
-    /// `set -e` does not apply: within a condition.
+    /// The nesting depth of conditions, within which `set -e` does not apply.
     pub(crate) tested: u32,
     /// The options to restore when the running function returns (`local -`).
     pub(crate) local_options: Option<Options>,
     pub(crate) history: crate::edit::History,
     /// Numbers of the present command's process substitutions, to close after it.
     pub(crate) process_substitutions: Vec<usize>,
-    /// Ends of pipes that a copy of the shell must not keep open.
+    /// Pipe ends that a forked subshell must close.
     pub(crate) close_in_copy: Vec<std::os::fd::RawFd>,
     /// Lists of fields to use again.
     pub(crate) spare_fields: Vec<Fields>,
     /// The text of the command that was read last, for lists of jobs.
     pub(crate) text: Rc<[u8]>,
+    /// The variables that arithmetic is evaluating, to detect one that refers to itself.
     pub(crate) arithmetic_stack: Vec<Name>,
     /// The status that `exit` without arguments takes within a trap, and how many functions ran
     /// when the trap began.
@@ -104,7 +105,7 @@ pub(crate) struct Shell {
 }
 
 impl Shell {
-    /// A shell that knows nothing yet.
+    /// Returns a shell in its initial state.
     #[must_use]
     pub(crate) fn new(registry: Registry, arg0: &[u8]) -> Self {
         // Resolved now: a script may change the directory before it needs the path.
@@ -157,7 +158,7 @@ impl Shell {
         }
     }
 
-    /// Says `name: message` on standard error, as ash does.
+    /// Writes `name: message` to standard error, as ash does.
     pub(crate) fn warn(&mut self, message: &[u8]) {
         self.flush_early();
         let mut line = self.arg0.clone();
@@ -177,7 +178,7 @@ impl Shell {
         self.write_error(&line);
     }
 
-    /// Says it in the way of an applet: without a line.
+    /// Writes `applet: message` to standard error, without a line number.
     pub(crate) fn warn_plain(&mut self, message: &[u8]) {
         self.flush_early();
         let line = [&self.applet[..], b": ", message, b"\n"].concat();
@@ -187,7 +188,6 @@ impl Shell {
     /// Writes to standard error.
     pub(crate) fn write_error(&mut self, bytes: &[u8]) {
         match self.files.target(2) {
-            // A message that nobody can read has nowhere else to go.
             Target::Descriptor(_) => {
                 if let Some(fd) = self.files.descriptor(2) {
                     // A failure on standard error has nowhere to be reported.
@@ -211,7 +211,7 @@ impl Shell {
         self.fail(text)
     }
 
-    /// Sets a variable; that it is read only ends the script.
+    /// Sets a variable. If it is read-only, the script ends.
     pub(crate) fn assign(&mut self, name: Name, value: &[u8]) -> Run<()> {
         match self.vars.set(name, value) {
             Ok(()) => {
@@ -253,7 +253,7 @@ impl Shell {
         }
     }
 
-    /// Hands on what the builtin has written.
+    /// Writes the builtin's buffered output.
     pub(crate) fn flush(&mut self) -> Result<(), rustix::io::Errno> {
         if self.out.is_empty() {
             return Ok(());
@@ -304,13 +304,14 @@ impl Shell {
     }
 }
 
+/// The size above which a builtin's output is flushed before it ends.
 const OUT_BYTES: usize = 64 * 1024;
 
 fn number(value: i64) -> Cow<'static, [u8]> {
     Cow::Owned(crate::vars::decimal(value, &mut [0; 20]).to_vec())
 }
 
-/// The C library's words for an error.
+/// Returns an error's text, as `strerror` gives it.
 pub(crate) fn errno_text(error: rustix::io::Errno) -> String {
     isobox_applet::errno_text(&std::io::Error::from(error))
 }

@@ -14,10 +14,11 @@ pub(crate) struct Traps {
     actions: Vec<Option<Rc<[u8]>>>,
     /// Runs after a command that `set -e` would end the shell for.
     error: Option<Rc<[u8]>>,
-    /// In a copy of the shell, what the original would do: `trap` lists it until it is changed.
+    /// In a subshell, the parent's traps. `trap` lists them until the subshell sets one.
     listed: Option<Vec<(i32, Rc<[u8]>)>>,
-    /// Signals that were ignored when the shell was started, once somebody asked (a bit pair).
+    /// Signals that were ignored when the shell started. Only the bits of `asked_at_start` are valid.
     ignored_at_start: u64,
+    /// Signals whose initial disposition has been looked up.
     asked_at_start: u64,
     /// Signals with our handler.
     caught: u64,
@@ -25,6 +26,7 @@ pub(crate) struct Traps {
     ignored: u64,
 }
 
+/// Returns a signal's bit in a mask. EXIT has none.
 fn bit(signal: i32) -> u64 {
     if signal > 0 { 1 << (signal - 1) } else { 0 }
 }
@@ -49,7 +51,7 @@ impl Traps {
         self.error.is_some()
     }
 
-    /// Signals whose action a program must not get from us.
+    /// Returns the signals to reset to their default before a program starts.
     pub(crate) fn caught_mask(&self) -> u64 {
         self.caught | self.ignored
     }
@@ -64,7 +66,7 @@ impl Traps {
         self.ignored_at_start & bit(signal) != 0
     }
 
-    /// Sets (`Some`, empty to ignore) or takes away a trap.
+    /// Sets (`Some`, empty to ignore) or removes a trap.
     pub(crate) fn set(&mut self, which: i32, text: Option<&[u8]>, interactive: bool) {
         self.listed = None;
         let index = usize::try_from(which).unwrap_or(0);
@@ -72,7 +74,7 @@ impl Traps {
             self.actions.resize(index + 1, None);
         }
         if which > 0 && !interactive && self.ignored_at_start(which) {
-            // What was ignored at the start stays so, also if the script would have it otherwise.
+            // POSIX: a non-interactive shell cannot trap or reset a signal ignored on entry.
             return;
         }
         self.actions[index] = text.map(Rc::from);
@@ -81,18 +83,21 @@ impl Traps {
         }
     }
 
-    /// Gives the kernel a signal's action.
+    /// Sets a signal's disposition from its trap.
     fn apply(&mut self, which: i32, interactive: bool) {
         let text = self.actions.get(which as usize).and_then(Option::as_ref);
-        let own = interactive && which == signal::INT;
-        let shields = interactive && matches!(which, signal::TERM | signal::QUIT);
+        let shell_catches = match which {
+            signal::INT => interactive,
+            signal::CHLD => self.caught & bit(which) != 0,
+            _ => false,
+        };
+        let shell_ignores = interactive && matches!(which, signal::TERM | signal::QUIT);
         let action = match text {
+            // Ignoring SIGCHLD would make the kernel discard the children's exit statuses.
             Some(text) if text.is_empty() && which != signal::CHLD => Action::Ignore,
             Some(_) => Action::Catch,
-            None if own || (which == signal::CHLD && self.caught & bit(which) != 0) => {
-                Action::Catch
-            }
-            None if shields => Action::Ignore,
+            None if shell_catches => Action::Catch,
+            None if shell_ignores => Action::Ignore,
             None => Action::Default,
         };
         self.caught &= !bit(which);
@@ -111,7 +116,7 @@ impl Traps {
         self.error = text.filter(|text| !text.is_empty()).map(Rc::from);
     }
 
-    /// The signals that a shell with a person at it does not die of.
+    /// Keeps SIGINT, SIGTERM and SIGQUIT from ending an interactive shell.
     pub(crate) fn shield(&mut self) {
         for which in [signal::INT, signal::TERM, signal::QUIT] {
             self.apply(which, true);
@@ -135,7 +140,7 @@ impl Traps {
         }
     }
 
-    /// Children's ends are noticed from now on.
+    /// Catches SIGCHLD from now on.
     pub(crate) fn watch_children(&mut self) {
         if self.caught & bit(signal::CHLD) == 0 {
             self.caught |= bit(signal::CHLD);
@@ -144,7 +149,7 @@ impl Traps {
         }
     }
 
-    /// In a copy of the shell signals do what they do by default, unless they are ignored.
+    /// Resets the traps on entering a subshell. Signals that the script ignores stay ignored.
     pub(crate) fn enter_copy(&mut self) {
         let mut listed = Vec::new();
         for (which, slot) in self.actions.iter_mut().enumerate() {
@@ -175,7 +180,7 @@ impl Traps {
         self.ignored = 0;
     }
 
-    /// A background command is not for the terminal's signals.
+    /// Makes a background command ignore SIGINT and SIGQUIT.
     pub(crate) fn ignore_in_background(&mut self) {
         for which in [signal::INT, signal::QUIT] {
             if self.actions.get(which as usize).is_none_or(Option::is_none) {
@@ -187,7 +192,7 @@ impl Traps {
         }
     }
 
-    /// All traps, for `trap` without arguments; in a copy of the shell those of the original.
+    /// Returns the traps that `trap` lists without arguments: in a subshell, the parent's.
     pub(crate) fn list(&self) -> Vec<(i32, Rc<[u8]>)> {
         if let Some(listed) = &self.listed {
             return listed.clone();
@@ -205,31 +210,23 @@ impl Traps {
         self.error.clone()
     }
 
-    /// Whether a caught signal that came has commands to run.
+    /// Whether a pending signal has commands to run.
     pub(crate) fn is_due(&self) -> bool {
-        let pending = caught::pending();
-        pending != 0
-            && (1..=signal::LAST).any(|which| {
-                pending & bit(which) != 0
-                    && self
-                        .actions
-                        .get(which as usize)
-                        .and_then(Option::as_ref)
-                        .is_some_and(|text| !text.is_empty())
-            })
+        self.due().is_some()
     }
 
-    /// The lowest signal that is due.
+    /// Returns the lowest pending signal that has commands to run.
     pub(crate) fn due(&self) -> Option<i32> {
         let pending = caught::pending();
-        (1..=signal::LAST).find(|&which| {
-            pending & bit(which) != 0
-                && self
-                    .actions
-                    .get(which as usize)
-                    .and_then(Option::as_ref)
-                    .is_some_and(|text| !text.is_empty())
-        })
+        if pending == 0 {
+            return None;
+        }
+        (1..=signal::LAST).find(|&which| pending & bit(which) != 0 && self.has_commands_for(which))
+    }
+
+    fn has_commands_for(&self, which: i32) -> bool {
+        let text = self.actions.get(which as usize).and_then(Option::as_ref);
+        text.is_some_and(|text| !text.is_empty())
     }
 }
 
@@ -237,7 +234,7 @@ impl Shell {
     /// Runs the commands of the signals that came.
     pub(crate) fn run_traps(&mut self) -> Run<()> {
         if self.contained > 0 {
-            // A subshell has no traps, and this part of the script is meant to be one.
+            // A subshell runs none of its parent's traps, even without a fork. SIGINT ends it.
             let interrupted = caught::pending() & bit(signal::INT) != 0;
             return if interrupted { Err(Escape::Exit(128 + signal::INT)) } else { Ok(()) };
         }
@@ -279,6 +276,7 @@ impl Shell {
         if self.functions_running > 0 && !self.options.errtrace() {
             return Ok(());
         }
+        // Unset meanwhile, so that a failure within the trap does not run it again.
         self.traps.error = None;
         let outcome = self.run_trap(&text);
         if self.traps.error.is_none() {
