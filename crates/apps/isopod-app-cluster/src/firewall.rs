@@ -1,7 +1,5 @@
 //! Finds out whether this machine's ufw keeps visitors from the cluster's sites.
 
-use std::net::{IpAddr, UdpSocket};
-
 use anyhow::Result;
 use isopod_kube_addons::orders::automatic_hosts;
 use isopod_kube_client::{Client, Config, Object, Query, Resource};
@@ -12,6 +10,7 @@ use isopod_kube_types::networking::Ingress;
 use isopod_proxy::parent::firewall::closed_ports;
 use serde_json::Value;
 
+use crate::server::own_node;
 use crate::{Address, MANAGER};
 
 /// An Ingress controller whose ports are closed.
@@ -37,7 +36,7 @@ impl BlockedIngress {
 
         let client = &Client::new(config, MANAGER)?;
         let nodes: Vec<Node> = objects::list(client, &Query::default()).await?;
-        let Some(node) = nodes.iter().find(|node| is_this_machine(node)) else { return Ok(None) };
+        let Some(node) = own_node(&nodes) else { return Ok(None) };
 
         // Another controller is reached through a Service, which ufw's input rules do not see.
         let classes = client.list(&Resource::INGRESS_CLASSES, &Query::default()).await?;
@@ -71,10 +70,4 @@ pub(crate) async fn warning(address: &Address) -> Option<String> {
         Ok(blocked) => blocked.map(|it| it.to_string()),
         Err(error) => Some(format!("cannot tell whether ufw blocks the Ingress: {error:#}")),
     }
-}
-
-/// Reports whether this machine has one of a node's addresses: a socket binds only to a local one.
-fn is_this_machine(node: &Node) -> bool {
-    let mut addresses = node.status.addresses.iter().filter_map(|it| it.address.parse().ok());
-    addresses.any(|address: IpAddr| UdpSocket::bind((address, 0)).is_ok())
 }
