@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use anyhow::{Result, bail};
 use isopod_base::times::Timestamp;
-use isopod_client::api::apps::{Application, Commit, Outcome, Place, Release, parent_of};
+use isopod_client::api::apps::{Application, Commit, Outcome, Place, parent_of};
 use isopod_command::output::print_json;
 use isopod_docker_cli::args::{Flag, Parsed, text};
 use isopod_docker_cli::commands::{Command, Operands};
@@ -108,7 +108,7 @@ async fn read(session: &Session, flags: &Parsed) -> Result<Vec<Result<Applicatio
 impl<'a> Row<'a> {
     fn of(application: &'a Application) -> Self {
         let has_left = matches!(application.place, Place::Elsewhere { .. });
-        let current: Option<&Release> = application.current_release().filter(|_| !has_left);
+        let current = if has_left { None } else { application.current_release() };
         Self {
             name: &application.name,
             preview_of: parent_of(&application.name),

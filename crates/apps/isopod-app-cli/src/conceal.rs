@@ -14,7 +14,7 @@ pub(super) async fn conceal(session: &Session, project: &mut Project) -> Result<
     let hide = |text: &str| conceal_values(text, &stored);
     for service in project.services.values_mut() {
         let Kind::Map(fields) = &mut service.node.kind else { continue };
-        // These must stay valid, and are no secret.
+        // The settings in `x-isopod` must stay valid, and are no secret.
         let others = fields.iter_mut().filter(|(field, _)| field != "x-isopod");
         others.for_each(|(_, node)| replace(node, &hide));
     }

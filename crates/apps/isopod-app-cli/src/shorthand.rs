@@ -47,8 +47,12 @@ pub async fn run_or_find_service(
     let mut words = args::spell(&flags, command.flags);
     if is_exec {
         // Compose's defaults are the opposite ones.
-        words.extend((!flags.given("interactive")).then(|| "--interactive=false".to_owned()));
-        words.extend((!flags.on("tty")).then(|| "--no-tty".to_owned()));
+        if !flags.given("interactive") {
+            words.push("--interactive=false".to_owned());
+        }
+        if !flags.on("tty") {
+            words.push("--no-tty".to_owned());
+        }
     }
     let counterpart = if is_exec { &one::EXEC } else { &logs::LOGS };
     (counterpart.run)(session, args::reparse(counterpart.flags, &words, flags.operands.clone())?)

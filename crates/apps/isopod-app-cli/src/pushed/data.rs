@@ -69,7 +69,8 @@ fn relative_paths(binds: impl IntoIterator<Item = Bind>, directory: &Path) -> Ve
         .collect()
 }
 
-/// Reports whether an application has data paths, or a project that `may_mount` any could find some.
+/// Reports whether a deployment may touch an application's data paths. A cluster does not list those
+/// that have become claims, so there every project that `may_mount` a path counts.
 pub(super) async fn is_at_stake(session: &Session, name: &str, may_mount: bool) -> Result<bool> {
     let known = Known::read(session, name, &[]).await?;
     Ok(!known.located.is_empty() || known.is_on_cluster && may_mount)

@@ -112,9 +112,7 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         check_other_repositories(&source, update, commit)?;
     }
     let is_new_preview = preview.is_some() && update.base.is_none() && !has_record;
-    let version = source.add(export(commit)?)?;
-    let deployment =
-        Deployment { version, words, preview, commit: Some(read_commit(Path::new("."), commit)?) };
+    let deployment = add_commit(&source, commit, words, preview)?;
     writeln!(stderr(), "Deploying {commit:.12} as {project}")?;
 
     let outcome = deploy(&session, &source, &deployment).await;
@@ -132,6 +130,18 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
     }
     outcome
+}
+
+/// Stores a commit's files as a version of the source, and returns the deployment of that.
+fn add_commit(
+    source: &Source,
+    commit: &str,
+    words: Vec<String>,
+    preview: Option<String>,
+) -> Result<Deployment> {
+    let version = source.add(export(commit)?)?;
+    let commit = Some(read_commit(Path::new("."), commit)?);
+    Ok(Deployment { version, words, preview, commit })
 }
 
 /// Returns the flags of `up` that the repository's settings ask for.

@@ -263,7 +263,7 @@ async fn enter(
 
 fn flags_for(tree: &Path, words: &[String]) -> Result<Parsed> {
     let has_files = words.iter().any(|word| flag_of(word) == "--file");
-    let operands = Vec::from_iter((!has_files).then(|| tree.display().to_string()));
+    let operands = if has_files { Vec::new() } else { vec![tree.display().to_string()] };
     reparse(up::UP.flags, words, operands)
 }
 

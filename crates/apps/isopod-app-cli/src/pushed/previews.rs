@@ -38,7 +38,7 @@ pub(super) async fn expire(
     let Some(lifetime) = settings.preview_lifetime else { return Ok(()) };
     let sources = Sources::own()?;
     let expire_one = async |name: &str| {
-        // The first look spares a push the wait for a preview that is being deployed.
+        // This check needs no lock, so a push does not wait for a preview that is being deployed.
         if sources.pushes(name)?.idle_time() < lifetime {
             return Ok(());
         }
@@ -94,11 +94,11 @@ async fn delete(session: &Session, source: Source) -> Result<()> {
     ensure!(command.status()?.success(), "the preview {project} cannot be removed");
 
     // Its images all have its name, and that of no other project.
+    let prefix = format!("{project}:");
     let filters = isopod_docker_types::Filters::default();
-    let images = session.client.images().list(&filters).await?.into_iter();
-    for tag in
-        images.flat_map(|image| image.repo_tags).filter(|it| it.starts_with(&format!("{project}:")))
-    {
+    let images = session.client.images().list(&filters).await?;
+    let tags = images.into_iter().flat_map(|image| image.repo_tags);
+    for tag in tags.filter(|tag| tag.starts_with(&prefix)) {
         if let Err(error) = session.client.images().remove(&tag, false).await {
             warn(format!("the image {tag} stays: {}", isopod_base::chain(&error)));
         }
