@@ -3,8 +3,8 @@
 
 use anyhow::{Result, ensure};
 use isopod_app_move::Kind;
-use isopod_app_move::transfer::Projects;
 use isopod_app_move::transfer::plan::{HOSTNAME_LABEL, Survey};
+use isopod_app_move::transfer::{ProjectPaths, Projects};
 use isopod_compose_executor::data::has_data;
 use isopod_kube_client::Client;
 use isopod_kube_types::Meta;
@@ -29,31 +29,7 @@ pub async fn run(client: &Client, request: &Request, allows_empty: bool) -> Resu
     let own = own_node(&survey.nodes)?;
     let hostname = survey.node(own).and_then(|node| node.label(HOSTNAME_LABEL)).unwrap_or(own);
 
-    let mut rows = Vec::new();
-    let mut adopted = Vec::new();
-    for (paths, data) in relocation::stranded(client, name).await? {
-        let project = &paths.project;
-        if !allows_empty && let Some(empty) = data.iter().find(|path| !has_data(path)) {
-            rows.push(format!(
-                "LEAVE\tpaths of {project}\t{own} has nothing in {}",
-                empty.display()
-            ));
-            continue;
-        }
-        for path in &data {
-            let verb = if has_data(path) { "ADOPT" } else { "EMPTY" };
-            rows.push(format!("{verb}\tpath {}\tof {project}, as it is on {own}", path.display()));
-        }
-        adopted.push(paths);
-    }
-    ensure!(!rows.is_empty(), "no project has a relative path on {name}");
-    for volume in survey.inventory(name).volumes {
-        rows.push(format!(
-            "LEAVE\tclaim {}\tits pods wait until this command runs without --adopt",
-            volume.claim()
-        ));
-    }
-    print_plan(&format!("Adopt the paths of {name}:"), &rows)?;
+    let adopted = plan(client, &survey, name, own, allows_empty).await?;
     if request.is_dry_run {
         return Ok(());
     }
@@ -72,6 +48,43 @@ pub async fn run(client: &Client, request: &Request, allows_empty: bool) -> Resu
         ))?;
     }
     Ok(())
+}
+
+/// Prints the plan, and returns the paths of the node `name` that this server, `own`, is to adopt.
+async fn plan(
+    client: &Client,
+    survey: &Survey,
+    name: &str,
+    own: &str,
+    allows_empty: bool,
+) -> Result<Vec<ProjectPaths>> {
+    let mut rows = Vec::new();
+    let mut adopted = Vec::new();
+    for (paths, data) in relocation::stranded(client, name).await? {
+        let project = &paths.project;
+        if !allows_empty && let Some(empty) = data.iter().find(|path| !has_data(path)) {
+            rows.push(format!(
+                "LEAVE\tpaths of {project}\t{own} has nothing in {}",
+                empty.display()
+            ));
+            continue;
+        }
+        for path in &data {
+            let verb = if has_data(path) { "ADOPT" } else { "EMPTY" };
+            rows.push(format!("{verb}\tpath {}\tof {project}, as it is on {own}", path.display()));
+        }
+        adopted.push(paths);
+    }
+
+    ensure!(!rows.is_empty(), "no project has a relative path on {name}");
+    for volume in survey.inventory(name).volumes {
+        rows.push(format!(
+            "LEAVE\tclaim {}\tits pods wait until this command runs without --adopt",
+            volume.claim()
+        ));
+    }
+    print_plan(&format!("Adopt the paths of {name}:"), &rows)?;
+    Ok(adopted)
 }
 
 /// Fails if the cluster still counts the machine as a server or a node.

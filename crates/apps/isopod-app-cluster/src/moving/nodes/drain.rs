@@ -80,11 +80,7 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
     }
 
     // Until here a failure returns the pods to this node, which must then take them.
-    edit_node(client, name, |node| {
-        node.spec.unschedulable = true;
-        node.metadata.annotations.remove(BRIEF_CORDON);
-    })
-    .await?;
+    edit_node(client, name, cordon_for_good).await?;
     await_successors(client, request, &survey.pods, &ready(&stateful)).await?;
     // An interrupted command has moved the data already, and its pods may still be starting.
     if let Some(done) = &last
@@ -102,6 +98,11 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
 
     ensure_empty(client, request, &fronts).await?;
     say(&format!("{name} is drained. `isopod kubectl uncordon {name}` lets it take pods again."))
+}
+
+fn cordon_for_good(node: &mut Node) {
+    node.spec.unschedulable = true;
+    node.metadata.annotations.remove(BRIEF_CORDON);
 }
 
 fn group_pods(inventory: &Inventory, order: &StopOrder) -> PodGroups {
@@ -210,7 +211,8 @@ async fn move_each(
     Ok(())
 }
 
-/// A pod that was not ready before, such as a finished migration, is not waited for.
+/// Returns the pods whose successors are waited for. One that was not ready before, such as a
+/// finished migration, is not among them.
 fn ready(pods: &[Pod]) -> Vec<Pod> {
     pods.iter().filter(|pod| pod.is_ready()).cloned().collect()
 }

@@ -208,31 +208,18 @@ fn choose_backups(
     target: &str,
     rows: &mut Vec<String>,
 ) -> Result<Vec<ChosenBackup>> {
-    let mut chosen = Vec::new();
     if !inventory.has_data() {
-        return Ok(chosen);
+        return Ok(Vec::new());
     }
-
     let mut repository = Repository::open(SETTINGS.as_ref(), choice.id, choice.allows_empty)?;
-    let mut note =
-        |kind: &str, name: String, backup: Option<&Backup>, is_user: &dyn Fn(&Pod) -> bool| {
-            let Some(backup) = backup else {
-                return rows.push(format!("EMPTY\t{kind} {name}\ton {target}; no backup has it"));
-            };
-            let age = ago(backup.time).to_lowercase();
-            let origin =
-                format!("backup {} of {}, {age}", backup.short_id(), backup.time.rfc3339());
-            rows.push(format!("RESTORE\t{kind} {name}\ton {target}, from {origin}"));
-            let users = survey.pods.iter().filter(|pod| is_user(pod)).cloned().collect();
-            chosen.push(ChosenBackup { name, users, time: backup.time, origin });
-        };
+    let mut restores = Restores { survey, target, rows, chosen: Vec::new() };
 
     for volume in &mut inventory.volumes {
         let path = volume.backup_path();
         // Any node may have made it. An older one is of another claim that had the same name.
         let created_s = survey.claim_created(volume).seconds();
         let backup = repository.newest_with(&path, |it| it.time.seconds() >= created_s)?;
-        note("claim", volume.claim().to_string(), backup.as_ref(), &|pod| {
+        restores.add("claim", volume.claim().to_string(), backup.as_ref(), &|pod| {
             uses(pod, std::slice::from_ref(volume))
         });
         // A volume with a size has its room already.
@@ -252,11 +239,42 @@ fn choose_backups(
                 directory_backup(&mut repository, survey, choice, &project.hostname, &path)?;
             directory.backup_bytes =
                 backup.as_ref().map_or(0, |it| repository.size_bytes(it, &path));
-            note("path", path, backup.as_ref(), &|pod| project.is_used_by(pod));
+            restores.add("path", path, backup.as_ref(), &|pod| project.is_used_by(pod));
             directory.backup = backup.map(|it| it.id);
         }
     }
-    Ok(chosen)
+    Ok(restores.chosen)
+}
+
+/// The plan's rows for the data, and the backups that they name.
+struct Restores<'a> {
+    survey: &'a Survey,
+    target: &'a str,
+    rows: &'a mut Vec<String>,
+    chosen: Vec<ChosenBackup>,
+}
+
+impl Restores<'_> {
+    /// Adds a claim or a path, which is empty without a backup.
+    fn add(
+        &mut self,
+        kind: &str,
+        name: String,
+        backup: Option<&Backup>,
+        is_user: &dyn Fn(&Pod) -> bool,
+    ) {
+        let target = self.target;
+        let Some(backup) = backup else {
+            self.rows.push(format!("EMPTY\t{kind} {name}\ton {target}; no backup has it"));
+            return;
+        };
+
+        let age = ago(backup.time).to_lowercase();
+        let origin = format!("backup {} of {}, {age}", backup.short_id(), backup.time.rfc3339());
+        self.rows.push(format!("RESTORE\t{kind} {name}\ton {target}, from {origin}"));
+        let users = self.survey.pods.iter().filter(|pod| is_user(pod)).cloned().collect();
+        self.chosen.push(ChosenBackup { name, users, time: backup.time, origin });
+    }
 }
 
 /// Returns the newest backup of a directory that the lost node has made.

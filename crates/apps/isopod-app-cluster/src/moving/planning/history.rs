@@ -85,23 +85,8 @@ impl Planner<'_> {
 
             let mut target = present.clone();
             target.files = Files::default();
-            for (name, summary) in own() {
-                let config =
-                    config_of(&self.engine.client.images().inspect(&summary.image_id).await?)?;
-                target.image_configs.insert(name.clone(), config);
-                let repository = split_tag(summary.image.split('@').next().unwrap_or_default()).0;
-                let pinned = format!("{repository}:id-{}", short_id(&summary.image_id));
-
-                // A service that has not changed since must not restart at a rollback.
-                let now = record.current_release().and_then(|it| it.services.get(name));
-                let is_unchanged = now.is_some_and(|now| {
-                    now.image_id == summary.image_id && now.image == summary.image
-                });
-                if !is_unchanged {
-                    converted.tags.insert(pinned.clone(), summary.image_id.clone());
-                    target.images.insert(name.clone(), pinned);
-                }
-            }
+            let tags = self.pin_earlier_images(record, release, id, &mut target).await?;
+            converted.tags.extend(tags);
 
             for component in convert(&project, &target)?.services {
                 let Some((_, summary)) = own().find(|(name, _)| **name == component.name) else {
@@ -118,6 +103,37 @@ impl Planner<'_> {
             converted.sources.insert(id.clone(), source);
         }
         Ok(converted)
+    }
+
+    /// Gives the target the images of a release's services that come from one source. Returns the
+    /// names that those images get, each with the image's ID.
+    async fn pin_earlier_images(
+        &self,
+        record: &Record,
+        release: &Release,
+        source_id: &str,
+        target: &mut Target,
+    ) -> Result<BTreeMap<String, String>> {
+        let mut tags = BTreeMap::new();
+        for (name, summary) in &release.services {
+            if summary.source_id != source_id {
+                continue;
+            }
+            let config = config_of(&self.engine.client.images().inspect(&summary.image_id).await?)?;
+            target.image_configs.insert(name.clone(), config);
+            let repository = split_tag(summary.image.split('@').next().unwrap_or_default()).0;
+            let pinned = format!("{repository}:id-{}", short_id(&summary.image_id));
+
+            // A service that has not changed since must not restart at a rollback.
+            let now = record.current_release().and_then(|it| it.services.get(name));
+            let is_unchanged = now
+                .is_some_and(|now| now.image_id == summary.image_id && now.image == summary.image);
+            if !is_unchanged {
+                tags.insert(pinned.clone(), summary.image_id.clone());
+                target.images.insert(name.clone(), pinned);
+            }
+        }
+        Ok(tags)
     }
 
     /// Stores the earlier releases on the cluster. The move's own release follows them.

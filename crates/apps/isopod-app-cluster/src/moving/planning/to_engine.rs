@@ -131,8 +131,12 @@ impl Planner<'_> {
             let is_own = |it: &&Controller| it.workload() == object_name(&service.name);
             let Some(controller) = controllers.iter().find(is_own) else { continue };
             let replicas = controller.replicas();
-            words.extend((replicas > 0).then(|| format!("--scale={}={replicas}", service.name)));
-            let count = if replicas > 0 { u32::try_from(replicas)? } else { service.scale() };
+            let count = if replicas > 0 {
+                words.push(format!("--scale={}={replicas}", service.name));
+                u32::try_from(replicas)?
+            } else {
+                service.scale()
+            };
             scale.insert(service.name.clone(), count);
             services.push((service, controller));
         }
