@@ -13,6 +13,7 @@ use isopod_compose::{LoadOptions, Project};
 use isopod_compose_executor::ClusterListing;
 use isopod_docker_types::ContainerSummary;
 use isopod_kube_client::{Object, Query, Resource};
+use isopod_kube_types::core::Pod;
 use isopod_kube_workload::object_name;
 use serde_json::Value;
 
@@ -20,6 +21,7 @@ use crate::compose::release::{self, Request, Rollback, VariableChange};
 use crate::compose::removal::{self, Removal, Volumes};
 use crate::compose::{self, History, rollout, variables, warn};
 use crate::engine::Engine;
+use crate::lifecycle::view;
 use crate::server::{self, Connection, Policy};
 use crate::{Address, pods};
 
@@ -111,11 +113,6 @@ impl Deployed {
         };
         let all = client.list(&Resource::PODS, &self.query).await?;
         let services = client.list(&Resource::SERVICES, &self.query).await?;
-        let container_id = |pod: &Value| {
-            let (_, id) =
-                pod["status"]["containerStatuses"][0]["containerID"].text().split_once("://")?;
-            Some((pod.name().to_owned(), id.to_owned()))
-        };
         let container_ids = all.iter().filter_map(container_id).collect();
         let mut listing = ClusterListing {
             containers: pods::describe(&self.name, all, &services, &self.services),
@@ -244,6 +241,13 @@ impl Deployed {
     fn variable_store(&self) -> variables::Store<'_> {
         variables::Store::new(&self.connection.client, &self.name, &self.query.namespace)
     }
+}
+
+/// Returns a pod's name and the ID of its first container, once that has been created.
+fn container_id(object: &Value) -> Option<(String, String)> {
+    let pod: Pod = view(object);
+    let (_runtime, id) = pod.status.container_statuses.first()?.container_id.split_once("://")?;
+    Some((object.name().to_owned(), id.to_owned()))
 }
 
 /// Fails if a project is on this server's own cluster, while the kubeconfig leads elsewhere. The

@@ -66,7 +66,7 @@ impl Connection {
 
     /// Returns the node that has the project's files, which is this machine.
     pub(super) fn local_node(&self) -> Option<String> {
-        self.node.clone().filter(|_| self.host.is_none())
+        if self.host.is_some() { None } else { self.node.clone() }
     }
 }
 
@@ -103,7 +103,10 @@ pub(super) async fn connect_here(address: &Address, policy: Policy) -> Result<Op
     }
     let first = attempt(address).await;
     // A server without a quorum runs too, and a second one must not be started beside it.
-    let is_running = first.as_ref().map_or_else(anyhow::Error::is::<NoStore>, |_| true);
+    let is_running = match &first {
+        Ok(_) => true,
+        Err(error) => error.is::<NoStore>(),
+    };
     let may_start = policy != Policy::Running && address.is_local() && address.context.is_none();
     if is_running || !may_start {
         return first.map(Some);
@@ -179,16 +182,16 @@ async fn attempt(address: &Address) -> Result<Connection> {
     let config = address.load_config()?;
     let client = Client::new(&config, super::MANAGER)?;
     client.send(Method::GET, "/version", &Value::Null).await?;
-    let nodes: Vec<Node> = nodes(&client).await.context(NoStore)?.iter().map(view).collect();
+    let nodes = nodes(&client).await.context(NoStore)?;
     let node = own_node(&nodes).map(|it| it.label(HOSTNAME_LABEL).unwrap_or(it.name()).to_owned());
     Ok(Connection { client, config, node, host: None })
 }
 
 /// Lists the nodes. A user who may not is treated as a remote one.
-pub(super) async fn nodes(client: &Client) -> Result<Vec<Value>> {
+pub(super) async fn nodes(client: &Client) -> Result<Vec<Node>> {
     match client.list(&Resource::NODES, &Query::default()).await {
         Err(error) if error.code() == 403 => Ok(Vec::new()),
-        listed => Ok(listed?),
+        listed => Ok(listed?.iter().map(view).collect()),
     }
 }
 

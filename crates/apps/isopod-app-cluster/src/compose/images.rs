@@ -23,6 +23,7 @@ use isopod_compose_executor::ProjectLookup;
 use isopod_docker_types::ImageInspect;
 use isopod_kube_client::{Object, Query};
 use isopod_kube_compose::Target;
+use isopod_kube_types::core::Node;
 use isopod_kube_workload::object_name;
 use serde_json::Value;
 
@@ -176,7 +177,9 @@ fn build(
     words.push(format!("--image-ids={}", ids.path().display()));
     words.extend(project_words(&request.lookup, project));
     words.extend(request.progress.as_ref().map(|mode| format!("--progress={mode}")));
-    words.extend(request.is_build_quiet.then(|| "--quiet".to_owned()));
+    if request.is_build_quiet {
+        words.push("--quiet".to_owned());
+    }
     words.push("--".to_owned());
     words.extend(services.iter().map(|service| service.name.clone()));
     ensure!(engine.run(words)?, "cannot build the images of {}", project.name);
@@ -217,7 +220,7 @@ pub(crate) fn split_tag(image: &str) -> (&str, &str) {
     image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((image, "latest"))
 }
 
-fn require_on_a_node(image: &str, nodes: &[Value]) -> Result<()> {
+fn require_on_a_node(image: &str, nodes: &[Node]) -> Result<()> {
     let familiar = |name: &str| {
         let (repository, tag) = split_tag(name);
         format!(
@@ -225,9 +228,9 @@ fn require_on_a_node(image: &str, nodes: &[Value]) -> Result<()> {
             repository.trim_start_matches("docker.io/").trim_start_matches("library/")
         )
     };
-    let images = nodes.iter().flat_map(|node| node["status"]["images"].items());
-    let mut names = images.flat_map(|listed| listed["names"].items());
-    if !names.any(|name| familiar(name.text()) == familiar(image)) {
+    let images = nodes.iter().flat_map(|node| &node.status.images);
+    let mut names = images.flat_map(|listed| &listed.names);
+    if !names.any(|name| familiar(name.as_str()) == familiar(image)) {
         bail!(
             "no node has the image {image}, and this machine is not a node of the cluster\n\
              Add --registry HOST/PATH to push the built images to a registry that the nodes can \

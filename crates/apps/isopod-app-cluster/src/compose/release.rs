@@ -21,7 +21,9 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use anyhow::Result;
-use isopod_app_service::{self as service, Deployment, Requester, RollbackRequest, StandIn};
+use isopod_app_service::{
+    self as service, Deployment, Proposal, Requester, RollbackRequest, StandIn,
+};
 use isopod_client::api::apps::{self, Operation, Source, VariableUpdate};
 use isopod_command::output::stdout;
 use isopod_compose::Project;
@@ -178,7 +180,7 @@ pub(crate) async fn cancel(client: &Client, project: &str, query: &Query) -> Res
 }
 
 /// Returns the history with a new transaction that is not saved yet, and the ID of its request.
-/// A dry run has neither, and nor has a change of variables that needs no release.
+/// Returns `None` for a dry run, and for a change of variables that needs no release.
 async fn begin(
     client: &Client,
     query: &Query,
@@ -193,22 +195,7 @@ async fn begin(
     site.history.copy_job_marks();
 
     let proposal = match request {
-        Request::Up(change) => {
-            let mut proposal =
-                Planner::new(client, site.history, options).await?.up(change).await?;
-            proposal.release.commit.clone_from(&change.commit);
-            if change.backs_up {
-                proposal.release.backup = Some(data::back_up(client, site.history).await?);
-            }
-            proposal.deployments.extend(change.origin.clone().map(|(project, source)| {
-                Deployment {
-                    services: project.services.keys().cloned().collect(),
-                    project,
-                    source: Some(source),
-                }
-            }));
-            Some(proposal)
-        }
+        Request::Up(change) => Some(propose_up(client, site.history, options, change).await?),
         Request::Rollback(rollback) => {
             let Rollback { number: to, services, has_restored_data, .. } = *rollback;
             let request = RollbackRequest { to, services, restores_data: has_restored_data };
@@ -229,6 +216,25 @@ async fn begin(
     service::begin(&mut site, &mut application, &findings, proposal, requester).await?;
     history.application = application;
     Ok(Some((history, id)))
+}
+
+/// Plans the release of an `up`, and takes its backup if one is asked for.
+async fn propose_up(
+    client: &Client,
+    history: &History,
+    options: &Options,
+    change: &Change,
+) -> Result<Proposal<Services, Task>> {
+    let mut proposal = Planner::new(client, history, options).await?.up(change).await?;
+    proposal.release.commit.clone_from(&change.commit);
+    if change.backs_up {
+        proposal.release.backup = Some(data::back_up(client, history).await?);
+    }
+    if let Some((project, source)) = change.origin.clone() {
+        let services = project.services.keys().cloned().collect();
+        proposal.deployments.push(Deployment { project, source: Some(source), services });
+    }
+    Ok(proposal)
 }
 
 fn requester(command: &str) -> Requester {

@@ -290,11 +290,10 @@ async fn dry_run(request: &UpRequest, mut project: Project) -> Result<()> {
 
     let Application { claims, services, warnings, .. } = convert(project, &target)?;
     warnings.iter().for_each(warn);
-    let namespace = request
-        .address
-        .namespace
-        .is_none()
-        .then(|| namespace_object(&query.namespace, &project.name));
+    let namespace = match request.address.namespace {
+        Some(_) => None,
+        None => Some(namespace_object(&query.namespace, &project.name)),
+    };
     let objects = services.into_iter().flat_map(|component| component.objects);
     for object in namespace.into_iter().chain(claims.into_values()).chain(objects) {
         writeln!(stdout(), "---\n{}", isopod_yaml::to_string(&object)?.trim_end_matches('\n'))?;

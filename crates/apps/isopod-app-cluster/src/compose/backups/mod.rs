@@ -99,10 +99,10 @@ pub fn ownership(project: &str, object: &Value) -> Option<Ownership> {
 
     // Whatever outlives `down` has a label such as `isopod.io/variables-of` in place of the project's.
     let names_owner = |key: &str| {
-        key == PROJECT_LABEL
-            || key.starts_with("isopod.io/")
-                && key.ends_with("-of")
-                && key != isopod_kube_compose::RUN_LABEL
+        let is_owner_label = key.starts_with("isopod.io/")
+            && key.ends_with("-of")
+            && key != isopod_kube_compose::RUN_LABEL;
+        key == PROJECT_LABEL || is_owner_label
     };
     let mut labels = object["metadata"]["labels"].as_object()?.iter();
     labels.find(|(key, value)| names_owner(key) && **value == *label_value(project))?;

@@ -49,13 +49,7 @@ impl<'a> ClusterDraft<'a> {
         let locations = data::read(client, &query, &source.name).await?;
         source.data.extend(locations.into_iter().map(|(relative, it)| (relative, it.path)));
         let mut project = record::load(&source)?;
-        let scale = Vec::from_iter(
-            crossing
-                .running
-                .iter()
-                .filter(|(_, count)| **count > 1)
-                .map(|(name, count)| format!("{name}={count}")),
-        );
+        let scale = scale_entries(crossing);
         narrow(&mut project, &[], &scale)?;
 
         let mut target = describe_cluster(client, &query, node, &project).await?;
@@ -64,15 +58,9 @@ impl<'a> ClusterDraft<'a> {
         let mut application = convert(&project, &target)?;
         release::check_domains(client, &project.name, &application).await?;
 
-        // No pod will ask for a new claim's volume before its data is there.
         placement::keep_together(client, &mut application, &query, target.local_node.as_deref())
             .await?;
-        for claim in application.claims.values_mut() {
-            let selected = &mut claim["metadata"]["annotations"][SELECTED_NODE];
-            if selected.is_null() {
-                *selected = node.into();
-            }
-        }
+        select_node(&mut application, node);
         rollout::prepare(client, &namespace_object(namespace, &project.name), &application, &query)
             .await?;
         data::record(client, &query, &project, &source.data, &application).await?;
@@ -121,6 +109,23 @@ impl<'a> ClusterDraft<'a> {
     }
 }
 
+/// Returns an entry of `--scale` for each service that had several replicas.
+fn scale_entries(crossing: Crossing<'_>) -> Vec<String> {
+    let scaled = crossing.running.iter().filter(|(_, count)| **count > 1);
+    scaled.map(|(name, count)| format!("{name}={count}")).collect()
+}
+
+/// Assigns the claims without a node to `node`. The scheduler would do that for their first pod, but
+/// the data must be in the volumes before any pod starts.
+fn select_node(application: &mut Application, node: &str) {
+    for claim in application.claims.values_mut() {
+        let selected = &mut claim["metadata"]["annotations"][SELECTED_NODE];
+        if selected.is_null() {
+            *selected = node.into();
+        }
+    }
+}
+
 async fn describe_cluster(
     client: &Client,
     query: &Query,
@@ -160,7 +165,8 @@ async fn pin_images(
     Ok(())
 }
 
-/// Returns the change that starts what was running, and the schedules. The data has seen the jobs.
+/// Returns the change that starts the services that were running, and the schedules. Jobs do not run
+/// again, since the restored data has their results.
 fn starting_only(
     mut application: Application,
     crossing: Crossing<'_>,

@@ -55,19 +55,7 @@ impl<'a> EngineDraft<'a> {
 
         let mut draft = Self { client, crossing, project: record::load(&source)?, source };
         draft.send_files().await?;
-        for bind in data::binds(&draft.project)
-            .iter()
-            .filter(|it| crossing.running.contains_key(&it.service))
-        {
-            let is_data = bind.is_writable
-                || draft.source.data.values().any(|it| bind.source.starts_with(it));
-            ensure!(
-                is_data || bind.source.exists(),
-                "{} mounts {}, which this machine lacks",
-                bind.service,
-                bind.source.display()
-            );
-        }
+        draft.ensure_binds_exist()?;
 
         // Only a container has anonymous volumes. Where there is one, its successor inherits them.
         let mut executor = draft.executor();
@@ -147,7 +135,8 @@ impl<'a> EngineDraft<'a> {
         Ok(executor.execute(&plan_up(&executor, &self.creation(), false).await?).await?)
     }
 
-    /// Starts services in their order, and waits until they are ready. The data has seen the jobs.
+    /// Starts services in their order, and waits until they are ready. The jobs on which they depend
+    /// do not run again, since the restored data has their results.
     pub async fn start(&self, services: Vec<String>, timeout: std::time::Duration) -> Result<()> {
         if services.is_empty() {
             return Ok(());
@@ -179,6 +168,22 @@ impl<'a> EngineDraft<'a> {
         };
         let request = apps::request("restore", Operation::Record(Some(submission.into())));
         self.client.apps().run(&project.name, &request).await?;
+        Ok(())
+    }
+
+    /// Fails if a service that is to run reads a path which this machine lacks. Data paths are restored later.
+    fn ensure_binds_exist(&self) -> Result<()> {
+        let binds = data::binds(&self.project);
+        for bind in binds.iter().filter(|it| self.crossing.running.contains_key(&it.service)) {
+            let is_data =
+                bind.is_writable || self.source.data.values().any(|it| bind.source.starts_with(it));
+            ensure!(
+                is_data || bind.source.exists(),
+                "{} mounts {}, which this machine lacks",
+                bind.service,
+                bind.source.display()
+            );
+        }
         Ok(())
     }
 
@@ -215,7 +220,7 @@ impl<'a> EngineDraft<'a> {
         Ok(())
     }
 
-    /// A schedule is active from its container's creation.
+    /// Keeps an executor from creating the scheduled services, whose schedules would start at once.
     fn omit_schedules(&self, executor: &mut Executor<'_>) {
         let scheduled =
             self.project.services.values().filter(|it| isopod_compose::jobs::is_scheduled(it));

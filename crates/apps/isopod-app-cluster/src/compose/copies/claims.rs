@@ -69,7 +69,9 @@ pub(super) fn needed_bytes(directory: &Path) -> Result<u64> {
         // The application runs, so entries come and go. The copy reports real errors.
         for entry in path.read_dir().into_iter().flatten().map_while(Result::ok) {
             inodes += 1;
-            pending.extend(entry.file_type().is_ok_and(|it| it.is_dir()).then(|| entry.path()));
+            if entry.file_type().is_ok_and(|it| it.is_dir()) {
+                pending.push(entry.path());
+            }
         }
     }
     Ok(mirror::used_bytes(directory)?.max(inodes * INODE_RATIO_BYTES))
@@ -135,8 +137,8 @@ pub(super) async fn deletable_volume(client: &Client, volume: &Volume) -> Result
         return Ok(None);
     };
     let object: PersistentVolume = objects::get(client, &Key::new("", &name)).await?;
-    Ok((object.spec.persistent_volume_reclaim_policy == Some(ReclaimPolicy::Delete))
-        .then_some(name))
+    let is_deleted = object.spec.persistent_volume_reclaim_policy == Some(ReclaimPolicy::Delete);
+    Ok(is_deleted.then_some(name))
 }
 
 /// Sets the reclaim policy of those PersistentVolumes that exist.

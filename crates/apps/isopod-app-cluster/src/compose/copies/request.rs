@@ -114,8 +114,11 @@ impl Migration {
             holders.extend(claims::locate(client, old).await?.map(|place| place.node));
         }
         let node = choose_driver(client, &holders, wants_two).await?;
+        Ok(Some(Self::new(project, target, &node, volumes)))
+    }
 
-        Ok(Some(Self {
+    fn new(project: &Project, target: &Target, node: &Node, volumes: Vec<Volume>) -> Self {
+        Self {
             id: isopod_base::id::full()[..12].to_owned(),
             project: project.name.clone(),
             namespace: target.namespace.clone(),
@@ -126,7 +129,7 @@ impl Migration {
             obsolete: BTreeSet::new(),
             progress: Progress::new(Kind::Move),
             revision: String::new(),
-        }))
+        }
     }
 
     /// Returns the claims that it makes of directories.

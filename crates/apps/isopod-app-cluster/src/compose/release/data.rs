@@ -122,7 +122,9 @@ pub(super) async fn restore(
         return Ok(restored);
     }
 
-    site.history.task.iter_mut().for_each(|task| task.restore_from = None);
+    if let Some(task) = &mut site.history.task {
+        task.restore_from = None;
+    }
     writeln!(stderr(), "Backup {backup_id:.8}  Restored")?;
     Ok(Ok(()))
 }
@@ -161,7 +163,9 @@ pub(in crate::compose) async fn adopt(
 
     service::begin(&mut site, &mut application, &findings, proposal, super::requester("restore"))
         .await?;
-    application.transaction.iter_mut().for_each(|open| open.fallback = None);
+    if let Some(open) = &mut application.transaction {
+        open.fallback = None;
+    }
     history.application = application;
     site::finish(client, &mut history).await
 }

@@ -30,7 +30,7 @@ const PICKUP_TIMEOUT: Duration = Duration::from_secs(20);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// A server that cannot write its ticket for so long ends the job.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(45);
-/// A job without a heartbeat for so long has therefore ended.
+/// A job without a heartbeat for so long has ended, since this is well over [`FENCE_TIMEOUT`].
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
 const LINES_PER_WRITE_MAX: usize = 256;
 
@@ -216,6 +216,7 @@ async fn perform(
     let errors = lines(child.stderr.take().expect("it was piped"), Line::Stderr);
     let mut batches = Box::pin(stream::select(output, errors).ready_chunks(LINES_PER_WRITE_MAX));
 
+    // A silent child yields an empty batch at each interval, which is reported as a heartbeat.
     while let Some(batch) =
         timeout(HEARTBEAT_INTERVAL, batches.next()).await.unwrap_or(Some(Vec::new()))
     {

@@ -74,17 +74,8 @@ impl Observer {
             ..Instance::default()
         };
 
-        let conditions = &controller.status.conditions;
-        match controller.kind() {
-            _ if controller.is_stopped() => return Ok(vec![itself(State::Stopped(None))]),
-            ControllerKind::CronJob => return Ok(vec![itself(State::Scheduled)]),
-            ControllerKind::Job if conditions.is_true(ConditionType::Complete) => {
-                return Ok(vec![itself(State::Exited(0))]);
-            }
-            ControllerKind::Job if conditions.is_true(ConditionType::Failed) => {
-                return Ok(vec![itself(State::Exited(1))]);
-            }
-            _ => {}
+        if let Some(state) = state_without_pods(controller) {
+            return Ok(vec![itself(state)]);
         }
 
         let mut instances = Vec::new();
@@ -170,6 +161,22 @@ impl Observer {
     }
 }
 
+/// Returns the state of a controller that is stopped, scheduled or finished. Its pods do not matter.
+fn state_without_pods(controller: &Controller) -> Option<State> {
+    if controller.is_stopped() {
+        return Some(State::Stopped(None));
+    }
+    let conditions = &controller.status.conditions;
+    match controller.kind() {
+        ControllerKind::CronJob => Some(State::Scheduled),
+        ControllerKind::Job if conditions.is_true(ConditionType::Complete) => {
+            Some(State::Exited(0))
+        }
+        ControllerKind::Job if conditions.is_true(ConditionType::Failed) => Some(State::Exited(1)),
+        _ => None,
+    }
+}
+
 /// Sends a request through each domain of a service, to the proxy on the node of one of its pods.
 pub(super) async fn probe(
     client: &Client,
@@ -243,7 +250,9 @@ fn targets(ingress: &Ingress) -> Vec<Target> {
     let mut options = RouteOptions::default();
     for key in ["health-path", "strip-prefix", "tls"] {
         // The conversion has validated the value, and the proxy reports one that was edited since.
-        annotation(key).map(|value| options.set(key, value));
+        if let Some(value) = annotation(key) {
+            options.set(key, value).ok();
+        }
     }
     let is_tls = options.has_automatic_tls || !ingress.spec.tls.is_empty();
 

@@ -33,7 +33,7 @@ impl Committed {
     }
 
     async fn review(&self, client: &Client, elapsed: Duration) -> Result<()> {
-        // Nobody has to wait for a look that finds nothing.
+        // The first check takes no lock, so that a healthy release keeps no command waiting.
         if self.marked(client, elapsed).await?.is_none() || nodes::is_under_way(client).await? {
             return Ok(());
         }

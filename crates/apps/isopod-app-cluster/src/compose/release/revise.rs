@@ -1,15 +1,14 @@
 //! Translates a change of variables: converts the release's own source again, without its files.
 
 use anyhow::{Context, Result};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use isopod_app_service::{Revision, StandIn};
 use isopod_client::api::apps::{Source, StoredVariables};
 use isopod_compose::Project;
 use isopod_compose_executor::load_source;
-use isopod_kube_client::{Client, Query, Resource};
+use isopod_kube_client::{Client, Query};
 use isopod_kube_compose::{Application, Component, Target, convert};
-use serde_json::Value;
+use isopod_kube_operations::objects;
+use isopod_kube_types::core::{ConfigMap, Secret};
 
 use super::super::history::{History, ServiceRelease, Services};
 use super::super::inputs::{Inputs, narrow};
@@ -105,23 +104,15 @@ pub(super) async fn reproduce(
 
 /// Returns the values of the project's Secrets and ConfigMaps that hold files.
 async fn store_contents(client: &Client, query: &Query) -> Result<Vec<Vec<u8>>> {
-    let values = |object: &Value, field: &str| {
-        let entries = object[field].as_object().into_iter().flatten();
-        Vec::from_iter(entries.filter_map(|(_, value)| value.as_str().map(str::to_owned)))
-    };
     let mut contents = Vec::new();
 
     let opaque = Query { fields: "type=Opaque".to_owned(), ..query.clone() };
-    for secret in client.list(&Resource::SECRETS, &opaque).await? {
-        for value in values(&secret, "data") {
-            contents.push(STANDARD.decode(value)?);
-        }
+    for secret in objects::list::<Secret>(client, &opaque).await? {
+        contents.extend(secret.data.iter().map(|(_, bytes)| bytes.0.clone()));
     }
-    for config in client.list(&Resource::CONFIG_MAPS, query).await? {
-        contents.extend(values(&config, "data").into_iter().map(String::into_bytes));
-        for value in values(&config, "binaryData") {
-            contents.push(STANDARD.decode(value)?);
-        }
+    for config in objects::list::<ConfigMap>(client, query).await? {
+        contents.extend(config.data.iter().map(|(_, text)| text.as_bytes().to_vec()));
+        contents.extend(config.binary_data.iter().map(|(_, bytes)| bytes.0.clone()));
     }
     Ok(contents)
 }

@@ -50,7 +50,7 @@ impl<'a> Watch<'a> {
         component: &Component,
         pods: &[Value],
     ) -> Result<Stage> {
-        // No run is a verdict on a release.
+        // The runs of a schedule do not decide whether a release is good.
         if is_scheduled(component) {
             return Ok(Stage::Ready);
         }

@@ -51,7 +51,8 @@ impl Balancer {
     }
 }
 
-/// Evicts a replica, unless it has data. Returns `false` if that has to wait.
+/// Evicts a replica, unless it has data. Returns whether the attempt is over, and `false` if it has
+/// to be repeated in a later round.
 async fn relieve(client: &Client, pod: &Pod, replicas: &[&Pod], room: &Room<'_>) -> Result<bool> {
     if holds_data(&objects::get(client, &pod.key()).await?) {
         return Ok(true);
