@@ -36,7 +36,7 @@ pub(super) struct Joined {
     pub(super) endpoint: ActiveEndpoint,
     /// The options for its interface.
     pub(super) options: EndpointOptions,
-    /// Addresses of the link that it gets besides.
+    /// Its additional link-local addresses.
     pub(super) link_local: Vec<IpAddr>,
 }
 
@@ -337,7 +337,7 @@ pub(super) fn interface_prefix(network: &Network) -> Result<String> {
     })
 }
 
-/// Numbers for interfaces, counted for each first part of the name.
+/// The next interface number for each prefix, such as `eth`.
 #[derive(Debug, Default)]
 struct Numbers(std::collections::HashMap<String, u32>);
 
@@ -371,28 +371,7 @@ impl NetworkService {
             .ok_or_else(|| Error::not_found(format_args!("network {} not found", network.id)))?;
 
         let replica = super::services::replica_of(record, endpoint);
-        let mut taken: Vec<Subnet> = Vec::new();
-        for v6 in [false, true] {
-            if v6 && !network.ipv6 {
-                continue;
-            }
-            let wanted = if v6 {
-                endpoint.settings.ipv6.map(IpAddr::from)
-            } else {
-                endpoint.settings.ipv4.map(IpAddr::from)
-            };
-            match take_address(entry, v6, wanted, replica.as_deref()) {
-                Ok(address) => taken.extend(address),
-                Err(error) => {
-                    taken.iter().for_each(|address| entry.release(address.address()));
-                    return Err(error);
-                }
-            }
-        }
-
-        for address in &taken {
-            entry.reservations.cede(address.address(), replica.as_deref());
-        }
+        let taken = take_addresses(entry, network, endpoint, replica.as_deref())?;
 
         // Updaters copy a container's MAC address from `inspect` to its successor. One that followed
         // from the IP address would then collide with that address's next holder.
@@ -438,6 +417,38 @@ impl NetworkService {
         }
         self.host_network.retake(&networks.published);
     }
+}
+
+/// Takes an endpoint's IPv4 and IPv6 addresses. After a failure, none of them stays taken.
+fn take_addresses(
+    entry: &mut Entry,
+    network: &Network,
+    endpoint: &Endpoint,
+    replica: Option<&str>,
+) -> Result<Vec<Subnet>> {
+    let mut taken: Vec<Subnet> = Vec::new();
+    for v6 in [false, true] {
+        if v6 && !network.ipv6 {
+            continue;
+        }
+        let wanted = if v6 {
+            endpoint.settings.ipv6.map(IpAddr::from)
+        } else {
+            endpoint.settings.ipv4.map(IpAddr::from)
+        };
+        match take_address(entry, v6, wanted, replica) {
+            Ok(address) => taken.extend(address),
+            Err(error) => {
+                taken.iter().for_each(|address| entry.release(address.address()));
+                return Err(error);
+            }
+        }
+    }
+
+    for address in &taken {
+        entry.reservations.cede(address.address(), replica);
+    }
+    Ok(taken)
 }
 
 /// Takes an address of a family; `None` if the network has no subnet of it.

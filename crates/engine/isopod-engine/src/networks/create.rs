@@ -62,33 +62,7 @@ impl NetworkService {
     /// stays as it was, so that a restart changes no address.
     fn default_network(&self, id: String, recorded: Option<Network>) -> Result<Network> {
         let options = &self.options;
-        let old = |v6: bool| {
-            let subnets = recorded.iter().flat_map(|network| &network.subnets);
-            subnets.map(|s| s.subnet).find(|subnet| subnet.is_v6() == v6)
-        };
-
-        let mut subnets = Vec::new();
-        let mut taken = self.own_subnets();
-        for (v6, address, range, gateway) in [
-            (false, options.bridge_address, options.fixed_range, options.default_gateway),
-            (true, options.bridge_address_v6, options.fixed_range_v6, options.default_gateway_v6),
-        ] {
-            if v6 && !options.ipv6 {
-                continue;
-            }
-            let subnet = match (address, range, old(v6)) {
-                (Some(address), ..) => address.network(),
-                (None, _, Some(old)) => old,
-                (None, Some(range), None) => range.network(),
-                (None, None, None) => self.choose(v6, &taken)?,
-            };
-            taken.push(subnet);
-            let gateway = gateway
-                .or(address.map(|address| address.address()))
-                .or_else(|| Some(first_address(subnet)));
-            subnets.push(NetworkSubnet { subnet, range, gateway, auxiliary: BTreeMap::new() });
-        }
-
+        let subnets = self.default_subnets(recorded.as_ref())?;
         let name = match (&options.bridge_name, &recorded) {
             (Some(name), _) => name.clone(),
             (None, Some(recorded)) => {
@@ -123,6 +97,39 @@ impl NetworkService {
         })
     }
 
+    /// Returns the default network's subnets, one for each enabled family.
+    fn default_subnets(&self, recorded: Option<&Network>) -> Result<Vec<NetworkSubnet>> {
+        let options = &self.options;
+        let old = |v6: bool| {
+            let subnets = recorded.into_iter().flat_map(|network| &network.subnets);
+            subnets.map(|s| s.subnet).find(|subnet| subnet.is_v6() == v6)
+        };
+
+        let mut subnets = Vec::new();
+        let mut taken = self.own_subnets();
+        for (v6, address, range, gateway) in [
+            (false, options.bridge_address, options.fixed_range, options.default_gateway),
+            (true, options.bridge_address_v6, options.fixed_range_v6, options.default_gateway_v6),
+        ] {
+            if v6 && !options.ipv6 {
+                continue;
+            }
+            let subnet = match (address, range, old(v6)) {
+                (Some(address), ..) => address.network(),
+                (None, _, Some(old)) => old,
+                (None, Some(range), None) => range.network(),
+                (None, None, None) => self.choose(v6, &taken)?,
+            };
+            taken.push(subnet);
+            let gateway = gateway
+                .or(address.map(|address| address.address()))
+                .or_else(|| Some(first_address(subnet)));
+            subnets.push(NetworkSubnet { subnet, range, gateway, auxiliary: BTreeMap::new() });
+        }
+        Ok(subnets)
+    }
+
+    /// Returns the subnets that this engine's networks occupy on the host.
     fn own_subnets(&self) -> Vec<Subnet> {
         let index = self.lock();
         let on_host = index.by_id.values().filter(|e| !e.network.is_detached());
@@ -241,43 +248,29 @@ impl NetworkService {
     ) -> Result<Vec<NetworkSubnet>> {
         let mut subnets: Vec<NetworkSubnet> = Vec::new();
         let own = if network.is_detached() { Vec::new() } else { self.own_subnets() };
-        let mut open = Vec::new();
         for request in requests {
-            match &request.subnet {
-                Some(text) => {
-                    let subnet: Subnet = text.parse().map_err(Error::invalid)?;
-                    if subnet.network() != subnet {
-                        return Err(Error::invalid(format_args!(
-                            "invalid subnet {subnet}: it should be {}",
-                            subnet.network()
-                        )));
-                    }
-                    if !subnet.is_v6() && !network.ipv4 {
-                        return Err(Error::invalid(format_args!(
-                            "invalid subnet {subnet}: the network has no IPv4 (--ipv4=true enables it)"
-                        )));
-                    }
-                    // Docker accepts this, and compose files and docker-py rely on it.
-                    if subnet.is_v6() && !network.ipv6 {
-                        tracing::warn!(network = network.name, %subnet, "the subnet is unused without --ipv6");
-                    }
-                    let others = own.iter().chain(subnets.iter().map(|other| &other.subnet));
-                    for other in others {
-                        if other.overlaps(&subnet) {
-                            return Err(Error::new(
-                                crate::ErrorKind::Forbidden,
-                                format_args!(
-                                    "invalid pool request: Pool overlaps with other one on this address space: {subnet} with {other}"
-                                ),
-                            ));
-                        }
-                    }
-                    subnets.push(fill(subnet, request)?);
-                }
-                None => open.push(request),
+            let Some(text) = &request.subnet else { continue };
+            let subnet = parse_subnet(network, text)?;
+            let mut others = own.iter().chain(subnets.iter().map(|other| &other.subnet));
+            if let Some(other) = others.find(|other| other.overlaps(&subnet)) {
+                return Err(Error::new(
+                    crate::ErrorKind::Forbidden,
+                    format_args!(
+                        "invalid pool request: Pool overlaps with other one on this address space: {subnet} with {other}"
+                    ),
+                ));
             }
+            subnets.push(fill(subnet, request)?);
         }
 
+        // A gateway or a range cannot be inside a subnet that the engine has yet to choose.
+        let default = SubnetRequest::default();
+        let lacks_subnet = requests
+            .iter()
+            .find(|request| request.subnet.is_none() && **request != default)
+            .is_some_and(|request| request.gateway.is_some() || request.range.is_some());
+
+        // Choose a subnet for each enabled family that has none.
         for v6 in [false, true] {
             let enabled = if v6 { network.ipv6 } else { network.ipv4 };
             if !enabled || subnets.iter().any(|subnet| subnet.subnet.is_v6() == v6) {
@@ -286,12 +279,7 @@ impl NetworkService {
             let mut taken = self.own_subnets();
             taken.extend(subnets.iter().map(|subnet| subnet.subnet));
             let subnet = self.choose(v6, &taken)?;
-            let default = SubnetRequest::default();
-            // Only a gateway or a range without a subnet: nothing to be in.
-            let request = open.iter().find(|r| ***r != default).filter(|_| !v6);
-            if let Some(request) = request
-                && (request.gateway.is_some() || request.range.is_some())
-            {
+            if lacks_subnet && !v6 {
                 return Err(Error::invalid("--gateway and --ip-range require --subnet"));
             }
             subnets.push(fill(subnet, &default)?);
@@ -303,7 +291,28 @@ impl NetworkService {
     }
 }
 
-/// A subnet with its gateway and the rest of what is asked for, checked.
+/// Parses a requested subnet, and checks it against the network's address families.
+fn parse_subnet(network: &Network, text: &str) -> Result<Subnet> {
+    let subnet: Subnet = text.parse().map_err(Error::invalid)?;
+    if subnet.network() != subnet {
+        return Err(Error::invalid(format_args!(
+            "invalid subnet {subnet}: it should be {}",
+            subnet.network()
+        )));
+    }
+    if !subnet.is_v6() && !network.ipv4 {
+        return Err(Error::invalid(format_args!(
+            "invalid subnet {subnet}: the network has no IPv4 (--ipv4=true enables it)"
+        )));
+    }
+    // Docker accepts this, and compose files and docker-py rely on it.
+    if subnet.is_v6() && !network.ipv6 {
+        tracing::warn!(network = network.name, %subnet, "the subnet is unused without --ipv6");
+    }
+    Ok(subnet)
+}
+
+/// Checks a request's range, gateway and auxiliary addresses, and adds them to its subnet.
 fn fill(subnet: Subnet, request: &SubnetRequest) -> Result<NetworkSubnet> {
     let inside = |what: &str, text: &str| -> Result<IpAddr> {
         let address: IpAddr = text.parse().map_err(|_| {
@@ -346,6 +355,7 @@ fn fill(subnet: Subnet, request: &SubnetRequest) -> Result<NetworkSubnet> {
 
 /// The first address that a host can have.
 fn first_address(subnet: Subnet) -> IpAddr {
+    // Point-to-point subnets reserve no network address (RFC 3021, RFC 6164).
     let wide = if subnet.is_v6() { subnet.prefix() < 127 } else { subnet.prefix() < 31 };
     let network = subnet.network().address();
     match network {

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 /// The files in a container's directory that are mounted in its `/etc`.
 const NAMES: [&str; 3] = ["hostname", "hosts", "resolv.conf"];
 
-/// Beside them, what the engine last had to say in each: the rest is the container's own.
+/// The file with the text that the engine last wrote to each. Any other line is the container's.
 const WRITTEN: &str = "names.json";
 
 /// Writes in place, since the file may be mounted. It keeps its block, which a full disk might not
@@ -70,7 +70,8 @@ impl NetworkService {
         }
     }
 
-    /// Writes the files that would not be as `before`; what the container added to `hosts` stays.
+    /// Writes the files whose text differs from `before`. Lines that the container added to `hosts`
+    /// stay.
     fn write_changes(&self, record: &Record, before: Option<&[String; 3]>) -> Result<()> {
         // Build steps, and containers from before this check, have not been through it.
         super::host_names::check(&record.config, &record.host)?;
@@ -123,7 +124,7 @@ impl NetworkService {
     }
 }
 
-/// The start of every container's `/etc/hosts`. Appending to this `String` cannot fail.
+/// The start of every container's `/etc/hosts`.
 const HOSTS: &str = "127.0.0.1\tlocalhost\n\
      ::1\tlocalhost ip6-localhost ip6-loopback\n\
      fe00::\tip6-localnet\n\

@@ -1,8 +1,8 @@
-//! Networks: what is known of each, and how they are found.
+//! The index of networks, and their lookup by name or ID.
 //!
-//! Durable are a network's record and, in a container's record, the addresses and ports that it
-//! has: which ones are free is worked out from those at the start. So nothing can leak, and what a
-//! crash interrupts is made good by comparing ([`NetworkService::reconcile_networks`]).
+//! The journal holds each network's record, and in a container's record its addresses and ports.
+//! The free ones are derived from those at the start, so none can leak.
+//! [`NetworkService::reconcile_networks`] repairs what a crash has interrupted.
 
 mod attach;
 mod connect;
@@ -107,7 +107,7 @@ impl Entry {
             .map(|subnet| {
                 let mut addresses = Addresses::new(subnet.subnet, subnet.range);
                 for address in subnet.gateway.iter().chain(subnet.auxiliary.values()) {
-                    // One that is outside of its subnet takes nothing from anybody.
+                    // An address outside of the subnet needs no reservation.
                     let _ = addresses.take(*address);
                 }
                 addresses
@@ -147,7 +147,7 @@ impl NetworkService {
         containers: &Arc<ContainerStore>,
         engine_id: &str,
     ) -> Result<Self> {
-        let (plain, table) = network_names(&config.data_root, engine_id);
+        let (owner, table) = network_names(&config.data_root, engine_id);
         let mut seed = [0; 5];
         for (byte, text) in seed.iter_mut().zip(engine_id.bytes().rev()) {
             *byte = text;
@@ -163,7 +163,7 @@ impl NetworkService {
                 .by_id
                 .insert(network.id.clone(), Entry { reservations, ..Entry::new(network, true) });
         }
-        let mut host_network = Fabric::new(&plain, &table, config.exec_root.join("network"))
+        let mut host_network = Fabric::new(&owner, &table, config.exec_root.join("network"))
             .with_firewall_mode(config.network.firewall_mode);
         if config.rootless {
             let program = config.program.clone();
@@ -285,7 +285,7 @@ pub(crate) fn bridge_name(network: &Network, options: &BridgeOptions) -> String 
     options.name.clone().unwrap_or_else(|| format!("br-{}", &network.id[..ID_IN_NAME]))
 }
 
-/// A network's bridge as it shall be.
+/// Returns the desired state of a network's bridge.
 pub(crate) fn bridge_of(network: &Network) -> Result<Bridge> {
     let options = BridgeOptions::parse(&network.options)?;
     // An IPv6 subnet of a network without IPv6 is only recorded.
@@ -320,7 +320,7 @@ impl From<isopod_network::Error> for Error {
             Network::Invalid(_) => ErrorKind::InvalidParameter,
             Network::Forbidden(_) => ErrorKind::Forbidden,
             Network::NotFound(_) => ErrorKind::NotFound,
-            // As docker has it: what is taken or used up is no fault of the request's form.
+            // As in Docker, a resource that is taken or exhausted is no invalid parameter.
             Network::System { .. }
             | Network::Conflict(_)
             | Network::InUse(_)

@@ -26,8 +26,11 @@ pub(crate) fn wanted(record: &Record) -> Result<BTreeMap<ContainerPort, Vec<Host
                     Error::invalid(format_args!("invalid IP address \"{text}\" for port {port}"))
                 })?),
             };
-            let pair = (address, host_ports(&binding.host_port)?);
-            if !wanted.contains(&pair) || pair.1.is_none() {
+            // A repeated binding counts once, unless it leaves the port to the engine.
+            let range = host_ports(&binding.host_port)?;
+            let is_ephemeral = range.is_none();
+            let pair = (address, range);
+            if is_ephemeral || !wanted.contains(&pair) {
                 wanted.push(pair);
             }
         }
@@ -121,7 +124,7 @@ fn addresses(
 ) -> Vec<(IpAddr, IpAddr)> {
     let pair = |host: IpAddr| {
         let same_family = endpoint.address(host.is_ipv6());
-        let proxied = endpoint.address(false).filter(|_| can_proxy && host.is_ipv6());
+        let proxied = if can_proxy && host.is_ipv6() { endpoint.address(false) } else { None };
         // `::1` is proxied in any case, and more servers listen on IPv4 than on IPv6.
         let container =
             if host.is_loopback() { proxied.or(same_family) } else { same_family.or(proxied) };

@@ -71,8 +71,9 @@ impl NetworkService {
             for endpoint in record.networks.endpoints.values() {
                 let Some(active) = &endpoint.active else { continue };
                 in_use.insert(endpoint.network_id.clone());
-                let bridge = self.bridge_interface(&endpoint.network_id);
-                if let (Some(bridge), false) = (bridge, active.host_interface.is_empty()) {
+                if !active.host_interface.is_empty()
+                    && let Some(bridge) = self.bridge_interface(&endpoint.network_id)
+                {
                     ports.insert(active.host_interface.clone(), bridge);
                 }
             }
@@ -103,10 +104,13 @@ impl NetworkService {
     /// The default network's bridge is made when its first container starts; the others were made
     /// with their networks.
     fn is_wanted(&self, network: &Network, in_use: bool, bridge: &str) -> bool {
-        in_use || !network.is_predefined() || {
-            let recorded = self.lock().by_id.get(&network.id).is_some_and(|e| e.recorded);
-            recorded && self.host_network.has_interface(bridge).unwrap_or(false)
+        if in_use || !network.is_predefined() {
+            return true;
         }
+
+        // After a failed lookup, the next container's start still sets the bridge up.
+        let recorded = self.lock().by_id.get(&network.id).is_some_and(|e| e.recorded);
+        recorded && self.host_network.has_interface(bridge).unwrap_or(false)
     }
 
     fn bridge_interface(&self, network_id: &str) -> Option<String> {

@@ -49,16 +49,7 @@ impl NetworkService {
 
         // From here on nobody can join it.
         let entry = self.lock().by_id.remove(&network.id);
-        let outcome = (|| {
-            self.journal
-                .commit(Batch::new().delete(key(network)).delete(super::services::key(network)))?;
-            crate::failpoint::reach("network.unrecorded");
-            lock(&self.detached_bridges).remove(&network.id);
-            if network.has_host_bridge() {
-                self.host_network.remove(&bridge_of(network)?)?;
-            }
-            Ok(())
-        })();
+        let outcome = self.delete_record_and_bridge(network);
 
         // As long as its record exists, so does the network.
         if let (Err(_), Some(entry)) = (&outcome, entry)
@@ -67,6 +58,18 @@ impl NetworkService {
             self.lock().by_id.insert(network.id.clone(), entry);
         }
         outcome
+    }
+
+    fn delete_record_and_bridge(&self, network: &Network) -> Result<()> {
+        let batch = Batch::new().delete(key(network)).delete(super::services::key(network));
+        self.journal.commit(batch)?;
+        crate::failpoint::reach("network.unrecorded");
+
+        lock(&self.detached_bridges).remove(&network.id);
+        if network.has_host_bridge() {
+            self.host_network.remove(&bridge_of(network)?)?;
+        }
+        Ok(())
     }
 
     /// Removes networks that no container names, by the filters `label label! until`; returns
@@ -85,8 +88,11 @@ impl NetworkService {
             {
                 continue;
             }
-            if self.remove_network(&network.id).await.is_ok() {
-                removed.push(network.name);
+            match self.remove_network(&network.id).await {
+                Ok(()) => removed.push(network.name),
+                Err(error) => {
+                    tracing::debug!(network = %network.id, error = %error.full_message(), "the network was not pruned");
+                }
             }
         }
 

@@ -1,6 +1,6 @@
 //! Names of containers, for the name service in each of their namespaces.
 //!
-//! Nothing is kept for it: who is asked for is looked for among the containers as they are.
+//! There is no table of names: each query searches the containers' current records.
 
 use super::NetworkService;
 use super::names::{Resolver, embedded_only, system_resolver};
@@ -56,6 +56,8 @@ impl View {
         joined.into_iter().map(one).collect()
     }
 
+    /// Returns the addresses of `name` in one network. With `is_stable`, another container is given
+    /// by the address that its service has reserved.
     fn in_network(
         &self,
         service: &NetworkService,
@@ -116,7 +118,7 @@ impl Names for View {
                 found = self.in_network(&service, &network, short, false);
             }
             if found.len() > 1 {
-                // Each of them is first as often as the others.
+                // Round-robin DNS: each address comes first equally often.
                 let [turn] = isopod_base::id::random_bytes();
                 let middle = usize::from(turn) % found.len();
                 found.rotate_left(middle);
@@ -165,8 +167,10 @@ impl Upstream for View {
         let Some(service) = self.service.upgrade() else { return Vec::new() };
         let Some(container) = self.container.upgrade() else { return Vec::new() };
         let record = container.record();
+
+        // A query from the host's namespace could carry data out of an internal network. Networks
+        // that cannot be looked up count as closed too.
         let joined = service.joined(&record.networks).unwrap_or_default();
-        // A query from the host's namespace could carry data out of an internal network.
         let is_closed = joined.iter().all(|it| it.network.internal || it.network.is_detached());
         if !self.is_asked_from_container && is_closed {
             return Vec::new();
