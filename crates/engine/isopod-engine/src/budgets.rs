@@ -1,9 +1,8 @@
-//! Keeps images, the build cache and logs within their budgets: the least recently used goes
-//! first, and nothing that is in use.
+//! Keeps images, the build cache and logs within their budgets, by evicting the least recently used.
 //!
-//! Of images those can go that no container was made of, names and all; of logs the files that
-//! were rotated out; of the build cache what no build uses at the moment. The images of expired
-//! releases go whatever the budgets are.
+//! Only what is not in use is evicted: images without a container, even if they have names, rotated
+//! log files, and cache entries that no running build needs. The images of expired releases are
+//! removed whatever the budgets are.
 
 use crate::background::blocking;
 use crate::builds::BuildService;
@@ -27,7 +26,7 @@ const BURST: Duration = Duration::from_secs(1);
 /// ends, some time after it has last touched a container.
 const FOLLOW_UP: Duration = Duration::from_secs(2);
 
-/// A file of a log that nothing is written to any more.
+/// A rotated log file.
 #[derive(Debug)]
 struct OldLog {
     written: SystemTime,
@@ -93,7 +92,8 @@ impl BudgetService {
 
         let budgets = self.settings.live_config().budgets;
         let images = self.images.limit_images(budgets.images).await;
-        let is_done = *images.as_ref().unwrap_or(&true);
+        // After an error, the next attempt waits for the regular check.
+        let is_done = !matches!(images, Ok(false));
         let outcomes = [
             ("images", images.map(drop)),
             ("build cache", self.builds.limit_build_cache(budgets.build_cache).await),

@@ -63,8 +63,10 @@ impl HealthService {
             log: Vec::new(),
         });
 
-        let early = EarlyChecks::of(&record, &self.config.data_root)
-            .filter(|_| health.status == HealthStatus::Starting);
+        let early = match health.status {
+            HealthStatus::Starting => EarlyChecks::of(&record, &self.config.data_root),
+            _ => None,
+        };
 
         let mut monitor = lock(&container.health);
         let checks = Arc::clone(self).check_health(Arc::clone(container), check, words, early);
@@ -88,7 +90,7 @@ impl HealthService {
         }
     }
 
-    /// Ends the checks; their results stay to be seen, but what has ended is not healthy.
+    /// Stops the checks and marks the container unhealthy. Their results stay visible.
     pub(crate) fn end_health(&self, container: &Container) {
         let mut monitor = lock(&container.health);
         let Some(monitor) = monitor.as_mut() else { return };
@@ -143,7 +145,7 @@ impl HealthService {
         }
     }
 
-    /// Begins early checks for as long as `time`. Returns the result that makes the container healthy.
+    /// Runs early checks for up to `time`. Returns the result that makes the container healthy.
     async fn check_early(
         self: &Arc<Self>,
         container: &Container,
@@ -267,7 +269,7 @@ impl HealthService {
     pub(crate) fn has_failed_health_check(&self, id: &str) -> bool {
         let Ok(container) = self.containers.find(id) else { return false };
         let stated = container.look(|record| Some(record.config.healthcheck.as_ref()?.retries));
-        let retries = stated.filter(|retries| *retries > 0).unwrap_or(3);
+        let retries = stated.filter(|retries| *retries > 0).unwrap_or(RETRIES);
         container.health_now().is_some_and(|health| i64::from(health.failing_streak) >= retries)
     }
 }
@@ -289,9 +291,10 @@ fn command(check: &Healthcheck, shell: &[String]) -> Option<Vec<String>> {
     }
 }
 
-fn duration(nanos: i64, usual: Duration) -> Duration {
+/// Converts a check's setting, where zero or less stands for the default.
+fn duration(nanos: i64, default: Duration) -> Duration {
     match u64::try_from(nanos) {
-        Ok(0) | Err(_) => usual,
+        Ok(0) | Err(_) => default,
         Ok(nanos) => Duration::from_nanos(nanos),
     }
 }

@@ -74,14 +74,13 @@ impl ContainerRemover {
         let anonymous = if volumes { self.volumes.own_volumes(&record) } else { Vec::new() };
         tracing::debug!(volumes = ?anonymous, "deleting the container");
         let batch = Batch::new().delete(record.key());
-        // One that ran and removes itself would do so again after a power cut.
-        let committed =
-            if anonymous.is_empty() && record.host.auto_remove && record.state.started_at.is_some()
-            {
-                journal::commit_unsynced(&self.journal, batch).await
-            } else {
-                self.volumes.discard_volumes(anonymous, batch).await
-            };
+        // A `--rm` container that has run would be removed again after a power cut.
+        let may_skip_sync = record.host.auto_remove && record.state.started_at.is_some();
+        let committed = if anonymous.is_empty() && may_skip_sync {
+            journal::commit_unsynced(&self.journal, batch).await
+        } else {
+            self.volumes.discard_volumes(anonymous, batch).await
+        };
         if let Err(error) = committed {
             container.change(|record| record.state.status = before);
             return Err(error);
@@ -91,8 +90,8 @@ impl ContainerRemover {
             self.images.request_expiry();
         }
 
-        // Nobody has to wait for the files of one that removes itself. But who hears that it is gone
-        // may rely on having all output, even if the engine ends now.
+        // A `--rm` container is reported gone before its files are deleted, so that nobody waits for
+        // that. Attached clients get their output first, since the engine may end after the report.
         let early = record.host.auto_remove;
         if early {
             if tokio::time::timeout(AUDIENCE, container.audience.closed()).await.is_err() {
@@ -101,32 +100,33 @@ impl ContainerRemover {
             self.forget(container);
         }
 
-        let store = Arc::clone(self.images.store());
-        let id = container.id.clone();
-        let data = self.config.data_dir(&id);
-        let exec = self.config.exec_dir(&id);
-        blocking(move || {
-            match store.snapshots().stat(&id) {
-                Ok(None) => {}
-                _ => {
-                    if let Err(error) = store.snapshots().remove(&id) {
-                        tracing::warn!(container = %id, error = %isopod_base::chain(&error), "failed to remove the snapshot; retrying at the next start");
-                    }
-                }
-            }
-            crate::failpoint::reach("remove.snapshot");
-            for directory in [data, exec] {
-                remove_tree(&directory);
-                crate::failpoint::reach("remove.directory");
-            }
-            Ok(())
-        })
-        .await?;
+        self.remove_files(&container.id).await?;
 
         if !early {
             self.forget(container);
         }
         Ok(())
+    }
+
+    /// Removes a container's snapshot and directories. The next start removes what is left.
+    async fn remove_files(&self, id: &str) -> Result<()> {
+        let store = Arc::clone(self.images.store());
+        let directories = [self.config.data_dir(id), self.config.exec_dir(id)];
+        let id = id.to_owned();
+        blocking(move || {
+            let is_gone = matches!(store.snapshots().stat(&id), Ok(None));
+            if !is_gone && let Err(error) = store.snapshots().remove(&id) {
+                tracing::warn!(container = %id, error = %isopod_base::chain(&error), "failed to remove the snapshot; retrying at the next start");
+            }
+            crate::failpoint::reach("remove.snapshot");
+
+            for directory in directories {
+                remove_tree(&directory);
+                crate::failpoint::reach("remove.directory");
+            }
+            Ok(())
+        })
+        .await
     }
 
     /// Drops a container from memory, and reports its removal.

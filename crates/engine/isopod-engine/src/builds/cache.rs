@@ -18,11 +18,11 @@ const GUARANTEED_MAX_BYTES: u64 = 512 << 20;
 /// Bounds on the build cache that a prune leaves.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CacheBounds {
-    /// So much stays in any case.
+    /// The size below which the cache is never pruned.
     pub reserved_bytes: u64,
-    /// More than this goes.
+    /// The size to which the cache is pruned.
     pub max_used_bytes: Option<u64>,
-    /// As much goes as is missing of this on the disk.
+    /// The free disk space that the prune aims for.
     pub min_free_bytes: Option<u64>,
 }
 
@@ -62,7 +62,7 @@ impl BuildService {
         Ok(budget.min(affordable_bytes(cached_bytes, disk.free_bytes, disk.total_bytes)))
     }
 
-    /// Gives up the steps that only these removed images were built with.
+    /// Removes the cached steps that only these removed images were built with.
     pub(crate) async fn release_cache_of(&self, image_ids: BTreeSet<String>) -> Result<()> {
         let cache = Arc::clone(&self.storage.cache);
         let images = Images::clone(self.images.store());
@@ -88,7 +88,7 @@ impl BuildService {
         self.storage.mirrors.list().iter().map(|usage| usage.size).sum()
     }
 
-    /// Gives parts of the build cache up.
+    /// Prunes the build cache, and reports it as an event.
     pub(crate) async fn prune_build_cache(&self, what: PruneCache) -> Result<Pruned> {
         let pruned = self.prune_cache(what).await?;
         let attributes = BTreeMap::from([("reclaimed".to_owned(), pruned.bytes.to_string())]);
@@ -107,7 +107,7 @@ impl BuildService {
                 images.collect(&CollectPolicy::default())?;
             }
 
-            // Steps are dearer than contexts, which get the room that is left.
+            // Steps cost more to make again, so contexts get only the room that is left.
             let contexts = mirrors.prune(&what, what.keep_bytes.saturating_sub(cache.step_bytes()));
             pruned.ids.extend(contexts.ids);
             pruned.bytes += contexts.bytes;
@@ -137,7 +137,7 @@ impl BuildService {
 
         let limit = self.cache_limit(budget, cached)?;
         if cached > limit {
-            // Nothing kept at all is another request to the cache than one without a limit.
+            // To the cache, zero means that no limit was given.
             let what = PruneCache { keep_bytes: limit.max(1), ..PruneCache::default() };
             self.prune_cache(what).await?;
         }

@@ -7,6 +7,7 @@ use crate::{
 use isopod_base::times::Timestamp;
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
+use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
@@ -120,13 +121,13 @@ impl Record {
 
     pub(crate) fn stop_signal(&self) -> Result<i32> {
         if self.config.stop_signal.is_empty() {
-            return Ok(15);
+            return Ok(Signal::TERM.as_raw());
         }
         crate::signal::parse(&self.config.stop_signal)
     }
 }
 
-/// `container[:alias]`, either with a slash or path before it as the API has them.
+/// Splits `NAME[:ALIAS]` into its name and alias. The API also writes it as `/NAME:/PARENT/ALIAS`.
 pub(crate) fn split_link(link: &str) -> (&str, &str) {
     let (name, alias) = link.split_once(':').unwrap_or((link, link));
     (name.trim_start_matches('/'), alias.rsplit('/').next().unwrap_or(alias))

@@ -19,8 +19,8 @@ use crate::spec::SpecService;
 use crate::trace::traced;
 use crate::volumes::VolumeService;
 use crate::{
-    Config, ContainerState, CreateContainer, CreatedContainer, IpcMode, MountKind, NetworkMode,
-    PidMode, journal,
+    Config, ContainerNetworks, ContainerState, CreateContainer, CreatedContainer, IpcMode,
+    MountKind, NetworkMode, Overlay, PidMode, journal,
 };
 use isopod_base::times::Timestamp;
 use isopod_images::Image;
@@ -89,31 +89,14 @@ impl ContainerCreator {
         let working_dir = PathBuf::from_iter(Path::new(&request.config.working_dir).components());
         request.config.working_dir = working_dir.to_string_lossy().into_owned();
 
-        // Resolve the references to other containers and to networks.
-        if let NetworkMode::Container(other) = &request.host.network_mode
-            && request.name.as_ref() == Some(other)
-        {
-            return Err(Error::invalid("cannot join own network namespace"));
-        }
-        for link in &mut request.host.links {
-            *link = self.networks.resolve_link(link, &request.host.network_mode)?;
-        }
-        let overlay = crate::Overlay::take_from(&mut request.networks, &request.host.network_mode)?;
-        let mut networks = self.networks.plan_endpoints(
-            &request.host.network_mode,
-            std::mem::take(&mut request.networks),
-            &request.host.links,
-        )?;
-        networks
-            .endpoints
-            .retain(|name, _| overlay.networks.iter().all(|network| network.name != *name));
-        self.pin_joined(&mut request.host);
+        let (networks, overlay) = self.resolve_references(&mut request)?;
 
         // Choose the ID, and reserve the name.
         let shallow_read_only = request.shallow_read_only;
-        let chosen = task.as_ref().map(|task| task.id.clone());
-        let chosen = chosen.filter(|id| self.containers.find(id).is_err());
-        let id = chosen.unwrap_or_else(isopod_base::id::full);
+        let id = match &task {
+            Some(task) if self.containers.find(&task.id).is_err() => task.id.clone(),
+            _ => isopod_base::id::full(),
+        };
         let name = self.take_name(request.name.take(), &id)?;
 
         let record = Record {
@@ -156,6 +139,35 @@ impl ContainerCreator {
         }
     }
 
+    /// Resolves a request's references to other containers and to networks. Returns the planned
+    /// endpoints, and apart from them the swarm networks.
+    fn resolve_references(
+        &self,
+        request: &mut CreateContainer,
+    ) -> Result<(ContainerNetworks, Overlay)> {
+        if let NetworkMode::Container(other) = &request.host.network_mode
+            && request.name.as_ref() == Some(other)
+        {
+            return Err(Error::invalid("cannot join own network namespace"));
+        }
+        for link in &mut request.host.links {
+            *link = self.networks.resolve_link(link, &request.host.network_mode)?;
+        }
+
+        let overlay = Overlay::take_from(&mut request.networks, &request.host.network_mode)?;
+        let mut networks = self.networks.plan_endpoints(
+            &request.host.network_mode,
+            std::mem::take(&mut request.networks),
+            &request.host.links,
+        )?;
+        networks
+            .endpoints
+            .retain(|name, _| overlay.networks.iter().all(|network| network.name != *name));
+
+        self.pin_joined(&mut request.host);
+        Ok((networks, overlay))
+    }
+
     /// Replaces the names of the containers whose namespaces are joined by IDs, since they may be
     /// renamed.
     fn pin_joined(&self, host: &mut crate::HostConfig) {
@@ -191,57 +203,58 @@ impl ContainerCreator {
             return Err(Error::invalid("no command specified"));
         }
 
-        let id = record.id.clone();
         let size = root_size(&record.host.storage_opt)?;
-        make_directory(&self.config.data_dir(&id), 0o710)?;
+        make_directory(&self.config.data_dir(&record.id), 0o710)?;
         crate::failpoint::reach("create.directory");
 
-        if let Err(error) = self.resolve_mounts(&mut record, claims).await {
-            self.discard_new_volumes(&record).await;
-            return Err(error);
-        }
-        record.inherited_volumes = self.inherited_volumes(&record);
-        for mount in record.mounts.iter_mut().filter(|mount| mount.kind == MountKind::Bind) {
-            mount.read_only_non_recursive |= shallow_read_only;
-        }
-
-        let prepared = {
-            let store = Arc::clone(self.images.store());
-            let image = Arc::clone(image);
-            let id = id.clone();
-            blocking(move || {
-                store.prepare_sized(&id, &image, size).map_err(|source| {
-                    Error::internal(format_args!("prepare the root file system of {id}"))
-                        .because(source)
-                })
-            })
-        };
-        let mounts = match prepared.await {
-            Ok(mounts) => mounts,
-            Err(error) => {
-                self.discard_new_volumes(&record).await;
-                return Err(error);
-            }
-        };
-        crate::failpoint::reach("create.snapshot");
-        tracing::debug!(mounts = record.mounts.len(), "prepared the snapshot");
-
-        let outcome = async {
-            self.fill_volumes(&record, mounts).await?;
-            // Whatever cannot be started is refused now, as far as that can be known.
-            crate::networks::wanted_ports(&record)?;
-            warnings.extend(self.specs.check(&record)?);
-            let batch = Batch::new().put(record.key(), record.to_bytes());
-            journal::commit(&self.journal, self.volumes.record(&anonymous_volumes(&record), batch))
-                .await
-        }
-        .await;
+        let outcome =
+            self.populate(&mut record, claims, image, size, shallow_read_only, warnings).await;
         if let Err(error) = outcome {
             self.discard_new_volumes(&record).await;
             return Err(error);
         }
         crate::failpoint::reach("create.recorded");
         Ok(Container::new(record))
+    }
+
+    /// Runs the steps of [`Self::build`] whose failure may leave new volumes behind.
+    async fn populate(
+        &self,
+        record: &mut Record,
+        claims: &VolumeClaims<'_>,
+        image: &Arc<Image>,
+        size_bytes: Option<u64>,
+        shallow_read_only: bool,
+        warnings: &mut Vec<String>,
+    ) -> Result<()> {
+        self.resolve_mounts(record, claims).await?;
+        record.inherited_volumes = self.inherited_volumes(record);
+        for mount in record.mounts.iter_mut().filter(|mount| mount.kind == MountKind::Bind) {
+            mount.read_only_non_recursive |= shallow_read_only;
+        }
+
+        let store = Arc::clone(self.images.store());
+        let image = Arc::clone(image);
+        let id = record.id.clone();
+        let mounts = blocking(move || {
+            store.prepare_sized(&id, &image, size_bytes).map_err(|source| {
+                Error::internal(format_args!("prepare the root file system of {id}"))
+                    .because(source)
+            })
+        })
+        .await?;
+        crate::failpoint::reach("create.snapshot");
+        tracing::debug!(mounts = record.mounts.len(), "prepared the snapshot");
+
+        self.fill_volumes(record, mounts).await?;
+
+        // Whatever cannot be started is refused now, as far as that can be known.
+        crate::networks::wanted_ports(record)?;
+        warnings.extend(self.specs.check(record)?);
+
+        let batch = Batch::new().put(record.key(), record.to_bytes());
+        let batch = self.volumes.record(&anonymous_volumes(record), batch);
+        journal::commit(&self.journal, batch).await
     }
 
     async fn discard_new_volumes(&self, record: &Record) {

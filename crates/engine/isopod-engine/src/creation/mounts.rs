@@ -34,27 +34,8 @@ impl ContainerCreator {
             }
         }
 
-        // The container's own mounts replace the inherited ones, but must not collide with each
-        // other.
-        let mut own: BTreeMap<String, MountRequest> = BTreeMap::new();
-        for bind in &record.host.binds {
-            add(&mut own, parse_bind(bind, &record.host.volume_driver)?)?;
-        }
-        for mount in &record.host.mounts {
-            add(&mut own, from_mount(mount)?)?;
-        }
-        for target in record.host.tmpfs.keys() {
-            let target = clean_target(target)?;
-            if own.contains_key(&target) {
-                return Err(Error::invalid(format_args!("Duplicate mount point: {target}")));
-            }
-        }
-        for MountRequest { point, .. } in own.values_mut() {
-            if follows_host_by_default(&self.config, record, point) {
-                point.propagation = "rslave".to_owned();
-            }
-        }
-        requested.extend(own);
+        // The container's own mounts replace the inherited ones.
+        requested.extend(self.own_mounts(record)?);
 
         // Each `VOLUME` that nothing covers gets an anonymous volume.
         for target in &record.config.volumes {
@@ -80,6 +61,30 @@ impl ContainerCreator {
             record.mounts.push(point);
         }
         Ok(())
+    }
+
+    /// Returns a container's own binds and mounts by destination. No two may have the same one.
+    fn own_mounts(&self, record: &Record) -> Result<BTreeMap<String, MountRequest>> {
+        let mut own: BTreeMap<String, MountRequest> = BTreeMap::new();
+        for bind in &record.host.binds {
+            add(&mut own, parse_bind(bind, &record.host.volume_driver)?)?;
+        }
+        for mount in &record.host.mounts {
+            add(&mut own, from_mount(mount)?)?;
+        }
+        for target in record.host.tmpfs.keys() {
+            let target = clean_target(target)?;
+            if own.contains_key(&target) {
+                return Err(Error::invalid(format_args!("Duplicate mount point: {target}")));
+            }
+        }
+
+        for MountRequest { point, .. } in own.values_mut() {
+            if follows_host_by_default(&self.config, record, point) {
+                point.propagation = "rslave".to_owned();
+            }
+        }
+        Ok(own)
     }
 
     /// Creates or finds the source of a mount.
@@ -208,7 +213,7 @@ impl ContainerCreator {
             let root = mounts.open(&isopod_images::MountOptions::default()).map_err(|source| {
                 Error::internal("mount the image for its volumes").because(source)
             })?;
-            // A server need not be up for a volume that has nothing to get.
+            // A volume that gets no files is not mounted, so its server need not be up.
             points
                 .retain(|point| crate::tree::open(&root, &point.destination, OFlags::PATH).is_ok());
             Ok((root, points))
@@ -233,18 +238,6 @@ impl ContainerCreator {
 
     /// Returns the volumes that get the image's files if they are empty.
     fn fillable(&self, record: &Record) -> Result<Vec<MountPoint>> {
-        let no_copy = |destination: &str| {
-            let is_it =
-                |target: &str| clean_target(target).is_ok_and(|target| target == destination);
-            let bind_says = record.host.binds.iter().any(|bind| {
-                let parts: Vec<_> = bind.split(':').collect();
-                parts.get(1).is_some_and(|target| is_it(target))
-                    && parts.get(2).is_some_and(|m| m.split(',').any(|o| o == "nocopy"))
-            });
-            let mount_says = record.host.mounts.iter().any(|m| m.no_copy && is_it(&m.target));
-            bind_says || mount_says
-        };
-
         let mut shared = Vec::new();
         for from in &record.host.volumes_from {
             shared.extend(self.mounts_of(from)?.into_iter().map(|point| point.name));
@@ -266,12 +259,25 @@ impl ContainerCreator {
             .mounts
             .iter()
             .filter(|point| point.kind == MountKind::Volume || is_listed(point))
-            .filter(|point| !no_copy(&point.destination))
+            .filter(|point| !has_no_copy(record, &point.destination))
             .filter(|point| !shared.contains(&point.name))
             .filter(|point| !self.volumes.get(&point.name).is_some_and(|one| one.is_read_only()))
             .cloned()
             .collect())
     }
+}
+
+/// Returns whether the mount at `destination` has the option `nocopy`.
+fn has_no_copy(record: &Record, destination: &str) -> bool {
+    let is_destination =
+        |target: &str| clean_target(target).is_ok_and(|clean| clean == destination);
+    let in_binds = record.host.binds.iter().any(|bind| {
+        let parts: Vec<&str> = bind.split(':').collect();
+        let [_source, target, options, ..] = parts[..] else { return false };
+        is_destination(target) && options.split(',').any(|option| option == "nocopy")
+    });
+    in_binds
+        || record.host.mounts.iter().any(|mount| mount.no_copy && is_destination(&mount.target))
 }
 
 /// The directory of a volume that is mounted, if there is one: links cannot lead out of it.

@@ -30,8 +30,8 @@ impl Engine {
         self.images.store()
     }
 
-    /// Loads the images of an archive. Nothing of it stays when it is broken.
-    /// Of images for several platforms the given one is unpacked.
+    /// Loads the images of an archive. A broken archive leaves nothing behind. Of a multi-platform
+    /// image, only `platform` is unpacked.
     pub async fn load_images(
         self: &Arc<Self>,
         archive: ByteStream,
@@ -49,7 +49,7 @@ impl Engine {
         self.save_images_above(wanted, platform, 0).await
     }
 
-    /// Opens an image that is here.
+    /// Opens the files of a local image.
     pub async fn image_files(&self, name: &str) -> Result<Arc<ImageFiles>> {
         self.image_files_for(name, None).await
     }
@@ -76,7 +76,7 @@ impl Engine {
         self.images.save_images_above(wanted, platform, omitted_layers).await
     }
 
-    /// Makes an image of one layer of a root file system.
+    /// Creates a single-layer image from the archive of a root file system.
     pub async fn import_image(
         self: &Arc<Self>,
         request: ImportImage,
@@ -180,8 +180,8 @@ impl Engine {
         self.images.check_login(auth).await
     }
 
-    /// Manifest descriptor (media type, digest, size) and platforms (`os/arch/variant`) of what
-    /// the registry has under a name.
+    /// Returns the descriptor (media type, digest, size) and the platforms (`os/arch/variant`) of
+    /// an image in a registry.
     pub async fn inspect_distribution(
         &self,
         reference: &str,
@@ -226,13 +226,13 @@ impl Engine {
         self.builds.build_cache().await
     }
 
-    /// Gives parts of the build cache up.
+    /// Prunes the build cache.
     pub async fn prune_build_cache(&self, what: PruneCache) -> Result<Pruned> {
         self.reserve.make_room().await;
         self.builds.prune_build_cache(what).await
     }
 
-    /// A file of the web as a stream; by `http` unless its address says otherwise.
+    /// Downloads a file as a stream. A URL without a scheme means `http`.
     pub async fn fetch_archive(&self, url: &str) -> Result<ByteStream> {
         self.builds.fetch_archive(url).await
     }

@@ -38,10 +38,11 @@ impl EarlyChecks {
 
         let initializing_pid =
             may_initialize_data(record).then_some(record.state.pid.unsigned_abs());
-        // There the sockets of other programs hide a temporary server.
+        // In a shared network namespace, the sockets of other programs hide a temporary server.
         let shares_network =
             matches!(record.host.network_mode, NetworkMode::Host | NetworkMode::Container(_));
-        if !record.is_of_release() || initializing_pid.is_some() && shares_network {
+        let may_hide_server = initializing_pid.is_some() && shares_network;
+        if !record.is_of_release() || may_hide_server {
             return None;
         }
 

@@ -1,5 +1,5 @@
-//! Mounts that are made before the container is: of places that its own process could not reach,
-//! or should not look for by a path that somebody may change meanwhile.
+//! Detached mounts that the engine opens for a container before its start. Its own process could
+//! not reach their sources, or would resolve a path that somebody may change meanwhile.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -40,13 +40,14 @@ pub(super) fn below(directory: &Path, path: &str) -> Result<OwnedFd> {
     clone_below(opened.as_fd(), path).map_err(Error::io(failed()))
 }
 
-/// The same for a mount that is not attached anywhere.
+/// Like [`below`], for a detached mount.
 pub(super) fn below_detached(mount: OwnedFd, shown: &str, path: &str) -> Result<OwnedFd> {
     attached(&mount, |root| clone_below(root, path))
         .map_err(Error::io(format_args!("cannot access path {path} of {shown}")))
 }
 
-/// A copy of the detached mount `root` with binds in it, each of its source or of what comes with it.
+/// Returns a copy of the detached mount `root` with `binds` mounted in it. A bind's descriptor, if
+/// it has one, stands in for its source.
 pub(super) fn assemble(
     root: &OwnedFd,
     binds: Vec<(Mount, Option<OwnedFd>)>,
@@ -73,8 +74,8 @@ pub(super) fn assemble(
     })
 }
 
-/// Before Linux 6.15 only what is attached can be cloned or mounted upon: during `work` it is,
-/// where nobody sees it.
+/// Runs `work` while `mount` is attached in a private mount namespace. Before Linux 6.15, a detached
+/// mount can be neither cloned nor mounted upon.
 fn attached(
     mount: &OwnedFd,
     work: impl FnOnce(BorrowedFd<'_>) -> io::Result<OwnedFd> + Send,
@@ -105,7 +106,7 @@ fn clone_below(root: BorrowedFd<'_>, path: &str) -> io::Result<OwnedFd> {
     Ok(rustix::mount::open_tree(found, c"", flags)?)
 }
 
-/// Does something on a thread whose namespaces are its own.
+/// Runs `work` on a new thread that may change its mount namespace.
 fn aside<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     std::thread::scope(|scope| {
         let thread = scope.spawn(|| {

@@ -14,7 +14,7 @@ use std::sync::Mutex;
 /// Starts supervisors.
 #[derive(Debug)]
 pub(crate) struct Launcher {
-    /// The program, so opened that nobody can write to it by way of who executes it.
+    /// The program, opened so that nobody can overwrite it through a supervisor's `/proc/PID/exe`.
     program: OwnedFd,
     /// Held while the init is copied. A second copy would unlink the first, and the kernel refuses
     /// to mount an unlinked file that a starting container has opened.
@@ -69,7 +69,7 @@ impl Launcher {
         self.launch_with_mounts(directory, mode, passed, &[])
     }
 
-    /// The same, and passes detached mounts along.
+    /// Like [`Self::launch`], and passes detached mounts along.
     pub(crate) fn launch_with_mounts(
         &self,
         directory: &Path,
@@ -82,7 +82,7 @@ impl Launcher {
 
         // No working directory is set: with one, a static program forks instead of using
         // posix_spawn(3), and so copies its page tables. The supervisor enters its own directory.
-        let mut command = Command::new(format!("/proc/self/fd/{}", self.program.as_raw_fd()));
+        let mut command = Command::new(self.program_path());
         command
             .arg0("isopod")
             .arg("supervisor")
@@ -151,7 +151,7 @@ impl Launcher {
     }
 }
 
-/// The socket is bound by way of the directory's descriptor: paths of sockets are short.
+/// Binds the control socket through the directory's descriptor, since `sun_path` has only 108 bytes.
 fn listen(directory: &Path) -> std::io::Result<UnixListener> {
     let opened = std::fs::File::open(directory)?;
     let path = format!("/proc/self/fd/{}/{}", opened.as_raw_fd(), file::SOCKET);

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// The timeout for a killed container to be gone.
 const KILL_LIMIT: Duration = Duration::from_secs(30);
+/// The wait that stands for a stop without a timeout.
+const LONGEST_WAIT: Duration = Duration::from_secs(86_400 * 365);
 /// The annotation of a pod's container whose signals go to all of its processes.
 const STOP_ALL_ANNOTATION: &str = "isopod.io/stop-all-processes";
 
@@ -74,8 +76,9 @@ impl TaskService {
                 Some(signal) if !signal.is_empty() => signal::parse(signal)?,
                 _ => Signal::KILL.as_raw(),
             };
-            let stops = number == Signal::KILL.as_raw()
-                || container.record().stop_signal().is_ok_and(|stop| stop == number);
+            let is_kill = number == Signal::KILL.as_raw();
+            let stops =
+                is_kill || container.record().stop_signal().is_ok_and(|stop| stop == number);
 
             // Between two runs there is no process, but the next run can be called off.
             if container.status() == Status::Restarting
@@ -100,13 +103,13 @@ impl TaskService {
             sent.map_err(|error| cannot_kill(name, &error))?;
 
             // A paused process handles its signals when it runs again.
-            if stops && number != Signal::KILL.as_raw() {
+            if stops && !is_kill {
                 let _operation = container.operation.lock().await;
                 if container.status() == Status::Paused {
                     self.resume(&container).await?;
                 }
             }
-            if number == Signal::KILL.as_raw() {
+            if is_kill {
                 self.await_end(&container, KILL_LIMIT).await?;
             }
             Ok(())
@@ -201,7 +204,7 @@ impl TaskService {
     pub(crate) async fn await_end(&self, container: &Container, limit: Duration) -> Result<()> {
         let wait = ContainerWait::begin(container, WaitCondition::NotRunning);
         let ended = async { wait.result().await };
-        match tokio::time::timeout(limit.min(Duration::from_secs(86_400 * 365)), ended).await {
+        match tokio::time::timeout(limit.min(LONGEST_WAIT), ended).await {
             Ok(_) => Ok(()),
             Err(_) => Err(Error::internal(format_args!(
                 "tried to kill container {}, but did not receive an exit event",

@@ -17,11 +17,7 @@ impl VolumeService {
     /// Removes a volume that no container has. With `force` one that does not exist is fine.
     pub(crate) async fn remove_volume(&self, name: &str, force: bool) -> Result<()> {
         let _removal = self.removal_locks.get(name).lock_owned().await;
-        let known = match self.get(name) {
-            Some(volume) => Some(volume),
-            None => self.find_in_plugins(name).await,
-        };
-        let Some(volume) = known else {
+        let Some(volume) = self.find_here_or_in_plugins(name).await else {
             return if force { Ok(()) } else { Err(Error::no_volume(name)) };
         };
 
@@ -35,13 +31,20 @@ impl VolumeService {
         }
 
         if force && volume.is_of_plugin() {
-            // What its plugin cannot remove, or is not there to, is forgotten.
+            // The record goes even if the plugin fails or is missing.
             if let Err(error) = self.remove_from_plugin(&volume).await {
                 tracing::warn!(volume = %name, error = %error.full_message(), "the plugin failed to remove the volume; dropping its record");
             }
             return self.forget_volume(&volume).await;
         }
         traced(super::span(name), "remove the volume", self.discard_volume(&volume)).await
+    }
+
+    async fn find_here_or_in_plugins(&self, name: &str) -> Option<Volume> {
+        match self.get(name) {
+            Some(volume) => Some(volume),
+            None => self.find_in_plugins(name).await,
+        }
     }
 
     /// Deletes the record of a plugin's volume.
@@ -102,10 +105,7 @@ impl VolumeService {
         let mut drivers = Vec::with_capacity(names.len());
         let committed = async {
             for name in &names {
-                let volume = match self.get(name) {
-                    Some(volume) => Some(volume),
-                    None => self.find_in_plugins(name).await,
-                };
+                let volume = self.find_here_or_in_plugins(name).await;
                 drivers.push(volume.as_ref().map_or("local".to_owned(), |one| one.driver.clone()));
                 batch = batch.delete(key(name));
                 match volume {
@@ -149,18 +149,7 @@ impl VolumeService {
         }
 
         let moved: Vec<PathBuf> = moved.into_iter().map(|(_, path)| path).collect();
-        blocking(move || {
-            for path in moved {
-                match std::fs::remove_dir_all(&path) {
-                    Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                        tracing::warn!(path = %path.display(), %error, "failed to delete a volume's files; retrying at the next start");
-                    }
-                    _ => {}
-                }
-            }
-            Ok(())
-        })
-        .await?;
+        delete_files(moved).await?;
 
         for (name, driver) in names.iter().zip(&drivers) {
             self.volume_event("destroy", name, driver);
@@ -204,9 +193,27 @@ impl VolumeService {
         }
     }
 
-    /// Clears away what crashes left: trash, and directories without a record that are empty.
+    /// Clears away what crashes left, and mounts the volumes that have a size.
     pub(crate) fn clean(&self) {
         let known = self.lock().clone();
+        self.restore_or_delete_moved(&known);
+        self.remove_empty_unrecorded(&known);
+
+        let is_sized =
+            |volume: &&Volume| !volume.is_of_plugin() && volume.options.contains_key("size");
+        for volume in known.values().filter(is_sized) {
+            if let Err(error) = files::mount(volume) {
+                tracing::error!(volume = %volume.name, error = %error.full_message(), "failed to mount the volume's disk");
+            }
+            if let Err(error) = isopod_images::Disk::at(&volume.mountpoint).reserve() {
+                tracing::warn!(volume = %volume.name, %error, "failed to reserve the volume's space");
+            }
+        }
+    }
+
+    /// Empties the staging area and the trash. A volume that has a record, but no directory, is moved
+    /// into place.
+    fn restore_or_delete_moved(&self, known: &BTreeMap<String, Volume>) {
         let aside = [STAGE, TRASH].map(|place| std::fs::read_dir(self.root.join(place)));
         for entry in aside.into_iter().flatten().flatten().flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
@@ -216,27 +223,36 @@ impl VolumeService {
                 remove_tree(&entry.path());
             }
         }
+    }
 
-        let is_shared = self.root.parent().and_then(crate::data_root::foreign_engine).is_some();
+    /// Removes the empty directories that have no record, unless another engine shares the data root.
+    fn remove_empty_unrecorded(&self, known: &BTreeMap<String, Volume>) {
+        if self.root.parent().and_then(crate::data_root::foreign_engine).is_some() {
+            return;
+        }
+
         for entry in std::fs::read_dir(&self.root).into_iter().flatten().flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
-            if !is_shared && ![STAGE, TRASH].contains(&name.as_str()) && !known.contains_key(&name)
-            {
+            if ![STAGE, TRASH].contains(&name.as_str()) && !known.contains_key(&name) {
                 // These fail unless the directory is empty, so no user's files are lost by a guess.
                 let _ = std::fs::remove_dir(entry.path().join("_data"));
                 let _ = std::fs::remove_dir(entry.path());
             }
         }
+    }
+}
 
-        let sized =
-            |volume: &&Volume| !volume.is_of_plugin() && volume.options.contains_key("size");
-        for volume in known.values().filter(sized) {
-            if let Err(error) = files::mount(volume) {
-                tracing::error!(volume = %volume.name, error = %error.full_message(), "failed to mount the volume's disk");
-            }
-            if let Err(error) = isopod_images::Disk::at(&volume.mountpoint).reserve() {
-                tracing::warn!(volume = %volume.name, %error, "failed to reserve the volume's space");
+/// Deletes the directories of volumes whose records are gone.
+async fn delete_files(directories: Vec<PathBuf>) -> Result<()> {
+    blocking(move || {
+        for path in directories {
+            if let Err(error) = std::fs::remove_dir_all(&path)
+                && error.kind() != std::io::ErrorKind::NotFound
+            {
+                tracing::warn!(path = %path.display(), %error, "failed to delete a volume's files; retrying at the next start");
             }
         }
-    }
+        Ok(())
+    })
+    .await
 }
