@@ -146,11 +146,13 @@ pub(crate) async fn follow(socket: &Path, changes: &Notify, is_installed: impl F
     }
 }
 
-/// Whoever stops the engine does not want the proxy to start it again.
+/// Returns a client that never starts the engine, since the user may have stopped it on purpose.
 fn client(socket: &Path) -> Client {
     Client::new(Endpoint::Unix(socket.to_owned()), false, None)
 }
 
+/// Returns the proxy's view of a container, or `None` for a one-off or nameless one.
+///
 /// `owner` has the container's network namespace, and so its published ports. `image_labels` is
 /// `None` if the image was gone before the proxy saw it.
 fn describe(
@@ -166,9 +168,9 @@ fn describe(
     // In a start-first update, this is the name of the container that must get no new request.
     let is_standby =
         summary.names.iter().any(|name| name.ends_with(".standby")) && compose("service").is_some();
-    let service = match compose("project").zip(compose("service")) {
-        Some((project, service)) => format!("{project}/{service}"),
-        None => summary.names.first()?.trim_start_matches('/').to_owned(),
+    let service = match (compose("project"), compose("service")) {
+        (Some(project), Some(service)) => format!("{project}/{service}"),
+        _ => summary.names.first()?.trim_start_matches('/').to_owned(),
     };
 
     // An image must not publish itself. Its other settings stay, since they may be guards.
@@ -182,18 +184,7 @@ fn describe(
         .filter(|(name, value)| plan::is_setting(name) && !is_from_image(name, *value));
     let labels = settings.map(|(name, value)| (name.to_ascii_lowercase(), value.clone())).collect();
 
-    let mut published = BTreeMap::new();
-    let mut public = BTreeMap::new();
-    for port in owner.ports.iter().filter(|port| port.kind == "tcp" && port.public_port != 0) {
-        let address = port.ip.parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
-        let local =
-            SocketAddr::new(address.unwrap_or(Ipv4Addr::LOCALHOST.into()), port.public_port);
-        published.insert(port.private_port, local);
-        if !address.is_some_and(|address| address.is_loopback()) {
-            public.insert(port.private_port, port.public_port);
-        }
-    }
-
+    let HostPorts { published, public } = HostPorts::of(owner);
     let tcp = summary.ports.iter().filter(|port| port.kind == "tcp");
     let is_waiting =
         ["(health: starting)", "(unhealthy)"].iter().any(|it| summary.status.contains(it));
@@ -215,6 +206,29 @@ fn describe(
         public,
         exposed: tcp.map(|port| port.private_port).collect(),
     })
+}
+
+/// The host's side of a container's TCP ports, as in the fields of [`Container`].
+struct HostPorts {
+    published: BTreeMap<u16, SocketAddr>,
+    public: BTreeMap<u16, u16>,
+}
+
+impl HostPorts {
+    fn of(owner: &ContainerSummary) -> Self {
+        let mut published = BTreeMap::new();
+        let mut public = BTreeMap::new();
+        for port in owner.ports.iter().filter(|port| port.kind == "tcp" && port.public_port != 0) {
+            let address = port.ip.parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
+            let local =
+                SocketAddr::new(address.unwrap_or(Ipv4Addr::LOCALHOST.into()), port.public_port);
+            published.insert(port.private_port, local);
+            if !address.is_some_and(|address| address.is_loopback()) {
+                public.insert(port.private_port, port.public_port);
+            }
+        }
+        Self { published, public }
+    }
 }
 
 /// Returns a container's names on each network that has a DNS server.

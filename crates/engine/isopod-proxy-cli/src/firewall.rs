@@ -27,7 +27,9 @@ impl PublicPorts {
             let is_served =
                 |route: &Route| plan.port_of(route) == port && has_remote_visitors(route);
             ports.all.push(address.port());
-            ports.needed.extend(plan.routes.iter().any(is_served).then_some(address.port()));
+            if plan.routes.iter().any(is_served) {
+                ports.needed.push(address.port());
+            }
         }
         ports
     }

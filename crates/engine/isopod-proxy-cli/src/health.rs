@@ -1,5 +1,5 @@
-//! Judges whether routes work: by their visitors' fate, by connecting to their backends, and for a
-//! release by a request of the proxy's own.
+//! Judges whether routes work: by the error rate of recent requests, by connecting to their
+//! backends, and for a release by a probe.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -1,6 +1,7 @@
 //! The controller's answers to `/isopod/proxy`.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -219,31 +220,18 @@ impl Controller<'_> {
             let url = self.snapshot(&trial).url(route);
             if let Some(failure) = planning_failure(&trial, route) {
                 // A standby publishes no port, and a rootless proxy has no other way to it.
-                if !(container.is_standby
-                    && self.engine.is_rootless()
-                    && route.endpoints.is_empty())
-                {
+                let is_out_of_reach =
+                    container.is_standby && self.engine.is_rootless() && route.endpoints.is_empty();
+                if !is_out_of_reach {
                     pending.push((url, Box::pin(std::future::ready(Some(failure)))));
                 }
                 continue;
             }
-            let Some(&address) = route.endpoints.first() else { continue };
-            let Some(targets) = route.probe_targets() else {
-                pending.push((url, Box::pin(std::future::ready(None))));
-                continue;
-            };
 
+            let Some(&address) = route.endpoints.first() else { continue };
             let is_tls = url.starts_with("https:");
-            let direct = health::direct_probe(route, address, targets.backend, is_tls);
-            let public = targets.public.filter(|_| !container.is_standby);
-            let routed = public.and_then(|path| health::routed_probe(&direct, path, &self.ports));
-            let is_host_made_up = direct.host != route.host;
-            let direct = self.prepare_probe(direct, is_host_made_up).await?;
-            let routed = match routed {
-                Some(probe) => Some(self.prepare_probe(probe, is_host_made_up).await?),
-                None => None,
-            };
-            pending.push((url, Box::pin(first_failure(direct, routed))));
+            let failure = self.probe_route(route, address, is_tls, container.is_standby).await?;
+            pending.push((url, failure));
         }
 
         let probes = pending
@@ -251,6 +239,34 @@ impl Controller<'_> {
             .map(|(url, failure)| async move { ProxyProbe { url, failure: failure.await } });
         let probes = futures_util::future::join_all(probes);
         Ok(Box::pin(async move { ProxyReport { probes: probes.await, ..ProxyReport::default() } }))
+    }
+
+    /// Returns the future of a route's failure, which asks its backend and then the proxy.
+    async fn probe_route(
+        &mut self,
+        route: &Route,
+        address: SocketAddr,
+        is_tls: bool,
+        is_standby: bool,
+    ) -> io::Result<Later<Option<String>>> {
+        let Some(targets) = route.probe_targets() else {
+            return Ok(Box::pin(std::future::ready(None)));
+        };
+
+        let direct = health::direct_probe(route, address, targets.backend, is_tls);
+        let routed = match targets.public {
+            // The proxy sends no request to a standby.
+            Some(path) if !is_standby => health::routed_probe(&direct, path, &self.ports),
+            _ => None,
+        };
+
+        let is_host_made_up = direct.host != route.host;
+        let direct = self.prepare_probe(direct, is_host_made_up).await?;
+        let routed = match routed {
+            Some(probe) => Some(self.prepare_probe(probe, is_host_made_up).await?),
+            None => None,
+        };
+        Ok(Box::pin(first_failure(direct, routed)))
     }
 
     /// Returns the future of a probe's failure. The request is sent when that is first polled.

@@ -206,6 +206,7 @@ impl<'a> Controller<'a> {
     }
 
     async fn check_files(&mut self) {
+        // A copy is reloaded, so that the update still sees the change and logs its problems.
         if self.own_certificates.clone().reload(&self.plan, Timestamp::now().seconds()) {
             self.update().await;
         } else {
@@ -214,7 +215,9 @@ impl<'a> Controller<'a> {
     }
 
     async fn check_cluster(&mut self) {
-        if self.join_cluster().await | self.cluster.expire() {
+        let has_joined = self.join_cluster().await;
+        let has_expired = self.cluster.expire();
+        if has_joined || has_expired {
             self.update().await;
         }
         if self.cluster.is_linked() {
@@ -258,7 +261,9 @@ impl<'a> Controller<'a> {
         self.plan = plan;
 
         let failure = self.serve(config).await.err().map(|error| format!("{error:#}"));
-        if let Some(failure) = failure.as_ref().filter(|_| failure != self.failure) {
+        if failure != self.failure
+            && let Some(failure) = &failure
+        {
             tracing::error!("{failure}");
         }
         self.failure = failure;
@@ -297,8 +302,8 @@ impl<'a> Controller<'a> {
         self.own_certificates.reload(plan, Timestamp::now().seconds());
         for (host, wish) in &plan.certificates {
             let own = self.own_certificates.get(host).cloned().unwrap_or_default();
-            if let Some(problem) = own.problem.as_ref().filter(|_| earlier.get(host) != Some(&own))
-            {
+            let has_changed = earlier.get(host) != Some(&own);
+            if has_changed && let Some(problem) = &own.problem {
                 tracing::warn!(service = wish.service, "the certificate of {host}: {problem}");
             }
 

@@ -29,17 +29,27 @@ impl Guards {
     ) -> Result<&'a Service<'c>, String> {
         let project = owner_of(guarded.name);
         let earlier = self.earlier.get(project).and_then(|names| names.get(name));
-        let found = find(name, guarded, all).and_then(|service| match earlier {
-            Some(earlier) if ![project, owner_of(earlier)].contains(&owner_of(service.name)) => Err(format!(
-                "{name} was {earlier}, and {} may not take its place; to choose that one, use another of its names",
-                service.name
-            )),
-            _ => Ok(service),
+        let found = find(name, guarded, all).and_then(|service| {
+            let owner = owner_of(service.name);
+            match earlier {
+                Some(earlier) if owner != project && owner != owner_of(earlier) => Err(format!(
+                    "{name} was {earlier}, and {} may not take its place; to choose that one, use \
+                     another of its names",
+                    service.name
+                )),
+                _ => Ok(service),
+            }
         });
 
-        let choice = found.as_ref().ok().map(|it| it.name.to_owned()).or_else(|| earlier.cloned());
+        // The earlier choice outlasts a failure.
+        let choice = match &found {
+            Ok(service) => Some(service.name.to_owned()),
+            Err(_) => earlier.cloned(),
+        };
         let names = self.current.entry(project.to_owned()).or_default();
-        names.extend(choice.map(|service| (name.to_owned(), service)));
+        if let Some(choice) = choice {
+            names.insert(name.to_owned(), choice);
+        }
         found
     }
 

@@ -154,7 +154,8 @@ pub(crate) fn plan(containers: &[Container], options: Options, claims: Option<&[
     plan
 }
 
-/// Groups containers. Where the services of one owner conflict, the first wins: one that runs, and then the older.
+/// Groups containers by service. Running services come first, and then the older ones. Where the
+/// services of one owner conflict, the first wins.
 fn services(containers: &[Container]) -> Vec<Service<'_>> {
     let mut groups: BTreeMap<&str, Vec<&Container>> = BTreeMap::new();
     for container in containers.iter().filter(|container| !container.is_standby) {
@@ -281,7 +282,11 @@ impl Plan {
     fn check_bypass(&mut self, service: &Service<'_>, port: Option<u16>, route: &Route) {
         let restricts =
             |step: &Middleware| step.is_guard() && !matches!(step, Middleware::Maintenance(_));
-        for container in service.ready.iter().filter(|_| route.middlewares.iter().any(restricts)) {
+        if !route.middlewares.iter().any(restricts) {
+            return;
+        }
+
+        for container in &service.ready {
             let port = port.or(container.only_port());
             if let Some(public) = port.and_then(|port| container.public.get(&port)) {
                 let advice = "remove it from ports, or publish it on 127.0.0.1";
@@ -309,6 +314,6 @@ impl Container {
     }
 
     fn only_port(&self) -> Option<u16> {
-        self.exposed.first().copied().filter(|_| self.exposed.len() == 1)
+        if self.exposed.len() == 1 { self.exposed.first().copied() } else { None }
     }
 }

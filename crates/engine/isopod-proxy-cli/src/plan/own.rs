@@ -57,43 +57,57 @@ pub(super) fn add_routes(
     for error in errors {
         plan.report(service, format!("it is not served: x-isopod: {error}"));
     }
-    // With HTTPS off, a redirect can only be meant for another server on the usual port.
-    let target_port = if https_port == 0 { DEFAULT_HTTPS_PORT } else { https_port };
 
+    // With HTTPS off, a redirect can only be meant for another server on the usual port.
+    let redirect_port = if https_port == 0 { DEFAULT_HTTPS_PORT } else { https_port };
     for spec in &specs {
         for host in &spec.hosts {
-            let mut route = Route::new(service.name, host, PathMatch::Prefix(spec.path.clone()));
-            route.part.clone_from(&spec.name);
-            plan.invitations.push(Invitation {
-                host: host.clone(),
-                owner: owner_of(service.name).to_owned(),
-                guests: spec.options.guests.clone(),
-            });
-            if spec.options.has_automatic_tls {
-                let options = spec.options.certificate.clone();
-                plan.wishes.push(Wish {
-                    service: service.name.into(),
-                    host: host.clone(),
-                    options,
-                });
-            }
-            let new_home = service.labels.get(FORWARD_LABEL).map(|text| text.parse());
-            if matches!(new_home, Some(Err(_))) {
-                plan.report(service, format!("it is not served: {FORWARD_LABEL} is no IP address"));
-            }
-            if spec.is_faulty || matches!(new_home, Some(Err(_))) {
-                plan.refuse(service, route);
-                continue;
-            }
-            spec.options.apply(&mut route, target_port);
-            match new_home {
-                _ if !spec.options.has_backend() => {}
-                Some(Ok(address)) => forward(&mut route, address, spec.options.has_automatic_tls),
-                _ => add_backends(plan, service, all, spec, &mut route),
-            }
-            plan.add(service, route);
+            add_route(plan, service, all, spec, host, redirect_port);
         }
     }
+}
+
+/// Adds the route of one host, with its invitation and its wish for a certificate.
+fn add_route(
+    plan: &mut Plan,
+    service: &Service<'_>,
+    all: &[Service<'_>],
+    spec: &RouteSpec,
+    host: &str,
+    redirect_port: u16,
+) {
+    plan.invitations.push(Invitation {
+        host: host.to_owned(),
+        owner: owner_of(service.name).to_owned(),
+        guests: spec.options.guests.clone(),
+    });
+    if spec.options.has_automatic_tls {
+        let options = spec.options.certificate.clone();
+        plan.wishes.push(Wish { service: service.name.into(), host: host.to_owned(), options });
+    }
+
+    let mut route = Route::new(service.name, host, PathMatch::Prefix(spec.path.clone()));
+    route.part.clone_from(&spec.name);
+
+    let forward_to = service.labels.get(FORWARD_LABEL).map(|text| text.parse::<IpAddr>());
+    let Ok(forward_to) = forward_to.transpose() else {
+        plan.report(service, format!("it is not served: {FORWARD_LABEL} is no IP address"));
+        plan.refuse(service, route);
+        return;
+    };
+    if spec.is_faulty {
+        plan.refuse(service, route);
+        return;
+    }
+
+    spec.options.apply(&mut route, redirect_port);
+    if spec.options.has_backend() {
+        match forward_to {
+            Some(address) => forward(&mut route, address, spec.options.has_automatic_tls),
+            None => add_backends(plan, service, all, spec, &mut route),
+        }
+    }
+    plan.add(service, route);
 }
 
 /// Leads a route to the proxy of the machine to which its service has moved.
