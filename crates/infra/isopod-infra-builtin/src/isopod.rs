@@ -45,12 +45,10 @@ impl IsopodProvider {
         kind: &str,
         action: impl FnOnce(&Engine, &Schema) -> Result<Value, BuiltinError>,
     ) -> Reply {
-        let result = self
-            .engine
-            .get()
-            .zip(self.schemas.get(Mode::Managed, kind))
-            .ok_or(BuiltinError::NotConfigured)
-            .and_then(|(engine, schema)| action(engine, &schema));
+        let result = match (self.engine.get(), self.schemas.get(Mode::Managed, kind)) {
+            (Some(engine), Some(schema)) => action(engine, &schema),
+            _ => Err(BuiltinError::NotConfigured),
+        };
         result.map_err(|why| failure(kind, &why)).into()
     }
 }
@@ -183,6 +181,7 @@ impl Provider for IsopodProvider {
                 .map(|()| next.clone())
             });
         }
+
         let created = self.with_engine(kind, |engine, _| match kind {
             cluster_objects::KIND => engine.runtime.block_on(cluster_objects::apply(prior, next)),
             machines::KIND if prior.is_null() => machines::create(&machines::without_address(next)),
@@ -190,9 +189,11 @@ impl Provider for IsopodProvider {
             _ if !prior.is_null() => Ok(next.clone()),
             _ => engine.create(kind, next),
         });
-        if !matches!(kind, "isopod_container" | machines::KIND) || !created.problems.is_empty() {
+        let can_run = matches!(kind, "isopod_container" | machines::KIND);
+        if !can_run || !created.problems.is_empty() {
             return created;
         }
+
         // An object that fails to start exists all the same, so it is returned with the error.
         let object = &created.object.value;
         let started = self.with_engine(kind, |engine, _| match kind {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
 
 use isopod_infra_backend::Encryption;
@@ -94,30 +95,19 @@ impl PlanFile {
         plan.options.variables.retain(|name, _| {
             config.module.variables.get(name).is_some_and(|variable| !variable.ephemeral)
         });
-        let all = config.descendants();
-        let modules = all
-            .iter()
-            .map(|config| {
-                (
-                    config.path.0.iter().map(|(name, _)| &**name).collect::<Vec<_>>().join("."),
-                    config.module.directory.clone(),
-                )
-            })
-            .collect();
-        let files = all
-            .iter()
-            .map(|config| {
-                (
-                    config.module.directory.clone(),
-                    config
-                        .module
-                        .sources
-                        .iter()
-                        .map(|source| (source.name.clone(), source.text.clone()))
-                        .collect(),
-                )
-            })
-            .collect();
+
+        let mut modules = BTreeMap::new();
+        let mut files = BTreeMap::new();
+        for descendant in config.descendants() {
+            let module = &descendant.module;
+            let calls: Vec<&str> = descendant.path.0.iter().map(|(name, _)| &**name).collect();
+            modules.insert(calls.join("."), module.directory.clone());
+
+            let sources =
+                module.sources.iter().map(|source| (source.name.clone(), source.text.clone()));
+            files.insert(module.directory.clone(), sources.collect::<Vec<_>>());
+        }
+
         Self {
             plan,
             workspace: workspace.into(),
@@ -152,14 +142,15 @@ impl PlanFile {
             .and_then(|()| encoder.finish())
             .map_err(failed)?;
         let bytes = encryption.seal(bytes, serde_json::Value::Null)?;
-        let mut options = std::fs::File::options();
-        std::os::unix::fs::OpenOptionsExt::mode(
-            options.write(true).create(true).truncate(true),
-            0o600,
-        )
-        .open(path)
-        .and_then(|mut file| file.write_all(&bytes))
-        .map_err(failed)
+
+        let mut file = std::fs::File::options()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(path)
+            .map_err(failed)?;
+        file.write_all(&bytes).map_err(failed)
     }
 
     /// Reads a saved plan. Returns `None` for a file of another kind.

@@ -72,21 +72,7 @@ impl Run {
     /// Reads the options of the command line and validates the configuration.
     pub(crate) fn prepare(&mut self, mode: Option<PlanMode>) -> Outcome<PlanOptions> {
         let flags = &self.session.flags;
-        let mode = match (mode, flags.on("destroy"), flags.on("refresh-only")) {
-            (None, false, false) => PlanMode::Normal,
-            (None | Some(PlanMode::Destroy), _, false) => PlanMode::Destroy,
-            (None | Some(PlanMode::RefreshOnly), false, _) if !flags.off("refresh") => {
-                PlanMode::RefreshOnly
-            }
-            (Some(PlanMode::Normal), ..) => PlanMode::Normal,
-            _ => {
-                return fail(
-                    "Incompatible plan mode options",
-                    "-refresh-only cannot be combined with -destroy or -refresh=false.",
-                );
-            }
-        };
-
+        let mode = self.plan_mode(mode)?;
         if self.config.module.sources.is_empty() && mode == PlanMode::Normal {
             return fail(
                 "No configuration files",
@@ -135,6 +121,22 @@ impl Run {
         })
     }
 
+    /// Combines the mode that the command implies, if any, with `-destroy` and `-refresh-only`.
+    fn plan_mode(&self, implied: Option<PlanMode>) -> Outcome<PlanMode> {
+        let flags = &self.session.flags;
+        match (implied, flags.on("destroy"), flags.on("refresh-only")) {
+            (None, false, false) | (Some(PlanMode::Normal), ..) => Ok(PlanMode::Normal),
+            (None | Some(PlanMode::Destroy), _, false) => Ok(PlanMode::Destroy),
+            (None | Some(PlanMode::RefreshOnly), false, _) if !flags.off("refresh") => {
+                Ok(PlanMode::RefreshOnly)
+            }
+            _ => fail(
+                "Incompatible plan mode options",
+                "-refresh-only cannot be combined with -destroy or -refresh=false.",
+            ),
+        }
+    }
+
     pub(crate) fn plan(&self, options: PlanOptions) -> Outcome<(Plan, Vec<Diagnostic>)> {
         self.session
             .with_engine(&self.config, &self.providers, |engine| engine.plan(&self.state, options))
@@ -155,28 +157,33 @@ impl Run {
         if !ui.json {
             show::print_plan(&self.session, &plan, &self.providers);
         } else if !plan.errored {
-            plan.drift.iter().for_each(|change| self.announce("resource_drift", change));
-            plan.changes
-                .iter()
-                .filter(|change| change.is_visible())
-                .for_each(|change| self.announce("planned_change", change));
-            self.summarize(Counts::of(&plan), "plan", &Counts::of(&plan).plan_summary());
-
-            let outputs = plan.outputs.iter().map(|(name, change)| {
-                let action = action_name(change.action);
-                (&**name, json!({"sensitive": change.after.is_sensitive(), "action": action}))
-            });
-            let outputs: serde_json::Value = outputs.collect();
-            if !plan.outputs.is_empty() {
-                ui.message(
-                    "outputs",
-                    &format!("Outputs: {}", plan.outputs.len()),
-                    json!({"outputs": outputs}),
-                );
-            }
+            self.announce_plan(&plan);
         }
 
         ui.check(diagnostics).map(|()| plan)
+    }
+
+    /// Prints a plan as the messages of `-json`.
+    fn announce_plan(&self, plan: &Plan) {
+        plan.drift.iter().for_each(|change| self.announce("resource_drift", change));
+        plan.changes
+            .iter()
+            .filter(|change| change.is_visible())
+            .for_each(|change| self.announce("planned_change", change));
+        self.summarize(Counts::of(plan), "plan", &Counts::of(plan).plan_summary());
+
+        let outputs = plan.outputs.iter().map(|(name, change)| {
+            let action = action_name(change.action);
+            (&**name, json!({"sensitive": change.after.is_sensitive(), "action": action}))
+        });
+        let outputs: serde_json::Value = outputs.collect();
+        if !plan.outputs.is_empty() {
+            self.session.ui.message(
+                "outputs",
+                &format!("Outputs: {}", plan.outputs.len()),
+                json!({"outputs": outputs}),
+            );
+        }
     }
 
     /// Prints a change as a `planned_change` or `resource_drift` message of `-json`.
@@ -258,7 +265,9 @@ impl Run {
     /// Writes a plan file, with all that is needed to detect that it has gone stale.
     fn save(&self, plan: Plan, path: &str) -> Outcome<()> {
         let session = &self.session;
-        if let Some(first) = plan.deferred.first().filter(|_| !session.flags.on("allow-deferral")) {
+        if let Some(first) = plan.deferred.first()
+            && !session.flags.on("allow-deferral")
+        {
             return fail(
                 "Cannot save an incomplete plan",
                 format!(
@@ -426,7 +435,7 @@ pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
         let deferred = plan.deferred.first().cloned();
         let is_stuck =
             round == MAX_ROUNDS || (round > 1 && !plan.changes.iter().any(Change::is_visible));
-        if let Some(target) = deferred.as_ref().filter(|_| is_stuck) {
+        if is_stuck && let Some(target) = &deferred {
             return fail(
                 "Instances are never known",
                 format!(
@@ -447,14 +456,7 @@ pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
         options
             .replace
             .retain(|address| !plan.changes.iter().any(|change| change.id.address == *address));
-        let counts = run.execute(plan)?;
-        total = Counts {
-            import: total.import + counts.import,
-            add: total.add + counts.add,
-            change: total.change + counts.change,
-            remove: total.remove + counts.remove,
-            forget: total.forget + counts.forget,
-        };
+        total = sum(total, run.execute(plan)?);
 
         if deferred.is_none() {
             break;
@@ -462,6 +464,16 @@ pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
         run.session.ui.line(&format!("\nRound {}: planning the deferred resources...", round + 1));
     }
     run.finish(total, destroy)
+}
+
+fn sum(left: Counts, right: Counts) -> Counts {
+    Counts {
+        import: left.import + right.import,
+        add: left.add + right.add,
+        change: left.change + right.change,
+        remove: left.remove + right.remove,
+        forget: left.forget + right.forget,
+    }
 }
 
 /// Runs `apply` with a plan file.

@@ -43,6 +43,8 @@ impl Inputs {
         });
         let mut inputs = Self { values: from_environment.collect(), explicit: BTreeSet::new() };
         inputs.add_automatic_files(".")?;
+
+        // The flags are collected apart, to learn which names they set. They override the rest.
         let implicit = std::mem::take(&mut inputs.values);
         for (flag, value) in assignments {
             match value.split_once('=') {
@@ -89,6 +91,8 @@ impl Inputs {
                 name == "terraform.tfvars" || name.ends_with(".auto.tfvars")
             })
             .collect();
+
+        // Later files override earlier ones: `terraform.tfvars` comes first, then the rest by name.
         names.sort_by_key(|name| (name.contains(".auto."), name.clone()));
         names
             .iter()
@@ -153,43 +157,11 @@ impl Inputs {
     /// Returns the values of the declared variables, asking for the required ones that have none.
     pub(crate) fn resolve(&mut self, root: &Module, ui: &Ui) -> Outcome<BTreeMap<Name, Value>> {
         let mut values = BTreeMap::new();
-        let mut diagnostics = Vec::new();
-        for (name, input) in
-            self.values.iter().filter(|(name, _)| !root.variables.contains_key(*name))
-        {
-            diagnostics.extend(match input {
-                Input::Argument(_) => Some(Diagnostic::error(
-                    "Value for undeclared variable",
-                    format!(
-                        "A variable named \"{name}\" was assigned on the command line, but the \
-                         root module does not declare a variable of that name."
-                    ),
-                )),
-                Input::File(expr) => Some(Diagnostic::warning(
-                    "Value for undeclared variable",
-                    format!(
-                        "The root module does not declare a variable named \"{name}\" but a value \
-                         was found in file \"{}\".",
-                        expr.span.file()
-                    ),
-                )),
-                _ => None,
-            });
-        }
+        let mut diagnostics = self.undeclared(root);
         for (name, variable) in &root.variables {
-            let question = || {
-                format!(
-                    "var.{name}{}",
-                    variable
-                        .description
-                        .iter()
-                        .map(|text| format!("\n  {text}"))
-                        .collect::<String>()
-                )
-            };
             if variable.default.is_none()
                 && !self.values.contains_key(name)
-                && let Some(answer) = ui.ask_for(&question(), variable.sensitive)
+                && let Some(answer) = ui.ask_for(&prompt(name, variable), variable.sensitive)
             {
                 self.values.insert(name.clone(), Input::Argument(answer));
             }
@@ -206,5 +178,42 @@ impl Inputs {
             }
         }
         ui.check(diagnostics).map(|()| values)
+    }
+
+    /// Reports the values of variables that the root module does not declare.
+    fn undeclared(&self, root: &Module) -> Vec<Diagnostic> {
+        let mut diagnostics = Vec::new();
+        for (name, input) in &self.values {
+            if root.variables.contains_key(name) {
+                continue;
+            }
+            match input {
+                Input::Argument(_) => diagnostics.push(Diagnostic::error(
+                    "Value for undeclared variable",
+                    format!(
+                        "A variable named \"{name}\" was assigned on the command line, but the \
+                         root module does not declare a variable of that name."
+                    ),
+                )),
+                Input::File(expr) => diagnostics.push(Diagnostic::warning(
+                    "Value for undeclared variable",
+                    format!(
+                        "The root module does not declare a variable named \"{name}\" but a value \
+                         was found in file \"{}\".",
+                        expr.span.file()
+                    ),
+                )),
+                Input::Environment(_) | Input::Decided(_) => {}
+            }
+        }
+        diagnostics
+    }
+}
+
+/// Returns the question for a required variable that has no value.
+fn prompt(name: &str, variable: &Variable) -> String {
+    match &variable.description {
+        Some(description) => format!("var.{name}\n  {description}"),
+        None => format!("var.{name}"),
     }
 }
