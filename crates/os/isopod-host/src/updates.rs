@@ -161,6 +161,12 @@ pub(crate) fn stage(host: &Host, image: &str, accept: Accept) -> Result<Option<S
         release.check_fallback_to(isopod_base::version::current())?;
     }
 
+    // The records below would replace those by which the running release is still being judged.
+    ensure!(
+        slots.running().tries_left.is_none(),
+        "the running release is still on trial, and needs its fallback"
+    );
+
     reserve::release_if_full(host)?;
     Baseline::record(host, &release.root_hash)?;
     let units = host.init()?.status().unwrap_or_default();
@@ -175,8 +181,19 @@ pub(crate) fn stage(host: &Host, image: &str, accept: Accept) -> Result<Option<S
         isopod_base::units::human_size(release.root.size)
     );
     let arguments = kernel_arguments(&host.applied()?.unwrap_or_default().config());
-    host.root.write(&source_path(slots.running().slot.other()), image.as_bytes(), 0o644)?;
-    slots.stage(&host.disk()?, &remote, &arguments)?;
+    let disk = host.disk()?;
+
+    // The reference comes first, so that no staged release lacks it after a power cut.
+    let source = source_path(slots.running().slot.other());
+    let earlier_image = host.root.read(&source)?;
+    host.root.write(&source, image.as_bytes(), 0o644)?;
+    if let Err(error) = slots.stage(&disk, &remote, &arguments) {
+        // After a refusal, the slot still holds its earlier release.
+        if let Err(error) = host.root.write(&source, earlier_image.as_bytes(), 0o644) {
+            tracing::warn!("cannot restore {source}: {}", isopod_base::chain(&error));
+        }
+        return Err(error.into());
+    }
     drop(slots);
     mirror::synchronize(host);
     Ok(Some(version.clone()))

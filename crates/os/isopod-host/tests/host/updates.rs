@@ -180,6 +180,30 @@ fn an_update_that_skips_a_minor_release_of_isopod_needs_force() -> Result<()> {
 }
 
 #[test]
+fn a_refused_update_leaves_the_records_of_the_slots_alone() -> Result<()> {
+    let scratch = installed()?;
+    let (_registry, address) = scratch.registry()?;
+    scratch.run("host keygen good")?;
+    scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)?;
+    for version in [2, 3] {
+        release(&scratch, version)?;
+        scratch.run(&format!("host publish --key good.key v{version} {address}/os:{version}"))?;
+    }
+    scratch.run(&format!("host update {HOST} {address}/os:2"))?;
+
+    scratch.write("empty", vec![0_u8; 1 << 20])?;
+    scratch.refuses(&format!("host update --root root --disk empty {address}/os:3"), "empty")?;
+    assert_eq!(scratch.read("root/var/lib/isopod-host/source-B")?, format!("{address}/os:2"));
+
+    assert_eq!(boot(&scratch)?, "2");
+    let baseline = scratch.read("root/var/lib/isopod-host/baseline.json")?;
+    scratch.refuses(&format!("host update {HOST} {address}/os:3"), "still on trial")?;
+    assert_eq!(scratch.read("root/var/lib/isopod-host/baseline.json")?, baseline);
+    assert!(!scratch.path("root/var/lib/isopod-host/source-A").exists());
+    Ok(())
+}
+
+#[test]
 fn an_update_that_loses_an_address_falls_back() -> Result<()> {
     let scratch = installed()?;
     let (_registry, address) = scratch.registry()?;
