@@ -35,7 +35,10 @@ fn run(flags: &Parsed) -> Result<()> {
         ["stage", image] => return prepare(&host, image),
         ["unstage"] => return unstage(&host),
         ["apply", image] => apply(&host, image)?,
-        ["rollback"] => host.slots()?.roll_back().map(|_| true)?,
+        ["rollback"] => {
+            host.change_slots(|slots| slots.roll_back().map(drop))?;
+            true
+        }
         _ => bail!("expected status, stage IMAGE, unstage, apply IMAGE or rollback"),
     };
     if reboots {
