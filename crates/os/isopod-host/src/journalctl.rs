@@ -205,12 +205,12 @@ fn parse_time(text: &str, now: Timestamp) -> Result<Timestamp> {
         let digits = span.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(span.len());
         let count: u32 =
             span[..digits].parse().with_context(|| format!("{text:?} has no number"))?;
-        let unit_seconds = match span[digits..].trim().trim_end_matches('s') {
-            "" | "sec" | "second" => 1,
-            "m" | "min" | "minute" => 60,
-            "h" | "hour" => 3600,
-            "d" | "day" => DAY_SECONDS,
-            "w" | "week" => 7 * DAY_SECONDS,
+        let unit_seconds = match span[digits..].trim() {
+            "" | "s" | "sec" | "secs" | "second" | "seconds" => 1,
+            "m" | "min" | "mins" | "minute" | "minutes" => 60,
+            "h" | "hour" | "hours" => 3600,
+            "d" | "day" | "days" => DAY_SECONDS,
+            "w" | "week" | "weeks" => 7 * DAY_SECONDS,
             _ => bail!("{text:?} has no unit from seconds to weeks"),
         };
         return Ok(at_seconds(now.seconds() - i64::from(count) * unit_seconds));
@@ -242,6 +242,7 @@ mod tests {
             ("2 hours ago", Some("2025-03-10T10:30:00Z")),
             ("-90s", Some("2025-03-10T12:28:30Z")),
             ("2 moons ago", None),
+            ("-500ms", None),
             ("soon", None),
         ] {
             let time = parse_time(text, now).ok().map(Timestamp::rfc3339);
