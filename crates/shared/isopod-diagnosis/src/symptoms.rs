@@ -59,13 +59,24 @@ pub fn refused_on_loopback(log: &[String]) -> Option<Option<u16>> {
         log.iter().rev().map(|line| line.to_lowercase()).filter(|line| has_refusal(line));
     lines.find_map(|line| {
         let rests =
-            Vec::from_iter(LOOPBACK_NAMES.iter().filter_map(|name| Some(line.split_once(name)?.1)));
+            Vec::from_iter(LOOPBACK_NAMES.iter().filter_map(|name| text_after(&line, name)));
         let port = rests.iter().find_map(|rest| {
             let rest = rest.trim_start_matches(']');
             let digits = rest.strip_prefix(':').or_else(|| Some(rest.split_once("port ")?.1))?;
             digits.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
         });
         (!rests.is_empty()).then_some(port)
+    })
+}
+
+/// Returns the rest of a line after an address. Part of a longer one, such as the `::1` of
+/// `fd00::1`, does not count.
+fn text_after<'a>(line: &'a str, address: &str) -> Option<&'a str> {
+    let is_digit = |character: char| character.is_ascii_hexdigit();
+    line.match_indices(address).find_map(|(start, _)| {
+        let rest = &line[start + address.len()..];
+        let is_whole = !line[..start].ends_with(is_digit) && !rest.starts_with(is_digit);
+        is_whole.then_some(rest)
     })
 }
 
@@ -185,6 +196,9 @@ mod tests {
             ),
             ("can't connect to remote host (127.0.0.1): Connection refused", Some(None)),
             ("dial tcp 10.0.0.1:80: connection refused", None),
+            ("dial tcp [fd00::1]:5432: connect: connection refused", None),
+            ("dial tcp [fd00::12]:5432: connect: connection refused", None),
+            ("Error: connect ECONNREFUSED ::1:6379", Some(Some(6379))),
             ("listening on localhost:80", None),
         ] {
             assert_eq!(refused_on_loopback(&[line.into()]), expected, "{line}");
