@@ -97,17 +97,23 @@ impl Refusal {
         let number = |text: &str| text.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok();
         let line = self.0.as_str();
 
-        // A bare word may also be the name of the program that writes the log.
-        let mut places = line.match_indices(host).filter(|_| !host.is_empty());
-        places.find_map(|(start, _)| {
+        if host.is_empty() {
+            return None;
+        }
+        // A bare word may also be the name of the program that writes the log, so it needs a port.
+        let has_dot = host.contains('.');
+
+        line.match_indices(host).find_map(|(start, _)| {
             let rest = &line[start + host.len()..];
             let is_whole = !line[..start].ends_with(is_part) && !rest.starts_with(is_part);
-            let port = rest.strip_prefix(':').and_then(number);
-            let is_marked = host.contains('.') || rest.starts_with(['"', '\'']);
-            let may_have_port = is_marked || rest.starts_with(" port ");
-            let later = rest.split_once("port ").filter(|_| may_have_port);
-            let port = port.or_else(|| number(later?.1));
-            (is_whole && (port.is_some() || host.contains('.'))).then_some(port)
+
+            // The port follows as in `db:5432`, or later as in `"db", port 5432`.
+            let mut port: Option<u16> = rest.strip_prefix(':').and_then(number);
+            let is_quoted = rest.starts_with(['"', '\'']);
+            if port.is_none() && (has_dot || is_quoted || rest.starts_with(" port ")) {
+                port = rest.split_once("port ").and_then(|(_, digits)| number(digits));
+            }
+            (is_whole && (port.is_some() || has_dot)).then_some(port)
         })
     }
 }
