@@ -58,11 +58,7 @@ pub(crate) fn write_repository(
     let bundle = bundle.ok_or_else(|| {
         Error::Refused("this host has no CA certificates: pass --ca-bundle".to_owned())
     })?;
-    let applets = Command::new(&isobox)
-        .arg("--list-full")
-        .output()
-        .map_err(Error::io(isobox.display()))?
-        .stdout;
+    let applets = list_applets(&isobox)?;
     let binary = read(&isobox)?;
     if let Some(warning) = missing_library(&isobox, &binary) {
         say(format!("warning: {warning}"));
@@ -77,6 +73,16 @@ pub(crate) fn write_repository(
         package::write(&directory, control, &tree, keys)?;
     }
     repository::write_index(&directory, keys).map(drop)
+}
+
+/// Returns the paths of a toolbox's applets, one a line.
+fn list_applets(isobox: &Path) -> Result<Vec<u8>, Error> {
+    let output = Command::new(isobox).arg("--list-full").output();
+    let output = output.map_err(Error::io(isobox.display()))?;
+    if !output.status.success() {
+        return Err(Error::Refused(format!("{} --list-full failed", isobox.display())));
+    }
+    Ok(output.stdout)
 }
 
 /// Describes what a dynamically linked toolbox lacks in the image.
@@ -185,6 +191,11 @@ fn certificates(bundle: Vec<u8>) -> Result<(Control, Tree), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_toolbox_that_cannot_list_its_applets_is_refused() {
+        assert!(matches!(list_applets(Path::new("/bin/false")), Err(Error::Refused(_))));
+    }
 
     #[test]
     fn only_a_dynamically_linked_toolbox_gets_a_warning() {
