@@ -90,8 +90,14 @@ impl Installation {
         let is_marked = [ENGINE_LOCK, "journal/lock"].iter().any(|it| data_root.join(it).is_file());
         let is_usual = data_root == resolve(&usual.data_root);
 
+        // A damaged journal must not prevent the removal.
+        let pods = read_pod_records(&data_root).unwrap_or_else(|error| {
+            crate::warn(format_args!("cannot read the engine's records of pods: {error:#}"));
+            PodRecords::default()
+        });
+
         let mut installation = Self {
-            pods: read_pod_records(&data_root).unwrap_or_default(),
+            pods,
             owns_data_root: is_marked || is_usual || exec_root.is_some(),
             given_data_root,
             data_root,
@@ -212,7 +218,10 @@ fn find_exec_root(data_root: &Path, configured: PathBuf, processes: &[Process]) 
 /// Reads a copy of the journal, which a running engine has locked and a dry run must not repair.
 fn read_pod_records(data_root: &Path) -> Result<PodRecords> {
     let files = entries(&data_root.join("journal"));
-    ensure!(files.iter().any(|file| file.ends_with("lock")), "no journal");
+    let has_journal = files.iter().any(|file| file.ends_with("lock"));
+    if !has_journal {
+        return Ok(PodRecords::default());
+    }
 
     let scratch = tempfile::tempdir()?;
     // The records hold secrets.
