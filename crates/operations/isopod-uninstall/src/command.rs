@@ -66,30 +66,30 @@ fn run(flags: &Parsed) -> Result<()> {
         exec_root: flags.get("exec-root").map(PathBuf::from),
         clusters: flags.list("data-dir").iter().map(PathBuf::from).collect(),
     })?;
-    let is_system = installation.is_default && !installation.is_rootless;
     ensure!(
-        is_system || !flags.on("all-users"),
+        installation.is_system() || !flags.on("all-users"),
         "--all-users needs root, and the default data root and exec root"
     );
 
     let purge = flags.on("purge");
     let folders = data::survey(&installation, purge)?;
-    let program = if is_system && !flags.on("keep-program") { package::survey()? } else { None };
+    let removes_program = installation.is_system() && !flags.on("keep-program");
+    let program = if removes_program { package::survey()? } else { None };
     // Nothing could stop their containers once the program is gone.
     let with_users = flags.on("all-users") || program.is_some();
     let users = if with_users { users::survey() } else { Vec::new() };
 
     let mut steps = preview(&installation)?;
     steps.extend(users.iter().chain(&program).map(ToString::to_string));
-    let has_work = !steps.is_empty() || (purge && !folders.is_empty());
-    if flags.on("dry-run") || (has_work && !flags.on("yes")) {
-        print_plan(&steps, &folders, purge);
-    }
     if flags.on("dry-run") {
+        print_plan(&steps, &folders, purge);
         return Ok(());
     }
+    let deletes_data = purge && !folders.is_empty();
+    let has_work = !steps.is_empty() || deletes_data;
     if has_work && !flags.on("yes") {
-        confirm(purge && !folders.is_empty())?;
+        print_plan(&steps, &folders, purge);
+        confirm(deletes_data)?;
     }
 
     phase::execute(&users)?;
@@ -194,8 +194,7 @@ fn print_remarks(installation: &Installation, with_users: bool, removed_program:
     if installation.is_rootless && installation.is_default && Path::new(SYSTEM_SOCKET).exists() {
         say("Root's installation was not touched: that needs sudo.");
     }
-    let is_system = installation.is_default && !installation.is_rootless;
-    if is_system && ServiceManager::detect() == Some(ServiceManager::HostOs) {
+    if installation.is_system() && ServiceManager::detect() == Some(ServiceManager::HostOs) {
         say(
             "The program is part of this OS, and stays. To use it again: systemctl enable --now isopod",
         );

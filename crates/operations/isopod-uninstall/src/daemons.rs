@@ -1,7 +1,7 @@
 //! The installation's daemons: the engine, the cluster's processes and the proxy.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -35,7 +35,8 @@ pub(crate) fn survey(installation: &Installation) -> Result<Vec<Step>> {
     });
 
     let step = |process: Process| {
-        let exec_root = installation.exec_root.clone().filter(|_| process.part == "engine");
+        let exec_root =
+            if process.part == "engine" { installation.exec_root.clone() } else { None };
         Step::new(format!("stop {process}"), move || {
             process.stop(GRACE_PERIOD)?;
             exec_root.as_deref().map_or(Ok(()), stop_dns_holder)
@@ -52,7 +53,6 @@ fn stop_dns_holder(exec_root: &Path) -> Result<()> {
 
 fn is_ours(installation: &Installation, process: &Process, all: &[Process]) -> bool {
     let mut children = all.iter().filter(|other| other.parent == process.pid);
-    let clusters = || installation.clusters.iter();
 
     match process.part.as_str() {
         "engine" => installation.is_engine(process),
@@ -62,7 +62,9 @@ fn is_ours(installation: &Installation, process: &Process, all: &[Process]) -> b
             installation.exec_root.iter().any(|root| process.has_open(&root.join("site")))
         }
         "swarm-member" => process.names_file_in(&installation.data_root),
-        "server" | "agent" => clusters().any(|cluster| runs_cluster(process, cluster, all)),
+        "server" | "agent" => {
+            installation.clusters.iter().any(|cluster| runs_cluster(process, cluster, all))
+        }
         // These would start the engine again.
         "backup" | "restore" => {
             let is_usual = installation.is_default && process.is_callers() && process.shares("mnt");
@@ -73,18 +75,26 @@ fn is_ours(installation: &Installation, process: &Process, all: &[Process]) -> b
         // This is the user's own command, which may name one of our kubeconfigs.
         "kube-apiserver" => false,
         part if part == "proxy" || part.starts_with("kube-") => {
-            let roots = [&installation.data_root].into_iter().chain(&installation.exec_root);
-            let usual = clusters().filter(|cluster| cluster.is_default && installation.is_default);
-            let usual = usual.map(|cluster| cluster.directory.with_file_name("proxy"));
-            let proxy = roots.map(|root| root.join("proxy")).chain(usual);
-            let mut places = proxy.chain(clusters().map(|cluster| cluster.directory.clone()));
             let parent = all.iter().find(|other| other.pid == process.parent);
-
-            places.any(|place| process.names_file_in(&place) || process.has_open(&place))
+            let directories = proxy_and_cluster_directories(installation);
+            directories.iter().any(|place| process.names_file_in(place) || process.has_open(place))
                 || parent.is_some_and(|parent| is_ours(installation, parent, all))
         }
         _ => false,
     }
+}
+
+/// Returns the directories whose files show that a proxy or a part of a cluster is this installation's.
+fn proxy_and_cluster_directories(installation: &Installation) -> Vec<PathBuf> {
+    let mut directories = vec![installation.data_root.join("proxy")];
+    directories.extend(installation.exec_root.iter().map(|root| root.join("proxy")));
+    for cluster in &installation.clusters {
+        if cluster.is_default && installation.is_default {
+            directories.push(cluster.directory.with_file_name("proxy"));
+        }
+        directories.push(cluster.directory.clone());
+    }
+    directories
 }
 
 /// Returns whether a server or an agent uses a cluster's data directory. Other flags do not count:
@@ -94,19 +104,19 @@ fn runs_cluster(process: &Process, cluster: &Cluster, all: &[Process]) -> bool {
     let names_it = |process: &Process| {
         process.flag("data-dir").pop().is_some_and(|path| process.path(&path) == *directory)
     };
-    // The data directory may be in a settings file. Its children are told on their command line.
+    // The data directory may be in a settings file. The children then have it as a flag.
     let mut children = all.iter().filter(|it| it.parent == process.pid && !it.part.is_empty());
     let has_store = || {
         let mut files = process.open_files().into_iter();
         files.any(|file| file.starts_with(directory) && is_lock(&file))
     };
-    let is_plain = cluster.is_default && process.arguments.is_empty() && process.is_callers();
+    let uses_defaults = cluster.is_default && process.arguments.is_empty() && process.is_callers();
 
-    let is_user = names_it(process)
+    let uses_directory = names_it(process)
         || children.any(|child| !child.flag("pid-file").is_empty() && names_it(child))
         || has_store()
-        || (is_plain && process.shares("mnt"));
-    is_user && process.sees(directory)
+        || (uses_defaults && process.shares("mnt"));
+    uses_directory && process.sees(directory)
 }
 
 fn is_lock(file: &Path) -> bool {
@@ -133,14 +143,17 @@ pub(crate) fn has_other_engine(installation: &Installation) -> bool {
 /// Unloads the containers' AppArmor profile.
 pub(crate) fn survey_profile(installation: &Installation) -> Result<Vec<Step>> {
     let name = apparmor::DEFAULT_PROFILE;
-    let is_system = installation.is_default && !installation.is_rootless;
     // Unloading a profile frees the processes that it confines.
-    let is_unused = is_system && apparmor::is_loaded(name) && !has_other_engine(installation);
-    let is_unused = is_unused && !confines_others(installation, name);
+    let is_unused = installation.is_system()
+        && apparmor::is_loaded(name)
+        && !has_other_engine(installation)
+        && !confines_others(installation, name);
+    if !is_unused {
+        return Ok(Vec::new());
+    }
 
     let unload = move || Ok(fs::write(REMOVE_PROFILE, name)?);
-    let step = Step::new(format!("unload AppArmor profile {name}"), unload);
-    Ok(Vec::from_iter(is_unused.then_some(step)))
+    Ok(vec![Step::new(format!("unload AppArmor profile {name}"), unload)])
 }
 
 /// Returns whether the profile confines a process although this installation has no containers left.

@@ -94,6 +94,7 @@ pub(crate) struct Folder {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
+    /// A directory of isopod's, in which anything that stays is reported.
     Own,
     /// A cluster's data directory, whose marks are inside its entries.
     Cluster,
@@ -127,7 +128,9 @@ impl Folder {
             files::remove(entry, &mount_points)?;
 
             let parent = entry.parent().filter(|parent| *parent != self.root);
-            if let Some(parent) = parent.filter(|_| self.kind != Kind::Shared) {
+            if self.kind != Kind::Shared
+                && let Some(parent) = parent
+            {
                 // This fails while the parent holds anything else, which must stay.
                 fs::remove_dir(parent).ok();
             }
@@ -221,7 +224,7 @@ fn refuse_primary(cluster: &Cluster) -> Result<()> {
 /// Lists the data in the order of its deletion: a folder goes before the one that leads to it.
 pub(crate) fn survey(installation: &Installation, to_delete: bool) -> Result<Vec<Folder>> {
     let root = &installation.data_root;
-    if let Some(engine) = isopod_engine::foreign_engine(root).filter(|_| to_delete) {
+    if to_delete && let Some(engine) = isopod_engine::foreign_engine(root) {
         bail!("{} holds data of {engine}: run this without --purge", root.display());
     }
     if !installation.owns_data_root && !entries(root).is_empty() {
@@ -236,7 +239,7 @@ pub(crate) fn survey(installation: &Installation, to_delete: bool) -> Result<Vec
         let claims = entries(&cluster.directory.join("storage")).len();
         let content = format!("the cluster's objects and keys, and claims ({claims})");
         let mut paths = join_all(&cluster.directory, &CLUSTER);
-        paths.extend(Some(cluster.directory.join(PURGE_MARK)).filter(|mark| exists(mark)));
+        paths.push(cluster.directory.join(PURGE_MARK));
         folders.push(Folder::new(&cluster.directory, content, Kind::Cluster, paths));
     }
 

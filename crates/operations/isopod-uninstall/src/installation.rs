@@ -79,10 +79,17 @@ impl Installation {
         let settings = settings_directory.as_deref().map(read_settings).transpose()?;
         let settings = settings.unwrap_or_default();
 
-        let of_service = || processes.iter().find_map(service_data_root).filter(|_| is_default);
         let configured = settings.data_root.unwrap_or_else(|| usual.data_root.clone());
-        let of_service = of_service().filter(|path| *path != resolve(&configured));
-        let given_data_root = std::path::absolute(moved_data.or(of_service).unwrap_or(configured))?;
+        let moved_by_service = if is_default {
+            processes
+                .iter()
+                .find_map(service_data_root)
+                .filter(|path| *path != resolve(&configured))
+        } else {
+            None
+        };
+        let given_data_root =
+            std::path::absolute(moved_data.or(moved_by_service).unwrap_or(configured))?;
         let data_root = resolve(&given_data_root);
 
         let configured = moved_exec.or(settings.exec_root).unwrap_or(usual.exec_root);
@@ -114,6 +121,11 @@ impl Installation {
             cluster::find(&installation, &default_cluster, &selection.clusters, &processes)?;
         installation.check_namespace(&processes)?;
         Ok(installation)
+    }
+
+    /// Returns whether this is root's default installation, which the package's units run.
+    pub(crate) fn is_system(&self) -> bool {
+        self.is_default && !self.is_rootless
     }
 
     /// Returns whether the process is this installation's engine.
@@ -194,7 +206,10 @@ fn read_settings(directory: &Path) -> Result<Settings> {
 /// Returns the data root of the caller's `isopod.service`, which a drop-in may have moved.
 fn service_data_root(process: &Process) -> Option<PathBuf> {
     let is_service = process.part == "engine" && process.is_own_service("isopod.service");
-    let files = is_service.then(|| process.open_files())?;
+    if !is_service {
+        return None;
+    }
+    let files = process.open_files();
     Some(files.iter().find(|file| file.ends_with(ENGINE_LOCK))?.parent()?.to_owned())
 }
 

@@ -48,8 +48,7 @@ pub(crate) fn survey(installation: &Installation) -> Result<Vec<Step>> {
 
 /// Deletes the backup timer's stamp, which systemd keeps after the unit is gone.
 pub(crate) fn survey_stamp(installation: &Installation) -> Result<Vec<Step>> {
-    let is_system = installation.is_default && !installation.is_rootless;
-    Ok(if is_system { delete_stamp(Path::new(TIMER_STAMP)) } else { Vec::new() })
+    Ok(if installation.is_system() { delete_stamp(Path::new(TIMER_STAMP)) } else { Vec::new() })
 }
 
 fn delete_stamp(stamp: &Path) -> Vec<Step> {
