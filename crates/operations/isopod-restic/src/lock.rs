@@ -33,6 +33,8 @@ const TRUSTED_SECONDS: i64 = 20 * 60;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// The time for a rival's lock to show in a listing.
 const SETTLE_TIME: Duration = Duration::from_millis(if cfg!(test) { 0 } else { 200 });
+/// The number of listings after which a search for conflicts gives up, if locks keep vanishing.
+const MAX_LISTINGS: u32 = 100;
 const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The kind of a lock.
@@ -58,6 +60,7 @@ pub(crate) struct Guard(Arc<Holder>);
 struct Holder {
     files: Files,
     access: Access,
+    /// The path of the current lock file. It is empty until the first one is written.
     path: Mutex<String>,
     notes: Option<LockNotes>,
     /// The note of the lock at `path`.
@@ -219,7 +222,7 @@ impl Holder {
         let own_path = lock(&self.path).clone();
 
         // A lock that vanishes may have been refreshed under a name that the listing lacks.
-        'listing: for _ in 0..100 {
+        'listing: for _ in 0..MAX_LISTINGS {
             let files = store.list("locks").map_err(self.files.error("list", "locks"))?;
             // restic ignores an empty file too, which an interrupted upload can leave.
             let is_other = |(path, size): &(String, u64)| {
@@ -273,7 +276,9 @@ impl Record {
     /// Returns whether the holder is gone, as seen by the process that has the record `own`.
     fn is_stale(&self, own: &Self) -> bool {
         let seconds = |record: &Self| Timestamp::parse(&record.time).map(Timestamp::seconds).ok();
-        if seconds(self).zip(seconds(own)).is_some_and(|(then, now)| now - then > STALE_SECONDS) {
+        if let (Some(then), Some(now)) = (seconds(self), seconds(own))
+            && now - then > STALE_SECONDS
+        {
             return true;
         }
 
@@ -283,8 +288,8 @@ impl Record {
             && self.boot_id == own.boot_id
             && own.pid_namespace.is_some()
             && self.pid_namespace == own.pid_namespace;
-        let pid = Pid::from_raw(self.pid.max(0)).filter(|_| is_neighbour);
-        pid.is_some_and(|pid| test_kill_process(pid) == Err(rustix::io::Errno::SRCH))
+        let has_ended = |pid: Pid| test_kill_process(pid) == Err(rustix::io::Errno::SRCH);
+        is_neighbour && Pid::from_raw(self.pid.max(0)).is_some_and(has_ended)
     }
 }
 

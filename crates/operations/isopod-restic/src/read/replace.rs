@@ -117,9 +117,12 @@ impl Stage {
             previous
         } else {
             let had_previous = exchange(&place, target).map_err(Error::file("replace", target))?;
-            match had_previous.then_some(place) {
-                Some(place) if keeps_previous => Some(keep_previous(&place)?),
-                previous => previous,
+            if !had_previous {
+                None
+            } else if keeps_previous {
+                Some(keep_previous(&place)?)
+            } else {
+                Some(place)
             }
         };
 
@@ -134,7 +137,9 @@ impl Stage {
 impl Drop for Stage {
     fn drop(&mut self) {
         // A full disk must get its space back.
-        self.path.iter().for_each(|path| drop(remove(path)));
+        if let Some(path) = &self.path {
+            remove(path).ok();
+        }
     }
 }
 
@@ -217,11 +222,13 @@ fn move_contents(stage: &Path, target: &Path, previous: Option<&Path>) -> io::Re
 
     let new_names = list(&staged)?;
     let mut old_names = list(&mount)?;
-    // A later backup of the mount point has such a tree too, and then needs its name.
+    // A kept tree is replaced only if the snapshot has one of its name, as a later backup does.
     old_names.retain(|name| {
         !name.to_bytes().starts_with(PREVIOUS_PREFIX.as_bytes()) || new_names.contains(name)
     });
-    previous.map_or(Ok(()), |it| DirBuilder::new().mode(0o700).create(it))?;
+    if let Some(previous) = previous {
+        DirBuilder::new().mode(0o700).create(previous)?;
+    }
     for name in old_names.iter().filter(|name| **name != stage_name).map(|it| local::os_str(it)) {
         match previous {
             Some(previous) => move_tree(&target.join(name), &previous.join(name))?,

@@ -248,8 +248,12 @@ impl Archiver {
                 }
                 Err(error) => Err(scan.failure(&relative)(error)),
             };
-            if !has_vanished(&stored) {
-                drafts.extend(scan.tolerate(stored)?.inspect(|draft| scan.count(&draft.node)));
+            if has_vanished(&stored) {
+                continue;
+            }
+            if let Some(draft) = scan.tolerate(stored)? {
+                scan.count(&draft.node);
+                drafts.push(draft);
             }
         }
 
@@ -285,17 +289,19 @@ impl Archiver {
         }
         let stat = rustix::fs::fstat(&file).map_err(io::Error::from);
         node.meta = node::metadata(&stat.map_err(scan.failure(entry.relative))?, &NodeType::File);
-        if age(node) < if self.is_hurried { WRITEBACK_TIME } else { CLOCK_RESOLUTION } {
+        let min_reliable_age = if self.is_hurried { WRITEBACK_TIME } else { CLOCK_RESOLUTION };
+        if age(node) < min_reliable_age {
             node.meta.ctime = Some(Timestamp::now());
         }
 
         let path = scan.path(entry.relative);
         let size_bytes = node.meta.size;
         let original = Original { path: &path, directory: entry.parent, file, size_bytes };
-        match if size_bytes < MIN_BUSY_BYTES { Pass::Plain } else { scan.pass } {
-            pass @ (Pass::Plain | Pass::Preload) => {
+        let pass = if size_bytes < MIN_BUSY_BYTES { Pass::Plain } else { scan.pass };
+        match pass {
+            Pass::Plain | Pass::Preload => {
                 let may_change = pass == Pass::Preload && age(node) < IDLE_TIME;
-                let mut map = may_change.then(|| self.busy.new_map(size_bytes)).flatten();
+                let mut map = if may_change { self.busy.new_map(size_bytes) } else { None };
 
                 // A file that grows as fast as it is read would never end.
                 node.meta.size = 0;
@@ -352,7 +358,10 @@ impl Archiver {
         let index = &self.trees.blobs.index;
         let size_of = |handle| Some(index.copies(handle).next()?.blob.plain_bytes());
 
-        let mut node = previous.is_file().then(|| previous.clone())?;
+        if !previous.is_file() {
+            return None;
+        }
+        let mut node = previous.clone();
         node.meta.size = node::content(previous).map(size_of).sum::<Option<u64>>()?;
         Some(node)
     }
@@ -412,9 +421,10 @@ impl Scan {
     /// Writes the dirty pages of a file that was last changed at a time. Each call makes the disk
     /// flush its cache, so for many files one call for the file system is faster.
     fn sync(&mut self, file: &File, changed_at: Option<Timestamp>) {
-        let times = self.synced_at.zip(changed_at);
-        if times.is_some_and(|(synced, changed)| synced.duration_since(changed) > CLOCK_RESOLUTION)
+        if let (Some(synced), Some(changed)) = (self.synced_at, changed_at)
+            && synced.duration_since(changed) > CLOCK_RESOLUTION
         {
+            // The sync of the whole file system has covered this change.
             return;
         }
 
@@ -431,7 +441,7 @@ impl Scan {
         move |source| Error::File { action: "read", path: self.path(relative), source }
     }
 
-    /// Notes a file that cannot be read, if the part allows it. A failure of the repository stays one.
+    /// Skips and reports an unreadable file, if the part allows it. Other errors are returned.
     fn tolerate<T>(&mut self, stored: Result<T>) -> Result<Option<T>> {
         match stored {
             Err(error @ Error::File { .. }) if self.skips_unreadable => {

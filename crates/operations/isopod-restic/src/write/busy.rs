@@ -57,17 +57,19 @@ impl BusyFiles {
     /// Returns an empty map for a file that is about to be read, unless memory forbids it.
     pub(super) fn new_map(&mut self, size_bytes: u64) -> Option<BlockMap> {
         let total = self.mapped_bytes.saturating_add(size_bytes);
-        (total <= MAX_MAPPED_BYTES).then(|| {
-            self.mapped_bytes = total;
-            BlockMap::default()
-        })
+        if total > MAX_MAPPED_BYTES {
+            return None;
+        }
+        self.mapped_bytes = total;
+        Some(BlockMap::default())
     }
 
     pub(super) fn insert(&mut self, path: PathBuf, map: BlockMap) {
         self.files.insert(path, BusyFile { map, ..BusyFile::default() });
     }
 
-    /// Does ahead what [`BusyFiles::freeze`] would have to. Returns the number of bytes copied.
+    /// Copies changed blocks early, so that [`BusyFiles::freeze`] finds fewer. Returns the number
+    /// of bytes copied.
     pub(super) fn catch_up(&mut self, original: &Original<'_>) -> u64 {
         if scratch::can_clone(original.directory, original.size_bytes) {
             return 0;

@@ -101,13 +101,13 @@ impl<'a> Writer<'a> {
         self.store(parts, Pass::Preload).map(drop)
     }
 
-    /// Takes in the changes since the last [`Writer::preload`], so that [`Writer::capture`] finds
-    /// fewer. It is much faster than that, and can be repeated.
+    /// Copies the changes since the last [`Writer::preload`], so that [`Writer::capture`] finds
+    /// fewer. It is much faster than a preload, and can be repeated.
     pub fn catch_up(&mut self, parts: Vec<Part>) -> Result<()> {
         self.store(parts, Pass::CatchUp).map(drop)
     }
 
-    /// Fixes the present content of preloaded parts as fast as possible, after which their files may
+    /// Freezes the present content of preloaded parts as fast as possible, after which their files may
     /// change again. The next [`Writer::go_online`] adds them to the snapshot.
     pub fn capture(&mut self, parts: Vec<Part>) -> Result<()> {
         for part in parts {
@@ -227,11 +227,16 @@ impl<'a> Writer<'a> {
         let is_reported = reading.skips_unreadable;
         let (node, report) = self.archiver.complete(reading)?;
 
-        for point in report.mount_points.iter().filter(|_| !is_reported) {
-            let warning = format!("{} is another file system, and is left out", point.display());
-            self.archiver.warnings.insert(warning);
+        if !is_reported {
+            for point in &report.mount_points {
+                let warning =
+                    format!("{} is another file system, and is left out", point.display());
+                self.archiver.warnings.insert(warning);
+            }
         }
-        self.latest.extend(node.clone().map(|node| (path.clone(), node)));
+        if let Some(node) = &node {
+            self.latest.insert(path.clone(), node.clone());
+        }
         Ok(StoredPart { path, node, report })
     }
 
