@@ -21,6 +21,7 @@ const SYSTEM_DIRECTORIES: [&str; 10] =
 const NODE_PATHS: [&str; 7] =
     ["/dev", "/etc/localtime", "/etc/timezone", "/proc", "/run", "/sys", "/var/run"];
 
+/// Files that only keep an empty directory in a repository.
 pub(crate) const PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
 
 /// A path of one node that holds data of the project.
@@ -43,14 +44,79 @@ impl DataLocation {
     }
 }
 
+/// A bind mount under conversion.
+#[derive(Clone, Copy)]
+struct Bind<'b> {
+    /// The field to name in warnings and errors.
+    field: &'b str,
+    source: &'b str,
+    mount: &'b Mount,
+    /// The type of the source on the machine that deploys.
+    kind: PathKind,
+}
+
 impl Converter<'_> {
+    /// Returns the source of a bind. The places that already hold its data have precedence.
     pub(crate) fn bind(&mut self, field: &str, source: &str, mount: &Mount) -> Result<MountSource> {
+        self.report_bind_options(field, &mount.bind);
+
+        let target = self.target;
+        let path = Path::new(source);
+        let kind = target.files.kind(path);
+        let kind = kind.map_err(|error| self.refusal(field, &format!("{source}: {error}")))?;
+        let bind = Bind { field, source, mount, kind };
+
+        if let Some(claim) = self.replaced_bind(path)? {
+            return Ok(claim);
+        }
+        if self.holds_data(source) && self.project.is_replicated()? {
+            return self.replicated_bind(field, path);
+        }
+
+        let location = target.data_locations.iter().find(|it| path.starts_with(&it.path));
+        let host_path = self.host_path(bind, location);
+        if let Some(location) = location {
+            self.node_of_data = Some(&location.node);
+            return Ok(host_path);
+        }
+
+        // Only a path within the project can become a claim.
+        let claim = path.strip_prefix(&self.project.directory).ok().map(crate::claim_of_path);
+        let is_writable = !mount.read_only || self.is_written(path);
+        // The data is in a claim if a machine that is no node has deployed it first.
+        if let Some(name) = &claim
+            && target.claims.contains_key(name)
+            && target.data_node.is_none()
+            && is_writable
+        {
+            return self.whole_claim(name);
+        }
+        if target.data_node.is_some() && self.is_on_data_node(path, kind, mount) {
+            self.needs_data_node = true;
+            return Ok(host_path);
+        }
+
+        let is_local = target.local_node.is_some();
+        match claim {
+            Some(_) if is_local && is_writable => Ok(self.on_local_node(field, host_path)),
+            Some(name) => self.copy_or_claim(bind, &name, host_path),
+            None if is_local && !is_system_path(source) && !self.is_global() => {
+                Ok(self.on_local_node(field, host_path))
+            }
+            None => {
+                self.warn(field, &format!("mounts {source} of the node that runs the pod"));
+                Ok(host_path)
+            }
+        }
+    }
+
+    fn report_bind_options(&mut self, field: &str, options: &BindOptions) {
         let BindOptions {
             propagation,
-            create_host_path,
+            create_host_path: _, // See `host_path`.
             recursive,
             selinux: _, // The loader warns of it.
-        } = &mount.bind;
+        } = options;
         if !matches!(recursive.as_str(), "" | "enabled" | "writable") {
             let reason = "a pod gets the mounts below the path too, and they stay writable";
             self.omit(&format!("{field}.bind.recursive"), reason);
@@ -59,69 +125,49 @@ impl Converter<'_> {
             let reason = "only a privileged pod passes its own mounts on to the node";
             self.omit(&format!("{field}.bind.propagation"), reason);
         }
+    }
 
+    /// Returns whether a service writes to a path, and its content must outlive a node.
+    fn holds_data(&self, source: &str) -> bool {
         let path = Path::new(source);
-        let in_project = path.strip_prefix(&self.project.directory).ok();
-        let is_system = source == "/" || SYSTEM_DIRECTORIES.iter().any(|it| path.starts_with(it));
-        let kind = self.target.files.kind(path);
-        let kind = kind.map_err(|error| self.refusal(field, &format!("{source}: {error}")))?;
-        let may_be_directory = kind.is_directory()
-            || kind == PathKind::Missing && (in_project.is_some() || !is_system);
-
         let mut disposable = NODE_PATHS.iter().chain(&crate::copies::SCRATCH_PATHS);
         let is_disposable = source == "/" || disposable.any(|it| path.starts_with(it));
-        let is_data = (in_project.is_some() || !is_disposable) && self.is_written(path);
-        if let Some(claim) = self.replaced_bind(path)? {
-            return Ok(claim);
-        }
-        if is_data && self.project.is_replicated()? {
-            return self.replicated_bind(field, path);
-        }
+        let is_in_project = path.starts_with(&self.project.directory);
+        (is_in_project || !is_disposable) && self.is_written(path)
+    }
 
-        let target = self.target;
-        let location = target.data_locations.iter().find(|it| path.starts_with(&it.path));
-        let known = location.filter(|it| it.path == path).map(|it| it.is_created);
-        let of_node = MountSource::Bind {
-            path: source.to_owned(),
-            create: known.unwrap_or(*create_host_path && may_be_directory),
-            propagation: propagation.clone(),
+    /// Returns a bind as a path of the pod's node. `location` is the known one that contains it.
+    fn host_path(&self, bind: Bind<'_>, location: Option<&DataLocation>) -> MountSource {
+        let Bind { source, mount, kind, .. } = bind;
+        let path = Path::new(source);
+        let is_in_project = path.starts_with(&self.project.directory);
+        let may_be_directory = kind.is_directory()
+            || kind == PathKind::Missing && (is_in_project || !is_system_path(source));
+
+        let create = match location {
+            Some(location) if location.path == path => location.is_created,
+            _ => mount.bind.create_host_path && may_be_directory,
         };
+        let propagation = mount.bind.propagation.clone();
+        MountSource::Bind { path: source.to_owned(), create, propagation }
+    }
 
-        if let Some(location) = location {
-            self.node_of_data = Some(&location.node);
-            return Ok(of_node);
-        }
-        // The data is in a claim if a machine that is no node has deployed it first.
-        let claim = in_project.map(crate::claim_of_path);
-        if let Some(name) = claim.clone().filter(|name| target.claims.contains_key(name))
-            && target.data_node.is_none()
-            && (!mount.read_only || self.is_written(path))
-        {
-            self.add_claim(&name)?;
-            return Ok(MountSource::Claim { name, subpath: String::new(), populate: false });
-        }
-        if self.target.data_node.is_some() && self.is_on_data_node(path, kind, mount) {
-            self.needs_data_node = true;
-            return Ok(of_node);
-        }
-
-        let is_local = self.target.local_node.is_some();
-        let Some(name) = claim else {
-            if is_local && !is_system && !self.is_global() {
-                return Ok(self.on_local_node(field, of_node));
-            }
-            self.warn(field, &format!("mounts {source} of the node that runs the pod"));
-            return Ok(of_node);
-        };
-        if is_local && (!mount.read_only || self.is_written(path)) {
-            return Ok(self.on_local_node(field, of_node));
-        }
-
+    /// Copies a path of the project into a Secret. One that is empty or cannot be copied stays on
+    /// the local node. Without such a node, an empty one becomes the `claim`.
+    fn copy_or_claim(
+        &mut self,
+        bind: Bind<'_>,
+        claim: &str,
+        host_path: MountSource,
+    ) -> Result<MountSource> {
+        let Bind { field, source, mount, kind } = bind;
+        let path = Path::new(source);
         let entries = match kind {
             PathKind::Missing => Ok(Vec::new()),
             _ => self.target.files.read_tree(path),
         };
-        // A repository cannot hold an empty `./data` without such a file.
+
+        // A writable directory with only placeholders counts as empty.
         let is_content = |it: &Entry| mount.read_only || !PLACEHOLDERS.contains(&it.path.as_str());
         match entries {
             Ok(entries) if entries.iter().any(is_content) => {
@@ -132,17 +178,22 @@ impl Converter<'_> {
                 self.warn(field, text);
                 Ok(self.copy(&entries))
             }
-            _ if is_local => Ok(self.on_local_node(field, of_node)),
+            _ if self.target.local_node.is_some() => Ok(self.on_local_node(field, host_path)),
             Ok(_) => {
-                self.add_claim(&name)?;
-                self.warn(field, &format!("has no files, and becomes the volume {name}"));
-                Ok(MountSource::Claim { name, subpath: String::new(), populate: false })
+                let volume = self.whole_claim(claim)?;
+                self.warn(field, &format!("has no files, and becomes the volume {claim}"));
+                Ok(volume)
             }
             Err(error) => {
                 let advice = "put the files into the image, or use a named volume";
                 Err(self.refusal(field, &format!("{source} cannot be copied: {error}; {advice}")))
             }
         }
+    }
+
+    fn whole_claim(&mut self, name: &str) -> Result<MountSource> {
+        self.add_claim(name)?;
+        Ok(MountSource::Claim { name: name.to_owned(), subpath: String::new(), populate: false })
     }
 
     /// Returns whether the engine mounted a path of its own machine, which other nodes lack.
@@ -186,4 +237,8 @@ impl Converter<'_> {
             ),
         }
     }
+}
+
+fn is_system_path(source: &str) -> bool {
+    source == "/" || SYSTEM_DIRECTORIES.iter().any(|it| Path::new(source).starts_with(it))
 }
