@@ -59,7 +59,8 @@ impl Converter<'_> {
         of_key.or(of_name).map(|(name, _)| name.clone())
     }
 
-    /// Returns the volume's name without the project's, unless another volume has a right to that.
+    /// Returns the volume's name without the project's prefix, unless another volume has that claim
+    /// or would get it.
     fn new_claim_name(&self, volume: &str) -> String {
         let prefix = format!("{}_", self.project.name);
         let short = object_name(volume.strip_prefix(&prefix).unwrap_or(volume));
@@ -71,6 +72,7 @@ impl Converter<'_> {
             name != volume && (has_default_name || has_old_claim)
         };
         if holder.is_some_and(Option::is_some) || self.all.volumes.iter().any(is_rival) {
+            // The dot is invalid in a name, so `object_name` appends a digest.
             return object_name(&format!("{volume}."));
         }
         short

@@ -42,6 +42,10 @@ pub fn claim_of_path(relative: &Path) -> String {
 impl Converter<'_> {
     /// Returns the claim that has taken over a path, or a directory above it.
     pub(crate) fn replaced_bind(&mut self, path: &Path) -> Result<Option<MountSource>> {
+        if self.is_on_a_node(path) {
+            return Ok(None);
+        }
+
         let replaced = &self.target.replaced_paths;
         // Another checkout knows the directory by another path.
         let in_project = |directory: &Path| {
@@ -51,7 +55,7 @@ impl Converter<'_> {
         let found = path
             .ancestors()
             .find_map(|it| Some((it, replaced.get(it).or_else(|| in_project(it))?)));
-        match found.filter(|_| !self.is_on_a_node(path)) {
+        match found {
             Some((directory, name)) => self.part_of_claim(name.clone(), directory, path).map(Some),
             None => Ok(None),
         }
@@ -101,7 +105,8 @@ impl Converter<'_> {
         known.any(|other| other.starts_with(path) || path.starts_with(other))
     }
 
-    /// Returns the highest directory of the project that some service mounts, and that has a path.
+    /// Returns the outermost ancestor of `path` within the project that some service mounts, or else
+    /// `path` itself.
     fn outermost_bind<'p>(&self, path: &'p Path) -> &'p Path {
         let is_mounted = |directory: &&Path| {
             let mut mounts = self.all.services.values().flat_map(|it| &it.storage.volumes);

@@ -142,11 +142,11 @@ impl Converter<'_> {
         self.project.is_job(&self.service.name) || may_end && !self.is_server()
     }
 
+    /// Returns whether the service has ports or a health check, as a long-running one does.
     fn is_server(&self) -> bool {
         let networking = &self.spec.networking;
-        !(networking.ports.is_empty()
-            && networking.expose.is_empty()
-            && self.spec.process.healthcheck.test.is_empty())
+        let has_ports = !networking.ports.is_empty() || !networking.expose.is_empty();
+        has_ports || !self.spec.process.healthcheck.test.is_empty()
     }
 
     /// Returns whether the image's own command runs, and the image says that it listens.

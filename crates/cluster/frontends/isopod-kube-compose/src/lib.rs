@@ -235,7 +235,9 @@ impl<'a> Converter<'a> {
             object.metadata_mut().labels = workload.metadata("").labels;
         }
         let mut objects = Vec::from_iter(own.into_iter().chain(translated).map(Object::encode));
-        if let Some((job, schedule)) = objects.last_mut().zip(Schedule::of(self.service)) {
+        if let Some(schedule) = Schedule::of(self.service)
+            && let Some(job) = objects.last_mut()
+        {
             *job = self.cron_job(&workload, &schedule, job);
         }
 
@@ -267,9 +269,7 @@ impl<'a> Converter<'a> {
             self.warn("deploy.placement", "does not steer the copies, and may block a failover");
         }
 
-        let data_node = self.target.data_node.as_ref().filter(|_| self.needs_data_node);
-        let local_node = self.target.local_node.as_ref().filter(|_| self.needs_local_node);
-        if let Some(node) = self.node_of_data.or(data_node).or(local_node) {
+        if let Some(node) = self.required_node() {
             if self.project.is_replicated()? {
                 let reason = "it needs files of this machine, so it could not follow a second copy";
                 return Err(self.refusal("volumes", reason));
@@ -277,6 +277,17 @@ impl<'a> Converter<'a> {
             workload.placement.constraints.push(Constraint::on_node(node));
         }
         Ok(workload)
+    }
+
+    /// Returns the node that the service is pinned to by its mounts or ports, if any.
+    fn required_node(&self) -> Option<&'a String> {
+        let target = self.target;
+        match (self.node_of_data, &target.data_node, &target.local_node) {
+            (Some(node), _, _) => Some(node),
+            (None, Some(node), _) if self.needs_data_node => Some(node),
+            (None, _, Some(node)) if self.needs_local_node => Some(node),
+            _ => None,
+        }
     }
 
     /// Puts [`Self::unused`] at a position among the warnings, in the order of the file. A field of

@@ -16,7 +16,9 @@ impl Converter<'_> {
 
         let mut mounts = Vec::new();
         let shm_size = shm_size.and_then(|size| u64::try_from(size).ok());
-        if let Some(size) = shm_size.filter(|_| self.spec.process.ipc != "host") {
+        if let Some(size) = shm_size
+            && self.spec.process.ipc != "host"
+        {
             mounts.push(tmpfs("/dev/shm", size));
         }
         for entry in volumes_from {
@@ -67,7 +69,8 @@ impl Converter<'_> {
     fn inherited_mounts(&mut self, entry: &str) -> Result<Vec<Mount>> {
         const FIELD: &str = "volumes_from";
         let (name, mode) = entry.split_once(':').unwrap_or((entry, ""));
-        let other = self.all.services.get(name).filter(|_| name != "container");
+        // `container:NAME` means a container outside the project.
+        let other = if name == "container" { None } else { self.all.services.get(name) };
         let other = other.ok_or_else(|| self.refusal(FIELD, "it names no service"))?;
         let volumes = &other.storage.volumes;
 

@@ -58,10 +58,8 @@ impl Converter<'_> {
         for (index, port) in ports.iter().enumerate() {
             workload.ports.push(self.port(&format!("ports[{index}]"), port)?);
         }
-        for exposed in self.image_ports().into_iter().filter(|_| *publish_all) {
-            let (number, name) = exposed.split_once('/').unwrap_or((exposed, "tcp"));
-            let port = |target| Port { target, protocol: protocol(name), ..Port::default() };
-            workload.ports.extend(number.parse().map(port));
+        if *publish_all {
+            workload.ports.extend(self.image_ports().into_iter().filter_map(exposed_port));
         }
         Ok(())
     }
@@ -87,7 +85,10 @@ impl Converter<'_> {
         }
 
         let mut aliases = aliases.clone();
-        aliases.extend(Some(self.spec.process.hostname.clone()).filter(|name| !name.is_empty()));
+        let hostname = &self.spec.process.hostname;
+        if !hostname.is_empty() {
+            aliases.push(hostname.clone());
+        }
         if self.service.scale() == 1 {
             aliases.push(container_name(self.project, self.service, 1));
         }
@@ -219,6 +220,12 @@ impl Converter<'_> {
             mode: if is_host_mode { PublishMode::Host(address) } else { PublishMode::Ingress },
         })
     }
+}
+
+/// Converts an image's `PORT[/PROTOCOL]`.
+fn exposed_port(exposed: &str) -> Option<Port> {
+    let (number, name) = exposed.split_once('/').unwrap_or((exposed, "tcp"));
+    Some(Port { target: number.parse().ok()?, protocol: protocol(name), ..Port::default() })
 }
 
 fn protocol(name: &str) -> Protocol {

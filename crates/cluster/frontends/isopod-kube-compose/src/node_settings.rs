@@ -40,6 +40,7 @@ impl Converter<'_> {
         let mut limits = Vec::new();
         for (name, Ulimit { soft, hard }) in given {
             let field = &format!("ulimits.{name}");
+            // A negative value means unlimited.
             let amount = |value: i64| u64::try_from(value).unwrap_or(u64::MAX);
             if !isopod_base::ulimit::NAMES.contains(&name.as_str()) {
                 return Err(self.refusal(field, "there is no such limit"));

@@ -18,31 +18,42 @@ impl Converter<'_> {
             return Ok(());
         }
 
-        // The image's ports do not count: Caddy's exposes an admin port that is local on purpose.
-        let exposed = self.spec.networking.expose.iter();
-        let exposed = exposed.filter_map(|port| port.trim_end_matches("/tcp").parse().ok());
-        let published = workload.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
-        let ports = BTreeSet::<u16>::from_iter(exposed.chain(published.map(|port| port.target)));
-        let starts_first = workload.update.start_first;
-        let ports =
-            Vec::from_iter(ports.iter().filter(|_| starts_first).map(u16::to_string)).join(" ");
-
-        let routes =
-            self.spec.networking.proxy.as_ref().map(|node| self.routes(node)).transpose()?;
-        // A release asks through the proxy, where it passes no guard and reaches only the route's paths.
-        let is_hidden = |route: &RouteSpec| {
-            let targets = route.options.probe_targets(&route.path);
-            route.options.restricts_access() || targets.is_some_and(|it| it.public.is_none())
-        };
-        let checked = routes.iter().flatten().filter(|route| starts_first || is_hidden(route));
-        let urls = checked.filter_map(|route| self.url(route, workload));
-        let urls = Vec::from_iter(urls).join(" ");
-
+        let ports = self.served_ports(workload).join(" ");
+        let urls = self.served_urls(workload)?.join(" ");
         for template in objects.iter_mut().filter_map(Object::template_mut) {
             let checks = [(SERVED_PORTS, &*ports), (SERVED_URLS, &*urls)].into_iter();
             template.metadata.annotations.extend(checks.filter(|(_, value)| !value.is_empty()));
         }
         Ok(())
+    }
+
+    /// Returns the TCP ports on which a start-first successor must not listen only on loopback.
+    fn served_ports(&self, workload: &Workload) -> Vec<String> {
+        if !workload.update.start_first {
+            return Vec::new();
+        }
+
+        // The image's ports do not count: Caddy's exposes an admin port that is local on purpose.
+        let exposed = self.spec.networking.expose.iter();
+        let exposed = exposed.filter_map(|port| port.trim_end_matches("/tcp").parse().ok());
+        let published = workload.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
+        let ports = BTreeSet::<u16>::from_iter(exposed.chain(published.map(|port| port.target)));
+        ports.iter().map(u16::to_string).collect()
+    }
+
+    /// Returns the URLs that a pod must answer before it is ready.
+    fn served_urls(&self, workload: &Workload) -> Result<Vec<String>> {
+        let Some(node) = &self.spec.networking.proxy else { return Ok(Vec::new()) };
+        let routes = self.routes(node)?;
+
+        // A release probes through the proxy, so it cannot check a route that restricts access, or a
+        // health path outside the route. The node checks those, whatever the update's order.
+        let is_hidden = |route: &RouteSpec| {
+            let targets = route.options.probe_targets(&route.path);
+            route.options.restricts_access() || targets.is_some_and(|it| it.public.is_none())
+        };
+        let checked = routes.iter().filter(|route| workload.update.start_first || is_hidden(route));
+        Ok(checked.filter_map(|route| self.url(route, workload)).collect())
     }
 
     /// Returns the URL that the proxy would ask a pod for, unless that needs HTTP/2 or its probe is off.
