@@ -192,7 +192,8 @@ impl Converter<'_> {
         };
         for option in security_opt {
             match option.split_once(['=', ':']).unwrap_or((option, "true")) {
-                ("no-new-privileges", value) => security.no_new_privileges = value == "true",
+                ("no-new-privileges", "true" | "1") => security.no_new_privileges = true,
+                ("no-new-privileges", "false" | "0") => security.no_new_privileges = false,
                 ("seccomp", "unconfined") => security.seccomp_unconfined = true,
                 ("apparmor", "unconfined") => security.apparmor_unconfined = true,
                 ("seccomp", "builtin") => {}

@@ -98,6 +98,8 @@ fn fields_are_converted_named_or_refused() -> Result<()> {
         ("platform: windows/amd64", "the nodes run Linux"),
         ("labels: {isopod.io/singleton: 'yes'}", "must be true or false"),
         ("labels: {isopod.io/singleton: true}, scale: 2", "allows only one replica"),
+        ("security_opt: ['no-new-privileges=1']", r#""allowPrivilegeEscalation":false"#),
+        ("security_opt: ['no-new-privileges=maybe']", "security_opt does not carry over"),
         ("runtime: runsc", "services.web.runtime: cannot run on a cluster"),
         ("pid: 'container:x'", "services.web.pid: cannot run on a cluster"),
         ("network_mode: none", r#""policyTypes":["Ingress","Egress"]"#),
