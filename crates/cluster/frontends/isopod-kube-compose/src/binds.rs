@@ -163,7 +163,7 @@ impl Converter<'_> {
         let Bind { field, source, mount, kind } = bind;
         let path = Path::new(source);
         let entries = match kind {
-            PathKind::Missing => Ok(Vec::new()),
+            PathKind::Missing => self.target.files.confirm_missing(path).map(|()| Vec::new()),
             _ => self.target.files.read_tree(path),
         };
 

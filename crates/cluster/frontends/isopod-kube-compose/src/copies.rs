@@ -92,6 +92,11 @@ impl Converter<'_> {
             entries.is_ok_and(|all| all.iter().all(|it| PLACEHOLDERS.contains(&it.path.as_str())))
         };
         let is_new = !self.target.claims.contains_key(&name);
+        if is_new && kind == PathKind::Missing {
+            files
+                .confirm_missing(directory)
+                .map_err(|error| refusal(&error.to_string(), ADVICE))?;
+        }
         if is_new && kind == PathKind::Directory && !has_only_placeholders() {
             let advice = "run `isopod up` on a server that has them, or mount it read-only";
             return Err(refusal("its files would not be copied", advice));

@@ -38,6 +38,7 @@ pub struct Recording {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PathKind {
+    /// It does not exist, or cannot be looked up. [`Files::confirm_missing`] tells which.
     Missing,
     File,
     EmptyDirectory,
@@ -97,6 +98,14 @@ impl Files {
         };
         lock(&self.recording).kinds.insert(path.to_owned(), kind);
         Ok(kind)
+    }
+
+    /// Fails if a [`PathKind::Missing`] path could not be looked up, and so may have files after all.
+    pub(crate) fn confirm_missing(&self, path: &Path) -> io::Result<()> {
+        if self.is_replayed() {
+            return Ok(());
+        }
+        self.actual_path(path).try_exists().map(drop)
     }
 
     pub(crate) fn read_file(&self, path: &Path) -> io::Result<Vec<u8>> {
