@@ -21,6 +21,7 @@ pub(crate) const MANAGER: &str = "isopod-addons";
 const SLICE_MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 /// The annotation of a Node whose machine has joined with `isopod server` or `isopod agent`.
 pub(crate) const ROLE_ANNOTATION: &str = "isopod.io/role";
+const UNINSTALL_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The treatment of a built-in object that exists already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,8 +127,9 @@ pub(crate) async fn uninstall(client: &Client, resource: &Resource, key: &Key) {
         }
         Ok(())
     };
-    while attempt().await.is_err() {
-        tokio::time::sleep(Duration::from_secs(5)).await;
+    while let Err(error) = attempt().await {
+        tracing::warn!("cannot delete the built-in object {key}: {}", isopod_base::chain(&error));
+        tokio::time::sleep(UNINSTALL_RETRY_DELAY).await;
     }
 }
 
