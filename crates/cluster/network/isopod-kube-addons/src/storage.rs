@@ -141,7 +141,7 @@ fn watch(context: &Context, queue: &WorkQueue<Job>) {
     context.informers.volumes().on_change(move |change| {
         let volume = change.object();
         let is_new_here = change.old.is_none() && volume.annotation(NODE_ANNOTATION) == Some(&node);
-        if let Some(directory) = volume.annotation(NODE_PATH_ANNOTATION).filter(|_| is_new_here) {
+        if is_new_here && let Some(directory) = volume.annotation(NODE_PATH_ANNOTATION) {
             on_volume.add(Job::Mount(directory.into()));
         }
         if change.object().status.phase == Some(VolumePhase::Released) {

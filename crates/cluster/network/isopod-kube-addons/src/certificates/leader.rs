@@ -31,7 +31,7 @@ struct Leader<'a> {
     acme: Option<&'a AcmeOptions>,
     queue: &'a WorkQueue<()>,
     demands: watch::Sender<Option<Demand>>,
-    /// Whether the store has changed in a way that gives every host a turn.
+    /// Whether the store has changed, so that the issuer must check every host again.
     is_stale: Arc<AtomicBool>,
     /// The outcomes so far, which the issuer adds to.
     orders: &'a Mutex<Orders>,
@@ -139,8 +139,8 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Returns whether a demand asks for something else than the last. A request that has been
-    /// answered since is no news.
+    /// Returns whether a demand differs from the last one. Retries that have been completed since
+    /// do not count as a difference.
     fn is_news(&self, demand: &Demand) -> bool {
         self.demands.borrow().as_ref().is_none_or(|last| {
             last.hosts != demand.hosts
@@ -226,8 +226,8 @@ fn record_event(context: &Context, host: &str, outcome: &Outcome) {
     }
 }
 
-/// Returns each host with the Secrets of the wildcards that it may take. `ingresses` are the oldest
-/// first, which is the one that a host belongs to.
+/// Returns each host with the Secrets of the wildcards that it may take. `ingresses` must be sorted
+/// by age, because a host belongs to the oldest one that names it.
 ///
 /// Anyone can store a self-signed wildcard, so that of another namespace never replaces an order.
 fn wildcard_offers(ingresses: &[Arc<Ingress>], hosts: &Hosts) -> Vec<(String, Key)> {

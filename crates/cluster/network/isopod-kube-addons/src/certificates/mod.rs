@@ -22,8 +22,10 @@ use crate::{builtin, ingress};
 const LEASE: &str = "isopod-certificates";
 
 pub(crate) async fn run(context: Arc<Context>, acme: Option<AcmeOptions>) -> Result<()> {
-    let server = context.options.server.as_ref().filter(|_| !context.is_disabled("traefik"));
-    let Some(server) = server else { return Ok(()) };
+    let Some(server) = &context.options.server else { return Ok(()) };
+    if context.is_disabled("traefik") {
+        return Ok(());
+    }
     builtin::wait_for_node(&context).await;
 
     let queue = started_queue();

@@ -44,7 +44,7 @@ pub struct Orders {
 /// A request to order the certificates of some hosts at once.
 pub struct Renewal {
     hosts: BTreeSet<String>,
-    /// It differs from every earlier mark.
+    /// The start of its marks, which differs from that of every earlier request.
     serial: String,
 }
 
@@ -53,7 +53,7 @@ impl Orders {
         Self { version: VERSION, marks, failures }
     }
 
-    /// Returns them, unless no issuer of this format has run yet.
+    /// Reads the ConfigMap. It returns `None` if that is missing, or not in this version's format.
     pub async fn read(client: &Client) -> Result<Option<Self>, Error> {
         let key = Key::new(CERTIFICATES_NAMESPACE, NAME);
         let found = client.find(&Resource::CONFIG_MAPS, &key).await?;
@@ -72,9 +72,13 @@ impl Orders {
     }
 
     pub(super) fn record(&mut self, host: &str, outcome: &Outcome) {
-        self.failures.remove(host);
-        self.failures.extend(outcome.failure.clone().map(|reason| (host.to_owned(), reason)));
-        self.marks.extend(outcome.retry.clone().map(|retry| (host.to_owned(), retry.mark)));
+        match &outcome.failure {
+            Some(reason) => self.failures.insert(host.to_owned(), reason.clone()),
+            None => self.failures.remove(host),
+        };
+        if let Some(retry) = &outcome.retry {
+            self.marks.insert(host.to_owned(), retry.mark.clone());
+        }
     }
 
     /// Forgets the hosts and the requests that are gone.

@@ -26,7 +26,7 @@ const STATE: &str = "isopod-certificate-issuer";
 const STATE_KEY: &str = "state.json";
 /// The Secret there with a key for each zone that has a DNS provider.
 const DNS_PROVIDERS: &str = "isopod-dns-providers";
-/// Each has a Secret for its challenge.
+/// The number of ACME orders that run at once. Each has a Secret for its challenge.
 const PARALLEL_ORDERS: usize = 4;
 const CHALLENGE: &str = "challenge";
 const CHALLENGE_KEY: &str = "challenge.json";
@@ -147,7 +147,9 @@ impl Store for SecretStore<'_> {
         let mut addresses = Vec::new();
         for object in ingress::serving_nodes(self.context) {
             let node = Node::of(&object);
-            addresses.extend(node.addresses.first().copied().filter(|_| !node.is_lost));
+            if !node.is_lost {
+                addresses.extend(node.addresses.first().copied());
+            }
         }
         Box::pin(async move {
             let everywhere = wait_until_answered(addresses, challenge);
