@@ -82,21 +82,25 @@ pub fn automatic_hosts(ingress: &Ingress) -> Vec<String> {
     hosts.filter(|host| !host.is_empty() && !has_secret(host)).map(String::from).collect()
 }
 
-/// Returns the wildcard hosts for which an Ingress names a Secret, each with that.
+/// Returns the wildcard hosts for which an Ingress names a Secret, each with its Secret.
 pub fn wildcard_secrets(ingress: &Ingress) -> Vec<(String, Key)> {
     let spec = Spec::of(ingress);
     let mut all = Vec::new();
     for entry in &spec.certificates {
-        let listed = entry.hosts.iter().map(String::as_str);
-        let implied = spec.paths.iter().map(|path| path.host).filter(|_| entry.hosts.is_empty());
-        let wildcards = listed.chain(implied).filter(|host| host.starts_with("*."));
+        // An entry without hosts stands for those of all rules.
+        let hosts: Vec<&str> = if entry.hosts.is_empty() {
+            spec.paths.iter().map(|path| path.host).collect()
+        } else {
+            entry.hosts.iter().map(String::as_str).collect()
+        };
+        let wildcards = hosts.into_iter().filter(|host| host.starts_with("*."));
         let secret = Key::new(ingress.namespace(), entry.secret);
         all.extend(wildcards.map(|host| (host.to_owned(), secret.clone())));
     }
     all
 }
 
-/// Returns an Ingress's wishes for its automatic certificates.
+/// Returns an Ingress's ACME options for its automatic certificates.
 pub fn certificate_options(ingress: &Ingress) -> CertificateOptions {
     let keys = ["acme_challenge", "acme_fallback_server", "acme_profile", "acme_server"];
     Annotations::of(ingress).options(&keys).certificate

@@ -195,10 +195,13 @@ impl Routes {
         service: Option<ServiceBackend<'_>>,
         cluster: &dyn Cluster,
     ) -> Option<Resolved> {
-        let resolved = backend::resolve(namespace, service, cluster);
-        let mut resolved = resolved
-            .map_err(|error| self.report(ingress, "InvalidBackend", error.to_string()))
-            .ok()?;
+        let mut resolved = match backend::resolve(namespace, service, cluster) {
+            Ok(resolved) => resolved,
+            Err(error) => {
+                self.report(ingress, "InvalidBackend", error.to_string());
+                return None;
+            }
+        };
 
         let name = resolved.service.name();
         resolved.endpoints.retain(|&endpoint: &SocketAddr| match cluster.reach(namespace, endpoint) {
@@ -222,10 +225,14 @@ impl Routes {
         self.report(ingress, fault.reason(), format!("The Ingress is not served: {fault}"));
 
         let annotations = Annotations::of(ingress);
-        for path in spec.paths.iter().filter(|_| !annotations.is_canary()) {
+        // A canary repeats the paths of its main Ingress, which must stay open.
+        if annotations.is_canary() {
+            return;
+        }
+        for path in &spec.paths {
             let (matcher, priority) = match path_match(path, annotations.has_patterns(), false) {
                 Ok(matcher) => (matcher, annotations.priority()),
-                // Of a pattern that cannot be read, all that starts like it must close.
+                // An invalid pattern closes every path that starts with its literal prefix.
                 Err(_) => {
                     let mut pieces = path.text.split(['(', '[', '\\', '.', '*', '?', '+', '{']);
                     (PathMatch::Text(pieces.next().unwrap_or_default().to_owned()), Some(i64::MAX))
