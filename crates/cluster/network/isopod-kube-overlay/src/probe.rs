@@ -78,8 +78,11 @@ pub fn probe_wireguard(
 /// Tries a port at the address at which a peer replicates volumes: within the tunnel with WireGuard.
 #[doc(hidden)]
 pub fn probe_replication(peer: &Member, port: u16, uses_wireguard: bool) -> (u16, Port) {
-    let tunneled = peer.pod_cidrs.first().filter(|_| uses_wireguard).map(|it| it.address());
-    (port, connect(tunneled.unwrap_or(peer.addresses[0]), port))
+    let address = match peer.pod_cidrs.first() {
+        Some(range) if uses_wireguard => range.address(),
+        _ => peer.addresses[0],
+    };
+    (port, connect(address, port))
 }
 
 /// Probes the pod network only if the `overhead` of its packets is known.
@@ -91,34 +94,49 @@ fn probe_with(
     advertised: Option<IpAddr>,
 ) -> Path {
     let address = peer.address(own.addresses[0].is_ipv6()).unwrap_or(peer.addresses[0]);
-    let pairs = own.pod_cidrs.iter().filter(|_| overhead.is_some()).filter_map(|ours| {
-        let theirs = peer.pod_cidrs.iter().find(|cidr| cidr.is_v6() == ours.is_v6())?;
-        Some((gateway(ours), gateway(theirs)))
-    });
-    let pod_path = |(source, target): (IpAddr, IpAddr)| {
-        let mut path =
-            PodPath { v6: target.is_ipv6(), overhead: overhead.unwrap_or(0), ..PodPath::default() };
-        let measured = Backend::HostGateway
-            .pod_mtu(own.addresses[0])
-            .map(|link_mtu| link_mtu.saturating_sub(path.overhead))
-            .and_then(|mtu| Ok((mtu, largest_packet(&Ping::open(source, target)?, mtu))));
-        match measured {
-            Ok(sizes) => (path.pod_mtu, path.path_mtu) = sizes,
-            Err(error) => path.error = Some(format!("cannot send from {source}: {error}")),
-        }
-        path.passes_tcp = ports.first().is_some_and(|&port| connect(target, port) != Port::Blocked);
-        path
-    };
-    let port_state = |(index, &port): (usize, &u16)| {
-        let advertised = advertised.filter(|_| index > 0).map(|address| connect(address, port));
-        let open = advertised.filter(|&state| state == Port::Open);
-        (port, open.unwrap_or_else(|| connect(address, port)))
-    };
-    Path {
-        node: peer.name.clone(),
-        ports: ports.iter().enumerate().map(port_state).collect(),
-        pod_networks: pairs.map(pod_path).collect(),
+    let mut path = Path { node: peer.name.clone(), ..Path::default() };
+
+    for (index, &port) in ports.iter().enumerate() {
+        let is_server_port = index > 0;
+        let is_open_as_advertised = is_server_port
+            && advertised.is_some_and(|advertised| connect(advertised, port) == Port::Open);
+        let state = if is_open_as_advertised { Port::Open } else { connect(address, port) };
+        path.ports.push((port, state));
     }
+
+    let Some(overhead) = overhead else { return path };
+    let port = ports.first().copied();
+    for ours in &own.pod_cidrs {
+        if let Some(theirs) = peer.pod_cidrs.iter().find(|cidr| cidr.is_v6() == ours.is_v6()) {
+            let pod_path = probe_pod_network(own, gateway(ours), gateway(theirs), overhead, port);
+            path.pod_networks.push(pod_path);
+        }
+    }
+    path
+}
+
+/// Measures the MTU between the gateways of two nodes' pod ranges, and tries a TCP port.
+fn probe_pod_network(
+    own: &Member,
+    source: IpAddr,
+    target: IpAddr,
+    overhead: u32,
+    port: Option<u16>,
+) -> PodPath {
+    let mut path = PodPath { v6: target.is_ipv6(), overhead, ..PodPath::default() };
+
+    // Direct routes add no headers, so the MTU of their pods is that of the link.
+    let measured = Backend::HostGateway
+        .pod_mtu(own.addresses[0])
+        .map(|link_mtu| link_mtu.saturating_sub(overhead))
+        .and_then(|mtu| Ok((mtu, largest_packet(&Ping::open(source, target)?, mtu))));
+    match measured {
+        Ok(sizes) => (path.pod_mtu, path.path_mtu) = sizes,
+        Err(error) => path.error = Some(format!("cannot send from {source}: {error}")),
+    }
+
+    path.passes_tcp = port.is_some_and(|port| connect(target, port) != Port::Blocked);
+    path
 }
 
 fn connect(address: IpAddr, port: u16) -> Port {
@@ -129,6 +147,7 @@ fn connect(address: IpAddr, port: u16) -> Port {
     }
 }
 
+/// Finds the path MTU by binary search, up to `limit`. It is 0 if even a small ping gets no answer.
 fn largest_packet(ping: &Ping, limit: u32) -> u32 {
     if !ping.is_answered(SMALL, PING_TIMEOUT) {
         return 0;
@@ -140,7 +159,11 @@ fn largest_packet(ping: &Ping, limit: u32) -> u32 {
     let mut fails = limit;
     while passes + 1 < fails {
         let size = passes.midpoint(fails);
-        *(if ping.is_answered(size, SEARCH_TIMEOUT) { &mut passes } else { &mut fails }) = size;
+        if ping.is_answered(size, SEARCH_TIMEOUT) {
+            passes = size;
+        } else {
+            fails = size;
+        }
     }
     passes
 }
