@@ -104,7 +104,9 @@ impl Cluster {
         let message = &condition.filter(|scheduled| scheduled.status == "False")?.message;
         // The rest only says why preemption would not help.
         let message = message.split(" preemption: ").next().unwrap_or(message);
-        if let Some(problem) = self.lost_volume(pod).filter(|_| message.contains(NODE_AFFINITY)) {
+        if message.contains(NODE_AFFINITY)
+            && let Some(problem) = self.lost_volume(pod)
+        {
             return Some(problem);
         }
 

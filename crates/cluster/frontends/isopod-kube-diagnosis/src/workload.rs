@@ -111,8 +111,11 @@ impl Cluster {
         let readiness = object.workload().and_then(|workload| workload.readiness());
         let is_whole = readiness.is_some_and(|(ready, desired)| ready >= desired);
         let last = self.last_event(object, |event| event.reason.ends_with("Create"))?;
-        (last.reason == "FailedCreate" && !is_whole && !object.is("ReplicaFailure"))
-            .then(|| object.problem(&last.message, self.refusal_advice(object, &last.message)))
+        // The condition `ReplicaFailure` reports the same refusal.
+        if last.reason != "FailedCreate" || is_whole || object.is("ReplicaFailure") {
+            return None;
+        }
+        Some(object.problem(&last.message, self.refusal_advice(object, &last.message)))
     }
 
     fn refusal_advice(&self, object: &Object, message: &str) -> String {
