@@ -15,6 +15,8 @@ use rustix::fs::{Mode, OFlags, ResolveFlags};
 
 /// The files that Mesos redirects a task's output to. Here they are views of the container's log.
 const STREAMS: [&str; 2] = ["stdout", "stderr"];
+/// `S_IFREG` and `rw-r--r--`.
+const STREAM_MODE: u32 = 0o100_644;
 const ENTRIES_MAX: usize = 100_000;
 
 /// The directories in which the node agent keeps its pods.
@@ -96,19 +98,7 @@ impl Location {
     /// Lists a directory. Once a pod has ended, its sandbox has only the output.
     pub(super) fn list(&self) -> io::Result<Vec<FileInfo>> {
         let is_top = self.relative.is_empty();
-        let mut entries = Vec::new();
-        for stream in STREAMS.into_iter().filter(|_| is_top) {
-            let (Ok(output), Ok(metadata)) = (self.output(stream), self.logs.metadata()) else {
-                continue;
-            };
-            let size = output.len() as u64;
-            entries.push(FileInfo {
-                size,
-                mode: 0o100_644,
-                nlink: 1,
-                ..self.info(stream, &metadata)
-            });
-        }
+        let mut entries = if is_top { self.streams() } else { Vec::new() };
 
         let handle = match self.open() {
             Err(error) if is_top && error.kind() == io::ErrorKind::NotFound => {
@@ -119,14 +109,26 @@ impl Location {
         };
         for entry in std::fs::read_dir(reopenable(&handle))?.flatten().take(ENTRIES_MAX) {
             let name = entry.file_name().to_string_lossy().into_owned();
-            if let Ok(metadata) = entry.metadata()
-                && !(is_top && STREAMS.contains(&name.as_str()))
-            {
+            let is_hidden_by_stream = is_top && STREAMS.contains(&name.as_str());
+            if !is_hidden_by_stream && let Ok(metadata) = entry.metadata() {
                 entries.push(self.info(&name, &metadata));
             }
         }
         entries.sort_by(|left, right| left.path.cmp(&right.path));
         Ok(entries)
+    }
+
+    /// Returns `stdout` and `stderr` as regular files, if the container has a log.
+    fn streams(&self) -> Vec<FileInfo> {
+        let Ok(metadata) = self.logs.metadata() else { return Vec::new() };
+        let mut entries = Vec::new();
+        for stream in STREAMS {
+            let Ok(output) = self.output(stream) else { continue };
+            let size = output.len() as u64;
+            let info = self.info(stream, &metadata);
+            entries.push(FileInfo { size, mode: STREAM_MODE, nlink: 1, ..info });
+        }
+        entries
     }
 
     fn info(&self, name: &str, metadata: &Metadata) -> FileInfo {
@@ -141,7 +143,7 @@ impl Location {
         }
     }
 
-    /// Returns a handle that only names the file, so that a device or a FIFO notices nothing.
+    /// Opens the path with `O_PATH`, which has no side effect on a device or a FIFO.
     fn open(&self) -> io::Result<File> {
         let flags = OFlags::PATH | OFlags::CLOEXEC;
         let sandbox = rustix::fs::open(&self.sandbox, flags, Mode::empty())?;
@@ -164,7 +166,16 @@ impl Location {
         files.push(self.logs.join("0.log"));
 
         let mut output = Vec::new();
-        for log in files.iter().filter_map(|file| std::fs::read(file).ok()) {
+        for file in &files {
+            let log = match std::fs::read(file) {
+                Ok(log) => log,
+                // Rotation has removed it, or the container has not started.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                Err(error) => {
+                    tracing::warn!("cannot read the log {}: {error}", file.display());
+                    continue;
+                }
+            };
             for line in log.split_inclusive(|byte| *byte == b'\n') {
                 output.extend(decode_line(line, stream).unwrap_or_default());
             }
@@ -173,6 +184,7 @@ impl Location {
     }
 }
 
+/// Returns the path by which an `O_PATH` handle is opened for reading, without a second lookup.
 fn reopenable(handle: &File) -> String {
     format!("/proc/self/fd/{}", handle.as_raw_fd())
 }
