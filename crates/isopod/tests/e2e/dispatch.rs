@@ -25,7 +25,7 @@ fn the_name_decides_first() {
 }
 
 #[test]
-fn everything_else_is_for_people() {
+fn the_overview_lists_dockers_commands() {
     let overview = help("isopod", &[]);
     for command in ["run", "exec", "images", "logs"] {
         assert!(overview.contains(command), "{command}: {overview}");
@@ -106,14 +106,21 @@ fn completion_offers_commands_parts_and_flags() {
 fn the_binary_is_one_static_file() {
     let bytes = std::fs::read(super::isopod()).expect("reads");
     assert_eq!(&bytes[..4], b"\x7fELF");
-    // Program headers: 56 bytes each, from the offset at byte 32, as many as byte 56 says.
+
+    // The layout of a little-endian ELF64 file, from elf(5).
+    const E_PHOFF_OFFSET: usize = 32;
+    const E_PHNUM_OFFSET: usize = 56;
+    const PROGRAM_HEADER_BYTES: usize = 56;
+    const PT_INTERP: usize = 3;
     let number = |at: usize, len: usize| {
         bytes[at..at + len].iter().rev().fold(0usize, |sum, byte| sum << 8 | usize::from(*byte))
     };
-    let (start, count) = (number(32, 8), number(56, 2));
-    let kinds: Vec<usize> = (0..count).map(|index| number(start + index * 56, 4)).collect();
-    const INTERPRETER: usize = 3;
-    assert!(!kinds.contains(&INTERPRETER), "a dynamic linker is asked for");
+
+    let start = number(E_PHOFF_OFFSET, 8);
+    for index in 0..number(E_PHNUM_OFFSET, 2) {
+        let p_type = number(start + index * PROGRAM_HEADER_BYTES, 4);
+        assert_ne!(p_type, PT_INTERP, "the binary needs a dynamic linker");
+    }
 }
 
 /// Returns the output of `isopod` under a name, without an engine.

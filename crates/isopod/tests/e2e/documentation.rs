@@ -60,6 +60,7 @@ fn check_pages(name: &str, with_cluster: bool) {
     if !Path::new("/bin/busybox").exists() {
         return skip(name, "busybox-static is not installed");
     }
+
     let root = repository();
     let mut documents = vec![root.join("README.md")];
     documents.extend(files(&root.join("docs"), "md"));
@@ -67,26 +68,31 @@ fn check_pages(name: &str, with_cluster: bool) {
     documents.retain(|path| !with_the_shop.iter().any(|own| path.starts_with(own)));
     documents.retain(|path| starts_cluster(path) == with_cluster);
     documents.sort();
+
     let failures: Vec<String> = documents.iter().filter_map(|path| run(path).err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 
-fn run(document: &Path) -> Result<(), String> {
+/// Returns a page's `sh` blocks after the set-up that it assumes, unless it has none.
+fn script_of(document: &Path) -> Option<String> {
     let text = std::fs::read_to_string(document).expect("a document is text");
-    let script = blocks(&text, "sh").join("\n");
-    if script.is_empty() {
-        return Ok(());
+    let commands = blocks(&text, "sh").join("\n");
+    if commands.is_empty() {
+        return None;
     }
-    let dir = tempfile::tempdir().expect("temporary directory");
-    let path = prepare(dir.path());
-    let image = if FOR_NEWCOMERS.iter().any(|name| document.ends_with(name)) {
-        "rm -r rootfs rootfs.tar\n"
-    } else {
-        IMPORT_DEMO
-    };
+
+    let is_for_newcomers = FOR_NEWCOMERS.iter().any(|name| document.ends_with(name));
+    let image = if is_for_newcomers { "rm -r rootfs rootfs.tar\n" } else { IMPORT_DEMO };
     let needs_server = ON_A_RUNNING_SERVER.iter().any(|name| document.ends_with(name));
     let server = if needs_server { START_SERVER } else { "" };
-    let script = format!("set -ex\n{image}{server}{script}");
+    Some(format!("set -ex\n{image}{server}{commands}"))
+}
+
+fn run(document: &Path) -> Result<(), String> {
+    let Some(script) = script_of(document) else { return Ok(()) };
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let path = prepare(dir.path());
+
     let mut command = Command::new("timeout");
     command.arg("1200").current_dir(dir.path()).stdin(std::process::Stdio::null());
     command
@@ -96,6 +102,7 @@ fn run(document: &Path) -> Result<(), String> {
     } else {
         with_own_engine(&mut command, dir.path(), &script);
     }
+
     let output = command.output().expect("sh runs");
     if output.status.success() {
         return Ok(());
@@ -156,20 +163,21 @@ pub(super) fn prepare(dir: &Path) -> PathBuf {
     bin
 }
 
-/// The contents of the fenced blocks of one language.
+/// Returns the contents of the fenced blocks of one language.
 fn blocks(text: &str, language: &str) -> Vec<String> {
     let mut blocks = Vec::new();
-    let mut current: Option<String> = None;
+    // The language and the content so far of the block that is open.
+    let mut open: Option<(&str, String)> = None;
     for line in text.lines() {
-        match (&mut current, line.strip_prefix("```")) {
-            (None, Some(info)) if info.trim() == language => current = Some(String::new()),
-            (None, Some(_)) => current = Some(String::from("\0")),
-            (Some(_), Some(_)) => blocks.extend(current.take().filter(|b| !b.starts_with('\0'))),
-            (Some(block), None) => {
-                block.push_str(line);
-                block.push('\n');
+        if let Some(info) = line.strip_prefix("```") {
+            match open.take() {
+                None => open = Some((info.trim(), String::new())),
+                Some((own, content)) if own == language => blocks.push(content),
+                Some(_) => {}
             }
-            (None, None) => {}
+        } else if let Some((_, content)) = &mut open {
+            content.push_str(line);
+            content.push('\n');
         }
     }
     blocks

@@ -27,11 +27,13 @@ services:
 -    ports: ["6379:6379"]
 "#;
 
+/// Returns one side of [`SHOP`]: the common lines, and those that are marked with `own`.
 fn side(own: char, other: char) -> String {
     let lines = SHOP.split_inclusive('\n').filter(|line| !line.starts_with(other));
     lines.map(|line| line.trim_start_matches(own)).collect()
 }
 
+/// Returns whether a command line has succeeded, and its output.
 fn run(directory: &Path, line: &str) -> (bool, String) {
     let output = Command::new(super::isopod())
         .args(line.split(' '))

@@ -84,20 +84,27 @@ fn crawl(follow: impl Fn(&str) -> bool) -> Commands {
     commands
 }
 
+/// Rewrites the list from the help pages, as lines of `COMMAND: FLAG...`.
+fn write_list(path: &str) {
+    let line = |(name, flags): (String, BTreeSet<String>)| {
+        flags.into_iter().fold(name + ":", |line, flag| line + " " + &flag) + "\n"
+    };
+    let text: String = crawl(|_| true).into_iter().map(line).collect();
+    std::fs::write(path, text).expect("the list is written");
+}
+
 #[test]
 fn released_commands_and_flags_still_exist() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/released-commands.txt");
     if std::env::var_os("UPDATE_EXPECT").is_some() {
-        let line = |(name, flags): (String, BTreeSet<String>)| {
-            flags.into_iter().fold(name + ":", |line, flag| line + " " + &flag) + "\n"
-        };
-        std::fs::write(path, crawl(|_| true).into_iter().map(line).collect::<String>())
-            .expect("the list is written");
+        write_list(path);
     }
+
     let released = std::fs::read_to_string(path).expect("the list is read");
     let released: BTreeMap<&str, &str> =
-        released.lines().filter_map(|l| l.split_once(':')).collect();
+        released.lines().filter_map(|line| line.split_once(':')).collect();
     assert!(released.len() > 100, "the list is incomplete");
+
     let current = crawl(|name| released.contains_key(name));
     let mut gone = Vec::new();
     for (name, flags) in released {

@@ -2,6 +2,9 @@
 
 use super::{check_part, flags, help, source, table};
 
+/// A port's protocol, its number with the setting that changes it, its clients, and its purpose.
+type Row = (&'static str, (String, String), &'static str, &'static str);
+
 /// Returns the first port in a text such as `(default 6443)` or `(http://localhost:2379)`.
 fn first_port(text: &str) -> String {
     let words = text.split(|c: char| !(c.is_ascii_digit() || c == '-' || c == '.'));
@@ -28,30 +31,27 @@ fn constant(path: &str, name: &str, setting: &str) -> (String, String) {
     (first_port(&value.replace('_', "")), setting.to_owned())
 }
 
-fn section(title: &str, ports: Vec<(&str, (String, String), &str, &str)>) -> String {
+fn section(title: &str, ports: Vec<Row>) -> String {
     let rows = ports.into_iter().map(|(protocol, (port, setting), clients, purpose)| {
         [format!("{protocol} {port}"), clients.to_owned(), purpose.to_owned(), setting]
     });
     format!("## {title}\n\n{}\n", table(["port", "open it to", "carries", "changed by"], rows))
 }
 
-#[test]
-fn the_page_has_the_defaults() {
+fn site_ports() -> Vec<Row> {
+    vec![
+        ("TCP", flag("proxy set", "http-port"), "everyone", "HTTP, and the CA's challenge"),
+        ("TCP", flag("proxy set", "https-port"), "everyone", "HTTPS"),
+    ]
+}
+
+fn cluster_ports() -> Vec<Row> {
     let server = |name| flag("server", name);
     let network = "cluster/network/isopod-kube-network/src";
     let vxlan = constant(&format!("{network}/overlay.rs"), "VXLAN_PORT", "");
     let wireguard = constant(&format!("{network}/wireguard.rs"), "PORT", "");
-    let control = "commands/isopod-kube-cli/src/control.rs";
-    let controllers = constant(control, "CONTROLLERS_PORT", "`secure-port`");
-    let scheduler = constant(control, "SCHEDULER_PORT", "`secure-port`");
-    let engine = constant("engine/isopod-docker-api/src/daemon/tls.rs", "PORT", "`engine --host`");
-    let executors = constant("offers/isopod-offers-server/src/node/mod.rs", "EXECUTOR_PORT", "");
 
-    let sites = vec![
-        ("TCP", flag("proxy set", "http-port"), "everyone", "HTTP, and the CA's challenge"),
-        ("TCP", flag("proxy set", "https-port"), "everyone", "HTTPS"),
-    ];
-    let cluster = vec![
+    vec![
         (
             "TCP",
             server("https-listen-port"),
@@ -73,8 +73,18 @@ fn the_page_has_the_defaults() {
             "their clients",
             "the node ports of Services",
         ),
-    ];
-    let optional = vec![
+    ]
+}
+
+fn optional_ports() -> Vec<Row> {
+    let control = "commands/isopod-kube-cli/src/control.rs";
+    let controllers = constant(control, "CONTROLLERS_PORT", "`secure-port`");
+    let scheduler = constant(control, "SCHEDULER_PORT", "`secure-port`");
+    let engine = constant("engine/isopod-docker-api/src/daemon/tls.rs", "PORT", "`engine --host`");
+    let executors = constant("offers/isopod-offers-server/src/node/mod.rs", "EXECUTOR_PORT", "");
+    let relay = flag("server", "offers-relay-port");
+
+    vec![
         ("TCP", engine, "clients with a certificate", "the engine's API, with TLS"),
         (
             "TCP",
@@ -98,10 +108,16 @@ fn the_page_has_the_defaults() {
         ("TCP", controllers, "Prometheus", "the controllers' metrics"),
         ("TCP", scheduler, "Prometheus", "the scheduler's metrics"),
         ("TCP", executors, "executors", "the API of a Mesos agent"),
-        ("TCP", server("offers-relay-port"), "all nodes", "the nodes' calls to the Mesos master"),
-    ];
+        ("TCP", relay, "all nodes", "the nodes' calls to the Mesos master"),
+    ]
+}
 
-    let sections =
-        [section("Sites", sites), section("A cluster", cluster), section("On request", optional)];
+#[test]
+fn the_page_has_the_defaults() {
+    let sections = [
+        section("Sites", site_ports()),
+        section("A cluster", cluster_ports()),
+        section("On request", optional_ports()),
+    ];
     check_part("ports.md", &sections.concat());
 }
