@@ -26,6 +26,7 @@ cut_power() { hosts power-off "$1"; }
 retire_copies() { hosts power-off new other; }
 placeholders() { :; }
 
+# patiently COMMAND...: retries for $patience_s seconds. The last attempt shows its output.
 patiently() {
     local deadline=$((SECONDS + patience_s))
     while [ $SECONDS -lt $deadline ]; do
@@ -38,6 +39,7 @@ patiently() {
 # laptop COMMAND...: runs in the project's directory, which no server sees.
 laptop() { on laptop env -C /var/lib/shop PATH="$work/next:$PATH" CURL_CA_BUNDLE="$work/root.crt" "${laptop_variables[@]}" "$@"; }
 
+# follow [FLAG...] SECTION...: runs the commands of a guide's sections on the laptop, with this story's values.
 follow() {
     # A reader answers these commands' questions.
     local command agreed=() others
@@ -46,7 +48,8 @@ follow() {
     done
     mapfile -t others < <(placeholders)
     laptop "$here/follow.py" --replace letsencrypt "https://$internet:14000/dir --acme-ca-file $work/pebble.crt" \
-        --replace https://alerts.example.com "http://$internet:8000" --replace 1a2b3c4d "${backup:-}" "${agreed[@]}" "$@" "${others[@]}"
+        --replace https://alerts.example.com "http://$internet:8000" \
+        --replace 1a2b3c4d "${backup:-}" "${agreed[@]}" "$@" "${others[@]}"
 }
 
 # point HOST: changes the domain's DNS record.
@@ -58,7 +61,11 @@ point() {
 }
 
 # client write|check [FLAG...]: replaces the shell by the shop's client.
-client() { exec "$checkout/examples/shop/load.py" "$1" "https://$domain" orders --address "$site" --ca root.crt --rate "$orders_per_second" "${@:2}"; }
+client() {
+    exec "$checkout/examples/shop/load.py" "$1" "https://$domain" orders \
+        --address "$site" --ca root.crt --rate "$orders_per_second" "${@:2}"
+}
+
 has_more_orders() { [ "$(wc -l <orders)" -gt "$1" ]; }
 read_note() { curl -fsS --cacert root.crt --connect-to "::$site:" "https://$domain/notes/first"; }
 nothing_is_lost() {

@@ -10,6 +10,7 @@ unset KUBECONFIG
 # For allow_ssh.
 . "$here/../../../../testkit/isopod-cluster-suite/hosts/backup.sh"
 
+# await COMMAND...: retries for five minutes. The last attempt shows its output.
 await() {
     local deadline=$((SECONDS + 300))
     until "$@" >/dev/null 2>&1; do
@@ -20,8 +21,18 @@ await() {
 
 # at HOST WORD...: runs isopod on the laptop, for a server.
 at() { on laptop isopod "${@:2}" --host "ssh://me@$1"; }
-says() { "${@:2}" >output 2>&1 || :; cat output; grep -q -e "$1" output; }
+
+# says PATTERN COMMAND...: the command prints the pattern, whatever its status. The file `output` keeps the text.
+says() {
+    "${@:2}" >output 2>&1 || :
+    cat output
+    grep -q -e "$1" output
+}
+
+# fails PATTERN COMMAND...: the command fails, and prints the pattern.
 fails() { ! "${@:2}" >said 2>&1 </dev/null && says "$1" cat said; }
+
+# received PATTERN: counts the matching lines that receiver.py has printed, and fails if there are none.
 received() { hosts log laptop | grep -c -e "$1"; }
 
 make_hosts() {

@@ -66,14 +66,16 @@ deploy_with_last_release() {
     [ "$TARGET" = engine ] || systemctl enable --now isopod-server
     isopod import /srv/shop-base.tar debian:12-slim
     # The checks and gunicorn's limits are sized for a real processor.
-    sed -i 's/interval: 2s/interval: 30s, timeout: 10m/; s/start_period: .m/start_period: 15m/; s/--workers, "2"/--workers, "1", --timeout, "600"/' \
-        /srv/app/compose.yaml
+    sed -i -e 's/interval: 2s/interval: 30s, timeout: 10m/' \
+        -e 's/start_period: .m/start_period: 15m/' \
+        -e 's/--workers, "2"/--workers, "1", --timeout, "600"/' /srv/app/compose.yaml
     # So are the resolver's patience, the two seconds in which a pod leaves its Service, and the 30 for
     # which the proxy holds requests while nginx's pod is replaced.
     echo 'RES_OPTIONS="timeout:30 attempts:5"' >>/srv/app/.env
     [ "$TARGET" = engine ] ||
         sed -i -E 's/^    (expose|x-isopod): .*/&\n    pre_stop: [{command: [sleep, "30"]}]\n    stop_grace_period: 2m/
             s/^    stop_signal: SIGQUIT/&\n    deploy: *start-first/' /srv/app/compose.yaml
+
     release 1
     release 2
     # 1b831ed8 gives a successor another address, which nginx learns only at its start.
