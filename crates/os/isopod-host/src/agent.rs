@@ -41,11 +41,15 @@ pub(crate) static AGENT: Action = Action {
 };
 
 fn run(host: &Host) -> Result<()> {
-    let read = || Settings::parse(&host.root.read(SETTINGS)?);
     keep_esp_mounted(host);
-    if host.slots()?.running().tries_left.is_some() {
+    let is_on_trial = host.slots()?.running().tries_left.is_some();
+    if is_on_trial {
         // Unreadable settings must not keep a release on trial for ever.
-        if let Err(reason) = await_health(host, &read().unwrap_or_default()) {
+        let settings = read_settings(host).unwrap_or_else(|error| {
+            tracing::warn!("the health check uses the default settings: {error:#}");
+            Settings::default()
+        });
+        if let Err(reason) = await_health(host, &settings) {
             tracing::error!("the new release is not healthy, so the host falls back: {reason:#}");
             host.change_slots(|slots| slots.roll_back().map(drop))?;
             return reboot(host);
@@ -53,52 +57,68 @@ fn run(host: &Host) -> Result<()> {
         host.change_slots(|slots| slots.confirm())?;
         tracing::info!("the new release is healthy");
     }
-    let mut is_steady = false;
+    update_until_reboot(host)
+}
+
+fn read_settings(host: &Host) -> Result<Settings> {
+    Settings::parse(&host.root.read(SETTINGS)?)
+}
+
+/// Polls for releases, and reboots into one once the settings and FleetLock allow it.
+fn update_until_reboot(host: &Host) -> Result<()> {
+    // After a coordinated reboot, the host still has its FleetLock slot.
+    let mut may_hold_slot = true;
     let mut last_check = None::<Instant>;
     let mut failures = 0;
     loop {
         keep_esp_mounted(host);
         succeeds(access::refresh(host));
-        let settings = read()?;
+        let settings = read_settings(host)?;
         let id = host.root.read("/etc/machine-id")?;
         let lock =
             settings.fleet_lock.as_ref().map(|url| FleetLock::new(url, &settings.group, id.trim()));
-        is_steady = is_steady || succeeds(lock.as_ref().map_or(Ok(()), |lock| Ok(lock.release()?)));
+        if may_hold_slot {
+            may_hold_slot = !succeeds(lock.as_ref().map_or(Ok(()), |lock| Ok(lock.release()?)));
+        }
 
         // `isopod cluster upgrade` reboots into its release after it has drained the node.
         let is_cluster_upgrade = cluster_step::staged_image(host)?.is_some();
-        if let Some(image) = &settings.image
-            && !is_cluster_upgrade
-            && last_check.is_none_or(|time| time.elapsed() >= settings.interval)
-        {
-            last_check = Some(Instant::now());
-            succeeds(poll(host, image, &mut failures));
-        } else if settings.image.is_none() && std::mem::take(&mut failures) > 0 {
-            succeeds(report_update_failure(host, ""));
+        let is_due = last_check.is_none_or(|time| time.elapsed() >= settings.interval);
+        match &settings.image {
+            Some(image) if is_due && !is_cluster_upgrade => {
+                last_check = Some(Instant::now());
+                succeeds(poll(host, image, &mut failures));
+            }
+            None if failures > 0 => {
+                failures = 0;
+                succeeds(report_update_failure(host, ""));
+            }
+            _ => {}
         }
+
         let staged = host.slots()?.passive().filter(|entry| entry.tries_left > Some(0)).cloned();
-        let is_staged = staged.is_some();
         // The reboot may come days after the download, and the host changes meanwhile.
         if let Some(release) = staged.as_ref().and_then(|entry| entry.root_hash()) {
             succeeds(Baseline::record(host, release));
         }
-        let now = Timestamp::now().seconds();
-        let is_open = settings.windows.is_empty()
-            || settings.windows.iter().any(|window| window.contains(now));
-        if is_staged
-            && is_open
-            && settings.reboot
-            && settings.image.is_some()
-            && !is_cluster_upgrade
-        {
+
+        if staged.is_some() && !is_cluster_upgrade && allows_reboot_now(&settings) {
             if succeeds(lock.map_or(Ok(()), |lock| Ok(lock.acquire()?))) {
                 return reboot(host);
             }
             // The request may have taken the slot although its answer was lost.
-            is_steady = false;
+            may_hold_slot = true;
         }
         sleep(settings.interval.clamp(HEALTH_INTERVAL, RETRY_INTERVAL));
     }
+}
+
+/// Tests whether automatic updates and reboots are on, and a reboot window is open.
+fn allows_reboot_now(settings: &Settings) -> bool {
+    let now = Timestamp::now().seconds();
+    let is_open =
+        settings.windows.is_empty() || settings.windows.iter().any(|window| window.contains(now));
+    settings.image.is_some() && settings.reboot && is_open
 }
 
 /// Stages a newer release, and counts the failures in a row.
@@ -126,6 +146,7 @@ fn keep_esp_mounted(host: &Host) {
     }
 }
 
+/// Logs a failure, and returns whether there was none.
 fn succeeds(outcome: Result<()>) -> bool {
     outcome.inspect_err(|error| tracing::warn!("{error:#}")).is_ok()
 }
@@ -145,7 +166,8 @@ fn await_health(host: &Host, settings: &Settings) -> Result<()> {
     loop {
         let outcome = check_health(host, &mut baseline, deadline + settings.healthy_for);
         let restarts = outcome.as_ref().ok().copied();
-        if restarts.is_some() && restarts == last_restarts {
+        let is_still_healthy = restarts.is_some() && restarts == last_restarts;
+        if is_still_healthy {
             if since.elapsed() >= settings.healthy_for {
                 return Ok(());
             }
@@ -177,7 +199,22 @@ fn check_health(host: &Host, baseline: &mut Baseline, deadline: Instant) -> Resu
     }
     let workload_restarts = baseline.check(host)?;
 
-    for program in std::fs::read_dir(host.path(HEALTH_CHECKS)?).into_iter().flatten() {
+    run_health_programs(host, deadline)?;
+    Ok(workload_restarts + units.iter().map(|unit| unit.restarts).sum::<u32>())
+}
+
+/// Fails unless every health program succeeds. One that still runs at the deadline is killed.
+fn run_health_programs(host: &Host, deadline: Instant) -> Result<()> {
+    let programs = match std::fs::read_dir(host.path(HEALTH_CHECKS)?) {
+        Ok(programs) => programs,
+        Err(error) => {
+            if error.kind() != std::io::ErrorKind::NotFound {
+                tracing::warn!("cannot list {HEALTH_CHECKS}, so its checks are skipped: {error}");
+            }
+            return Ok(());
+        }
+    };
+    for program in programs {
         let path = program?.path();
         let mut child = Command::new(&path).stdin(Stdio::null()).spawn()?;
         while child.try_wait()?.is_none() && Instant::now() < deadline {
@@ -186,5 +223,5 @@ fn check_health(host: &Host, baseline: &mut Baseline, deadline: Instant) -> Resu
         child.kill()?;
         ensure!(child.wait()?.success(), "{} failed", path.display());
     }
-    Ok(workload_restarts + units.iter().map(|unit| unit.restarts).sum::<u32>())
+    Ok(())
 }

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Operands, Parsed, boolean, text};
 use isopod_ignition::{Existing, Fetcher, Root, desired_contents, render, unit_files, write_files};
-use isopod_ignition_config::{Config, Node, Resource, encode_data_url};
+use isopod_ignition_config::{Config, Document, Node, Resource, encode_data_url};
 use isopod_init_config::extended::UnitFile;
-use isopod_init_config::{CONTROL_SOCKET, Request, State};
+use isopod_init_config::{CONTROL_SOCKET, Request, State, UnitStatus};
 use serde::Serialize;
 
 use crate::check::wants_json;
@@ -52,6 +53,10 @@ impl Change {
     fn new(action: &'static str, kind: &'static str, name: &str, details: Vec<String>) -> Self {
         Self { action, kind, name: name.into(), details }
     }
+
+    fn deletes_file(&self) -> bool {
+        self.action == "delete" && matches!(self.kind, "file" | "link")
+    }
 }
 
 fn plan(flags: &Parsed) -> Result<()> {
@@ -81,18 +86,7 @@ fn apply(flags: &Parsed) -> Result<()> {
     let new = document.config();
 
     // Everything that can be refused is refused before anything is written.
-    if let Some(entry) = volumes::check_support(&document).entries.first() {
-        bail!("{}", entry.message);
-    }
-    let same_disks = old.storage.disks == new.storage.disks
-        && old.storage.filesystems == new.storage.filesystems
-        && previous.volumes() == document.volumes();
-    ensure!(
-        same_disks,
-        "disks and file systems are set up only on the first boot: leave them as they were"
-    );
-    mirror::check_requirement(&host, &new)?;
-
+    check_storage(&host, &previous, &document)?;
     let changes = changes(&old, &new, &host.root)?;
     print(&changes)?;
 
@@ -101,19 +95,7 @@ fn apply(flags: &Parsed) -> Result<()> {
     let old_network = crate::network::read(&host.root)?.0;
     let old_firewall = firewall::read(&host.root);
 
-    write_files(&new, &host.root, &Fetcher::new(&new.ignition)?, Existing::Converge)?;
-    for change in changes.iter().filter(|change| change.action == "delete") {
-        if matches!(change.kind, "file" | "link") {
-            fs::remove_file(host.root.join(&change.name)?)?;
-        }
-    }
-    if old.kernel_arguments != new.kernel_arguments {
-        let mut arguments = kernel_arguments(&new);
-        arguments.absent.extend(old.kernel_arguments.should_exist.iter().cloned());
-        host.change_slots(|slots| slots.change_arguments(&arguments))?;
-        say("The kernel arguments take effect at the next boot.")?;
-    }
-
+    write_changes(&host, &old, &new, &changes)?;
     // Applying the same file twice must not lose the way back.
     if previous != document {
         host.record(PREVIOUS_CONFIG, &previous)?;
@@ -129,47 +111,107 @@ fn apply(flags: &Parsed) -> Result<()> {
     crate::watchdog::configure(&host)?;
     crate::trust::refresh(&host.root)?;
     crate::access::refresh(&host)?;
-    let units = host.generate_units()?;
+    let mut units = host.generate_units()?;
 
     // The rest concerns a running init, which a root below a directory lacks.
     if !host.path(CONTROL_SOCKET)?.exists() {
         return Ok(());
     }
-    let init = host.init()?;
-    let before = init.status()?;
-    let changed = |prefix: &str| changes.iter().any(|change| change.name.starts_with(prefix));
-    if changed("/etc/sysctl") || changed("/etc/modules-load.d") {
+    let before = host.init()?.status()?;
+    reload(&host, &changes)?;
+    if flags.on("no-restart") {
+        return Ok(());
+    }
+
+    let has_new_settings = |name: &str| match name {
+        firewall::UNIT => firewall::read(&host.root) != old_firewall,
+        timesync::UNIT => touches(&changes, timesync::SETTINGS),
+        _ => false,
+    };
+    units.retain(|unit| {
+        has_new_settings(&unit.name) || !old_units.iter().any(|old| runs_alike(old, unit))
+    });
+    restart(&host, &units, &old_units, &before)
+}
+
+/// Refuses storage that the host does not support, or that differs from the first boot's.
+fn check_storage(host: &Host, previous: &Document, document: &Document) -> Result<()> {
+    if let Some(entry) = volumes::check_support(document).entries.first() {
+        bail!("{}", entry.message);
+    }
+
+    let old = previous.config();
+    let new = document.config();
+    let same_disks = old.storage.disks == new.storage.disks
+        && old.storage.filesystems == new.storage.filesystems
+        && previous.volumes() == document.volumes();
+    ensure!(
+        same_disks,
+        "disks and file systems are set up only on the first boot: leave them as they were"
+    );
+    mirror::check_requirement(host, &new)
+}
+
+/// Writes and deletes files, and changes the kernel arguments.
+fn write_changes(host: &Host, old: &Config, new: &Config, changes: &[Change]) -> Result<()> {
+    write_files(new, &host.root, &Fetcher::new(&new.ignition)?, Existing::Converge)?;
+    for change in changes.iter().filter(|change| change.deletes_file()) {
+        fs::remove_file(host.root.join(&change.name)?)?;
+    }
+
+    if old.kernel_arguments != new.kernel_arguments {
+        // Removals come first, so an argument that both configurations have stays.
+        let mut arguments = kernel_arguments(new);
+        arguments.absent.extend(old.kernel_arguments.should_exist.iter().cloned());
+        host.change_slots(|slots| slots.change_arguments(&arguments))?;
+        say("The kernel arguments take effect at the next boot.")?;
+    }
+    Ok(())
+}
+
+/// Tests whether a change is to a path that starts with `prefix`.
+fn touches(changes: &[Change], prefix: &str) -> bool {
+    changes.iter().any(|change| change.name.starts_with(prefix))
+}
+
+/// Puts the changed settings into effect, and names those that need a restart or a reboot.
+fn reload(host: &Host, changes: &[Change]) -> Result<()> {
+    if touches(changes, "/etc/sysctl") || touches(changes, "/etc/modules-load.d") {
         host.configure_kernel()?;
     }
-    if changed("/etc/tmpfiles.d") {
+    if touches(changes, "/etc/tmpfiles.d") {
         crate::tmpfiles::create(&host.root)?;
     }
-    init.send(&Request::Reload)?;
-    if changed(zram::SETTINGS) {
+    host.init()?.send(&Request::Reload)?;
+
+    if touches(changes, zram::SETTINGS) {
         say("The zram settings take effect at the next boot.")?;
     }
-    if changed("/etc/ssh") {
+    if touches(changes, "/etc/ssh") {
         // Restarting it here would end the session that this command may run in.
         say("The SSH settings take effect after: isopod-init restart sshd.service")?;
     }
+    Ok(())
+}
 
-    // Only units that have been started restart. Init itself starts the newly enabled ones.
-    let has_new_settings = |name: &str| match name {
-        firewall::UNIT => firewall::read(&host.root) != old_firewall,
-        timesync::UNIT => changed(timesync::SETTINGS),
-        _ => false,
-    };
-    let is_changed = |unit: &&UnitFile| {
-        has_new_settings(&unit.name) || !old_units.iter().any(|old| runs_alike(old, unit))
-    };
-    let changed_units = units.iter().filter(is_changed);
-    for unit in changed_units.filter(|_| !flags.on("no-restart")) {
-        let was_enabled = old_units.iter().any(|old| old.name == unit.name && old.enabled);
-        if before.iter().any(|status| status.name == unit.name && status.state != State::Inactive) {
-            let request =
-                if was_enabled && !unit.enabled { Request::Stop } else { Request::Restart };
-            init.send(&request(unit.name.clone())).with_context(|| unit.name.clone())?;
+/// Restarts the changed units, and stops those that are no longer enabled. It skips those that had
+/// not been started `before` the reload: init itself starts the newly enabled ones.
+fn restart(
+    host: &Host,
+    changed: &[UnitFile],
+    old_units: &[UnitFile],
+    before: &[UnitStatus],
+) -> Result<()> {
+    let init = host.init()?;
+    for unit in changed {
+        let was_started =
+            before.iter().any(|status| status.name == unit.name && status.state != State::Inactive);
+        if !was_started {
+            continue;
         }
+        let was_enabled = old_units.iter().any(|old| old.name == unit.name && old.enabled);
+        let request = if was_enabled && !unit.enabled { Request::Stop } else { Request::Restart };
+        init.send(&request(unit.name.clone())).with_context(|| unit.name.clone())?;
     }
     Ok(())
 }
@@ -189,73 +231,99 @@ fn runs_alike(one: &UnitFile, other: &UnitFile) -> bool {
 
 /// Lists what applying `new` does to a root that `old` has provisioned.
 fn changes(old: &Config, new: &Config, root: &Root) -> Result<Vec<Change>> {
-    let mut changes = settings_changes(old, new);
+    let mut changes = storage_changes(old, new);
+    changes.extend(account_changes(old, new));
+    changes.extend(kernel_change(old, new));
+
     let fetcher = Fetcher::new(&new.ignition)?;
     let old_nodes = nodes(old);
     let new_nodes = nodes(new);
     for (path, (kind, node)) in &new_nodes {
         let place = root.join(path)?;
         let found = fs::symlink_metadata(&place).ok();
-        let mut details = Vec::new();
-        if *kind == "file" {
-            let before = fs::read(&place).unwrap_or_default();
-            let after = desired_contents(node, &place, &fetcher)?;
-            if node.mode.is_some_and(|mode| mode & 0o004 == 0) && before != after {
-                details.push("the contents are not shown, because the file is private".into());
-            } else if before != after {
-                details = changed_lines(&before, &after);
-                details.extend(details.is_empty().then(|| "the line endings change".into()));
-            }
-        }
-        let target = node.target.as_deref().filter(|_| !node.hard || found.is_none());
-        if let Some(target) =
-            target.filter(|target| fs::read_link(&place).ok() != Some(target.into()))
-        {
-            details.push(format!("target {target}"));
-        }
-        let mode = found.as_ref().map(|found| i64::from(found.permissions().mode() & 0o7777));
-        details.extend(
-            node.mode.filter(|new| mode != Some(*new)).map(|mode| format!("mode {mode:04o}")),
-        );
-        if old_nodes
-            .get(path)
-            .is_some_and(|(_, old)| (&old.user, &old.group) != (&node.user, &node.group))
-        {
-            details.push("the owner changes".into());
-        }
-        if found.is_none() || !details.is_empty() {
-            changes.push(Change::new(
-                if found.is_some() { "change" } else { "create" },
-                kind,
-                path,
-                details,
-            ));
+        let mut details =
+            if *kind == "file" { content_details(node, &place, &fetcher)? } else { Vec::new() };
+        let old_node = old_nodes.get(path).map(|(_, old)| old);
+        details.extend(attribute_details(node, old_node, &place, found.as_ref()));
+
+        if found.is_none() {
+            changes.push(Change::new("create", kind, path, details));
+        } else if !details.is_empty() {
+            changes.push(Change::new("change", kind, path, details));
         }
     }
-    for (path, (kind, node)) in old_nodes.iter().filter(|(path, _)| !new_nodes.contains_key(*path))
-    {
-        let place = root.join(path)?;
-        if place.symlink_metadata().is_err() {
+
+    for (path, (kind, node)) in &old_nodes {
+        if new_nodes.contains_key(path) {
             continue;
         }
-        // Only what is exactly as the old configuration wrote it can be deleted without loss.
-        let is_untouched = match (&node.target, &node.contents.source) {
-            (Some(target), _) => {
-                fs::read_link(&place).is_ok_and(|found| found.as_os_str() == target.as_str())
-            }
-            (_, Some(source)) if source.starts_with("data:") => {
-                desired_contents(node, &place, &fetcher).ok() == fs::read(&place).ok()
-            }
-            _ => false,
-        };
-        changes.push(Change::new(
-            if is_untouched { "delete" } else { "keep" },
-            kind,
-            path,
-            Vec::new(),
-        ));
+        let place = root.join(path)?;
+        if place.symlink_metadata().is_ok() {
+            // Only what is exactly as the old configuration wrote it can be deleted without loss.
+            let action = if is_untouched(node, &place, &fetcher) { "delete" } else { "keep" };
+            changes.push(Change::new(action, kind, path, Vec::new()));
+        }
     }
     Ok(changes)
+}
+
+/// Describes how the file at `place` differs from the contents that `node` asks for.
+fn content_details(node: &Node, place: &Path, fetcher: &Fetcher) -> Result<Vec<String>> {
+    let before = fs::read(place).unwrap_or_default();
+    let after = desired_contents(node, place, fetcher)?;
+    if before == after {
+        return Ok(Vec::new());
+    }
+
+    let is_private = node.mode.is_some_and(|mode| mode & 0o004 == 0);
+    if is_private {
+        return Ok(vec!["the contents are not shown, because the file is private".into()]);
+    }
+    let lines = changed_lines(&before, &after);
+    Ok(if lines.is_empty() { vec!["the line endings change".into()] } else { lines })
+}
+
+/// Describes the changes to a node's link target, mode and owner. `found` is what is at `place`.
+fn attribute_details(
+    node: &Node,
+    old: Option<&Node>,
+    place: &Path,
+    found: Option<&fs::Metadata>,
+) -> Vec<String> {
+    let mut details = Vec::new();
+
+    // A hard link that exists has no target to read.
+    let is_present_hard_link = node.hard && found.is_some();
+    if let Some(target) = &node.target
+        && !is_present_hard_link
+        && !fs::read_link(place).is_ok_and(|present| present.as_path() == Path::new(target))
+    {
+        details.push(format!("target {target}"));
+    }
+
+    let present_mode = found.map(|found| i64::from(found.permissions().mode() & 0o7777));
+    if let Some(mode) = node.mode
+        && present_mode != Some(mode)
+    {
+        details.push(format!("mode {mode:04o}"));
+    }
+    if old.is_some_and(|old| old.user != node.user || old.group != node.group) {
+        details.push("the owner changes".into());
+    }
+    details
+}
+
+/// Tests whether `place` has exactly the link or the inline contents of `node`.
+fn is_untouched(node: &Node, place: &Path, fetcher: &Fetcher) -> bool {
+    match (&node.target, &node.contents.source) {
+        (Some(target), _) => {
+            fs::read_link(place).is_ok_and(|found| found.as_os_str() == target.as_str())
+        }
+        (_, Some(source)) if source.starts_with("data:") => {
+            desired_contents(node, place, fetcher).ok() == fs::read(place).ok()
+        }
+        _ => false,
+    }
 }
 
 /// Returns the files, directories and links of a configuration, including those of its units.
@@ -278,7 +346,7 @@ fn nodes(config: &Config) -> BTreeMap<String, (&'static str, Node)> {
     nodes.into_iter().map(|(kind, node)| (node.path.clone(), (kind, node))).collect()
 }
 
-fn settings_changes(old: &Config, new: &Config) -> Vec<Change> {
+fn storage_changes(old: &Config, new: &Config) -> Vec<Change> {
     let mut changes = Vec::new();
     for disk in new.storage.disks.iter().filter(|disk| !old.storage.disks.contains(disk)) {
         let describe = |partition: &isopod_ignition_config::Partition| {
@@ -322,6 +390,11 @@ fn settings_changes(old: &Config, new: &Config) -> Vec<Change> {
             vec![filesystem.format.clone()],
         ));
     }
+    changes
+}
+
+fn account_changes(old: &Config, new: &Config) -> Vec<Change> {
+    let mut changes = Vec::new();
     let verb = |should_exist| if should_exist == Some(false) { "delete" } else { "set up" };
     for group in new.passwd.groups.iter().filter(|group| !old.passwd.groups.contains(group)) {
         changes.push(Change::new(verb(group.should_exist), "group", &group.name, Vec::new()));
@@ -344,12 +417,15 @@ fn settings_changes(old: &Config, new: &Config) -> Vec<Change> {
         let hint = "the account and its keys stay: set should_exist to false to delete it";
         changes.push(Change::new("keep", "user", &user.name, vec![hint.into()]));
     }
-    if old.kernel_arguments != new.kernel_arguments {
-        let arguments = &new.kernel_arguments;
-        let added = arguments.should_exist.iter().map(|argument| format!("+{argument}"));
-        let details =
-            added.chain(arguments.should_not_exist.iter().map(|argument| format!("-{argument}")));
-        changes.push(Change::new("change", "kernel", "arguments", details.collect()));
-    }
     changes
+}
+
+fn kernel_change(old: &Config, new: &Config) -> Option<Change> {
+    let arguments = &new.kernel_arguments;
+    if old.kernel_arguments == *arguments {
+        return None;
+    }
+    let added = arguments.should_exist.iter().map(|argument| format!("+{argument}"));
+    let removed = arguments.should_not_exist.iter().map(|argument| format!("-{argument}"));
+    Some(Change::new("change", "kernel", "arguments", added.chain(removed).collect()))
 }

@@ -225,28 +225,10 @@ impl Prepared {
 
         let mut outputs = Outputs::default();
         outputs.add(&directory.join(SBOM), system.sbom.as_bytes())?;
-        if recipe.vagrant_box.is_some() || !recipe.disks.is_empty() {
-            let disk = disk_image::install(&release)?;
-            if let Some(path) = &recipe.vagrant_box {
-                vagrant_box::write(&release, &disk, Path::new(path), &mut outputs)?;
-            }
-            for path in &recipe.disks {
-                disk_image::format_of(path)?.write_disk(&disk, Path::new(path), &mut outputs)?;
-            }
-        }
+        write_disks(&recipe, &release, &mut outputs)?;
         if let Some(path) = &recipe.iso {
             image::add_installer(&mut system.root, directory)?;
-            if recipe.bios {
-                let iso = bios::installer(&system)?;
-                outputs.create(path.as_ref(), &|mut file| Ok(file.write_all(&iso)?))?;
-            } else {
-                Format::Iso.write_main(
-                    &system,
-                    &OutputOptions::default(),
-                    path.as_ref(),
-                    &mut outputs,
-                )?;
-            }
+            write_installer(&recipe, &system, Path::new(path), &mut outputs)?;
         }
         outputs.commit()?;
 
@@ -256,6 +238,38 @@ impl Prepared {
         recipe.write(directory)?;
         Ok(recipe)
     }
+}
+
+/// Adds the box and the disks that the recipe asks for. They share one installation.
+fn write_disks(recipe: &Recipe, release: &Directory, outputs: &mut Outputs) -> Result<()> {
+    if recipe.vagrant_box.is_none() && recipe.disks.is_empty() {
+        return Ok(());
+    }
+
+    let disk = disk_image::install(release)?;
+    if let Some(path) = &recipe.vagrant_box {
+        vagrant_box::write(release, &disk, Path::new(path), outputs)?;
+    }
+    for path in &recipe.disks {
+        disk_image::format_of(path)?.write_disk(&disk, Path::new(path), outputs)?;
+    }
+    Ok(())
+}
+
+/// Adds the ISO of a system that holds the installer.
+fn write_installer(
+    recipe: &Recipe,
+    system: &System,
+    path: &Path,
+    outputs: &mut Outputs,
+) -> Result<()> {
+    if recipe.bios {
+        let iso = bios::installer(system)?;
+        outputs.create(path, &|mut file| Ok(file.write_all(&iso)?))?;
+    } else {
+        Format::Iso.write_main(system, &OutputOptions::default(), path, outputs)?;
+    }
+    Ok(())
 }
 
 /// Returns the version of the isopod that goes into the release.

@@ -88,7 +88,9 @@ fn apply(host: &Host, image: &str) -> Result<bool> {
     if staged_image(host)?.is_some_and(|staged| staged == image) {
         let slots = host.slots()?;
         let next = slots.next();
-        if let Some(release) = next.root_hash().filter(|_| next.slot != slots.running().slot) {
+        if next.slot != slots.running().slot
+            && let Some(release) = next.root_hash()
+        {
             Baseline::record(host, release)?;
             return Ok(true);
         }

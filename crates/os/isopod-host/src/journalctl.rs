@@ -110,12 +110,7 @@ impl Reader<'_> {
         for suffix in [".log.1", ".log"] {
             for path in drop_ins(&self.host.root, &[LOGS], suffix)? {
                 let unit = &path[LOGS.len() + 1..path.len() - suffix.len()];
-                if !self.patterns.is_empty()
-                    && !self
-                        .patterns
-                        .iter()
-                        .any(|pattern| pattern == unit || matches(pattern, unit))
-                {
+                if !self.selects(unit) {
                     continue;
                 }
                 let file = match File::open(self.host.path(&path)?) {
@@ -132,6 +127,12 @@ impl Reader<'_> {
         self.offsets = offsets;
         lines.sort_by_key(|line| line.time);
         Ok(lines)
+    }
+
+    /// Tests whether a unit's log is asked for. Without a pattern, all are.
+    fn selects(&self, unit: &str) -> bool {
+        self.patterns.is_empty()
+            || self.patterns.iter().any(|pattern| pattern == unit || matches(pattern, unit))
     }
 
     /// Returns a file's new whole lines, and notes their end in `offsets`.

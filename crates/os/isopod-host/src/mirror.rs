@@ -30,6 +30,7 @@ const MIRROR_ID: &str = "/run/isopod/host/mirror";
 pub(crate) const COPY_FAILURE: &str = "/run/isopod/host/mirror-failure";
 const OTHER_ESP: &str = "/run/isopod/host/other-esp";
 const DISKS: usize = 2;
+const ESP_PARTITION: usize = 1;
 
 pub(crate) static MIRROR: Action = Action {
     names: &["mirror"],
@@ -70,14 +71,15 @@ impl Mirror {
         host.root.write(MIRROR_ID, self.id.as_bytes(), 0o644)?;
         mdadm::await_disks(|| self.disks().len() >= DISKS);
         // A disk without the partition is passed over below.
-        for device in self.disks().iter().filter_map(|disk| partition(disk, 1).ok()) {
+        for device in self.disks().iter().filter_map(|disk| partition(disk, ESP_PARTITION).ok()) {
             crate::esp::repair(host, &device);
         }
         self.mount_newest_esp(host)
     }
 
     fn mount_newest_esp(&self, host: &Host) -> Result<()> {
-        // Each change raises the generation. Between changes, the loader that ran has counted.
+        // Each change raises the generation. Of two ESPs with the same one, that whose loader has
+        // run has fewer tries left.
         let progress = |esp: &Path| {
             let entries = read_entries(esp)?;
             let generation = entries.iter().map(|entry| entry.generation).max();
@@ -87,7 +89,7 @@ impl Mirror {
         let rank = |disk: &PathBuf| Reverse(with_esp(host, disk, progress).ok());
         let disk = self.disks().into_iter().min_by_key(rank).context("no boot disk can be read")?;
 
-        crate::esp::mount(&partition(&disk, 1)?, &host.path(ESP)?)?;
+        crate::esp::mount(&partition(&disk, ESP_PARTITION)?, &host.path(ESP)?)?;
         Ok(host.root.write(CHOSEN_DISK, disk.display().to_string().as_bytes(), 0o644)?)
     }
 
@@ -96,7 +98,9 @@ impl Mirror {
         let disk = host.disk()?;
         let esp = host.path(ESP)?;
         // A new disk may have taken the name of the failed one.
-        if self.disks().contains(&disk) && data::is_mounted_on(&partition(&disk, 1)?, &esp) {
+        if self.disks().contains(&disk)
+            && data::is_mounted_on(&partition(&disk, ESP_PARTITION)?, &esp)
+        {
             return Ok(());
         }
         tracing::warn!("{} has failed, so the other disk's ESP takes over", disk.display());
@@ -134,7 +138,7 @@ impl Mirror {
     pub(crate) fn open_data(&self) -> Result<PathBuf> {
         let mut marked = Vec::new();
         for disk in self.disks() {
-            // The array is there to do without a disk that fails at this.
+            // A disk that fails here is skipped, since the array can run without it.
             let inspect = || {
                 let part = data::grow_partition(&disk)?;
                 let member = partition(&disk, DATA_PARTITION)?;
@@ -237,7 +241,7 @@ fn add(host: &Host, disk: &Path, wipe: bool) -> Result<()> {
     );
 
     if disk != own && with_esp(host, &disk, |_| Ok(())).is_err() {
-        let esp = partition(&disk, 1)?;
+        let esp = partition(&disk, ESP_PARTITION)?;
         ensure!(
             Device::at(&esp).is_some_and(|device| !device.is_busy()),
             "{} is in use",
@@ -265,7 +269,7 @@ fn with_esp<T>(host: &Host, disk: &Path, visit: impl FnOnce(&Path) -> Result<T>)
     // The name is the process's own, so that two commands do not unmount each other's.
     let place = host.path(&format!("{OTHER_ESP}-{}", std::process::id()))?;
     fs::create_dir_all(&place)?;
-    let outcome = crate::esp::mount(&partition(disk, 1)?, &place).and_then(|()| {
+    let outcome = crate::esp::mount(&partition(disk, ESP_PARTITION)?, &place).and_then(|()| {
         let outcome = visit(&place);
         unmount(&place, UnmountFlags::empty())?;
         outcome

@@ -16,13 +16,16 @@ use rustix::process::{Resource, getrlimit};
 use self::pull::Retry;
 use self::secrets::{Delivery, Secrets};
 use crate::host::{Host, ROOT_FLAGS};
+use crate::timer::local_zone;
 use crate::workloads::State;
 use crate::{Action, Exit};
 
 const DOCKER: &str = "/usr/bin/docker";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const START_TIMEOUT: Duration = Duration::from_secs(600);
-/// The long flags of `run` that take no value. It takes these to find the image among the words.
+/// podman's exit status for a failure of its own.
+const PODMAN_FAILURE: i32 = 125;
+/// The long flags of `run` that take no value. They are needed to find the image among the words.
 const SWITCHES: [&str; 16] = [
     "detach",
     "disable-content-trust",
@@ -116,7 +119,7 @@ fn exists(host: &Host, kind: &str, name: &str) -> Result<bool> {
     }
     // An engine that does not answer must not pass for one without the object.
     let answers = docker(host)?.arg("version").stdout(Stdio::null()).status()?.success();
-    if answers { Ok(false) } else { Err(Exit(125).into()) }
+    if answers { Ok(false) } else { Err(Exit(PODMAN_FAILURE).into()) }
 }
 
 /// Returns a container's state, or `None` if it does not exist.
@@ -126,12 +129,6 @@ fn state(host: &Host, name: &str) -> Result<Option<State>> {
         .args(["container", "inspect", "--format", "{{json .State}}", "--", name])
         .output()?;
     Ok(output.status.success().then(|| serde_json::from_slice(&output.stdout)).transpose()?)
-}
-
-/// Returns the zone that `/etc/localtime` links to.
-fn local_zone(host: &Host) -> Result<String> {
-    let target = std::fs::read_link(host.root.join("/etc/localtime")?).unwrap_or_default();
-    Ok(target.to_string_lossy().split_once("zoneinfo/").map_or("UTC", |(_, zone)| zone).into())
 }
 
 /// Waits until a container runs. Another unit may still be pulling its image.
@@ -211,7 +208,7 @@ fn add_run_arguments(host: &Host, command: &mut Command, words: &[&str]) -> Resu
     Ok(())
 }
 
-/// Makes the pull that `run` would make, which cannot repeat it.
+/// Pulls the image if `run` would, because the engine's `run` cannot retry a pull.
 fn pull_in_advance(
     host: &Host,
     retry: &Retry,
@@ -252,7 +249,7 @@ fn own_limits() -> impl Iterator<Item = String> {
     })
 }
 
-/// Stops a container in its own way before it is removed.
+/// Removes a container. It is stopped first, so that it gets its stop signal and timeout.
 fn remove_container(host: &Host, name: &str) -> Result<()> {
     if exists(host, "container", name)? {
         docker(host)?.args(["stop", "--", name]).stdout(Stdio::null()).status()?;
@@ -284,9 +281,12 @@ fn split_flags<'a>(mut words: &'a [&'a str]) -> Result<(Vec<Flag<'a>>, &'a [&'a 
                 words.split_first().with_context(|| format!("{word} needs a value"))?;
             flags.push((*word, Some(*value)));
             words = rest;
+        } else if word.starts_with("--")
+            && let Some((flag, value)) = word.split_once('=')
+        {
+            flags.push((flag, Some(value)));
         } else {
-            let joined = word.split_once('=').filter(|_| word.starts_with("--"));
-            flags.push(joined.map_or((*word, None), |(flag, value)| (flag, Some(value))));
+            flags.push((*word, None));
         }
     }
     Ok((flags, words))

@@ -50,11 +50,11 @@ fn run(host: &Host, flags: &Parsed) -> Result<()> {
     let verb = flags.operands.first().map_or("list-units", String::as_str);
     let names: Vec<String> =
         flags.operands.iter().skip(1).map(|name| unit_name(host, name)).collect();
-    let send = |request: fn(String) -> Request| {
+    let send_each = |request: fn(String) -> Request| {
         names.iter().try_for_each(|name| send(host, &request(name.clone()), flags.on("no-block")))
     };
     let start = |request| {
-        send(request)?;
+        send_each(request)?;
         if flags.on("no-block") { Ok(()) } else { warn_of_skipped(host, &names) }
     };
 
@@ -67,7 +67,7 @@ fn run(host: &Host, flags: &Parsed) -> Result<()> {
         ("reboot", true) => Ok(host.init()?.send(&Request::Reboot).map(drop)?),
         ("poweroff" | "halt", true) => Ok(host.init()?.send(&Request::Poweroff).map(drop)?),
         ("start", false) => start(Request::Start),
-        ("stop", false) => send(Request::Stop),
+        ("stop", false) => send_each(Request::Stop),
         ("restart" | "reload-or-restart", false) => start(Request::Restart),
         ("try-restart", false) => try_restart(host, &names, flags.on("no-block")),
         ("status", false) => status(host, &names),
@@ -83,7 +83,7 @@ fn run(host: &Host, flags: &Parsed) -> Result<()> {
                 return Ok(());
             }
             reload(host)?;
-            if verb == "enable" { start(Request::Start) } else { send(Request::Stop) }
+            if verb == "enable" { start(Request::Start) } else { send_each(Request::Stop) }
         }
         ("reload", _) => bail!("ExecReload= is not supported: use restart"),
         _ => bail!("{verb} is not supported, or has the wrong operands: see systemctl --help"),
@@ -112,8 +112,8 @@ fn warn_of_skipped(host: &Host, names: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// The server's unit runs only on a host with a settings file. An empty one gives the defaults, with
-/// which an enabled server runs on other systems.
+/// Creates an empty settings file for the server, whose unit is skipped without one. An enabled
+/// server then runs with the defaults, as it does on other systems.
 fn create_missing_settings(host: &Host, names: &[String]) -> Result<()> {
     let (unit, settings) = SERVER;
     if names.iter().any(|name| name == unit) && !host.path(settings)?.exists() {
@@ -127,7 +127,7 @@ fn edit(host: &Host, name: &String, flags: &Parsed) -> Result<()> {
     unit_files::edit(host, name, flags.on("stdin"))?;
     reload(host)?;
 
-    // A timer's process has its times from its start.
+    // A timer's process reads its schedule only when it starts.
     if name.ends_with(".timer") {
         try_restart(host, std::slice::from_ref(name), false)?;
     }

@@ -45,32 +45,13 @@ fn run(host: &Host, name: &str, assignments: &[String]) -> Result<()> {
     }
 
     loop {
-        let random = u64::from_le_bytes(isopod_base::id::random_bytes());
-        let delay_ms = random % (timer.random_delay_ms + 1);
-        let mut event = timer.next_event(since, &zone);
-        loop {
-            let now = Timestamp::now().seconds();
-            if now < since {
-                // The clock was set back.
-                since = now;
-                event = timer.next_event(since, &zone);
-            }
-            if timer.follows_unit() {
-                watch.poll(host, &unit)?;
-            }
-            let end_ms = timer.next_delay_ms(&watch.observed);
-            if event.is_some_and(|event| event.saturating_add_unsigned(delay_ms / 1000) <= now)
-                || end_ms.is_some_and(|end_ms| end_ms + delay_ms <= uptime_ms())
-            {
-                since = now;
-                break;
-            }
-            sleep(POLL_INTERVAL);
-        }
+        since = await_elapse(host, &timer, &unit, &zone, &mut watch, since)?;
 
         // A full disk must not stop the job that may clean it.
-        if timer.persistent && host.root.write(&stamp, b"", 0o644).is_err() {
-            tracing::warn!("cannot write {stamp}");
+        if timer.persistent
+            && let Err(error) = host.root.write(&stamp, b"", 0o644)
+        {
+            tracing::warn!("cannot write {stamp}: {}", isopod_base::chain(&error));
         }
         watch.observed.elapsed_ms = Some(uptime_ms());
         watch.observed.unit_start_ms = watch.observed.elapsed_ms;
@@ -79,6 +60,41 @@ fn run(host: &Host, name: &str, assignments: &[String]) -> Result<()> {
         if let Err(error) = host.init()?.send(&Request::Start(unit.clone())) {
             tracing::warn!("{error}");
         }
+    }
+}
+
+/// Waits for the first calendar event after `since`, or for the end of a monotonic delay, and then
+/// for the random delay. Returns the Unix time at which the timer has elapsed.
+fn await_elapse(
+    host: &Host,
+    timer: &Timer,
+    unit: &str,
+    zone: &str,
+    watch: &mut Watch,
+    mut since: i64,
+) -> Result<i64> {
+    let random = u64::from_le_bytes(isopod_base::id::random_bytes());
+    let delay_ms = random % (timer.random_delay_ms + 1);
+    let mut event = timer.next_event(since, zone);
+    loop {
+        let now = Timestamp::now().seconds();
+        if now < since {
+            // The clock was set back.
+            since = now;
+            event = timer.next_event(since, zone);
+        }
+        if timer.follows_unit() {
+            watch.poll(host, unit)?;
+        }
+
+        let is_event_due =
+            event.is_some_and(|event| event.saturating_add_unsigned(delay_ms / 1000) <= now);
+        let end_ms = timer.next_delay_ms(&watch.observed);
+        let is_delay_over = end_ms.is_some_and(|end_ms| end_ms + delay_ms <= uptime_ms());
+        if is_event_due || is_delay_over {
+            return Ok(now);
+        }
+        sleep(POLL_INTERVAL);
     }
 }
 

@@ -95,15 +95,16 @@ pub(crate) fn list_timers(host: &Host, names: &[String], lists_all: bool) -> Res
         let name = &unit.name;
         let is_active = statuses.iter().any(|it| it.name == *name && it.state == State::Active);
         let is_wanted = (is_active || lists_all) && (names.is_empty() || names.contains(name));
-        let Some(command) = unit.start.first().filter(|_| is_wanted && name.ends_with(".timer"))
-        else {
+        if !is_wanted || !name.ends_with(".timer") {
             continue;
-        };
+        }
+        let Some(command) = unit.start.first() else { continue };
 
-        // The timer's process gets its settings behind its name.
+        // The timer's process has the settings as its arguments, after the name.
         let assignments = command.args.iter().skip_while(|word| *word != name).skip(1);
         let settings = timer::parse(assignments)?;
-        let next = settings.next_event(Timestamp::now().seconds(), &zone).filter(|_| is_active);
+        let next =
+            if is_active { settings.next_event(Timestamp::now().seconds(), &zone) } else { None };
         let last = timer::stamp_time(host, name)?;
         let service = settings.unit.unwrap_or_default();
         table += &format!("{}\t{}\t{name}\t{service}\n", time(next), time(last));

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Flag, Operands, Parsed, boolean, text};
 use isopod_init_config::Request;
-use isopod_update::{Entry, Remote, Slot, Source};
+use isopod_update::{Entry, Remote, Slot, Slots, Source};
 use serde_json::json;
 
 use crate::baseline::Baseline;
@@ -74,7 +74,7 @@ fn status(flags: &Parsed) -> Result<()> {
     let problems = problems::find(&host)?;
     problems.iter().for_each(|problem| warn(&problem.message));
 
-    let slots = isopod_update::Slots::read(&host.path(crate::host::ESP)?, &host.cmdline()?)?;
+    let slots = Slots::read(&host.path(crate::host::ESP)?, &host.cmdline()?)?;
     let mut rows = Vec::new();
     let mut table = String::from("SLOT\tVERSION\tSTATE\tRUNNING\tNEXT\n");
     for entry @ Entry { slot, version, .. } in [slots.running()].into_iter().chain(slots.passive())
@@ -89,7 +89,14 @@ fn status(flags: &Parsed) -> Result<()> {
         };
         let word = |truth| if truth { "yes" } else { "no" };
         table += &format!("{slot:?}\t{version}\t{state}\t{}\t{}\n", word(running), word(next));
-        rows.push(json!({"slot": slot, "version": version, "state": state, "running": running, "next": next, "cmdline": entry.options}));
+        rows.push(json!({
+            "slot": slot,
+            "version": version,
+            "state": state,
+            "running": running,
+            "next": next,
+            "cmdline": entry.options,
+        }));
     }
     // The first row is the running slot's.
     rows[0]["problems"] = json!(problems);
@@ -129,12 +136,11 @@ pub(crate) fn source_path(slot: Slot) -> String {
 
 /// Stages the release at `image`, and returns its version unless it is running already.
 pub(crate) fn stage(host: &Host, image: &str, accept: Accept) -> Result<Option<String>> {
-    let files = std::fs::read_dir(host.path(KEYS)?).into_iter().flatten().flatten();
-    let keys: Vec<_> = files.filter_map(|file| std::fs::read_to_string(file.path()).ok()).collect();
-    ensure!(!keys.is_empty(), "no key is trusted to sign updates: put a public key in {KEYS}");
+    let keys = trusted_keys(host)?;
     let insecure = Settings::parse(&host.root.read(SETTINGS)?)?.insecure_registry;
     let remote = Remote::open(image, &keys, insecure)?;
     let release = remote.release();
+
     let mut slots = host.slots()?;
     let holds = |entry: &&Entry| entry.root_hash() == Some(&release.root_hash);
     if holds(&slots.running()) {
@@ -169,17 +175,39 @@ pub(crate) fn stage(host: &Host, image: &str, accept: Accept) -> Result<Option<S
 
     reserve::release_if_full(host)?;
     Baseline::record(host, &release.root_hash)?;
+    record_known_failures(host)?;
+
+    let size = isopod_base::units::human_size(release.root.size);
+    tracing::info!("writing version {version} ({size})");
+    write_passive_slot(host, &mut slots, &remote, image)?;
+    drop(slots);
+    mirror::synchronize(host);
+    Ok(Some(version.clone()))
+}
+
+/// Returns the public keys that may sign a release. Fails if there is none.
+fn trusted_keys(host: &Host) -> Result<Vec<String>> {
+    let mut keys = Vec::new();
+    for file in std::fs::read_dir(host.path(KEYS)?).into_iter().flatten().flatten() {
+        match std::fs::read_to_string(file.path()) {
+            Ok(key) => keys.push(key),
+            Err(error) => tracing::warn!("cannot read the key {}: {error}", file.path().display()),
+        }
+    }
+    ensure!(!keys.is_empty(), "no key is trusted to sign updates: put a public key in {KEYS}");
+    Ok(keys)
+}
+
+fn record_known_failures(host: &Host) -> Result<()> {
+    // If init does not answer, no unit is excused, which only makes the trial stricter.
     let units = host.init()?.status().unwrap_or_default();
     let failed = units.iter().filter(|unit| !crate::agent::is_settled(unit.state));
-    host.root.write(
-        KNOWN_FAILURES,
-        failed.map(|unit| format!("{}\n", unit.name)).collect::<String>().as_bytes(),
-        0o644,
-    )?;
-    tracing::info!(
-        "writing version {version} ({})",
-        isopod_base::units::human_size(release.root.size)
-    );
+    let names: String = failed.map(|unit| format!("{}\n", unit.name)).collect();
+    Ok(host.root.write(KNOWN_FAILURES, names.as_bytes(), 0o644)?)
+}
+
+/// Writes a release to the passive slot, and records that it came from `image`.
+fn write_passive_slot(host: &Host, slots: &mut Slots, remote: &Remote, image: &str) -> Result<()> {
     let arguments = kernel_arguments(&host.applied()?.unwrap_or_default().config());
     let disk = host.disk()?;
 
@@ -187,14 +215,12 @@ pub(crate) fn stage(host: &Host, image: &str, accept: Accept) -> Result<Option<S
     let source = source_path(slots.running().slot.other());
     let earlier_image = host.root.read(&source)?;
     host.root.write(&source, image.as_bytes(), 0o644)?;
-    if let Err(error) = slots.stage(&disk, &remote, &arguments) {
+    if let Err(error) = slots.stage(&disk, remote, &arguments) {
         // After a refusal, the slot still holds its earlier release.
         if let Err(error) = host.root.write(&source, earlier_image.as_bytes(), 0o644) {
             tracing::warn!("cannot restore {source}: {}", isopod_base::chain(&error));
         }
         return Err(error.into());
     }
-    drop(slots);
-    mirror::synchronize(host);
-    Ok(Some(version.clone()))
+    Ok(())
 }
