@@ -104,7 +104,15 @@ impl Scratch {
     /// Like [`Self::registry`], with more lines in its configuration.
     fn registry_with(&self, settings: &str) -> Result<(ProcessGuard, String)> {
         let storage = self.path("registry");
-        self.write("registry.yml", format!("version: 0.1\nstorage: {{filesystem: {{rootdirectory: {}}}}}\nhttp: {{addr: '127.0.0.1:0'}}\n{settings}", storage.display()))?;
+        let config = format!(
+            "version: 0.1\n\
+             storage: {{filesystem: {{rootdirectory: {}}}}}\n\
+             http: {{addr: '127.0.0.1:0'}}\n\
+             {settings}",
+            storage.display()
+        );
+        self.write("registry.yml", config)?;
+
         let mut registry = Command::new("docker-registry");
         let registry = ProcessGuard::spawn(
             registry

@@ -9,19 +9,27 @@ use crate::Scratch;
 const MACHINE: &str = r#"
 mkdir -p k/boot k/DEBIAN; chmod 755 k/DEBIAN; echo kernel >k/boot/vmlinuz-1; echo stand-in >program
 printf 'Package: k\nVersion: 1\nArchitecture: %s\nMaintainer: k\nDescription: k\n' $(dpkg --print-architecture) >k/DEBIAN/control
-dpkg-deb -b k k.deb >/dev/null; echo '{kernel: {image: "isopod/kernel:host"}, init: [isopod/init, isopod/toolbox]}' >host.yml
+dpkg-deb -b k k.deb >/dev/null
+echo '{kernel: {image: "isopod/kernel:host"}, init: [isopod/init, isopod/toolbox]}' >host.yml
 # The programs are mounted over stand-ins, so that nothing large is compressed.
 printf '#!/bin/sh\nexec %s "$@"\n' "$ISOBOX_BIN" >toolbox; chmod +x toolbox
-ISOPOD_INIT_BIN=program ISOBOX_BIN=./toolbox isopod host build --version 1 --minimal --cache cache --kernel k.deb --program program host.yml release >/dev/null 2>&1
-unsquashfs -q -n -d os release/root.img; mount --bind os os; rm os/etc/isopod/units/host-*.json; mkdir os/kept os/old
-mount --bind "$ISOPOD" os/usr/bin/isopod; mount --bind "$ISOBOX_BIN" os/bin/isobox; mount --bind "$ISOPOD_INIT_BIN" os/sbin/isopod-init
+ISOPOD_INIT_BIN=program ISOBOX_BIN=./toolbox isopod host build --version 1 --minimal --cache cache \
+    --kernel k.deb --program program host.yml release >/dev/null 2>&1
+unsquashfs -q -n -d os release/root.img
+mount --bind os os
+rm os/etc/isopod/units/host-*.json
+mkdir os/kept os/old
+mount --bind "$ISOPOD" os/usr/bin/isopod
+mount --bind "$ISOBOX_BIN" os/bin/isobox
+mount --bind "$ISOPOD_INIT_BIN" os/sbin/isopod-init
 mount --rbind /sys os/sys; mount --rbind /dev os/dev; mount --bind kept os/kept
 unshare --pid --net --uts --fork --kill-child --mount sh -c 'cd os; ip link set lo up; mount -t proc p proc; pivot_root . old; umount -l /old
     exec env -i container=test /sbin/isopod-init' >console 2>&1 &
 machine=$!
 on() { nsenter -t "$(pgrep -P $machine)" -m -n -p -r -w env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root sh -c "$1"; }
 until on 'test -S /run/isopod/init.sock && test -d /kept' 2>/dev/null; do sleep 0.1; done
-on 'mkdir -p /var/lib/isopod-host /var/mnt /var/roothome; echo "{\"ignition\":{\"version\":\"3.4.0\"}}" >/var/lib/isopod-host/config.ign
+on 'mkdir -p /var/lib/isopod-host /var/mnt /var/roothome
+    echo "{\"ignition\":{\"version\":\"3.4.0\"}}" >/var/lib/isopod-host/config.ign
     isopod host apply /kept/host.bu' >apply.log 2>&1 || cat apply.log
 "#;
 
@@ -33,7 +41,11 @@ fn check(test: &str, config: &str, script: &str, expected: &str) -> Result<()> {
     let scratch = Scratch::new()?;
     scratch.write("kept/host.bu", format!("variant: fcos\nversion: 1.5.0\n{config}"))?;
     let output = scratch.script(&format!("{MACHINE}{script}"))?;
-    assert!(output == expected, "{output}\nThe console:\n{}", scratch.read("console")?);
+    assert!(
+        output == expected,
+        "{output}\nExpected:\n{expected}\nThe console:\n{}",
+        scratch.read("console")?
+    );
     Ok(())
 }
 
@@ -47,11 +59,21 @@ systemd:
     - {name: db.service, contents: "[Service]\nExecStart=sh -c 'echo serving; exec sleep 600'\n[Install]\nWantedBy=multi-user.target"}
 "#;
     let script = r#"
-on 'systemctl enable --now db; echo $?; systemctl start sshd systemd-timesyncd; systemctl is-active sshd db; systemctl is-enabled db
-    docker ps 2>&1 | grep -o "requires var-mnt-a.mount"; test ! -e /var/lib/isopod || echo an engine ran
+on 'systemctl enable --now db; echo $?
+    systemctl start sshd systemd-timesyncd
+    systemctl is-active sshd db
+    systemctl is-enabled db
+    docker ps 2>&1 | grep -o "requires var-mnt-a.mount"
+    test ! -e /var/lib/isopod || echo an engine ran
     isopod host status 2>&1 | grep -o -e "var-mnt-a.mount failed" -e "Held back: db.service, docker.service" -e "clock drifts"
-    rm /kept/host.bu; mkdir -p /kept/host.bu/disk; systemctl start db; until journalctl -u db -o cat | grep serving; do sleep 0.1; done
-    systemctl disable --now db; systemctl status db >/dev/null; echo $?; systemctl -q is-enabled db; echo $?; systemctl reload db'
+    rm /kept/host.bu
+    mkdir -p /kept/host.bu/disk
+    systemctl start db
+    until journalctl -u db -o cat | grep serving; do sleep 0.1; done
+    systemctl disable --now db
+    systemctl status db >/dev/null; echo $?
+    systemctl -q is-enabled db; echo $?
+    systemctl reload db'
 "#;
     let expected = "isopod: db.service failed: it requires var-mnt-a.mount, which failed\n1\n\
         active\nfailed\nenabled\nrequires var-mnt-a.mount\nvar-mnt-a.mount failed\n\
@@ -64,11 +86,16 @@ on 'systemctl enable --now db; echo $?; systemctl start sshd systemd-timesyncd; 
 fn the_units_of_the_package_work_as_in_the_guides() -> Result<()> {
     let script = r#"
 printf '[Timer]\nOnCalendar=\nOnCalendar=2099-01-02 04:00\n' >kept/later
-on 'systemctl enable --now isopod-backup.timer; systemctl is-active isopod-backup.timer; systemctl list-timers | grep -c "03:00.*isopod-backup.service"
-    EDITOR="cp /kept/later" systemctl edit isopod-backup.timer; systemctl list-timers | grep -o 2099-01-02
-    echo nonsense | systemctl edit --stdin isopod-backup.timer 2>&1 | grep -o "is unchanged"; systemctl cat isopod-backup.timer | grep -c ^OnCalendar
+on 'systemctl enable --now isopod-backup.timer
+    systemctl is-active isopod-backup.timer
+    systemctl list-timers | grep -c "03:00.*isopod-backup.service"
+    EDITOR="cp /kept/later" systemctl edit isopod-backup.timer
+    systemctl list-timers | grep -o 2099-01-02
+    echo nonsense | systemctl edit --stdin isopod-backup.timer 2>&1 | grep -o "is unchanged"
+    systemctl cat isopod-backup.timer | grep -c ^OnCalendar
     systemctl is-enabled isopod; systemctl start isopod-server 2>&1 | grep -o "was not started"
-    systemctl start isopod-backup 2>/dev/null; isopod host status 2>&1 | grep -o -e "isopod-backup.service failed"
+    systemctl start isopod-backup 2>/dev/null
+    isopod host status 2>&1 | grep -o -e "isopod-backup.service failed"
     mkdir -p /etc/isopod/server.yaml.d; echo "[" >/etc/isopod/server.yaml.d/a.yaml
     systemctl start isopod-server 2>&1 | grep -q "was not started" || echo started'
 "#;
@@ -103,8 +130,11 @@ storage:
 "#;
     let script = r#"
 echo 'trap "sleep 7; echo flushed >/kept/state; exit" INT; echo running >/kept/state; while :; do sleep 0.1; done' >kept/db
-on 'systemctl start docker; tar -c -C / bin/isobox bin/sh | docker import - box >/dev/null; printf word | podman secret create key -
-    systemctl start app-pod; until systemctl -q is-active web || systemctl -q is-failed web; do sleep 0.2; done
+on 'systemctl start docker
+    tar -c -C / bin/isobox bin/sh | docker import - box >/dev/null
+    printf word | podman secret create key -
+    systemctl start app-pod
+    until systemctl -q is-active web || systemctl -q is-failed web; do sleep 0.2; done
     cut -d" " -f1-3 $(docker volume inspect -f "{{.Mountpoint}}" systemd-rows)/ready
     podman run -d --network none --stop-signal INT --stop-timeout 600 -v /kept:/kept box sh /kept/db >/dev/null
     until test -s /kept/state; do sleep 0.1; done; systemctl stop docker; systemctl reboot'
