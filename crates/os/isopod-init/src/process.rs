@@ -19,6 +19,10 @@ pub(crate) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
 
 type Environment = BTreeMap<String, String>;
 
+/// The fields of a passwd(5) entry. A user without an entry has none.
+#[derive(Default)]
+struct Account(Vec<String>);
+
 /// Starts a command in a session of its own and returns its process id.
 pub(crate) fn spawn(unit: &UnitFile, command: &Command, main_pid: Option<i32>) -> Result<i32> {
     spawn_with(unit, command, main_pid, &Sockets::default())
@@ -66,51 +70,16 @@ fn execute(
         // If the console is no terminal, or is taken, the command runs without job control.
         rustix::process::ioctl_tiocsctty(std::io::stdin()).ok();
     }
-    let user = unit.user.as_deref().filter(|_| !command.privileged);
-    let account = lookup("/etc/passwd", user.unwrap_or("0"));
-    let field = |index: usize| account.get(index).map(String::as_str);
-    let mut environment = Environment::new();
-    for (key, value) in [("PATH", Some(PATH)), ("USER", field(0)), ("HOME", field(5).or(Some("/")))]
-    {
-        environment.extend(value.map(|value| (key.to_owned(), value.to_owned())));
-    }
-    environment.extend(main_pid.map(|pid| ("MAINPID".into(), pid.to_string())));
-    environment.extend(sockets.variables());
-    if unit.extensions.notify.is_some() {
-        let path = notify::socket_path(runner_pid);
-        environment.insert("NOTIFY_SOCKET".into(), path.display().to_string());
-    }
-    environment.extend(unit.environment.clone());
-    for path in &unit.environment_files {
-        let text = match path.strip_prefix('-') {
-            Some(path) => fs::read_to_string(path).unwrap_or_default(),
-            None => fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?,
-        };
-        environment.extend(text.lines().filter_map(assignment));
-    }
+
+    // A privileged command runs as root, and outside the sandbox.
+    let user = if command.privileged { None } else { unit.user.as_deref() };
+    let account = Account::find(user.unwrap_or("0"));
+    let environment = build_environment(unit, &account, main_pid, runner_pid, sockets)?;
 
     sandbox::set_attributes(&unit.extensions.process)?;
-    let restrictions = Some(&unit.extensions.sandbox).filter(|_| !command.privileged);
-    let mut groups = user.map_or(Vec::new(), |user| supplementary_groups(field(0).unwrap_or(user)));
-    if let Some(restrictions) = restrictions {
-        for group in &restrictions.supplementary_groups {
-            groups.push(group_id(group)?);
-        }
-        sandbox::enter(&unit.name, restrictions).context("cannot set up the sandbox")?;
+    if !command.privileged {
+        drop_privileges(unit, &account)?;
     }
-
-    if user.is_some() || !groups.is_empty() {
-        rustix::thread::set_thread_groups(&groups)?;
-    }
-    if let Some(group) =
-        unit.group.as_deref().filter(|_| !command.privileged).or(user.and(field(3))).or(user)
-    {
-        rustix::thread::set_thread_gid(group_id(group)?)?;
-    }
-    if let Some(user) = user {
-        rustix::thread::set_thread_uid(Uid::from_raw(user_id(&account, user)?))?;
-    }
-    restrictions.map(sandbox::finish).transpose().context("cannot set up the sandbox")?;
 
     enter_working_directory(unit)?;
     let (program, arguments) = command.args.split_first().context("the command is empty")?;
@@ -121,6 +90,66 @@ fn execute(
     let error =
         std::process::Command::new(program).args(arguments).env_clear().envs(&environment).exec();
     Err(error).with_context(|| format!("cannot execute {program}"))
+}
+
+/// Returns a command's variables. The unit's own override the defaults, and its files override both.
+fn build_environment(
+    unit: &UnitFile,
+    account: &Account,
+    main_pid: Option<i32>,
+    runner_pid: u32,
+    sockets: &Sockets,
+) -> Result<Environment> {
+    let mut environment = Environment::new();
+    environment.insert("PATH".into(), PATH.into());
+    environment.insert("HOME".into(), account.home().unwrap_or("/").into());
+    if let Some(name) = account.name() {
+        environment.insert("USER".into(), name.into());
+    }
+    if let Some(pid) = main_pid {
+        environment.insert("MAINPID".into(), pid.to_string());
+    }
+    environment.extend(sockets.variables());
+    if unit.extensions.notify.is_some() {
+        let path = notify::socket_path(runner_pid);
+        environment.insert("NOTIFY_SOCKET".into(), path.display().to_string());
+    }
+
+    environment.extend(unit.environment.clone());
+    for path in &unit.environment_files {
+        let text = match path.strip_prefix('-') {
+            Some(path) => fs::read_to_string(path).unwrap_or_default(),
+            None => fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?,
+        };
+        environment.extend(text.lines().filter_map(assignment));
+    }
+    Ok(environment)
+}
+
+/// Enters the unit's sandbox, and takes its groups and its user. The user comes last, because the
+/// other steps need root.
+fn drop_privileges(unit: &UnitFile, account: &Account) -> Result<()> {
+    let user = unit.user.as_deref();
+    let restrictions = &unit.extensions.sandbox;
+    let mut groups =
+        user.map_or(Vec::new(), |user| supplementary_groups(account.name().unwrap_or(user)));
+    for group in &restrictions.supplementary_groups {
+        groups.push(group_id(group)?);
+    }
+    sandbox::enter(&unit.name, restrictions).context("cannot set up the sandbox")?;
+
+    if user.is_some() || !groups.is_empty() {
+        rustix::thread::set_thread_groups(&groups)?;
+    }
+    // A user without an entry gets the group of the same name or number.
+    let login_group = user.map(|user| account.login_group().unwrap_or(user));
+    if let Some(group) = unit.group.as_deref().or(login_group) {
+        rustix::thread::set_thread_gid(group_id(group)?)?;
+    }
+    if let Some(user) = user {
+        rustix::thread::set_thread_uid(Uid::from_raw(account.user_id(user)?))?;
+    }
+    sandbox::finish(restrictions).context("cannot set up the sandbox")
 }
 
 fn enter_working_directory(unit: &UnitFile) -> Result<()> {
@@ -144,16 +173,34 @@ fn lookup(file: &str, key: &str) -> Vec<String> {
 
 /// Returns the ids of a file's owner and group. The group defaults to the owner's.
 pub(crate) fn owner(user: Option<&str>, group: Option<&str>) -> Result<(Option<u32>, Option<u32>)> {
-    let account = user.map_or(Vec::new(), |user| lookup("/etc/passwd", user));
-    let uid = user.map(|user| user_id(&account, user)).transpose()?;
-    let gid = group.or(account.get(3).map(String::as_str)).map(group_id).transpose()?;
+    let account = user.map(Account::find).unwrap_or_default();
+    let uid = user.map(|user| account.user_id(user)).transpose()?;
+    let gid = group.or(account.login_group()).map(group_id).transpose()?;
     Ok((uid, gid.map(Gid::as_raw)))
 }
 
-/// Returns the id in a user's entry. A user that is given by number needs none.
-fn user_id(account: &[String], user: &str) -> Result<u32> {
-    let uid = account.get(2).map_or(user, String::as_str).parse().ok();
-    uid.with_context(|| format!("unknown user {user}"))
+impl Account {
+    fn find(user: &str) -> Self {
+        Self(lookup("/etc/passwd", user))
+    }
+
+    fn name(&self) -> Option<&str> {
+        self.0.first().map(String::as_str)
+    }
+
+    /// Returns the id of `user`, whose entry this is. A user that is given by number needs none.
+    fn user_id(&self, user: &str) -> Result<u32> {
+        let uid = self.0.get(2).map_or(user, String::as_str).parse().ok();
+        uid.with_context(|| format!("unknown user {user}"))
+    }
+
+    fn login_group(&self) -> Option<&str> {
+        self.0.get(3).map(String::as_str)
+    }
+
+    fn home(&self) -> Option<&str> {
+        self.0.get(5).map(String::as_str)
+    }
 }
 
 fn group_id(group: &str) -> Result<Gid> {

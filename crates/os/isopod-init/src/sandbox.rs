@@ -74,9 +74,13 @@ fn set_limit(limit: &Limit) -> Result<()> {
     };
 
     // Like systemd, this takes the closest value that the kernel allows.
-    let most_files = fs::read_to_string("/proc/sys/fs/nr_open").unwrap_or_default();
-    let ceiling = most_files.trim().parse().ok().filter(|_| resource == Resource::Nofile);
+    let ceiling = if resource == Resource::Nofile { max_open_files() } else { None };
     Ok(set_below(ceiling).or_else(|_| set_below(getrlimit(resource).maximum))?)
+}
+
+/// Returns the kernel's ceiling for `RLIMIT_NOFILE`.
+fn max_open_files() -> Option<u64> {
+    fs::read_to_string("/proc/sys/fs/nr_open").ok()?.trim().parse().ok()
 }
 
 /// Enters the namespaces and narrows the bounding set. The process must still be root.
@@ -143,7 +147,9 @@ fn change_mounts(name: &str, sandbox: &Sandbox) -> Result<()> {
             continue;
         }
         apply(path, change).with_context(|| format!("cannot protect {}", path.display()))?;
-        hidden.extend(matches!(change, Change::Hide).then_some(path.as_path()));
+        if matches!(change, Change::Hide) {
+            hidden.push(path.as_path());
+        }
     }
     Ok(())
 }
@@ -171,11 +177,13 @@ fn plan(name: &str, sandbox: &Sandbox) -> Result<Vec<(PathBuf, Change)>> {
         changes.push((path, change));
     }
 
-    for (path, parent) in PRIVATE_TMP.iter().filter(|_| sandbox.private_tmp) {
-        let directory = Path::new(parent).join(name);
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-        fs::set_permissions(&directory, PermissionsExt::from_mode(0o1777))?;
-        changes.push((path.into(), detach(&directory)?));
+    if sandbox.private_tmp {
+        for (path, parent) in PRIVATE_TMP {
+            let directory = Path::new(parent).join(name);
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+            fs::set_permissions(&directory, PermissionsExt::from_mode(0o1777))?;
+            changes.push((path.into(), detach(&directory)?));
+        }
     }
     if sandbox.private_devices {
         changes.retain(|(path, _)| !path.starts_with("/dev"));
