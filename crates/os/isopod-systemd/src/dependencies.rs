@@ -16,6 +16,9 @@ use crate::settings::Settings;
 /// The most units that are translated. A template can name new instances of itself without end.
 const MAX_UNITS: usize = 4096;
 
+/// The longest name of a unit. With `.json`, it is the longest name of a file.
+const MAX_NAME_BYTES: usize = 250;
+
 /// Targets that every boot reaches, so that a unit which one of them wants starts at boot.
 const BOOT_TARGETS: &[&str] = &[
     "basic",
@@ -126,65 +129,69 @@ fn load(directory: &UnitDirectory, enabled: &BTreeSet<String>, notes: &mut Vec<N
     let mut units = Units::new();
     let mut seen = BTreeSet::new();
     while let Some(name) = pending.pop() {
-        if name.contains("@.") && directory.file(&name).is_none() {
-            let message = "this system has no such template, so its settings have no effect".into();
-            notes.extend(
-                configured.contains(name.as_str()).then(|| Note { unit: name.clone(), message }),
-            );
-        }
-
-        // A template runs only as an instance, and a name becomes that of a file for init.
-        if name.contains("@.") || name.contains(['/', '\0']) || name.len() > 250 {
-            continue;
-        }
-        if !seen.insert(name.clone()) {
-            continue;
-        }
+        let is_configured = configured.contains(name.as_str());
         let mut note = |message: String| notes.push(Note { unit: name.clone(), message });
+
+        // A template runs only as an instance.
+        let is_template = name.contains("@.");
+        if is_template && is_configured && directory.file(&name).is_none() {
+            note("this system has no such template, so its settings have no effect".into());
+        }
+        // The name becomes that of a file for init.
+        let is_file_name = !name.contains(['/', '\0']) && name.len() <= MAX_NAME_BYTES;
+        if is_template || !is_file_name || !seen.insert(name.clone()) {
+            continue;
+        }
         if seen.len() > MAX_UNITS {
             note(format!("there are more than {MAX_UNITS} units; the rest do not run"));
             break;
         }
 
-        match (directory.file(&name), suffix(&name)) {
-            (Some(Entry::Masked), _) => {}
-            // It is read as the service of its name.
-            (Some(_), "container" | "image" | "network" | "pod" | "volume") => {}
-            (None, "device") if devices::path_of(&name).is_some() => {
-                let UnitDirectory { hostname, machine_id, .. } = directory;
-                let specifiers = Specifiers { name: &name, hostname, machine_id };
-                if configured.contains(name.as_str()) {
-                    note("a device's settings have no effect".into());
-                }
-                if let Ok(settings) = Settings::read(&[], &specifiers) {
-                    units.insert(name, settings);
-                }
-            }
-            (None, _) if configured.contains(name.as_str()) => {
-                note("this system has no such unit, so its settings have no effect".into());
-            }
-            (None, _) => {}
-            (
-                Some(Entry::File(text)),
-                "service" | "mount" | "swap" | "target" | "timer" | "socket",
-            ) => {
-                let UnitDirectory { hostname, machine_id, .. } = directory;
-                let specifiers = Specifiers { name: &name, hostname, machine_id };
-                let assignments = directory.assignments(&name, text);
-                match assignments.and_then(|lines| Settings::read(&lines, &specifiers)) {
-                    Ok(settings) => {
-                        let unit = &settings.unit;
-                        pending.extend(unit.wants.iter().chain(&unit.requires).cloned());
-                        pending.extend(settings.activates.clone());
-                        units.insert(name, settings);
-                    }
-                    Err(error) => note(format!("{}; the unit does not run", chain(&error))),
-                }
-            }
-            (Some(_), kind) => note(format!(".{kind} units are not supported; it does not run")),
+        if let Some(settings) = read_unit(directory, &name, is_configured, &mut note) {
+            let unit = &settings.unit;
+            pending.extend(unit.wants.iter().chain(&unit.requires).cloned());
+            pending.extend(settings.activates.clone());
+            units.insert(name, settings);
         }
     }
     units
+}
+
+/// Reads one unit, unless it does not run. `is_configured` says that the directory names it, and
+/// not only another unit.
+fn read_unit(
+    directory: &UnitDirectory,
+    name: &str,
+    is_configured: bool,
+    note: &mut dyn FnMut(String),
+) -> Option<Settings> {
+    let UnitDirectory { hostname, machine_id, .. } = directory;
+    let specifiers = Specifiers { name, hostname, machine_id };
+
+    match (directory.file(name), suffix(name)) {
+        (Some(Entry::Masked), _) => {}
+        // A Quadlet file is read as the service of its name.
+        (Some(_), "container" | "image" | "network" | "pod" | "volume") => {}
+        (None, "device") if devices::path_of(name).is_some() => {
+            if is_configured {
+                note("a device's settings have no effect".into());
+            }
+            return Settings::read(&[], &specifiers).ok();
+        }
+        (None, _) if is_configured => {
+            note("this system has no such unit, so its settings have no effect".into());
+        }
+        (None, _) => {}
+        (Some(Entry::File(text)), "service" | "mount" | "swap" | "target" | "timer" | "socket") => {
+            let assignments = directory.assignments(name, text);
+            match assignments.and_then(|lines| Settings::read(&lines, &specifiers)) {
+                Ok(settings) => return Some(settings),
+                Err(error) => note(format!("{}; the unit does not run", chain(&error))),
+            }
+        }
+        (Some(_), kind) => note(format!(".{kind} units are not supported; it does not run")),
+    }
+    None
 }
 
 /// Tests whether a drop-in directory is for one unit, and not for a type or a prefix such as `a-`.
@@ -204,11 +211,14 @@ fn enable(directory: &UnitDirectory, enabled: &BTreeSet<String>, units: &mut Uni
     // An owner that is a unit pulls the other in. A target of the boot enables it.
     for (owner, name, required) in links {
         if let Some(Settings { unit: UnitFile { unit, .. }, .. }) = units.get_mut(&owner) {
-            if required { &mut unit.requires } else { &mut unit.wants }.push(name.into());
+            let list = if required { &mut unit.requires } else { &mut unit.wants };
+            list.push(name.into());
         } else if let Some(settings) = units.get_mut(name) {
             if is_boot_target(&owner) {
                 settings.unit.enabled = true;
-                settings.required_by.extend(required.then_some(owner));
+                if required {
+                    settings.required_by.push(owner);
+                }
             } else {
                 settings
                     .notes
@@ -268,20 +278,7 @@ fn require_mounts(units: &mut Units, required: Vec<(String, Vec<String>)>) {
 /// Replaces the names of systemd's own units by their equivalents, or drops them.
 fn resolve_names(directory: &UnitDirectory, units: &mut Units) {
     let known: BTreeSet<String> = units.keys().cloned().collect();
-    let resolve = |name: &String| match name.as_str() {
-        _ if directory.file(name).is_some() => Some(name.clone()),
-        "network.target"
-        | "network-online.target"
-        | "nss-lookup.target"
-        | "systemd-networkd.service"
-        | "systemd-networkd-wait-online.service"
-        | "NetworkManager-wait-online.service" => Some(NETWORK_UNIT.into()),
-        "docker.socket" | "containerd.service" | "podman.socket" => Some(ENGINE_UNIT.into()),
-        // Their work is done before any unit starts.
-        _ if is_boot_target(name) || name.starts_with("systemd-") => None,
-        _ if suffix(name) == "device" && !known.contains(name) => None,
-        _ => Some(canonical_name(name).into()),
-    };
+    let resolve = |name: &String| resolve_name(directory, &known, name);
 
     for (name, Settings { unit, notes, default_dependencies, activates, .. }) in units {
         let unit = &mut unit.unit;
@@ -316,6 +313,24 @@ fn resolve_names(directory: &UnitDirectory, units: &mut Units) {
         for other in unit.requires.iter().filter(is_missing) {
             notes.push(format!("it requires {other}, which cannot run here, so it fails to start"));
         }
+    }
+}
+
+/// Returns the unit that stands for a name here, or `None` if there is nothing to wait for.
+fn resolve_name(directory: &UnitDirectory, known: &BTreeSet<String>, name: &str) -> Option<String> {
+    match name {
+        _ if directory.file(name).is_some() => Some(name.to_owned()),
+        "network.target"
+        | "network-online.target"
+        | "nss-lookup.target"
+        | "systemd-networkd.service"
+        | "systemd-networkd-wait-online.service"
+        | "NetworkManager-wait-online.service" => Some(NETWORK_UNIT.into()),
+        "docker.socket" | "containerd.service" | "podman.socket" => Some(ENGINE_UNIT.into()),
+        // Their work is done before any unit starts.
+        _ if is_boot_target(name) || name.starts_with("systemd-") => None,
+        _ if suffix(name) == "device" && !known.contains(name) => None,
+        _ => Some(canonical_name(name).into()),
     }
 }
 

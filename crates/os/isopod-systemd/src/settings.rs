@@ -197,7 +197,9 @@ impl Settings {
             "Service" => self.service_key(key, value),
             "Timer" if suffix(&self.unit.name) == "timer" => {
                 let is_supported = self.timer.apply(key, value)?;
-                self.timer_lines.extend(is_supported.then(|| format!("{key}={value}")));
+                if is_supported {
+                    self.timer_lines.push(format!("{key}={value}"));
+                }
                 Ok(Support::only_if(is_supported))
             }
             "Mount" | "Swap" => Ok(self.mount_key(key, value)),
@@ -386,16 +388,7 @@ impl Settings {
                     Some(crate::socket::finish(std::mem::take(&mut self.socket), unit)?);
             }
             "timer" if self.timer.is_empty() => return Err(UnitError::TimerWithoutEvent),
-            "timer" => {
-                let service = format!("{}.service", unit.name.trim_end_matches(".timer"));
-                let service = self.timer.unit.clone().unwrap_or(service);
-                let mut command = Command::new(TIMER_COMMAND);
-                command.args.extend([unit.name.clone(), format!("Unit={service}")]);
-                command.args.append(&mut self.timer_lines);
-                unit.start = vec![command];
-                unit.restart = Restart::OnFailure;
-                self.activates = Some(service);
-            }
+            "timer" => self.finish_timer(),
             "mount" | "swap" if mount.source.is_empty() => {
                 return Err(UnitError::MissingMountSource);
             }
@@ -403,16 +396,7 @@ impl Settings {
                 return Err(UnitError::RelativeMountPoint);
             }
             "mount" => (unit.kind, unit.mount) = (Kind::Mount, Some(mount.clone())),
-            "swap" => {
-                (unit.kind, unit.remain_after_exit) = (Kind::Oneshot, true);
-                let is_device = mount.source.starts_with("/dev/");
-                unit.start.extend(is_device.then(|| devices::wait_for(&mount.source)));
-                unit.start.push(Command::new(["swapon", &mount.source]));
-                unit.stop = vec![Command::new(["swapoff", &mount.source])];
-                if !mount.options.is_empty() {
-                    self.notes.push("Options= is not supported for swap and is ignored".into());
-                }
-            }
+            "swap" => self.finish_swap(),
             "device" => {
                 (unit.kind, unit.remain_after_exit) = (Kind::Oneshot, true);
                 unit.start
@@ -422,6 +406,35 @@ impl Settings {
             _ => (unit.kind, unit.remain_after_exit) = (Kind::Oneshot, true),
         }
         Ok(())
+    }
+
+    /// Makes a timer a service whose process starts the timer's unit.
+    fn finish_timer(&mut self) {
+        let unit = &mut self.unit.unit;
+        let default_service = format!("{}.service", unit.name.trim_end_matches(".timer"));
+        let service = self.timer.unit.clone().unwrap_or(default_service);
+
+        let mut command = Command::new(TIMER_COMMAND);
+        command.args.extend([unit.name.clone(), format!("Unit={service}")]);
+        command.args.append(&mut self.timer_lines);
+        unit.start = vec![command];
+        unit.restart = Restart::OnFailure;
+        self.activates = Some(service);
+    }
+
+    /// Makes a swap unit a oneshot that runs `swapon`, and `swapoff` when it stops.
+    fn finish_swap(&mut self) {
+        let unit = &mut self.unit.unit;
+        let mount = &self.mount;
+        (unit.kind, unit.remain_after_exit) = (Kind::Oneshot, true);
+        if mount.source.starts_with("/dev/") {
+            unit.start.push(devices::wait_for(&mount.source));
+        }
+        unit.start.push(Command::new(["swapon", &mount.source]));
+        unit.stop = vec![Command::new(["swapoff", &mount.source])];
+        if !mount.options.is_empty() {
+            self.notes.push("Options= is not supported for swap and is ignored".into());
+        }
     }
 
     fn finish_service(&mut self) -> Result<(), UnitError> {
