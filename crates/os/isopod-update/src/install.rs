@@ -22,6 +22,11 @@ pub const DATA_PARTITION: usize = 6;
 /// The place on the ESP of a configuration for the first boot.
 pub const INSTALLED_CONFIG: &str = "isopod/config.ign";
 
+/// The indexes in the table of the data partition, and of GRUB's partition if there is one.
+const DATA_INDEX: usize = DATA_PARTITION - 1;
+const BIOS_INDEX: usize = DATA_INDEX + 1;
+const SECTOR_BYTES: u64 = 512;
+
 const ESP_LABEL: &str = "ISOPOD-ESP";
 const MIN_ESP_BYTES: u64 = 128 * MIB;
 const MIN_ROOT_BYTES: u64 = 256 * MIB;
@@ -64,7 +69,7 @@ fn install_on(
     let mut tables = Vec::new();
     for target in targets {
         let mut table = lay_out(source, target.bytes, root_bytes, bios_loader.is_some())?;
-        let data = &mut table.parts[DATA_PARTITION - 1];
+        let data = &mut table.parts[DATA_INDEX];
         data.guid = uuid::mixed(data_type.0.to_be_bytes());
         data.id = data_id;
         tables.push(table);
@@ -76,16 +81,16 @@ fn install_on(
         source.copy(blob, &mut std::io::sink())?;
     }
     let files = esp_files(source, config, bios_loader.is_some())?;
-    let esp = fat(&files, ESP_LABEL, tables[0].parts[0].sectors * 512)?.to_vec();
+    let esp = fat(&files, ESP_LABEL, tables[0].parts[0].sectors * SECTOR_BYTES)?.to_vec();
 
     for (target, mut table) in targets.iter().zip(tables) {
         let failed = || FileError::at("write", target.path);
         let mut file = &target.file;
         target.erase(&table)?;
-        file.write_all_at(&esp, table.parts[0].start * 512).map_err(failed())?;
-        data_mark::write(file, &table, &table.parts[DATA_PARTITION - 1]).map_err(failed())?;
+        file.write_all_at(&esp, table.parts[0].start * SECTOR_BYTES).map_err(failed())?;
+        data_mark::write(file, &table, &table.parts[DATA_INDEX]).map_err(failed())?;
         for (index, blob) in Slot::A.partitions().into_iter().zip(images) {
-            file.seek(SeekFrom::Start(table.parts[index].start * 512)).map_err(failed())?;
+            file.seek(SeekFrom::Start(table.parts[index].start * SECTOR_BYTES)).map_err(failed())?;
             source.copy(blob, &mut file)?;
         }
         if let Some(loader) = &bios_loader {
@@ -99,18 +104,18 @@ fn install_on(
 /// Gives a new disk the partitions of a mirror's remaining one, all of them empty.
 pub fn partition_like(model: &Table, disk: &Path, wipe: bool) -> Result<()> {
     let target = Target::open(disk, wipe)?;
-    let mut table = Table::new(true, target.bytes, 512);
-    table.parts[..=DATA_PARTITION].clone_from_slice(&model.parts[..=DATA_PARTITION]);
+    let mut table = Table::new(true, target.bytes, SECTOR_BYTES);
+    table.parts[..=BIOS_INDEX].clone_from_slice(&model.parts[..=BIOS_INDEX]);
     for (index, part) in table.parts.iter_mut().enumerate() {
-        if part.sectors > 0 && index != DATA_PARTITION - 1 {
+        if part.sectors > 0 && index != DATA_INDEX {
             part.id = uuid::mixed(uuid::random());
         }
     }
 
     let end = table.usable().1 + 1;
-    let data = &mut table.parts[DATA_PARTITION - 1];
-    data.sectors = (end - end % (MIB / 512)).saturating_sub(data.start);
-    if data.sectors * 512 < MIN_DATA_BYTES {
+    let data = &mut table.parts[DATA_INDEX];
+    data.sectors = (end - end % (MIB / SECTOR_BYTES)).saturating_sub(data.start);
+    if data.sectors * SECTOR_BYTES < MIN_DATA_BYTES {
         return Err(refuse(format!("{} is too small", disk.display())));
     }
     target.erase(&table)?;
@@ -147,7 +152,7 @@ impl<'a> Target<'a> {
             return Err(refuse(format!("{name} holds {contents}: use --wipe to erase it")));
         }
         let (bytes, sector_bytes) = dimensions(&file).map_err(failed())?;
-        if sector_bytes != 512 {
+        if sector_bytes != SECTOR_BYTES {
             return Err(refuse("only disks with logical sectors of 512 bytes are supported"));
         }
         Ok(Self { path, file, device, bytes })
@@ -163,8 +168,10 @@ impl<'a> Target<'a> {
     fn erase(&self, table: &Table) -> Result<()> {
         let failed = || FileError::at("write", self.path);
         devices::wipe(&self.file).map_err(failed())?;
-        for part in &table.parts[..DATA_PARTITION] {
-            self.file.write_all_at(&vec![0; MIB as usize], part.start * 512).map_err(failed())?;
+        for part in &table.parts[..=DATA_INDEX] {
+            self.file
+                .write_all_at(&vec![0; MIB as usize], part.start * SECTOR_BYTES)
+                .map_err(failed())?;
         }
         Ok(())
     }
@@ -202,7 +209,8 @@ fn slot_bytes(release_bytes: u64, disk_bytes: u64) -> u64 {
     release_bytes.saturating_mul(2).max(share).clamp(MIN_ROOT_BYTES, 1 << 40)
 }
 
-/// Returns the table.
+/// Returns the partition table of a new installation. The data partition gets its smallest size,
+/// and grows at boot.
 fn lay_out(source: &Directory, disk_bytes: u64, root_bytes: u64, with_bios: bool) -> Result<Table> {
     let release = source.release();
     let [root_id, verity_id] =
@@ -212,8 +220,9 @@ fn lay_out(source: &Directory, disk_bytes: u64, root_bytes: u64, with_bios: bool
     let esp_bytes = release.kernel.size.saturating_mul(kernel_copies).clamp(MIN_ESP_BYTES, 1 << 30);
     let root = Uuid::root(architecture(source));
     let verity = Uuid::root_verity(architecture(source));
-    let mut table = Table::new(true, disk_bytes, 512);
-    let mut start = MIB / 512;
+
+    let mut table = Table::new(true, disk_bytes, SECTOR_BYTES);
+    let mut start = MIB / SECTOR_BYTES;
     for (index, (label, kind, id, bytes)) in [
         ("isopod-esp", Uuid::ESP, uuid::random(), esp_bytes),
         ("isopod-root-a", root, root_id, root_bytes),
@@ -225,7 +234,7 @@ fn lay_out(source: &Directory, disk_bytes: u64, root_bytes: u64, with_bios: bool
     .into_iter()
     .enumerate()
     {
-        let sectors = bytes.next_multiple_of(MIB) / 512;
+        let sectors = bytes.next_multiple_of(MIB) / SECTOR_BYTES;
         let guid = uuid::mixed(kind.0.to_be_bytes());
         let id = uuid::mixed(id);
         table.parts[index] =
@@ -233,7 +242,7 @@ fn lay_out(source: &Directory, disk_bytes: u64, root_bytes: u64, with_bios: bool
         start += sectors;
     }
     if with_bios {
-        table.parts[DATA_PARTITION] = Part {
+        table.parts[BIOS_INDEX] = Part {
             start: bios::FIRST_SECTOR,
             sectors: bios::SECTORS,
             guid: uuid::mixed(bios::PARTITION_TYPE.to_be_bytes()),
@@ -242,7 +251,7 @@ fn lay_out(source: &Directory, disk_bytes: u64, root_bytes: u64, with_bios: bool
             ..Part::default()
         };
     }
-    let needed_mib = start * 512 / MIB + 1;
+    let needed_mib = start * SECTOR_BYTES / MIB + 1;
     if disk_bytes < needed_mib * MIB {
         return Err(refuse(format!("the disk is too small: it needs {needed_mib} MiB")));
     }

@@ -12,7 +12,7 @@ use isopod_block::partitions::Table;
 use isopod_block::uuid;
 
 use crate::entry::{Entry, KernelArguments, Slot, root_hash};
-use crate::release::Source;
+use crate::release::{Release, Source};
 use crate::{Result, bios, refuse};
 
 /// The boots that a new release gets. More than one, so that a power cut does not reject it.
@@ -76,20 +76,8 @@ impl Slots {
     ) -> Result<()> {
         let release = source.release();
         let slot = self.running.other();
-        if self.running().tries_left.is_some() {
-            return Err(refuse("the running release is still on trial, and needs its fallback"));
-        }
-        if release.architecture != std::env::consts::ARCH {
-            return Err(refuse(format!("the release is for {}", release.architecture)));
-        }
-        if self.is_bios_boot && !release.supports_bios {
-            return Err(refuse(
-                "this host boots with a BIOS: build the release with a newer isopod",
-            ));
-        }
-        if self.running().root_hash() == Some(&release.root_hash) {
-            return Err(refuse("the release has the same root image as the running one"));
-        }
+        self.check_stageable(release)?;
+
         let failed = || FileError::at("write", disk);
         let mut file = File::options().read(true).write(true).open(disk).map_err(failed())?;
         let table = Table::read(&file).map_err(failed())?.filter(|table| self.boots_from(table));
@@ -106,7 +94,9 @@ impl Slots {
                 )));
             }
         }
-        self.remove_entries(slot, "")?;
+
+        // The slot has no entry from here until all of its files are on the disk.
+        self.remove_entries(slot, None)?;
         forget_slot(&file, &mut table, slot).map_err(failed())?;
         for ((index, blob), id) in images().zip(ids) {
             file.seek(SeekFrom::Start(table.parts[index].start * table.sector_bytes))
@@ -115,17 +105,45 @@ impl Slots {
             table.parts[index].id = uuid::mixed(id);
         }
         file.sync_all().and_then(|()| table.write(&file)).map_err(failed())?;
+        self.write_kernel(slot, source)?;
+
+        self.promote(Entry { tries_left: Some(TRIES), ..Entry::new(slot, release, arguments) })
+    }
+
+    /// Refuses a release that this host could not try, or could not fall back from.
+    fn check_stageable(&self, release: &Release) -> Result<()> {
+        if self.running().tries_left.is_some() {
+            return Err(refuse("the running release is still on trial, and needs its fallback"));
+        }
+        if release.architecture != std::env::consts::ARCH {
+            return Err(refuse(format!("the release is for {}", release.architecture)));
+        }
+        if self.is_bios_boot && !release.supports_bios {
+            return Err(refuse(
+                "this host boots with a BIOS: build the release with a newer isopod",
+            ));
+        }
+        if self.running().root_hash() == Some(&release.root_hash) {
+            return Err(refuse("the release has the same root image as the running one"));
+        }
+        Ok(())
+    }
+
+    /// Writes a slot's kernel to the ESP, and GRUB's copy of it.
+    fn write_kernel(&self, slot: Slot, source: &dyn Source) -> Result<()> {
         let path = self.esp.join(slot.kernel());
         let mut kernel = File::create(&path).map_err(FileError::at("create", &path))?;
-        source.copy(&release.kernel, &mut kernel)?;
+        source.copy(&source.release().kernel, &mut kernel)?;
         kernel.sync_all().map_err(FileError::at("sync", &path))?;
         sync_directory(&self.esp.join("isopod"))?;
         if let Some(grub) = &self.grub {
             grub.unpack_kernel(slot)?;
         }
-        self.promote(Entry { tries_left: Some(TRIES), ..Entry::new(slot, release, arguments) })
+        Ok(())
     }
 
+    /// Tests whether a table has both slots, and the running root. A root's PARTUUID is the first
+    /// half of its root hash.
     fn boots_from(&self, table: &Table) -> bool {
         let id = self.running().root_hash().and_then(|hash| uuid::parse(hash.get(..32)?));
         table.parts.len() > 4
@@ -161,7 +179,7 @@ impl Slots {
     #[doc(hidden)]
     pub fn discard_staged(&mut self) -> Result<()> {
         match self.passive() {
-            Some(&Entry { tries_left: Some(1..), slot, .. }) => self.remove_entries(slot, ""),
+            Some(&Entry { tries_left: Some(1..), slot, .. }) => self.remove_entries(slot, None),
             _ => Ok(()),
         }
     }
@@ -187,13 +205,14 @@ impl Slots {
         }
         let (name, text) = entry.render();
         replace(&self.esp.join(ENTRIES).join(&name), text.as_bytes(), 0o644)?;
-        self.remove_entries(entry.slot, &name)
+        self.remove_entries(entry.slot, Some(name.as_str()))
     }
 
-    fn remove_entries(&mut self, slot: Slot, except: &str) -> Result<()> {
-        for entry in
-            self.entries.iter().filter(|entry| entry.slot == slot && entry.file_name != except)
-        {
+    /// Deletes a slot's entries, apart from the one with the file name `except`.
+    fn remove_entries(&mut self, slot: Slot, except: Option<&str>) -> Result<()> {
+        let is_obsolete =
+            |entry: &&Entry| entry.slot == slot && Some(entry.file_name.as_str()) != except;
+        for entry in self.entries.iter().filter(is_obsolete) {
             let path = self.esp.join(ENTRIES).join(&entry.file_name);
             fs::remove_file(&path).map_err(FileError::at("remove", &path))?;
         }
