@@ -9,6 +9,7 @@ mod upstream;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
@@ -176,7 +177,8 @@ fn read_package(directory: &Path) -> Result<Package> {
     for name in ["types.go", "types_jsonschema.go", "group_version.go"] {
         match std::fs::read_to_string(directory.join(name)) {
             Ok(source) => package.read(&source),
-            Err(_) if name != "types.go" => {}
+            // Only `types.go` is in every package.
+            Err(error) if error.kind() == ErrorKind::NotFound && name != "types.go" => {}
             Err(error) => bail!("read {}/{name}: {error}", directory.display()),
         }
     }

@@ -1,6 +1,7 @@
 //! Runs as many jobs at a time as the processors can serve, one of each exclusive group.
 
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
@@ -130,18 +131,26 @@ impl Scheduler<'_> {
         let Some(status) = job.child.try_wait().context("wait for a test")? else {
             return Ok(None);
         };
-        let read =
-            |path: &Path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into();
-        let skips: String = read(&job.log.with_extension("skips"));
+        let skips = read_if_present(&job.log.with_extension("skips"))?;
         Ok(Some(Outcome {
             id: job.id.clone(),
             success: status.success(),
             time: job.started.elapsed(),
             processor_time: children_processor_time().saturating_sub(before),
-            output: read(&job.log),
+            output: read_if_present(&job.log)?,
             skips: skips.lines().filter_map(|l| l.strip_prefix("SKIP: ")).map(Into::into).collect(),
             log: job.log.clone(),
         }))
+    }
+}
+
+/// Returns a file's text, which is empty if there is no such file. Any other error fails: a skip
+/// that cannot be read would count as a pass.
+fn read_if_present(path: &Path) -> Result<String> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+        Err(error) => Err(error).with_context(|| format!("read {}", path.display())),
     }
 }
 
