@@ -1,4 +1,4 @@
-//! The workspace's crates, their layers, and who depends on whom.
+//! The workspace's crates, their layers, and their dependencies.
 //!
 //! Each crate states its layer under `[package.metadata.isopod]`:
 //! 4 binary and test tools, 3 front ends, 2 services, 1 pure cores, 0 vocabulary.
@@ -12,8 +12,10 @@ use serde_json::Value;
 
 use crate::sources::RustFile;
 
-/// What a crate may depend on when the graph alone would allow more.
+/// The layers that must not depend on an async runtime: vocabulary and pure cores.
 const PURE_LAYERS: [u64; 2] = [0, 1];
+/// The layers whose crates must not depend on each other: pure cores and front ends.
+const INDEPENDENT_LAYERS: [u64; 2] = [1, 3];
 
 /// A crate of the workspace.
 pub(crate) struct Package {
@@ -23,7 +25,7 @@ pub(crate) struct Package {
     pub(crate) needs: Vec<String>,
     /// Crates of the workspace that only its tests and examples need.
     pub(crate) test_needs: Vec<String>,
-    /// Crates from elsewhere that it names.
+    /// Its direct third-party dependencies.
     foreign: Vec<String>,
     /// The same, with those for its tests.
     pub(crate) all_foreign: Vec<String>,
@@ -57,10 +59,13 @@ impl Package {
 }
 
 /// Every crate of the workspace by name, and the folder of its builds.
-pub(crate) struct Graph(BTreeMap<String, Package>, PathBuf);
+pub(crate) struct Graph {
+    packages: BTreeMap<String, Package>,
+    target_directory: PathBuf,
+}
 
 impl Graph {
-    /// Asks cargo.
+    /// Reads the graph from `cargo metadata`.
     pub(crate) fn load(root: &Path) -> Result<Self> {
         let output = Command::new(env!("CARGO"))
             .args(["metadata", "--format-version=1", "--no-deps", "--offline"])
@@ -76,29 +81,29 @@ impl Graph {
         let names: Vec<&str> = packages.iter().filter_map(|p| p["name"].as_str()).collect();
         let parsed = packages.iter().map(|package| parse(package, &names));
         let target = metadata["target_directory"].as_str().context("no target directory")?;
-        Ok(Self(parsed.collect::<Result<_>>()?, target.into()))
+        Ok(Self { packages: parsed.collect::<Result<_>>()?, target_directory: target.into() })
     }
 
     pub(crate) fn packages(&self) -> impl Iterator<Item = (&str, &Package)> {
-        self.0.iter().map(|(name, package)| (name.as_str(), package))
+        self.packages.iter().map(|(name, package)| (name.as_str(), package))
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.0.contains_key(name)
+        self.packages.contains_key(name)
     }
 
     /// Returns the crates of the workspace that a crate needs to be built.
     pub(crate) fn needs_of(&self, name: &str) -> &[String] {
-        self.0.get(name).map_or(&[], |package| &package.needs)
+        self.packages.get(name).map_or(&[], |package| &package.needs)
     }
 
     pub(crate) fn target_directory(&self) -> &Path {
-        &self.1
+        &self.target_directory
     }
 
     /// Whether `isopod` has a cargo feature of this name.
     pub(crate) fn is_feature(&self, name: &str) -> bool {
-        self.0.get("isopod").is_some_and(|isopod| isopod.features.iter().any(|f| f == name))
+        self.packages.get("isopod").is_some_and(|isopod| isopod.features.iter().any(|f| f == name))
     }
 
     /// Returns the crates that `scripts/test AREA` tests. An area's suite in `testkit/` counts as
@@ -121,7 +126,7 @@ impl Graph {
     }
 
     pub(crate) fn directory_of(&self, name: &str) -> Result<&Path> {
-        let package = self.0.get(name);
+        let package = self.packages.get(name);
         let unknown = || format!("unknown crate {name}: a crate has the name of its folder");
         Ok(&package.with_context(unknown)?.directory)
     }
@@ -130,7 +135,8 @@ impl Graph {
     /// is added later would never run.
     pub(crate) fn check_unit_tests(&self, root: &Path, files: &[RustFile]) -> Vec<String> {
         let mut findings = Vec::new();
-        for (name, package) in self.0.iter().filter(|(_, p)| p.tests_library == Some(false)) {
+        for (name, package) in self.packages.iter().filter(|(_, p)| p.tests_library == Some(false))
+        {
             let sources = package.directory.join("src");
             let own = files.iter().filter(|file| root.join(&file.path).starts_with(&sources));
             findings.extend(own.filter(|file| file.has_tests()).map(|file| {
@@ -144,19 +150,20 @@ impl Graph {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.packages.len()
     }
 
-    /// Dependencies point down; to the side only among services, where the golden graph lists them.
+    /// Checks that dependencies point down, or sideways where the layer allows it.
     pub(crate) fn check_layers(&self) -> Vec<String> {
         let mut findings = Vec::new();
-        for (name, package) in &self.0 {
+        for (name, package) in &self.packages {
             for need in &package.needs {
-                let Some(below) = self.0.get(need) else { continue };
+                let Some(below) = self.packages.get(need) else { continue };
                 // The commands of applications build on docker's, and the command lines on both.
                 let builds_on = crate::areas::is_above(package.folder(), below.folder());
-                let level = package.layer == below.layer && !builds_on;
-                if below.layer > package.layer || (level && matches!(package.layer, 1 | 3)) {
+                let is_upward = below.layer > package.layer;
+                let is_sideways = package.layer == below.layer && !builds_on;
+                if is_upward || (is_sideways && INDEPENDENT_LAYERS.contains(&package.layer)) {
                     findings.push(format!(
                         "{name} (layer {}) must not depend on {need} (layer {})",
                         package.layer, below.layer
@@ -174,9 +181,9 @@ impl Graph {
         findings
     }
 
-    /// A crate is called as the folder that it lives in.
+    /// Checks that each crate has the name of its folder.
     pub(crate) fn check_names(&self) -> Vec<String> {
-        let misnamed = self.0.iter().filter(|(name, p)| !p.directory.ends_with(name));
+        let misnamed = self.packages.iter().filter(|(name, p)| !p.directory.ends_with(name));
         misnamed.map(|(name, p)| format!("{name} lives in {}", p.directory.display())).collect()
     }
 
@@ -201,7 +208,7 @@ impl Graph {
         );
         for layer in (0..=4).rev() {
             text.push_str(&format!("\nlayer {layer}\n"));
-            for (name, package) in self.0.iter().filter(|(_, p)| p.layer == layer) {
+            for (name, package) in self.packages.iter().filter(|(_, p)| p.layer == layer) {
                 let (needs, foreign) = (package.needs.join(" "), package.foreign.join(" "));
                 text.push_str(format!("{name}: {needs} | {foreign}").trim_end());
                 text.push('\n');
@@ -211,6 +218,7 @@ impl Graph {
     }
 }
 
+/// Reads one package of `cargo metadata`. `names` are the workspace's crates.
 fn parse(package: &Value, names: &[&str]) -> Result<(String, Package)> {
     let name = package["name"].as_str().context("a package without a name")?.to_owned();
     let layer = package["metadata"]["isopod"]["layer"]
@@ -218,6 +226,8 @@ fn parse(package: &Value, names: &[&str]) -> Result<(String, Package)> {
         .filter(|layer| *layer <= 4)
         .with_context(|| format!("{name}: [package.metadata.isopod] layer must be 0 to 4"))?;
     let manifest = Path::new(package["manifest_path"].as_str().unwrap_or_default());
+    let directory = manifest.parent().unwrap_or(manifest).to_path_buf();
+
     let dependencies = package["dependencies"].as_array().map(Vec::as_slice).unwrap_or_default();
     let built = dependencies.iter().filter(|d| d["kind"].as_str() != Some("dev"));
     let mut used: Vec<&str> = built.filter_map(|d| d["name"].as_str()).collect();
@@ -225,12 +235,13 @@ fn parse(package: &Value, names: &[&str]) -> Result<(String, Package)> {
     used.dedup();
     let (needs, foreign) =
         used.into_iter().map(str::to_owned).partition(|n| names.contains(&n.as_str()));
+
     let for_tests = dependencies.iter().filter(|d| d["kind"].as_str() == Some("dev"));
     let for_tests = for_tests.filter_map(|d| d["name"].as_str());
     let test_needs = for_tests.filter(|name| names.contains(name)).map(str::to_owned).collect();
-    let directory = manifest.parent().unwrap_or(manifest).to_path_buf();
     let all = dependencies.iter().filter_map(|d| d["name"].as_str());
     let all_foreign = all.filter(|name| !names.contains(name)).map(str::to_owned).collect();
+
     let features = package["features"].as_object().into_iter().flat_map(|f| f.keys().cloned());
     let features = features.collect();
     let mut targets = package["targets"].as_array().into_iter().flatten();

@@ -171,9 +171,12 @@ impl Report {
         let enabled_before = old.enabled_messages();
         for name in new.enabled_messages() {
             let message = &new.messages[name];
-            let before = old.messages.get(name).filter(|_| enabled_before.contains(name));
+            // A message that no enabled field led to counts as new.
+            let before = if enabled_before.contains(name) { old.messages.get(name) } else { None };
             if message.is_kind && before.is_none() {
-                self.kinds.extend((!name.ends_with("List")).then(|| name.to_owned()));
+                if !name.ends_with("List") {
+                    self.kinds.push(name.to_owned());
+                }
                 continue;
             }
 

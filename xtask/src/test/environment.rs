@@ -39,7 +39,10 @@ pub(super) fn prepare(
     for (name, _) in PROGRAMS {
         let variable = variable_of(name);
         let built = build.executables.iter().find(|built| !built.is_test && built.name == name);
-        if let Some(built) = built.filter(|_| std::env::var_os(&variable).is_none()) {
+        let is_overridden = std::env::var_os(&variable).is_some();
+        if let Some(built) = built
+            && !is_overridden
+        {
             let path = directory.join(name);
             fs::hard_link(&built.path, &path).with_context(|| format!("link {name}"))?;
             variables.push((variable, path.into()));

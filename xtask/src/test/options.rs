@@ -23,6 +23,22 @@ pub(super) enum Scope<'a> {
     },
 }
 
+impl<'a> Scope<'a> {
+    /// `operand` is an area, or with `--changed` the commit to compare with.
+    fn choose(operand: Option<&'a str>, crates: Vec<&'a str>, is_changed: bool) -> Result<Self> {
+        if is_changed {
+            ensure!(crates.is_empty(), "--changed chooses the crates itself: leave out -p");
+            return Ok(Self::Changed { base: operand });
+        }
+        match operand {
+            None if crates.is_empty() => Ok(Self::Workspace),
+            None => Ok(Self::Crates(crates)),
+            Some(area) if crates.is_empty() => Ok(Self::Area(area)),
+            Some(area) => bail!("name either the area {area} or crates with -p, not both"),
+        }
+    }
+}
+
 pub(super) struct Options<'a> {
     pub(super) scope: Scope<'a>,
     /// Runs only the jobs whose id contains one of these.
@@ -88,14 +104,7 @@ impl<'a> Options<'a> {
         if tiers.is_empty() {
             tiers.push(Tier::Default);
         }
-        let scope = match operand {
-            base if is_changed && crates.is_empty() => Scope::Changed { base },
-            _ if is_changed => bail!("--changed chooses the crates itself: leave out -p"),
-            None if crates.is_empty() => Scope::Workspace,
-            None => Scope::Crates(crates),
-            Some(area) if crates.is_empty() => Scope::Area(area),
-            Some(area) => bail!("name either the area {area} or crates with -p, not both"),
-        };
+        let scope = Scope::choose(operand, crates, is_changed)?;
 
         if scope != Scope::Workspace {
             ensure!(!names_a_part, "--long=PART does not combine with an area, -p or --changed");

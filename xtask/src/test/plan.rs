@@ -20,11 +20,17 @@ pub(super) enum Tier {
 
 #[derive(Debug, Default)]
 pub(super) struct Plan {
+    /// A tier, and a pattern of its tests.
     tiers: Vec<(Tier, String)>,
+    /// An exclusive group, and a pattern of its tests.
     groups: Vec<(String, String)>,
+    /// A weight in percent, and a pattern of the tests that have it.
     weights: Vec<(u32, String)>,
+    /// Patterns of the executables that run as one job.
     whole: Vec<String>,
+    /// Patterns of the accepted skip messages.
     skips: Vec<String>,
+    /// An area, and a further feature of `isopod` that its tests need.
     features: Vec<(String, String)>,
     /// A step of `scripts/long.sh`, and the entries that need its work.
     prerequisites: Vec<(String, String)>,

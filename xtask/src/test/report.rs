@@ -61,33 +61,68 @@ impl Outcome {
 
 /// Returns the summary and the totals. With `strict`, a skip that the plan does not list fails.
 pub(super) fn summarize(outcomes: &[Outcome], plan: &Plan, strict: bool) -> (String, Totals) {
-    let (mut text, mut totals) = (String::new(), Totals::default());
-    let mut reasons: BTreeMap<(bool, &str), Vec<&str>> = BTreeMap::new();
+    let mut totals = Totals::default();
     for outcome in outcomes {
         let own = outcome.totals();
         totals.passed += own.passed;
         totals.failed += own.failed;
         totals.skipped += own.skipped;
+    }
+
+    let mut text = slowest_jobs(outcomes);
+    text.push_str(&time_by_crate(outcomes));
+
+    let skips = group_skips(outcomes, plan);
+    if !skips.is_empty() {
+        text.push_str("\nSkipped:\n");
+    }
+    for (SkipGroup { is_unlisted, reason }, names) in skips {
+        let fails = is_unlisted && strict;
+        if fails {
+            totals.failed += names.len();
+        }
+        let verdict = if fails { "FAILED, not in xtask/test-plan.txt: " } else { "" };
+        let _ = writeln!(text, "  {:>4} x {verdict}{reason} ({})", names.len(), names[0]);
+    }
+
+    text.push_str(&failures(outcomes));
+    (text, totals)
+}
+
+/// Skips that share a line of the summary. Those that the plan does not list sort last.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SkipGroup<'a> {
+    is_unlisted: bool,
+    reason: &'a str,
+}
+
+/// Returns the names of the skipped tests and cases in each group.
+fn group_skips<'a>(outcomes: &'a [Outcome], plan: &Plan) -> BTreeMap<SkipGroup<'a>, Vec<&'a str>> {
+    let mut groups: BTreeMap<SkipGroup<'a>, Vec<&'a str>> = BTreeMap::new();
+    for outcome in outcomes {
         for skip in &outcome.skips {
             let (name, reason) = skip.rsplit_once(": ").unwrap_or((&outcome.id, skip));
-            reasons.entry((!plan.allows_skip(skip), reason)).or_default().push(name);
+            let group = SkipGroup { is_unlisted: !plan.allows_skip(skip), reason };
+            groups.entry(group).or_default().push(name);
         }
     }
+    groups
+}
+
+fn slowest_jobs(outcomes: &[Outcome]) -> String {
     let mut slowest: Vec<&Outcome> = outcomes.iter().collect();
     slowest.sort_by_key(|outcome| std::cmp::Reverse(outcome.time));
-    text.push_str("\nSlowest:\n");
+
+    let mut text = String::from("\nSlowest:\n");
     for outcome in slowest.iter().take(SLOWEST) {
         let _ = writeln!(text, "  {:>7.1} s  {}", outcome.time.as_secs_f64(), outcome.id);
     }
-    text.push_str(&time_by_crate(outcomes));
-    if !reasons.is_empty() {
-        text.push_str("\nSkipped:\n");
-    }
-    for ((unlisted, reason), names) in reasons {
-        let verdict = if unlisted && strict { "FAILED, not in xtask/test-plan.txt: " } else { "" };
-        totals.failed += if unlisted && strict { names.len() } else { 0 };
-        let _ = writeln!(text, "  {:>4} x {verdict}{reason} ({})", names.len(), names[0]);
-    }
+    text
+}
+
+/// Returns the end of each failed job's output.
+fn failures(outcomes: &[Outcome]) -> String {
+    let mut text = String::new();
     for outcome in outcomes.iter().filter(|outcome| !outcome.success) {
         let _ = writeln!(text, "\nFAILED {} (all output: {})", outcome.id, outcome.log.display());
         let lines: Vec<&str> = outcome.output.lines().collect();
@@ -95,7 +130,7 @@ pub(super) fn summarize(outcomes: &[Outcome], plan: &Plan, strict: bool) -> (Str
             let _ = writeln!(text, "  | {}", line.chars().take(2000).collect::<String>());
         }
     }
-    (text, totals)
+    text
 }
 
 /// Returns a table of the time that each crate's tests took, with the longest first.

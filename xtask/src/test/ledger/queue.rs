@@ -57,6 +57,7 @@ pub(super) fn choose(
         !wanted.is_empty() || !options.has_filters(),
         "no entry of the ledger matches --filter: for a default test, leave out --long and --peers"
     );
+    // By urgency, then by the time of the last run, then in the given order.
     wanted.sort();
 
     let mut queue = Vec::new();
