@@ -115,6 +115,7 @@ start kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address 19
     --service-account-signing-key-file "$pki/apiserver.key"
 measure kubernetes "$started"
 
+# Columns 1 to 5 are isopod's results, in the order in which `measure` writes them, and 6 to 10 Kubernetes'.
 paste -d ' ' "$work/isopod.results" "$work/kubernetes.results" |
     awk -v pods="$pods" -v lists="$lists" -v events="$events" -v watchers="$watchers" '
     function row(title, column, divisor, unit, bar,    ours, theirs) {

@@ -27,6 +27,8 @@ for system in isopod kubernetes; do
         "$root/scripts/bench.d/cluster/node" $system >$system.results
 done
 
+# Columns 1 to 5 are isopod's results, and 6 to 10 Kubernetes'. A bar limits the ratio of the two if
+# is_ratio is 1, and otherwise isopod's own figure.
 paste -d ' ' isopod.results kubernetes.results | awk '
     function row(title, column, divisor, unit, bar, is_ratio,    ours, theirs) {
         ours = $column / divisor

@@ -33,6 +33,7 @@ def run(*words):
 
 
 def wait_for(what, condition):
+    """Returns the first true value of `condition`, or exits after ten minutes."""
     deadline = time.monotonic() + 600
     cause = ""
     while time.monotonic() < deadline:
@@ -46,6 +47,8 @@ def wait_for(what, condition):
 
 
 class Api:
+    """A client of the first host's API server, which retries all but invalid requests."""
+
     def __init__(self, pki):
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         tls.load_verify_locations(pki / "ca.crt")
@@ -75,6 +78,7 @@ class Api:
 
 
 def start(system, hosts):
+    """Creates the hosts, starts a server on each, and returns a client."""
     run("hosts", "create", *hosts)
     for host in hosts:
         run("on", host, "sh", "-c", "tar -C /bin -c busybox | isopod import - bb")
@@ -95,6 +99,7 @@ def pod(*command):
 
 
 def roll_out(api, number, labels=()):
+    """Applies a new revision of the Deployment, and waits until all its replicas are ready."""
     labels = dict(labels, app="web", round=str(number))
     template = {"metadata": {"labels": labels}, "spec": pod("sleep", "1d")}
     spec = {"replicas": 3, "selector": {"matchLabels": {"app": "web"}}, "template": template}
@@ -106,6 +111,7 @@ def roll_out(api, number, labels=()):
 
 
 def churn(api):
+    """Rolls out once a minute, beside one CronJob that succeeds and one that fails."""
     for command in ["true", "false"]:
         job = {"backoffLimit": 0, "template": {"spec": {**pod(command), "restartPolicy": "Never"}}}
         spec = {"schedule": "* * * * *", "jobTemplate": {"spec": job}}
@@ -119,6 +125,7 @@ def churn(api):
 
 
 def burst(api):
+    """Writes BURST_BYTES of updates to ten ConfigMaps."""
     draw = random.Random(1)
     for number in range(BURST_BYTES // UPDATE_BYTES):
         data = {"text": draw.randbytes(UPDATE_BYTES // 2).hex()}
@@ -126,6 +133,7 @@ def burst(api):
 
 
 def processes(pattern):
+    """Returns the /proc directories of the processes whose command line matches."""
     found = set()
     for process in Path("/proc").glob("[0-9]*"):
         try:
