@@ -158,5 +158,6 @@ fn recreated(changes: &[Change]) -> Result<Value> {
         metadata
             .retain(|name, _| !["uid", "resourceVersion", "generation"].contains(&name.as_str()));
     }
+    isopod_kube_client::unmerge_label_keys(&mut object);
     Ok(object)
 }

@@ -33,6 +33,7 @@ mod failover;
 mod informer;
 #[doc(hidden)]
 pub mod kubeconfig;
+mod label_keys;
 mod packed;
 mod page;
 mod queue;
@@ -56,6 +57,8 @@ pub use election::{Leadership, LeaseTerm};
 pub use error::Error;
 pub use informer::{Change, IndexFunction, Informer, Informers};
 pub use isopod_kube_schema::{Key, LabelSelector, Object};
+#[doc(hidden)]
+pub use label_keys::unmerge_label_keys;
 pub use packed::PackedList;
 pub use queue::WorkQueue;
 pub use recorder::Recorder;

@@ -189,6 +189,7 @@ pub(super) fn prepare(object: &mut Value) {
             parent.remove(&key.replace("~1", "/"));
         }
     }
+    isopod_kube_client::unmerge_label_keys(object);
 }
 
 #[cfg(test)]
