@@ -21,6 +21,7 @@ use crate::worker::span_of;
 use crate::{api, describe, node};
 
 const RESCAN_INTERVAL: Duration = Duration::from_secs(20);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The time for a file to be written completely after its first change.
 const SETTLE_PAUSE: Duration = Duration::from_millis(100);
 /// The limit on writing mirror pods, which holds up the dispatcher.
@@ -28,6 +29,9 @@ const MIRROR_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reads the manifests at start and after each change. A broken file keeps its last good pod,
 /// and a directory that cannot be listed keeps them all.
+///
+/// Nothing is published before the first listing has succeeded. An empty list would make the
+/// dispatcher remove the static pods of the previous agent, with their data.
 pub(crate) async fn follow(agent: Arc<Agent>) {
     let publish = |pods| {
         *lock(&agent.static_pods) = Some(pods);
@@ -38,16 +42,25 @@ pub(crate) async fn follow(agent: Arc<Agent>) {
     let mut pods = BTreeMap::<PathBuf, Pod>::new();
     // The last warning about each file, which is not repeated.
     let mut warnings = HashMap::new();
+    let mut has_failed = false;
     loop {
         // The directory is only a convenience: while it is missing, there are no static pods.
         std::fs::create_dir_all(directory).ok();
         let watch = DirectoryWatch::new(directory);
-        let files = visible_files(directory).unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot list the static pods in {}", directory.display());
-            Vec::from_iter(pods.keys().cloned())
-        });
-        pods.retain(|path, _| files.contains(path));
+        let files = match visible_files(directory) {
+            Ok(files) => files,
+            Err(error) => {
+                if !has_failed {
+                    tracing::warn!(%error, "cannot list the static pods in {}", directory.display());
+                }
+                has_failed = true;
+                tokio::time::sleep(RETRY_PAUSE).await;
+                continue;
+            }
+        };
+        has_failed = false;
 
+        pods.retain(|path, _| files.contains(path));
         for path in &files {
             let warning = load(path, &agent.options.node_name, &mut pods);
             let earlier = warnings.insert(path.clone(), warning.clone()).flatten();
