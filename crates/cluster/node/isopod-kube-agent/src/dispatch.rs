@@ -9,7 +9,7 @@ use std::time::Duration;
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_kube_client::Resource;
-use isopod_kube_pods::resources::{Qos, to_amounts};
+use isopod_kube_pods::resources::{Amounts, Qos, to_amounts};
 use isopod_kube_pods::typed::{Admission, Pod, Reason, is_terminal, to_time};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{self, EventType};
@@ -148,30 +148,41 @@ fn with_admission(
     })
 }
 
-/// The cgroups of the QoS classes, whose weights follow the pods' requests.
+/// The cgroups of the QoS classes, which follow the pods' requests and the node's capacity.
 #[derive(Default)]
 struct QosCgroups {
-    /// The burstable pods' CPU request that the cgroups are known to have.
-    applied_millicores: Option<i64>,
+    /// The settings that the cgroups are known to have.
+    applied: Option<QosSettings>,
     /// The last attempt failed. Each round tries again, but only the first failure is a warning.
     has_failed: bool,
 }
 
+#[derive(PartialEq)]
+struct QosSettings {
+    /// This changes if a part of the capacity could not be read at the start.
+    allocatable: Amounts,
+    burstable_millicores: i64,
+}
+
 impl QosCgroups {
     async fn update(&mut self, agent: &Agent) {
-        let millicores = burstable_request(agent);
-        if self.applied_millicores == Some(millicores) {
+        let wanted = QosSettings {
+            allocatable: agent.machine.facts().allocatable.clone(),
+            burstable_millicores: burstable_request(agent),
+        };
+        if self.applied.as_ref() == Some(&wanted) {
             return;
         }
 
-        let facts = agent.machine.facts();
-        match agent.cgroups.apply_classes(&facts.allocatable, millicores).await {
-            Ok(()) => *self = Self { applied_millicores: Some(millicores), has_failed: false },
+        let result =
+            agent.cgroups.apply_classes(&wanted.allocatable, wanted.burstable_millicores).await;
+        match result {
+            Ok(()) => *self = Self { applied: Some(wanted), has_failed: false },
             Err(error) => {
                 if !self.has_failed {
                     tracing::warn!("cannot set up the QoS cgroups: {}", describe(&error));
                 }
-                *self = Self { applied_millicores: None, has_failed: true };
+                *self = Self { applied: None, has_failed: true };
             }
         }
     }
