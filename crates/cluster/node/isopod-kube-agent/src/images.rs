@@ -129,8 +129,11 @@ pub(crate) async fn ensure(
         return present.ok_or_else(|| Reason::new("ImagePullBackOff", message));
     }
 
-    let is_current_copy = search.ask_nodes_first().await;
-    let is_current_copy = is_current_copy.map_err(|error| search.fail(failures, &error, true))?;
+    let is_current_copy = search.ask_nodes_first().await.map_err(|error| match error {
+        // No pull has failed, so the pod must not wait for a back-off once the runtime is back.
+        Error::Inspect { .. } => Reason::new("ImageInspectError", describe(&error)),
+        _ => search.fail(failures, &error, true),
+    })?;
     if let Some(image) = search.present(is_current_copy).await? {
         // Docker Hub may have a stranger's image under the name of one that a node has built.
         let is_own = is_current_copy && search.is_on_docker_hub();

@@ -106,7 +106,9 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
     let (Some(peers), Some(own_node)) = (&agent.peers, agent.node()) else {
         return Ok(Outcome::Unshared);
     };
-    if reference.contains('@') {
+    // Other runtimes lack the calls that describe and copy an image.
+    let is_engine = agent.runtime.version.runtime_name.starts_with("isopod");
+    if !is_engine || reference.contains('@') {
         return Ok(Outcome::Unshared);
     }
     let own = own_offer(agent, &own_node, reference).await?;
@@ -196,9 +198,6 @@ fn candidates(
         let is_lost = ready.is_none_or(|ready| ready.status == ConditionStatus::Unknown);
         is_other && !is_lost && !node.is_silent() && runtime.starts_with("isopod://")
     };
-    if !agent.runtime.version.runtime_name.starts_with("isopod") {
-        return Vec::new();
-    }
     let (mut trusted, mut others): (Vec<_>, Vec<_>) =
         nodes.iter().filter(can_share).cloned().partition(|node| is_trusted(node));
     if accepts_untrusted {
