@@ -41,8 +41,8 @@ pub(super) struct Worker {
     seen: Option<Observation>,
     replicating_at: Instant,
     disk_failed_at: Option<Instant>,
-    /// Whether the last step was an attempt to stop the device, which may have detached its disk.
-    is_stopping: bool,
+    /// Whether the device may lack its disk because of an unfinished start or stop.
+    may_be_detached: bool,
     job: Option<JoinHandle<Outcome>>,
     job_due: Instant,
     /// The outcome of the last job.
@@ -76,7 +76,7 @@ impl Worker {
             seen: None,
             replicating_at: Instant::now(),
             disk_failed_at: None,
-            is_stopping: false,
+            may_be_detached: false,
             job: None,
             job_due: Instant::now(),
             outcome: Outcome::default(),
@@ -197,7 +197,10 @@ impl Worker {
         if *step != Step::Wait {
             tracing::debug!(?seen, ?step);
         }
-        let was_stopping = std::mem::replace(&mut self.is_stopping, *step == Step::Stop);
+        let is_diskless = seen.device.is_some_and(|device| device.disk == Disk::Diskless);
+        if !is_diskless {
+            self.may_be_detached = false;
+        }
 
         match step {
             Step::Wait => check_peer_wait(&record.roles, seen),
@@ -215,11 +218,11 @@ impl Worker {
             Step::SkipInitialSync => self.drbd.setup("new-current-uuid", &["--clear-bitmap"]),
             Step::Demote => self.demote(),
             Step::Stop => {
-                // A retry finds the disk that the first attempt has detached, which has not failed.
-                let is_diskless = seen.device.is_some_and(|device| device.disk == Disk::Diskless);
-                if is_diskless && !was_stopping {
+                if is_diskless && !self.may_be_detached {
                     self.disk_failed_at = Some(Instant::now());
                 }
+                // A retry finds the disk that this attempt has detached, which has not failed.
+                self.may_be_detached = true;
                 self.stop(seen)
             }
             Step::Delete => {
@@ -257,7 +260,11 @@ impl Worker {
         let mut record = Record { roles: roles.clone(), ..group.record.clone() };
         record.reports.entry(self.name().to_owned()).or_default();
         self.swap(group, record)?;
+
+        // A failed attach leaves the device without a disk, and has reported its own cause.
+        self.may_be_detached = true;
         self.drbd.up(backing.data.path(), backing.metadata.path())?;
+        self.may_be_detached = false;
 
         if !self.image.is_synchronous(seat)? {
             tracing::warn!(
