@@ -119,9 +119,10 @@ pub async fn begin<R: Runtime>(
     }
 
     // A release without a project of its own has the code of an earlier one.
+    let has_own_project = !deployments.is_empty() && variables.is_none();
     let base = match release.origin {
         Origin::Rollback(number) => application.release(number),
-        _ if deployments.is_empty() || variables.is_some() => application.current_release(),
+        _ if !has_own_project => application.current_release(),
         _ => None,
     };
     if let Some(base) = base {
@@ -131,13 +132,7 @@ pub async fn begin<R: Runtime>(
     let preferred = base.map(|it| it.number);
     describe(site, application, preferred, &mut release.services, deployments).await?;
 
-    // A return does not start services that a user has removed, so an application without any
-    // instance has nothing to return to.
-    let fallback = if findings.observation.is_empty() {
-        None
-    } else {
-        history::fallback(application, &findings.healths())
-    };
+    let fallback = choose_fallback(application, findings);
     let mut baseline = baseline::take(application, findings, &release.services, &applied, fallback);
     baseline.timeout_s = timeout_s;
 
@@ -161,6 +156,16 @@ pub async fn begin<R: Runtime>(
         open.return_plan = return_plan;
     }
     Ok(())
+}
+
+/// Returns the release to go back to if the next one fails.
+fn choose_fallback(application: &Application, findings: &Findings) -> Option<u64> {
+    // A return does not start services that a user has removed, so an application without any
+    // instance has nothing to return to.
+    if findings.observation.is_empty() {
+        return None;
+    }
+    history::fallback(application, &findings.healths())
 }
 
 /// Fails if a project was loaded before another command changed the variables. It would undo that.

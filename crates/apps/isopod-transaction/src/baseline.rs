@@ -84,6 +84,10 @@ impl Findings {
         }
         all
     }
+
+    fn instances(&self, service: &str) -> &[Instance] {
+        self.observation.get(service).map_or(&[][..], Vec::as_slice)
+    }
 }
 
 /// Returns the baseline of a release that has these `services`, and starts the `applied` ones.
@@ -106,15 +110,10 @@ pub fn take(
     let returns_to_present = fallback.is_some() && fallback == application.current;
 
     let mut baseline = Baseline::default();
-    for name in services.keys() {
-        let health = healths.get(name).copied();
-        let instances = findings.observation.get(name).map_or(&[][..], Vec::as_slice);
-        let kind = application.current_release().and_then(|it| it.services.get(name));
-        let kind = kind.unwrap_or(&services[name]).policy.kind;
-
+    for (name, service) in services {
         // The release is about other services.
         let is_bystander = !is_changed(name) && changes_something;
-        let is_broken = match trouble(application, findings, name, kind) {
+        let is_broken = match trouble(application, findings, name, service) {
             Trouble::Certain => true,
             // A mere suspicion excuses a bystander, and costs no changed service its return.
             Trouble::Suspected => is_bystander,
@@ -125,24 +124,25 @@ pub fn take(
             || application.releases.iter().any(|it| it.outcome == Outcome::Good && has(it, name));
 
         // A job that a canceled release has left running may never end.
-        let is_serving = health == Some(Health::Ready) && !services[name].is_job;
+        let is_serving = healths.get(name) == Some(&Health::Ready) && !service.is_job;
 
         let scrutiny = match is_broken {
             false if is_applied || is_serving => Scrutiny::Required,
             false => Scrutiny::Ignored,
             true if !is_applied => Scrutiny::Excused,
             // A job that has failed before is run again, and its dependents need it.
-            true if services[name].is_job => Scrutiny::Required,
+            true if service.is_job => Scrutiny::Required,
             true if is_bystander && has_worked() => Scrutiny::Excused,
             true if returns_to_present => Scrutiny::Attempted,
             true => Scrutiny::Required,
         };
 
+        let instances = findings.instances(name);
         let before = ServiceBaseline {
             scrutiny,
             is_changed: is_changed(name),
             writes_data: instances.iter().any(|it| it.writes_data),
-            has_completed: health == Some(Health::Completed),
+            has_completed: healths.get(name) == Some(&Health::Completed),
             runs: instances.iter().map(|it| (it.id.clone(), it.run.clone())).collect(),
         };
         baseline.services.insert(name.clone(), before);
@@ -155,9 +155,13 @@ fn trouble(
     application: &Application,
     findings: &Findings,
     name: &str,
-    kind: ServiceKind,
+    new: &ServiceSummary,
 ) -> Trouble {
-    let instances = findings.observation.get(name).map_or(&[][..], Vec::as_slice);
+    // The instances were made from the current definition, if there is one.
+    let current = application.current_release().and_then(|it| it.services.get(name));
+    let kind = current.unwrap_or(new).policy.kind;
+
+    let instances = findings.instances(name);
     let has_fault = |it: &Instance| it.fault(kind, &application.recovered_runs).is_some();
     let is_crashing =
         |it: &Instance| it.health() == Health::Crashing && (has_fault(it) || it.is_young());

@@ -51,6 +51,7 @@ impl Engine<'_> {
         node: &Node,
     ) -> Result<Option<Mount>> {
         let text = |node: &Node, field: &str| node.get(field)?.as_str().map(str::to_owned);
+        // A copy holds the files that the client has sent, and no data.
         if node.get("x-isopod-copy").is_some() {
             return Ok(None);
         }
