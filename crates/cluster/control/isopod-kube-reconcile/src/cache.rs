@@ -49,8 +49,11 @@ impl Index {
     fn mark(&mut self, value: &str, key: &Arc<Key>, is_present: bool) {
         if is_present {
             self.0.entry(value.to_owned()).or_default().insert(key.clone());
-        } else if self.0.get_mut(value).is_some_and(|keys| keys.remove(key) && keys.is_empty()) {
-            self.0.remove(value);
+        } else if let Some(keys) = self.0.get_mut(value) {
+            keys.remove(key);
+            if keys.is_empty() {
+                self.0.remove(value);
+            }
         }
     }
 

@@ -57,6 +57,14 @@ struct Changes<'a> {
     surplus: Vec<&'a Pod>,
 }
 
+/// A set's `updateStrategy`, with its percentages as numbers of nodes.
+struct Strategy {
+    is_rolling: bool,
+    surge: i64,
+    /// The nodes that may be in the middle of an update.
+    budget: i64,
+}
+
 /// A node that has only a pod of an earlier revision.
 struct Outdated<'a> {
     node: &'a str,
@@ -175,19 +183,24 @@ fn desired(slots: &Slots<'_>) -> i64 {
     slots.values().filter(|slot| slot.should_run).count() as i64
 }
 
-fn changes<'a>(
-    plan: &mut Plan<'_>,
-    set: &DaemonSet,
-    slots: &Slots<'a>,
-    hash: Option<&str>,
-) -> Changes<'a> {
+fn strategy(set: &DaemonSet, slots: &Slots<'_>) -> Strategy {
     let strategy = &set.spec.update_strategy;
     let is_rolling = strategy.r#type != Some(UpdateStrategyType::OnDelete);
     let limits = strategy.rolling_update.as_deref().cloned().unwrap_or_default();
     let scaled =
         |limit: Option<IntOrString>| limit.unwrap_or_default().scaled(desired(slots), Rounding::Up);
     let surge = if is_rolling { scaled(limits.max_surge) } else { 0 };
-    let mut budget = if surge > 0 { surge } else { scaled(limits.max_unavailable).max(1) };
+    let budget = if surge > 0 { surge } else { scaled(limits.max_unavailable).max(1) };
+    Strategy { is_rolling, surge, budget }
+}
+
+fn changes<'a>(
+    plan: &mut Plan<'_>,
+    set: &DaemonSet,
+    slots: &Slots<'a>,
+    hash: Option<&str>,
+) -> Changes<'a> {
+    let Strategy { is_rolling, surge, mut budget } = strategy(set, slots);
 
     let mut changes = Changes::default();
     let mut outdated = Vec::new();

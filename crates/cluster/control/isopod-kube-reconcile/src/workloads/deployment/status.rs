@@ -148,13 +148,17 @@ fn track_progress(
         set(status, Condition::new(Progressing, true, "FoundNewReplicaSet", &message), now);
     }
 
-    let current = status.conditions.get(Progressing).filter(|own| own.reason != TIMED_OUT);
-    // The stored time was rounded down to a second.
-    if let Some(updated) = current.and_then(|own| own.last_update_time)
-        && plan.has_date_passed(updated.millis() + deadline + SECOND)
-    {
+    if has_just_timed_out(plan, status, deadline) {
         set(status, progress(false, TIMED_OUT, "has timed out progressing"), now);
     }
+}
+
+/// Reports whether the progress deadline has passed, and the status does not say so yet.
+fn has_just_timed_out(plan: &mut Plan<'_>, status: &DeploymentStatus, deadline: Millis) -> bool {
+    let current = status.conditions.get(Progressing).filter(|own| own.reason != TIMED_OUT);
+    let Some(updated) = current.and_then(|own| own.last_update_time) else { return false };
+    // The stored time was rounded down to a second.
+    plan.has_date_passed(updated.millis() + deadline + SECOND)
 }
 
 fn has_advanced(before: &DeploymentStatus, after: &DeploymentStatus) -> bool {
