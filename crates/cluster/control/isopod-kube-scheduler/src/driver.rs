@@ -93,9 +93,29 @@ struct Watches {
     /// Receives each change with its kind.
     sender: mpsc::UnboundedSender<(Cow<'static, str>, Change)>,
     tasks: JoinSet<()>,
+    has_pod_groups: bool,
 }
 
 impl Watches {
+    /// Starts the watches that every cluster needs.
+    fn new(client: Client, sender: mpsc::UnboundedSender<(Cow<'static, str>, Change)>) -> Self {
+        let mut watches = Self { client, sender, tasks: JoinSet::new(), has_pod_groups: false };
+        for resource in WATCHED {
+            watches.start(resource);
+        }
+        // These only improve a message, so nothing waits for their list.
+        watches.start(DEVICE_CLASSES);
+        watches
+    }
+
+    /// Starts the watch of PodGroups once a pod names one. Most clusters do not define them.
+    fn start_on_demand(&mut self, change: &Change) {
+        if !self.has_pod_groups && change.names_pod_group() {
+            self.start(POD_GROUPS);
+            self.has_pod_groups = true;
+        }
+    }
+
     fn start(&mut self, resource: Resource) {
         let sender = self.sender.clone();
         let kind = resource.kind.clone();
@@ -121,15 +141,9 @@ pub(crate) async fn drive(
         let sender = sender.clone();
         move |update| drop(sender.send((Resource::PODS.kind, Change::of_pods(update))))
     });
-    let mut watches = Watches { client: executor.client.clone(), sender, tasks: JoinSet::new() };
-    for resource in WATCHED {
-        watches.start(resource);
-    }
-    // These only improve a message, so nothing waits for their list.
-    watches.start(DEVICE_CLASSES);
+    let mut watches = Watches::new(executor.client.clone(), sender);
     let mut unlisted: Vec<_> = WATCHED.into_iter().map(|resource| resource.kind).collect();
     unlisted.push(Resource::PODS.kind);
-    let mut is_watching_groups = false;
 
     let mut running = JoinSet::new();
     let start = Instant::now();
@@ -162,11 +176,7 @@ pub(crate) async fn drive(
         }
 
         for (kind, change) in arrived {
-            // Most clusters do not define PodGroups, so their watch starts when a pod names one.
-            if !is_watching_groups && change.names_pod_group() {
-                watches.start(POD_GROUPS);
-                is_watching_groups = true;
-            }
+            watches.start_on_demand(&change);
             if matches!(change, Change::Listed(_)) {
                 unlisted.retain(|other| *other != kind);
             }
