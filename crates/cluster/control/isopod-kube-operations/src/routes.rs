@@ -155,12 +155,15 @@ async fn upgrades(storage: &Storage, request: Request<'_>, path: &[&str]) -> Rep
     let body = request.body;
     let unknown = |name: &str| refusal(404, format!("machine {name} has not reported"));
     storage.sync().await?;
+
     match (request.method, path) {
         ("GET", ["upgrade"]) => {
             let (upgrade, revision) = records.upgrade().unzip();
-            encode(
-                &json!({"upgrade": upgrade, "revision": revision.unwrap_or(0), "machines": records.machines()}),
-            )
+            encode(&json!({
+                "upgrade": upgrade,
+                "revision": revision.unwrap_or(0),
+                "machines": records.machines(),
+            }))
         }
         ("PUT", ["upgrade", expected]) => {
             encode(&records.set_upgrade(&decode(body)?, parse(expected)?).await?)

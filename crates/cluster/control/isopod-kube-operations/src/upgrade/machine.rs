@@ -108,7 +108,9 @@ struct Follower<'a> {
 impl Follower<'_> {
     /// Continues the step that an earlier process began.
     async fn resume(&self, state: &State) -> Result<(), StepError> {
-        let runs_target = matches!(&state.step.action, Action::Install(it) if it.digest == self.report.binary.digest);
+        let own = &self.report.binary;
+        let runs_target =
+            matches!(&state.step.action, Action::Install(target) if target.digest == own.digest);
         match &state.progress {
             Progress::Finished(None) => Ok(()),
             Progress::Finished(Some(error)) => Err(StepError::Recorded(error.clone())),
