@@ -51,7 +51,8 @@ pub(crate) async fn follow(agent: Arc<Agent>) {
             Ok(files) => files,
             Err(error) => {
                 if !has_failed {
-                    tracing::warn!(%error, "cannot list the static pods in {}", directory.display());
+                    let path = directory.display();
+                    tracing::warn!(%error, "cannot list the static pods in {path}");
                 }
                 has_failed = true;
                 tokio::time::sleep(RETRY_PAUSE).await;

@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
@@ -72,16 +73,18 @@ impl Markers {
         let known = self.logins(id)?;
         let exists = self.last_use(id).is_some();
         let is_public = known.is_empty() && (exists || !is_new);
-        if is_public || login.is_some_and(|login| known.contains(&hash(id, login))) {
+        let is_known_login = login.is_some_and(|login| known.contains(&hash(id, login)));
+        if is_public || is_known_login {
             self.touch(id);
             return Ok(());
         }
+
         fs::create_dir_all(&self.0)?;
-        let mut options = fs::File::options();
-        std::os::unix::fs::OpenOptionsExt::mode(options.create(true).append(true), 0o600);
-        let mut file = options.open(self.path(id))?;
+        let mut file =
+            fs::File::options().create(true).append(true).mode(0o600).open(self.path(id))?;
         match login {
             Some(login) => writeln!(file, "{}", hash(id, login)).and_then(|()| file.sync_all()),
+            // An image that was obtained without a login is public, whoever has pulled it before.
             None => file.set_len(0),
         }
     }

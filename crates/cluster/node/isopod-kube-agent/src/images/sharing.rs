@@ -42,6 +42,15 @@ pub(super) struct Sharing {
     silent_since: Mutex<HashMap<String, Instant>>,
 }
 
+impl Sharing {
+    /// Removes the nodes that have recently failed to answer.
+    fn remove_silent(&self, nodes: &mut Vec<Arc<Node>>) {
+        let mut silent = lock(&self.silent_since);
+        silent.retain(|_, since| since.elapsed() < SILENCE);
+        nodes.retain(|node| !silent.contains_key(node.name()));
+    }
+}
+
 /// The point in the search for an image at which nodes are asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
@@ -124,9 +133,7 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
     let mut nodes =
         candidates(&peers.nodes().await, agent, reference, own.as_ref(), accepts_untrusted);
     if !is_last_resort {
-        let mut silent = lock(&agent.images.sharing.silent_since);
-        silent.retain(|_, since| since.elapsed() < SILENCE);
-        nodes.retain(|node| !silent.contains_key(node.name()));
+        agent.images.sharing.remove_silent(&mut nodes);
     }
 
     let (mut offers, lacking) = ask_all(agent, peers, &nodes, reference).await;
@@ -134,7 +141,9 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
     // Removing the original is the way back to the registry's image.
     let is_withdrawn = |offer: &Offer| {
         let is_ours = offer.origin() == own_node.name();
-        !is_last_resort && if is_ours { own.is_none() } else { lacking.contains(&offer.origin()) }
+        let is_original_gone =
+            if is_ours { own.is_none() } else { lacking.contains(&offer.origin()) };
+        is_original_gone && !is_last_resort
     };
     offers.retain(|offer| {
         own_node.label("kubernetes.io/arch") == Some(&offer.image.architecture)

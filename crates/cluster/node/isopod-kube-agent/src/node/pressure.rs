@@ -57,10 +57,12 @@ pub(crate) async fn relieve_pressure(agent: Arc<Agent>) {
             .extend(shortages.iter().map(|shortage| (shortage.signal.condition(), Instant::now())));
         last_crossed.retain(|_, time| time.elapsed() < TRANSITION_PERIOD);
         let conditions: Vec<_> = last_crossed.keys().copied().collect();
-        if std::mem::replace(&mut *lock(&agent.pressure), conditions.clone()) != conditions {
-            match conditions.is_empty() {
-                true => tracing::info!("the node's pressure has ended"),
-                false => tracing::warn!(?conditions, "the node is under pressure"),
+        let earlier = std::mem::replace(&mut *lock(&agent.pressure), conditions.clone());
+        if earlier != conditions {
+            if conditions.is_empty() {
+                tracing::info!("the node's pressure has ended");
+            } else {
+                tracing::warn!(?conditions, "the node is under pressure");
             }
             agent.node_changed.notify_one();
         }

@@ -37,8 +37,15 @@ pub(super) struct Credential {
     pub(super) chain: String,
     /// The Unix time at which to request its successor.
     refresh_at_s: i64,
-    /// The Unix time, reason and message of each Event that the pod gets if no successor comes.
-    warnings: Vec<(i64, &'static str, &'static str)>,
+    warnings: Vec<Warning>,
+}
+
+/// An Event that the pod gets if a credential has no successor by then.
+struct Warning {
+    /// The Unix time.
+    due_s: i64,
+    reason: &'static str,
+    message: &'static str,
 }
 
 /// A signer's final answer that it issues no certificate.
@@ -98,9 +105,8 @@ impl Certificates {
         }
 
         if let Some(current) = &mut certificate.current {
-            for (_, reason, message) in current.warnings.extract_if(.., |(at_s, ..)| *at_s < now_s)
-            {
-                consumer.worker.warning("", reason, message);
+            for warning in current.warnings.extract_if(.., |warning| warning.due_s < now_s) {
+                consumer.worker.warning("", warning.reason, warning.message);
             }
         }
         match (&certificate.refusal, &certificate.current) {
@@ -168,10 +174,17 @@ impl Credential {
         let [jitter_s] = random_bytes();
         let refresh_at_s = (begin_s + i64::from(jitter_s)).max(now_s + CHECK_INTERVAL_S);
 
-        let overdue_s = refresh_at_s + OVERDUE_S;
         let warnings = vec![
-            (overdue_s, "CertificateOverdueForRefresh", "PodCertificate refresh overdue"),
-            (expiry_s, "CertificateExpired", "PodCertificate expired"),
+            Warning {
+                due_s: refresh_at_s + OVERDUE_S,
+                reason: "CertificateOverdueForRefresh",
+                message: "PodCertificate refresh overdue",
+            },
+            Warning {
+                due_s: expiry_s,
+                reason: "CertificateExpired",
+                message: "PodCertificate expired",
+            },
         ];
         let chain = pem::certificates(&status.certificate_chain).concat();
         Self { key, chain, refresh_at_s, warnings }

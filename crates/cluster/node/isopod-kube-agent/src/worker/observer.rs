@@ -45,7 +45,8 @@ impl Observer {
             self.changes.woken().await;
 
             let mut failures = 0;
-            while self.observe(worker).await.is_err() {
+            while let Err(error) = self.observe(worker).await {
+                tracing::debug!("cannot observe the pod: {error}");
                 tokio::time::sleep(retry_pause(failures.min(3))).await;
                 failures += 1;
             }

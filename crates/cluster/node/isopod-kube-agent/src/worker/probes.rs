@@ -15,15 +15,15 @@ use tracing::Instrument;
 
 use super::{Worker, reachability};
 use crate::handlers::{self, Outcome};
+use crate::node::PROJECT_LABEL;
 
 /// The first pause between early tries, which then doubles.
 const EARLY_PAUSE: Duration = Duration::from_millis(25);
 /// The pause after an early try is at least this multiple of its duration, up to a limit.
 const REST_FACTOR: u32 = 3;
 const REST_MAX: Duration = Duration::from_secs(5);
-/// The label of a compose project's pods, for which a release and its visitors wait.
-const PROJECT_LABEL: &str = "isopod.io/project";
-/// The longest pause between the early tries of such a pod, and the age up to which it gets them.
+/// The longest pause between the early tries of a compose project's pod, for which a release and
+/// its visitors wait, and the age up to which it gets them.
 const PROJECT_PAUSE_MAX: Duration = Duration::from_millis(500);
 const PROJECT_EARLY_TIME: Duration = Duration::from_secs(600);
 /// The time that a database gets to initialize its data: Docker's default until the first check.
