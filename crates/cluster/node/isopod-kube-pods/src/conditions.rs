@@ -18,7 +18,21 @@ pub(crate) const OWNED: [ConditionType; 7] = [
 ];
 
 /// A condition's truth, reason and message.
-type Verdict = (bool, Reason);
+#[derive(Clone)]
+struct Verdict {
+    holds: bool,
+    why: Reason,
+}
+
+impl Verdict {
+    fn met(why: Reason) -> Self {
+        Self { holds: true, why }
+    }
+
+    fn unmet(why: Reason) -> Self {
+        Self { holds: false, why }
+    }
+}
 
 /// Returns the conditions for a status whose phase and container statuses are set.
 pub(crate) fn owned(input: &StatusInput<'_>, status: &PodStatus) -> Conditions {
@@ -28,25 +42,28 @@ pub(crate) fn owned(input: &StatusInput<'_>, status: &PodStatus) -> Conditions {
         && let Some(failure) = &progress.failure
     {
         let reason = Reason::new("TerminationByKubelet", &failure.message);
-        verdicts.push((ConditionType::DisruptionTarget, (true, reason)));
+        verdicts.push((ConditionType::DisruptionTarget, Verdict::met(reason)));
     }
     if !progress.stopping {
         if let Some(why) = progress.resize_pending.clone() {
-            verdicts.push((ConditionType::PodResizePending, (true, why)));
+            verdicts.push((ConditionType::PodResizePending, Verdict::met(why)));
         }
         if let Some(why) = resize_in_progress(input) {
-            verdicts.push((ConditionType::PodResizeInProgress, (true, why)));
+            verdicts.push((ConditionType::PodResizeInProgress, Verdict::met(why)));
         }
     }
 
     let containers_ready = containers_ready(input, status);
     let has_sandbox = input.observed.ready_sandbox().is_some();
     verdicts.extend([
-        (ConditionType::PodReadyToStartContainers, (has_sandbox, Reason::default())),
+        (
+            ConditionType::PodReadyToStartContainers,
+            Verdict { holds: has_sandbox, why: Reason::default() },
+        ),
         (ConditionType::Initialized, initialized(input, status)),
         (ConditionType::Ready, ready(input, containers_ready.clone())),
         (ConditionType::ContainersReady, containers_ready),
-        (ConditionType::PodScheduled, (true, Reason::default())),
+        (ConditionType::PodScheduled, Verdict::met(Reason::default())),
     ]);
     if input.pod.can_restart_all() {
         verdicts.push(("AllContainersRestarting".into(), all_restarting(input, status)));
@@ -54,7 +71,8 @@ pub(crate) fn owned(input: &StatusInput<'_>, status: &PodStatus) -> Conditions {
     Conditions(verdicts.into_iter().map(|(kind, it)| condition(input, kind, it)).collect())
 }
 
-fn condition(input: &StatusInput<'_>, kind: ConditionType, (holds, why): Verdict) -> Condition {
+fn condition(input: &StatusInput<'_>, kind: ConditionType, verdict: Verdict) -> Condition {
+    let Verdict { holds, why } = verdict;
     let old = input.previous.conditions.get(kind.clone());
     let mut condition = Condition::new(kind, holds, &why.reason, &why.message);
 
@@ -66,8 +84,11 @@ fn condition(input: &StatusInput<'_>, kind: ConditionType, (holds, why): Verdict
 }
 
 fn resize_in_progress(input: &StatusInput<'_>) -> Option<Reason> {
+    if !input.is_resizing() {
+        return None;
+    }
     let error = input.progress.resize_error.as_ref().map(|error| Reason::new("Error", error));
-    input.is_resizing().then(|| error.unwrap_or_default())
+    Some(error.unwrap_or_default())
 }
 
 fn all_restarting(input: &StatusInput<'_>, status: &PodStatus) -> Verdict {
@@ -75,14 +96,17 @@ fn all_restarting(input: &StatusInput<'_>, status: &PodStatus) -> Verdict {
         return ended(status);
     }
     if input.progress.stopping || input.observed.blocking_restart(input.pod).next().is_none() {
-        return (false, Reason::default());
+        return Verdict::unmet(Reason::default());
     }
-    (true, Reason::new("RestartAllContainersStarted", "container exited with restart policy rule"))
+    Verdict::met(Reason::new(
+        "RestartAllContainersStarted",
+        "container exited with restart policy rule",
+    ))
 }
 
 fn ended(status: &PodStatus) -> Verdict {
     let succeeded = status.phase == Some(PodPhase::Succeeded);
-    (false, Reason::new(if succeeded { "PodCompleted" } else { "PodFailed" }, ""))
+    Verdict::unmet(Reason::new(if succeeded { "PodCompleted" } else { "PodFailed" }, ""))
 }
 
 /// Returns the names of the containers that hold up a condition.
@@ -100,7 +124,7 @@ fn lacking(
 
 fn initialized(input: &StatusInput<'_>, status: &PodStatus) -> Verdict {
     if status.phase == Some(PodPhase::Succeeded) {
-        return (true, Reason::new("PodCompleted", ""));
+        return Verdict::met(Reason::new("PodCompleted", ""));
     }
 
     let incomplete = lacking(input, status, |role, container| match role {
@@ -111,11 +135,11 @@ fn initialized(input: &StatusInput<'_>, status: &PodStatus) -> Verdict {
     // A sidecar that restarts later does not undo the initialization.
     let has_run = status.container_statuses.iter().any(|it| !it.container_id.is_empty());
     if incomplete.is_empty() || has_run {
-        return (true, Reason::default());
+        return Verdict::met(Reason::default());
     }
 
     let message = format!("containers with incomplete status: [{incomplete}]");
-    (false, Reason::new("ContainersNotInitialized", message))
+    Verdict::unmet(Reason::new("ContainersNotInitialized", message))
 }
 
 fn containers_ready(input: &StatusInput<'_>, status: &PodStatus) -> Verdict {
@@ -128,11 +152,11 @@ fn containers_ready(input: &StatusInput<'_>, status: &PodStatus) -> Verdict {
         Role::Init | Role::Ephemeral => true,
     });
     if unready.is_empty() {
-        return (true, Reason::default());
+        return Verdict::met(Reason::default());
     }
 
     let message = format!("containers with unready status: [{unready}]");
-    (false, Reason::new("ContainersNotReady", message))
+    Verdict::unmet(Reason::new("ContainersNotReady", message))
 }
 
 /// A pod is ready if its containers are, and if others have set the condition of each gate.
@@ -152,8 +176,8 @@ fn ready(input: &StatusInput<'_>, containers_ready: Verdict) -> Verdict {
     });
 
     let closed = Vec::from_iter(closed);
-    if !containers_ready.0 || closed.is_empty() {
+    if !containers_ready.holds || closed.is_empty() {
         return containers_ready;
     }
-    (false, Reason::new("ReadinessGatesNotReady", closed.join(", ")))
+    Verdict::unmet(Reason::new("ReadinessGatesNotReady", closed.join(", ")))
 }
