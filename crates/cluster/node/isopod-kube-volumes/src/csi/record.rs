@@ -143,11 +143,13 @@ impl Record {
     /// Returns the path at which the driver publishes the volume.
     pub fn target(&self) -> PathBuf {
         // The directory is ROOT/pods/UID/volumes/PLUGIN/NAME.
-        let pod = self.directory.ancestors().nth(3).and_then(Path::file_name);
-        match pod.zip(self.directory.ancestors().nth(5)) {
-            Some((uid, root)) if self.is_block() => self.block_folder(root, "publish").join(uid),
-            _ => self.directory.join("mount"),
+        if self.is_block()
+            && let Some(uid) = self.directory.ancestors().nth(3).and_then(Path::file_name)
+            && let Some(root) = self.directory.ancestors().nth(5)
+        {
+            return self.block_folder(root, "publish").join(uid);
         }
+        self.directory.join("mount")
     }
 
     /// Returns the path at which the driver stages the volume, once for all pods.
