@@ -299,9 +299,8 @@ impl Applier {
                     Ok(command) => command,
                     // Going on would make this member differ from those who can read it.
                     Err(error) => {
-                        let failure = format!("entry {} cannot be read: {error}", entry.index);
-                        self.shared.fail(StoreError::LogFailed(failure));
-                        self.is_halted = true;
+                        drop(state);
+                        self.halt(format!("entry {} cannot be read: {error}", entry.index));
                         return;
                     }
                 };
@@ -323,6 +322,18 @@ impl Applier {
         }
 
         self.applied(entry.index, entry.term);
+    }
+
+    /// Fails the store, and applies nothing from now on.
+    fn halt(&mut self, reason: String) {
+        self.shared.fail(StoreError::LogFailed(reason));
+        self.is_halted = true;
+
+        // No change of role will stop the timer now. It would revoke leases that the next leader
+        // has renewed.
+        self.shared.leases.demote();
+        // Their indexes will never be applied.
+        self.reads.clear();
     }
 
     /// Shows an applied command to the lease timer, the counters and the subscriber of
@@ -407,5 +418,60 @@ impl Applier {
             witness: false,
         };
         (metadata, snapshot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::sync_channel;
+
+    use isopod_mvcc::State;
+    use tokio::sync::oneshot;
+    use tokio::sync::oneshot::error::TryRecvError;
+
+    use super::*;
+    use crate::clock::SystemClock;
+    use crate::network::Alone;
+
+    fn commit(index: u64, data: &'static [u8]) -> Task {
+        let entry = Entry { index, term: 1, data: Bytes::from_static(data), ..Entry::default() };
+        Task::Commit(Committed::Entry(entry), None)
+    }
+
+    #[test]
+    fn an_entry_that_cannot_be_decoded_halts_the_applier() {
+        let (news, _news) = sync_channel(1);
+        let (disk_worker, jobs) = sync_channel(1);
+        let (member, _inputs) = sync_channel(1);
+        let clock = Arc::new(SystemClock::default());
+        let shared =
+            Arc::new(Shared::new(1, State::new(), Arc::default(), news, Arc::new(Alone), clock));
+        let mut applier = Applier::new(
+            Arc::clone(&shared),
+            disk_worker,
+            member,
+            Duration::ZERO,
+            0,
+            ConfState::default(),
+            false,
+        );
+
+        let role = Role { leader: 1, leading: true, term: 1 };
+        applier.carry_out(Task::Role { role, sole_voter: false, epoch: 1 });
+        applier.carry_out(commit(1, &[]));
+        let (reply, mut read) = oneshot::channel();
+        applier.carry_out(Task::Read(3, vec![Reply::Caller(reply)]));
+        assert!(shared.leases.is_running());
+
+        // Entry 2 holds a command of length 0.
+        applier.carry_out(commit(2, &[0; 4]));
+        applier.carry_out(commit(3, &[]));
+        applier.carry_out(Task::Checkpoint);
+
+        assert!(matches!(shared.failure(), Some(StoreError::LogFailed(_))));
+        assert_eq!(shared.applied.load(Ordering::Relaxed), 1);
+        assert!(jobs.try_recv().is_err(), "a checkpoint was requested");
+        assert!(!shared.leases.is_running());
+        assert_eq!(read.try_recv(), Err(TryRecvError::Closed));
     }
 }
