@@ -57,7 +57,8 @@ pub struct StoreConfig {
     /// Most bytes of a request.
     pub max_request_bytes: usize,
     /// The rules for keys that need not wait for the disk. A cluster of several members syncs every
-    /// write regardless, since Raft relies on each member to keep what it has acknowledged.
+    /// write regardless, since Raft relies on each member to keep what it has acknowledged. There,
+    /// such writes only share their syncs.
     pub durability: DurabilityRules,
     /// The least growth of the log between two checkpoints.
     pub checkpoint_bytes: u64,

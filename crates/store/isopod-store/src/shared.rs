@@ -144,7 +144,8 @@ impl Shared {
 
     /// Returns the auth revision while authentication is off.
     pub(crate) fn open_at(&self) -> Option<u64> {
-        Some(self.open_at.load(Ordering::Acquire)).filter(|revision| *revision != CLOSED)
+        let revision = self.open_at.load(Ordering::Acquire);
+        (revision != CLOSED).then_some(revision)
     }
 
     pub(crate) fn membership(&self) -> Arc<Membership> {
