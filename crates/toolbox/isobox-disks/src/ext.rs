@@ -50,10 +50,13 @@ pub(crate) const MKFS_EXT4: Applet = MKE2FS.named("mkfs.ext4");
 
 const SPEC: Spec = Spec::new("Fnqvjt:b:i:N:I:m:L:U:cE:O:T:J:f:g:G:M:o:r:S", "");
 
-/// The inode of the root directory, of the reserved descriptor blocks, of the journal, and the first that is free.
+/// The root directory's inode.
 const ROOT: u64 = 2;
+/// The inode that owns the reserved descriptor blocks.
 const RESIZE: u64 = 7;
+/// The journal's inode.
 const JOURNAL: u64 = 8;
+/// The first inode that is not reserved, and the last that a new file system uses.
 const LOST_AND_FOUND: u64 = 11;
 
 /// Blocks that a group must have beside its metadata.

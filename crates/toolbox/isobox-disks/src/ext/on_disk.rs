@@ -44,7 +44,11 @@ pub(super) const S_WANT_EXTRA_ISIZE: usize = 350;
 pub(super) const S_FLAGS: usize = 352;
 pub(super) const S_CHECKSUM_TYPE: usize = 373;
 
+/// The place of the primary superblock on the disk, whatever the block size.
+pub(super) const SUPERBLOCK_OFFSET: u64 = 1024;
+
 // Values of the superblock.
+pub(super) const DYNAMIC_REV: u64 = 1;
 pub(super) const SUPER_MAGIC: u64 = 0xef53;
 pub(super) const NO_MOUNT_LIMIT: u64 = 0xffff;
 pub(super) const ERRORS_CONTINUE: u64 = 1;
@@ -115,6 +119,14 @@ pub(super) const EH_MAX: usize = 44;
 pub(super) const EE_LEN: usize = 56;
 pub(super) const EE_START_LO: usize = 60;
 pub(super) const EXTENT_MAGIC: u64 = 0xf30a;
+
+// `struct ext4_dir_entry_2`, which begins with its inode, and the values of its `file_type`.
+pub(super) const DIRENT_REC_LEN: usize = 4;
+pub(super) const DIRENT_NAME_LEN: usize = 6;
+pub(super) const DIRENT_FILE_TYPE: usize = 7;
+pub(super) const DIRENT_NAME: usize = 8;
+pub(super) const FT_UNKNOWN: u8 = 0;
+pub(super) const FT_DIR: u8 = 2;
 
 // `journal_superblock_t`.
 pub(super) const J_MAGIC: usize = 0;

@@ -13,7 +13,7 @@ impl Layout {
     pub(super) fn write(&self, target: &Target<'_>, requested: &FormatOptions) -> Result<()> {
         let block = self.block_bytes;
         // No signature of an earlier format may remain before the superblock.
-        target.zero(0, (self.start(0) * block).max(1024).min(target.bytes))?;
+        target.zero(0, (self.start(0) * block).max(SUPERBLOCK_OFFSET).min(target.bytes))?;
         let mut descriptors = Record::new((self.descriptor_blocks() * block) as usize);
         let mut free_blocks = 0;
         for group in 0..self.groups {
@@ -21,6 +21,7 @@ impl Layout {
             let descriptor = self.write_group(target, requested, group)?;
             descriptors.put((group * self.descriptor_bytes) as usize, &descriptor.0);
         }
+
         let data = self.start(0) + self.overhead(0);
         self.write_directories(target, requested, data)?;
         let journal_start = data + 1 + self.lost_blocks();
@@ -41,8 +42,8 @@ impl Layout {
                 // After a power cut, a file system that has its superblock is complete.
                 target.finish()?;
             }
-            target
-                .write(if group == 0 { 1024 } else { self.start(group) * block }, &superblock.0)?;
+            let offset = if group == 0 { SUPERBLOCK_OFFSET } else { self.start(group) * block };
+            target.write(offset, &superblock.0)?;
         }
         target.finish()
     }
@@ -165,9 +166,10 @@ impl Layout {
         let block = self.block_bytes;
         let entry = |bytes: &mut Record, at: usize, inode: u64, length: u64, name: &[u8]| {
             bytes.u32(at, inode);
-            bytes.u16(at + 4, length);
-            bytes.put(at + 6, &[name.len() as u8, if inode == 0 { 0 } else { 2 }]);
-            bytes.put(at + 8, name);
+            bytes.u16(at + DIRENT_REC_LEN, length);
+            bytes.put(at + DIRENT_NAME_LEN, &[name.len() as u8]);
+            bytes.put(at + DIRENT_FILE_TYPE, &[if inode == 0 { FT_UNKNOWN } else { FT_DIR }]);
+            bytes.put(at + DIRENT_NAME, name);
         };
         let write = |number: u64, inode: u64, entries: &mut Record| {
             if let Some(seed) = requested.seed() {
@@ -298,7 +300,7 @@ impl Layout {
             (S_INODES_PER_GROUP, self.inodes_per_group),
             (S_WTIME, time),
             (S_LASTCHECK, time),
-            (S_REV_LEVEL, 1),
+            (S_REV_LEVEL, DYNAMIC_REV),
             (S_FIRST_INO, LOST_AND_FOUND),
             (S_MKFS_TIME, time),
             (S_BLOCKS_COUNT_HI, self.blocks >> 32),
