@@ -111,10 +111,11 @@ fn is_compressible(response: &Response<Body>) -> bool {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let kind = kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     // An event stream stays open for long, and each encoder takes a quarter of a megabyte.
-    let is_text = kind.starts_with("text/") && kind != "text/event-stream"
-        || TYPE_ENDINGS.iter().any(|ending| kind.ends_with(ending)) && !kind.contains("grpc");
+    let is_text = kind.starts_with("text/") && kind != "text/event-stream";
+    let has_listed_ending =
+        TYPE_ENDINGS.iter().any(|ending| kind.ends_with(ending)) && !kind.contains("grpc");
 
-    is_text
+    (is_text || has_listed_ending)
         && response.status() != StatusCode::PARTIAL_CONTENT
         && !response.body().is_end_stream()
         && response.body().size_hint().exact().is_none_or(|bytes| bytes >= BODY_BYTES_MIN)

@@ -275,8 +275,8 @@ fn rate_limit(value: &str) -> Result<Middleware, SettingError> {
     parse().ok_or_else(|| SettingError::invalid(value, "a rate such as 10/s, 100/m or 5/15m"))
 }
 
-/// Reads a switch, or else the text of the page. YAML 1.1's booleans count as switches, so that
-/// `maintenance: no` does not take a site down with "no" as its message.
+/// Reads a switch, or else the text of the page. `on`, `off`, `yes` and `no` count as switches, so
+/// that `maintenance: no` does not take a site down with "no" as its message.
 fn maintenance(value: &str) -> Option<Middleware> {
     let is_on = match value.trim().to_ascii_lowercase().as_str() {
         "" | OFF | "no" => Ok(false),

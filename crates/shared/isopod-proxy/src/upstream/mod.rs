@@ -238,7 +238,9 @@ async fn open_http2(
 
 impl Leased {
     fn release_if_done(&mut self) {
-        if let Some(sender) = self.sender.take_if(|_| self.body.is_end_stream()) {
+        if self.body.is_end_stream()
+            && let Some(sender) = self.sender.take()
+        {
             self.pool.keep(&self.target, Idle::Http2(sender));
         }
     }
