@@ -79,47 +79,54 @@ struct VolumeId {
     id: String,
 }
 
-/// Returns the response to a call. Calls that change a volume are logged.
+/// Returns the response to a call.
 fn answer(method: &str, request: &[u8]) -> Result<Vec<u8>> {
-    let id = match method {
+    match method {
         // The empty service is serving, and any other is not.
         "Check" => {
-            return Ok(Enumerated { value: if request.is_empty() { 1 } else { 2 } }.encode_to_vec());
+            let value = if request.is_empty() { 1 } else { 2 };
+            Ok(Enumerated { value }.encode_to_vec())
         }
         "GetInfo" => {
-            let (kind, name) = ("CSIPlugin".into(), "mock.test".into());
-            return Ok(PluginInfo {
-                kind,
-                name,
+            let info = PluginInfo {
+                kind: "CSIPlugin".into(),
+                name: "mock.test".into(),
                 endpoint: String::new(),
                 supported_versions: vec!["1.0.0".into()],
-            }
-            .encode_to_vec());
+            };
+            Ok(info.encode_to_vec())
         }
         "NotifyRegistrationStatus" => {
             let status = RegistrationStatus::decode(request)?;
             let mut notices =
                 fs::File::options().create(true).append(true).open("/run/csi-notices")?;
             writeln!(notices, "{}{}", status.plugin_registered, status.error)?;
-            return Ok(Vec::new());
+            Ok(Vec::new())
         }
         "NodeGetInfo" => {
             let mut info = NodeInfo { node_id: "mock-node".into(), ..NodeInfo::default() };
             if let Ok(limit) = fs::read_to_string("/run/csi-limit") {
                 info.max_volumes_per_node = limit.trim().parse()?;
             }
-            return Ok(info.encode_to_vec());
+            Ok(info.encode_to_vec())
         }
         "NodeGetCapabilities" => {
             // It stages, measures and expands.
             let capabilities =
                 [1, 2, 3].map(|value| NodeCapability { rpc: Some(Enumerated { value }) });
-            return Ok(NodeCapabilities { capabilities: capabilities.into() }.encode_to_vec());
+            Ok(NodeCapabilities { capabilities: capabilities.into() }.encode_to_vec())
         }
         "NodeGetVolumeStats" => {
             let bytes = VolumeUsage { available: 700, total: 1000, used: 300, unit: UNIT_BYTES };
-            return Ok(VolumeStats { usage: vec![bytes] }.encode_to_vec());
+            Ok(VolumeStats { usage: vec![bytes] }.encode_to_vec())
         }
+        _ => change_volume(method, request).map(|()| Vec::new()),
+    }
+}
+
+/// Carries out and logs a call that changes a volume. Any other call does nothing.
+fn change_volume(method: &str, request: &[u8]) -> Result<()> {
+    let id = match method {
         "NodeExpandVolume" => {
             let request = NodeExpandVolume::decode(request)?;
             let size = request.capacity_range.unwrap_or_default().required_bytes;
@@ -137,9 +144,9 @@ fn answer(method: &str, request: &[u8]) -> Result<Vec<u8>> {
             fs::remove_dir_all(&request.path).ok();
             request.volume_id
         }
-        _ => return Ok(Vec::new()),
+        _ => return Ok(()),
     };
-    log(method, &id).map(|()| Vec::new())
+    log(method, &id)
 }
 
 /// Creates a block device, or a directory with files that show the pod's name and the request's maps.
