@@ -129,7 +129,7 @@ impl<'a> Rollouts<'a> {
         let started =
             start_successor(executor, replica, &old, &standby, &successor, pre_start, limits).await;
         if let Err(error) = started {
-            optional(containers.remove(&successor, DISCARD).await)?;
+            discard_successor(executor, &successor).await;
             return Err(error);
         }
         switch_over(executor, &old, &successor, &request).await?;
@@ -185,17 +185,26 @@ async fn switch_over(
     let Err(error) = take_over(executor, successor, request).await else { return Ok(()) };
 
     // If only the answer was lost, the successor has the name by now.
-    let containers = executor.client.containers();
-    let current = optional(containers.inspect(successor).await)?;
+    let current = optional(executor.client.containers().inspect(successor).await)?;
     if current.is_some_and(|current| current.name == old.name) {
         return Ok(());
     }
 
     // Without an answer the switch may still come. The next `up` removes the standby.
     if is_refusal(&error) {
-        optional(containers.remove(successor, DISCARD).await)?;
+        discard_successor(executor, successor).await;
     }
     Err(error)
+}
+
+/// Removes the successor of a failed rollout. An error here is only a warning, so that it does not
+/// hide the rollout's own.
+async fn discard_successor(executor: &Executor<'_>, successor: &str) {
+    let removed = executor.client.containers().remove(successor, DISCARD).await;
+    if let Err(error) = optional(removed) {
+        let cause = isopod_base::chain(&error).to_string();
+        executor.warn(format!("the new container {successor:.12} was not removed: {cause}"));
+    }
 }
 
 /// Reports whether the engine itself answered with an error. The statuses 502 to 504 are a proxy's.
