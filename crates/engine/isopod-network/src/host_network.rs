@@ -99,6 +99,8 @@ struct State {
     firewall: Firewall,
     /// Whether our table is there.
     built: bool,
+    /// Whether the last attempt to enable forwarding has succeeded.
+    is_forwarding: bool,
     /// By name of the bridge.
     zones: BTreeMap<String, Zone>,
     published: BTreeSet<Publication>,
@@ -125,6 +127,13 @@ impl State {
         }
         self.rebuild()
     }
+
+    /// Enables forwarding. The guard's rules must be in place.
+    fn enable_forwarding(&mut self) -> Result<()> {
+        let outcome = Forwarding::enable(&self.firewall.guard);
+        self.is_forwarding = outcome.is_ok();
+        outcome
+    }
 }
 
 impl HostNetwork {
@@ -133,8 +142,13 @@ impl HostNetwork {
     #[must_use]
     pub fn new(owner: &str, table: &str, state_directory: PathBuf) -> Self {
         let firewall = Firewall::new(table.to_owned());
-        let state =
-            State { firewall, built: false, zones: BTreeMap::new(), published: BTreeSet::new() };
+        let state = State {
+            firewall,
+            built: false,
+            is_forwarding: false,
+            zones: BTreeMap::new(),
+            published: BTreeSet::new(),
+        };
         Self {
             owner: owner.to_owned(),
             state: Mutex::new(state),
@@ -217,6 +231,7 @@ impl HostNetwork {
             return Ok(());
         }
         self.forwarding.restore(except)?;
+        state.is_forwarding = false;
         state.firewall.guard = Guard::Off;
         state.update_rules()?;
         // This keeps `repair` from enabling it again; the next container does.
@@ -258,9 +273,10 @@ impl HostNetwork {
     fn ensure_bridge(&self, links: &Links, bridge: &Bridge) -> Result<Link> {
         let name = &bridge.zone.bridge;
         let known = |state: &State| state.built && state.zones.get(name) == Some(&bridge.zone);
+        let is_ready = |state: &State| known(state) && state.is_forwarding;
         if let Some(link) = links.find(name)?
             && link.is_up
-            && known(&self.lock())
+            && is_ready(&self.lock())
         {
             if legacy::families().next().is_some() {
                 // These rules are polled, and may have changed a moment ago.
@@ -283,7 +299,7 @@ impl HostNetwork {
                 return Err(error);
             }
         }
-        Forwarding::enable(&state.firewall.guard)?;
+        state.enable_forwarding()?;
         drop(state);
         self.update_host_firewall();
         Ok(link)
@@ -528,7 +544,7 @@ impl HostNetwork {
             }
         }
         if self.forwarding.mode == FirewallMode::Cooperative {
-            Forwarding::enable(&state.firewall.guard)?;
+            state.enable_forwarding()?;
         }
         drop(state);
         self.update_host_firewall();
@@ -640,7 +656,7 @@ impl HostNetwork {
             // The guard comes first, so that nothing else is forwarded even for a moment.
             state.firewall.guard = self.forwarding.guard()?;
             state.rebuild()?;
-            Forwarding::enable(&state.firewall.guard)?;
+            state.enable_forwarding()?;
         }
         for bridge in bridges {
             let index = self.make_bridge(&links, bridge)?.index;
