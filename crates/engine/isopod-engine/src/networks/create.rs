@@ -459,7 +459,9 @@ impl NetworkService {
             {
                 tracing::debug!(error = %isopod_base::chain(&error), "failed to remove the incomplete bridge");
             }
-            self.journal.commit(Batch::new().delete(key(&network)))?;
+            if let Err(error) = self.journal.commit(Batch::new().delete(key(&network))) {
+                tracing::warn!(network = %network.id, error = %isopod_base::chain(&error), "failed to delete the record; the network returns at the next start");
+            }
             return Err(error);
         }
 
