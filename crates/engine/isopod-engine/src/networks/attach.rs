@@ -240,12 +240,15 @@ impl NetworkService {
         for name in order {
             let endpoint = networks.endpoints.get_mut(&name).expect("a name of this map");
             let network = self.find(&endpoint.network_id)?;
-            let mut active = self.take(&network, record, endpoint)?;
             let options = EndpointOptions::parse(&endpoint.settings.driver_options)?;
-            active.interface = match options.interface {
+            let interface = match options.interface {
                 Some(name) => name,
                 None => numbers.next(&interface_prefix(&network)?),
             };
+
+            // Nothing may fail from here until the endpoint has its addresses, or they would leak.
+            let mut active = self.take(&network, record, endpoint)?;
+            active.interface = interface;
             if !has_default && !network.internal {
                 active.is_default = true;
                 has_default = true;
