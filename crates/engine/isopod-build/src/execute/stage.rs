@@ -153,8 +153,10 @@ impl<'a> Work<'a> {
         let mut entries = Vec::new();
         let outcome = self.steps(&stage.steps, &mut state, &mut entries);
         // What was done counts, even if something after it failed.
-        self.cache().put(&entries)?;
-        outcome.map(|()| state)
+        let stored = self.cache().put(&entries);
+        outcome?;
+        stored?;
+        Ok(state)
     }
 
     fn steps(
