@@ -85,13 +85,13 @@ pub struct CacheUsage {
 /// The selection of entries to prune.
 #[derive(Debug, Clone, Default)]
 pub struct PruneCache {
-    /// Keep the newest up to so many bytes.
+    /// The size of the most recently used entries that stay. Zero keeps none.
     pub keep_bytes: u64,
-    /// Only what was not used since.
+    /// Selects only entries whose last use was before this time.
     pub unused_since: Option<Timestamp>,
-    /// Only these.
+    /// Selects only entries whose IDs have one of these prefixes, unless it is empty.
     pub ids: Vec<String>,
-    /// Only of this kind.
+    /// Selects only entries of this kind.
     pub kind: Option<String>,
 }
 
@@ -125,6 +125,11 @@ pub struct Cache {
     released: Condvar,
 }
 
+/// The values of [`CacheUsage::kind`], which are BuildKit's.
+const STEP_KIND: &str = "regular";
+const MOUNT_KIND: &str = "exec.cachemount";
+
+/// The prefixes of the journal's keys.
 const STEP: &str = "step/";
 const SUM: &str = "sum/";
 /// Format version of the records above.
@@ -198,7 +203,7 @@ impl Cache {
         lock(&self.uses)
     }
 
-    /// A digest of files in an immutable tree that was found before.
+    /// Returns the recorded digest of files in an immutable tree.
     pub(crate) fn sum(&self, key: &str) -> Option<String> {
         String::from_utf8(self.journal.get(&format!("{SUM}{key}"))?.to_vec()).ok()
     }
@@ -226,7 +231,7 @@ impl Cache {
                 let entry = self.read(&id, &bytes)?;
                 Some(CacheUsage {
                     id,
-                    kind: "regular",
+                    kind: STEP_KIND,
                     description: entry.description,
                     in_use: false,
                     size: entry.size,
@@ -263,7 +268,7 @@ impl Cache {
                     .and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok())
                     .map_or(Timestamp::now(), |age| Timestamp::from_nanos(age.as_nanos() as i128));
                 CacheUsage {
-                    kind: "exec.cachemount",
+                    kind: MOUNT_KIND,
                     description: format!("mount / from exec cache {id}"),
                     in_use: held.contains_key(&id),
                     size: tree_size(&entry.path()),
@@ -288,7 +293,7 @@ impl Cache {
             if usage.in_use || is_within_budget || !what.matches(&usage) {
                 continue;
             }
-            if usage.kind == "regular" {
+            if usage.kind == STEP_KIND {
                 // The lease goes first: without its entry, no later prune would find it.
                 images.leases().release(&Self::lease(&usage.id))?;
                 self.commit(Batch::new().delete(format!("{STEP}{}", usage.id)))?;

@@ -57,10 +57,10 @@ pub struct Outcome {
     pub image: Image,
 }
 
-/// The images that a plan stands on.
+/// The base images of a plan.
 pub type OutcomeImage = BTreeMap<Wanted, Image>;
 
-/// One build at work.
+/// A running build.
 pub(super) struct Job<'a> {
     pub(super) builder: &'a Builder,
     pub(super) plan: &'a Plan,
@@ -149,6 +149,7 @@ impl Builder {
         for warning in &plan.warnings {
             on_event(Event::Warning(warning.clone()));
         }
+
         let keep = |(wanted, image): (&Wanted, _)| Ok((wanted.clone(), transaction.keep(image)?));
         let images: BTreeMap<_, _> = images.iter().map(keep).collect::<Result<_, BuildError>>()?;
         let job = Job {
@@ -168,16 +169,8 @@ impl Builder {
             }),
             changed: Condvar::new(),
         };
-        let workers = plan.stages.len().min(WORKERS);
-        std::thread::scope(|scope| {
-            for _ in 1..workers {
-                scope.spawn(|| job.work());
-            }
-            job.work();
-        });
-        if let Some(error) = job.lock().failed.take() {
-            return Err(error);
-        }
+        job.build_stages()?;
+
         let built = job.result(plan.target)?;
         let mut state = if request.squash { squash(&job, &built)? } else { State::clone(&built) };
         if request.platform != request.build_platform {
@@ -306,6 +299,20 @@ impl Job<'_> {
             again.commit(&image.target, &image.config.platform, &[])?;
         }
         Ok(())
+    }
+
+    /// Builds all stages, several at once, and returns the first failure.
+    fn build_stages(&self) -> Result<(), BuildError> {
+        let workers = self.plan.stages.len().min(WORKERS);
+        std::thread::scope(|scope| {
+            for _ in 1..workers {
+                scope.spawn(|| self.work());
+            }
+            self.work();
+        });
+
+        let failure = self.lock().failed.take();
+        failure.map_or(Ok(()), Err)
     }
 
     /// Builds stages until none is left or one has failed.
