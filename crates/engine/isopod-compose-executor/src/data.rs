@@ -95,10 +95,12 @@ fn is_same(one: &Path, other: &Path) -> bool {
 
     let is_one_place =
         matches!((one.canonicalize(), other.canonicalize()), (Ok(a), Ok(b)) if a == b);
-    is_one_place
-        || is_small(one)
-            && is_small(other)
-            && matches!((std::fs::read(one), std::fs::read(other)), (Ok(a), Ok(b)) if a == b)
+    if is_one_place {
+        return true;
+    }
+    is_small(one)
+        && is_small(other)
+        && matches!((std::fs::read(one), std::fs::read(other)), (Ok(a), Ok(b)) if a == b)
 }
 
 /// Reports whether a path of this machine holds data. One that cannot be examined does: a

@@ -82,20 +82,20 @@ fn decode(bytes: &[u8]) -> std::result::Result<String, String> {
     let unit = match bytes {
         [0xff, 0xfe, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => {
-            let mut lines = bytes.split(|byte| *byte == b'\n');
-            return match lines.position(|line| {
-                !line.trim_ascii_start().starts_with(b"#") && str::from_utf8(line).is_err()
-            }) {
-                Some(index) => {
-                    Err(format!("line {} is not valid UTF-8: save the file as UTF-8", index + 1))
-                }
-                None => Ok(String::from_utf8_lossy(bytes).into_owned()),
-            };
-        }
+        _ => return decode_utf8(bytes),
     };
     let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
     String::from_utf16(&units).map_err(|_| "invalid UTF-16: save the file as UTF-8".to_owned())
+}
+
+fn decode_utf8(bytes: &[u8]) -> std::result::Result<String, String> {
+    for (index, line) in bytes.split(|byte| *byte == b'\n').enumerate() {
+        let is_comment = line.trim_ascii_start().starts_with(b"#");
+        if !is_comment && str::from_utf8(line).is_err() {
+            return Err(format!("line {} is not valid UTF-8: save the file as UTF-8", index + 1));
+        }
+    }
+    Ok(String::from_utf8_lossy(bytes).into_owned())
 }
 
 /// Returns the working directory as the shell has it, with symbolic links unresolved.

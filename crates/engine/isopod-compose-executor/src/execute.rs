@@ -183,14 +183,7 @@ impl<'a> Executor<'a> {
             }
             Step::Recreate { service: key, number, name, id, .. } => {
                 let replica = Replica { service: service(key)?, number: *number, name, id };
-                let will_start =
-                    plan.steps.iter().any(|(step, _)| *step == Step::Start(name.clone()));
-                let is_rolled_out =
-                    will_start && rollouts.replace(self, &replica, pre_start, limits).await?;
-                if !is_rolled_out {
-                    recreate(self, replica.service, *number, name, id).await?;
-                }
-                self.status(Object::Container, name, Status::Recreated);
+                self.replace_container(plan, &replica, pre_start, rollouts, limits).await?;
             }
             Step::Start(name) if rollouts.has_started(name) => {
                 self.status(Object::Container, name, Status::Started);
@@ -218,6 +211,27 @@ impl<'a> Executor<'a> {
                 self.removed(plan, Object::Volume, name, self.client.volumes().remove(name).await)?
             }
         }
+        Ok(())
+    }
+
+    /// Replaces a container: by a rollout if that is possible, and else by stopping it first.
+    async fn replace_container(
+        &self,
+        plan: &Plan,
+        replica: &Replica<'_>,
+        pre_start: &PreStart<'_>,
+        rollouts: &Rollouts<'_>,
+        limits: Limits<'_>,
+    ) -> Result<()> {
+        let Replica { service, number, name, id } = *replica;
+        let start = Step::Start(name.to_owned());
+        let will_start = plan.steps.iter().any(|(step, _)| *step == start);
+        let is_rolled_out =
+            will_start && rollouts.replace(self, replica, pre_start, limits).await?;
+        if !is_rolled_out {
+            recreate(self, service, number, name, id).await?;
+        }
+        self.status(Object::Container, name, Status::Recreated);
         Ok(())
     }
 

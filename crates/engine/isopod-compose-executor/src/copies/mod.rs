@@ -83,7 +83,8 @@ fn mark(project: &mut Project, root: &Path) -> Result<(usize, Vec<String>)> {
             let source = PathBuf::from(text(mount, "source"));
             let is_system = source.parent().is_none()
                 || SYSTEM_DIRECTORIES.iter().any(|directory| source.starts_with(directory));
-            if !has_content(&source) || is_system && !source.starts_with(root) {
+            let is_of_engine = is_system && !source.starts_with(root);
+            if !has_content(&source) || is_of_engine {
                 continue;
             }
 
@@ -205,7 +206,11 @@ fn is_read_only(mount: &Node) -> bool {
 
 /// Reports whether a path is a regular file, or a directory that is not known to be empty.
 fn has_content(path: &Path) -> bool {
-    path.is_file() || path.is_dir() && !path.read_dir().is_ok_and(|mut it| it.next().is_none())
+    if !path.is_dir() {
+        return path.is_file();
+    }
+    let is_empty = path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+    !is_empty
 }
 
 /// Returns the paths below `root` that a service can write to, also one of an inactive profile.
