@@ -101,7 +101,7 @@ impl ContainerCreator {
 
         let record = Record {
             id: id.clone(),
-            name: name.clone(),
+            name,
             created: Some(Timestamp::now()),
             image_id: image.id.to_string(),
             config: request.config,
@@ -115,28 +115,43 @@ impl ContainerCreator {
             memo,
         };
 
+        self.build_and_insert(record, &image, shallow_read_only, &mut warnings).await?;
+        Ok(CreatedContainer { id, warnings })
+    }
+
+    /// Builds a container whose name is reserved, and adds it to the store. After a failure, the name
+    /// is free again.
+    async fn build_and_insert(
+        self: &Arc<Self>,
+        record: Record,
+        image: &Arc<Image>,
+        shallow_read_only: bool,
+        warnings: &mut Vec<String>,
+    ) -> Result<()> {
+        let id = record.id.clone();
+        let name = record.name.clone();
         let span = tracing::info_span!("container", container = %id);
         tracing::debug!(parent: &span, %name, image = %record.image_id, "creating the container");
-        let claims = self.containers.volume_claims(&id);
-        let building = self.build(record, &claims, &image, shallow_read_only, &mut warnings);
-        match traced(span.clone(), "create the container", building).await {
-            Ok(container) => {
-                self.containers.insert(Arc::clone(&container));
-                self.containers.emit(&container, "create", &[]);
 
-                // A release that fails at once may hold its image only until the next one.
-                if container.look(Record::is_of_release) {
-                    self.images.record_released_images().await;
-                    self.images.request_expiry();
-                }
-                Ok(CreatedContainer { id: id.clone(), warnings })
-            }
+        let claims = self.containers.volume_claims(&id);
+        let building = self.build(record, &claims, image, shallow_read_only, warnings);
+        let container = match traced(span.clone(), "create the container", building).await {
+            Ok(container) => container,
             Err(error) => {
                 self.containers.release_name(&name);
                 self.roll_back(&id).instrument(span).await;
-                Err(error)
+                return Err(error);
             }
+        };
+        self.containers.insert(Arc::clone(&container));
+        self.containers.emit(&container, "create", &[]);
+
+        // A release that fails at once may hold its image only until the next one.
+        if container.look(Record::is_of_release) {
+            self.images.record_released_images().await;
+            self.images.request_expiry();
         }
+        Ok(())
     }
 
     /// Resolves a request's references to other containers and to networks. Returns the planned

@@ -84,7 +84,7 @@ fn has_route(record: &Record, data_root: &Path) -> bool {
     };
     let enables_traefik =
         label("traefik.enable").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-    label("isopod.proxy.domain").is_some() || enables_traefik && reads_traefik_labels(data_root)
+    label("isopod.proxy.domain").is_some() || (enables_traefik && reads_traefik_labels(data_root))
 }
 
 /// Returns whether the proxy stands in for Traefik. Without readable settings it does not.

@@ -85,16 +85,20 @@ impl ImageService {
                 || uses.contains_key(id)
                 || containers.iter().any(|it| it.look(|record| record.rolls_back_to(id)))
         };
-        let mut expired = unheld.clone();
-        let mut gone = unheld;
+        let mut stored: BTreeSet<String> = BTreeSet::new();
+        let mut wanted: BTreeSet<String> = BTreeSet::new();
         for image in &images {
             let id = image.id.to_string();
-            gone.remove(id.as_str());
-            if expired.contains(id.as_str()) && is_wanted(image, &id) {
-                expired.remove(id.as_str());
+            if unheld.contains(id.as_str()) && is_wanted(image, &id) {
+                wanted.insert(id.clone());
             }
+            stored.insert(id);
         }
-        expired.retain(|id| !gone.contains(id));
+
+        // An image that is gone already leaves only its record to delete.
+        let (mut expired, gone): (BTreeSet<&str>, BTreeSet<&str>) =
+            unheld.into_iter().partition(|id| stored.contains(*id));
+        expired.retain(|id| !wanted.contains(*id));
 
         let removed = self.remove_unnamed(&expired, &images)?;
         let finished = gone.into_iter().chain(removed.iter().map(String::as_str));

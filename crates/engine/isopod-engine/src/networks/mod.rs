@@ -235,7 +235,7 @@ impl NetworkService {
         lock(&self.resolvers)
     }
 
-    /// Forgets a namespace: its container's process holds it from now on, or nobody.
+    /// Drops the engine's handle on a namespace, which lives on only if its container has started.
     pub(crate) fn forget_sandbox(&self, container_id: &str) {
         self.sandboxes().remove(container_id);
     }

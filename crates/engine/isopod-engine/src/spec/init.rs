@@ -71,6 +71,8 @@ fn libraries_of(program: &Path) -> io::Result<Option<PathBuf>> {
     if !listed.status.success() {
         return Err(io::Error::other(String::from_utf8_lossy(&listed.stderr).trim().to_owned()));
     }
+
+    // The directory gets its name only when it is complete.
     let temporary = program.with_file_name(format!(".{}", isopod_base::id::full()));
     fs::create_dir(&temporary)?;
     let listed = String::from_utf8_lossy(&listed.stdout);
@@ -102,17 +104,25 @@ fn libraries_in(listed: &str) -> impl Iterator<Item = (&str, &str)> {
 fn interpreter(file: &File) -> io::Result<Option<String>> {
     const PT_INTERP: u32 = 3;
     const PATH_MAX: u64 = 4096;
+    // The offsets of the fields of `Elf64_Ehdr` and `Elf64_Phdr`.
+    const E_PHOFF: u64 = 0x20;
+    const E_PHENTSIZE: u64 = 0x36;
+    const E_PHNUM: u64 = 0x38;
+    const P_OFFSET: u64 = 0x08;
+    const P_FILESZ: u64 = 0x20;
+
     fn field<const N: usize>(file: &File, offset: u64) -> io::Result<[u8; N]> {
         let mut bytes = [0; N];
         file.read_exact_at(&mut bytes, offset).map(|()| bytes)
     }
-    let table = u64::from_ne_bytes(field(file, 0x20)?);
-    let entry_size = u64::from(u16::from_ne_bytes(field(file, 0x36)?));
-    let entries = u64::from(u16::from_ne_bytes(field(file, 0x38)?));
+
+    let table = u64::from_ne_bytes(field(file, E_PHOFF)?);
+    let entry_size = u64::from(u16::from_ne_bytes(field(file, E_PHENTSIZE)?));
+    let entries = u64::from(u16::from_ne_bytes(field(file, E_PHNUM)?));
     for entry in (0..entries).map(|index| table + index * entry_size) {
         if u32::from_ne_bytes(field(file, entry)?) == PT_INTERP {
-            let offset = u64::from_ne_bytes(field(file, entry + 0x08)?);
-            let size = u64::from_ne_bytes(field(file, entry + 0x20)?).min(PATH_MAX);
+            let offset = u64::from_ne_bytes(field(file, entry + P_OFFSET)?);
+            let size = u64::from_ne_bytes(field(file, entry + P_FILESZ)?).min(PATH_MAX);
             let mut path = vec![0; size as usize];
             file.read_exact_at(&mut path, offset)?;
             return Ok(Some(String::from_utf8_lossy(&path).trim_end_matches('\0').to_owned()));

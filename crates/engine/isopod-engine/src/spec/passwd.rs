@@ -18,7 +18,7 @@ pub(crate) fn resolve(root: BorrowedFd<'_>, user: &str, extra: &[String]) -> Res
     look_up(&read(root, "etc/passwd")?, &read(root, "etc/group")?, user, extra)
 }
 
-/// User and group id that files of `user[:group]` get; a number without a group is both.
+/// Returns the UID and GID for files of `user[:group]`. A number without a group stands for both.
 pub(crate) fn owner(root: BorrowedFd<'_>, user: &str) -> Result<(u32, u32)> {
     if let Ok(id) = user.parse::<u32>()
         && i32::try_from(id).is_ok()
@@ -58,7 +58,7 @@ fn look_up(passwd: &str, group: &str, user: &str, extra: &[String]) -> Result<Us
     match own_group {
         Some(own_group) => gid = group_id(group, own_group)?,
         None => {
-            // Without a group of its own: those that list the user.
+            // Without an explicit group, the user also gets the groups that list it as a member.
             for fields in group.lines().map(fields) {
                 let lists =
                     name.is_some_and(|name| fields[3].split(',').any(|member| member == name));
@@ -104,8 +104,8 @@ fn fields(line: &str) -> [&str; 4] {
     [(); 4].map(|()| parts.next().unwrap_or_default())
 }
 
-/// A file of the container; one that is not there, or is something else, has no lines.
-/// Any other failure counts, since a numeric user without a line gets the group root.
+/// Reads a file of the container. One that is missing, or is no regular file, counts as empty.
+/// Any other failure is an error, since a numeric user without a line gets the group root.
 fn read(root: BorrowedFd<'_>, path: &str) -> Result<String> {
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;

@@ -51,27 +51,13 @@ impl TaskService {
             self.networks.check_overlay(&container.record())?;
         }
 
-        match container.status() {
-            Status::Running => {
-                return Err(Error::new(
-                    ErrorKind::NotModified,
-                    format_args!("container {} is already running", container.id),
-                ));
-            }
-            Status::Paused => {
-                return Err(Error::conflict(
-                    "cannot start a paused container, try unpause instead",
-                ));
-            }
-            Status::Removing | Status::Dead => {
-                return Err(Error::conflict(
-                    "container is marked for removal and cannot be started",
-                ));
-            }
+        let status = container.status();
+        check_startable(&container.id, status)?;
+        match status {
             // The user stopped it while this restart waited for the lock.
             Status::Exited if !by_user => return Ok(()),
             Status::Restarting if by_user => self.forget_restart(container),
-            Status::Restarting | Status::Created | Status::Exited => {}
+            _ => {}
         }
 
         tracing::debug!(?started_by, "starting the container");
@@ -228,5 +214,21 @@ impl TaskService {
         let started = self.supervisors.start_process(container, launched).await?;
         crate::failpoint::reach("start.started");
         Ok(started)
+    }
+}
+
+fn check_startable(id: &str, status: Status) -> Result<()> {
+    match status {
+        Status::Running => Err(Error::new(
+            ErrorKind::NotModified,
+            format_args!("container {id} is already running"),
+        )),
+        Status::Paused => {
+            Err(Error::conflict("cannot start a paused container, try unpause instead"))
+        }
+        Status::Removing | Status::Dead => {
+            Err(Error::conflict("container is marked for removal and cannot be started"))
+        }
+        Status::Restarting | Status::Created | Status::Exited => Ok(()),
     }
 }
