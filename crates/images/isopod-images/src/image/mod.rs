@@ -36,7 +36,7 @@ use isopod_oci::image::{Descriptor, ImageConfig, Platform};
 use serde::{Deserialize, Serialize};
 
 use crate::content::ContentStore;
-use crate::error::{ImageError, is_disk_full};
+use crate::error::{ImageError, SnapshotError, is_disk_full};
 use crate::layer::Slots;
 use crate::lease::Leases;
 use crate::limits::Limits;
@@ -389,45 +389,47 @@ fn open_snapshots(
         _ => kind,
     };
     let table = Table::open(root.join("snapshots"), Arc::clone(journal), boot)?;
-    let refuse = |reason: String| crate::error::SnapshotError::Unsupported {
-        key: root.display().to_string(),
-        reason,
-    };
-    let snapshots: Box<dyn Snapshotter> = match kind {
-        SnapshotterKind::Copy => Box::new(CopySnapshotter::open(table)),
-        SnapshotterKind::Auto | SnapshotterKind::Overlay => {
-            match OverlaySnapshotter::open(table, root.join("empty")) {
-                Ok(overlay) => Box::new(overlay),
-                Err((table, error)) if is_disk_full(&error) => {
-                    // A new store must not settle on copies for a reason that passes.
-                    if before.is_none() {
-                        return Err(FileError::at("try overlayfs in", root)(error).into());
-                    }
-                    Box::new(OverlaySnapshotter::reopen(table, root.join("empty")))
-                }
-                Err((table, error)) if kind == SnapshotterKind::Auto => {
-                    tracing::info!(%error, "overlayfs is unavailable; copying layers instead");
-                    Box::new(CopySnapshotter::open(table))
-                }
-                Err((_, error)) => {
-                    return Err(refuse(format!("overlayfs is unavailable: {error}")).into());
-                }
-            }
-        }
-    };
+    let snapshots = open_snapshotter(root, table, kind, before.is_none())?;
+
+    let name = snapshots.name();
     match before {
-        Some(before) if before != snapshots.name() => {
-            return Err(refuse(format!(
-                "it uses the {before} snapshotter, not {}",
-                snapshots.name()
-            ))
-            .into());
+        Some(before) if before != name => {
+            return Err(unsupported(root, format!("it uses the {before} snapshotter, not {name}")));
         }
         Some(_) => {}
-        None => {
-            let name = snapshots.name();
-            journal.commit(Batch::new().put(KEY, records::encode(&name)))?;
-        }
+        None => journal.commit(Batch::new().put(KEY, records::encode(&name)))?,
     }
     Ok(snapshots)
+}
+
+/// Opens a snapshotter. `Auto` falls back to copies where overlayfs is unavailable.
+fn open_snapshotter(
+    root: &Path,
+    table: Table,
+    kind: SnapshotterKind,
+    is_new_store: bool,
+) -> Result<Box<dyn Snapshotter>, ImageError> {
+    if kind == SnapshotterKind::Copy {
+        return Ok(Box::new(CopySnapshotter::open(table)));
+    }
+
+    match OverlaySnapshotter::open(table, root.join("empty")) {
+        Ok(overlay) => Ok(Box::new(overlay)),
+        Err((table, error)) if is_disk_full(&error) => {
+            // A new store must not settle on copies for a reason that passes.
+            if is_new_store {
+                return Err(FileError::at("try overlayfs in", root)(error).into());
+            }
+            Ok(Box::new(OverlaySnapshotter::reopen(table, root.join("empty"))))
+        }
+        Err((table, error)) if kind == SnapshotterKind::Auto => {
+            tracing::info!(%error, "overlayfs is unavailable; copying layers instead");
+            Ok(Box::new(CopySnapshotter::open(table)))
+        }
+        Err((_, error)) => Err(unsupported(root, format!("overlayfs is unavailable: {error}"))),
+    }
+}
+
+fn unsupported(root: &Path, reason: String) -> ImageError {
+    SnapshotError::Unsupported { key: root.display().to_string(), reason }.into()
 }
