@@ -60,8 +60,8 @@ pub fn enter(arguments: &[OsString]) -> Result<()> {
     let is_unattended_ssh = is_set("SSH_CONNECTION") && !is_set("SSH_TTY");
     let Some(entry) = classify(arguments, is_unattended_ssh) else { return Ok(()) };
 
-    let has_chosen =
-        CHOICES.into_iter().any(is_set) || entry == Entry::ClusterRelay && is_set("KUBECONFIG");
+    let has_chosen_cluster = entry == Entry::ClusterRelay && is_set("KUBECONFIG");
+    let has_chosen = has_chosen_cluster || CHOICES.into_iter().any(is_set);
     if rustix::process::geteuid().is_root() || has_chosen || has_own_engine() {
         return Ok(());
     }
@@ -109,7 +109,7 @@ fn classify(arguments: &[OsString], is_unattended_ssh: bool) -> Option<Entry> {
         // The words after a service's name in `compose exec` and `run` are the container's.
         ["compose", ..] if words.iter().any(|word| matches!(*word, "exec" | "run")) => {
             let own = words.iter().take_while(|word| !matches!(**word, "exec" | "run"));
-            (!own.copied().any(|word| names_host(&word))).then_some(Entry::Command)
+            if own.copied().any(|word| names_host(&word)) { None } else { Some(Entry::Command) }
         }
         [first, ..] if APPLICATION_COMMANDS.contains(&first) && !words.iter().any(names_host) => {
             Some(Entry::Command)

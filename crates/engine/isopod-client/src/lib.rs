@@ -68,8 +68,8 @@ pub use watchdog::keeper_main;
 /// Longest answer that is kept in memory.
 const ANSWER_MAX: usize = 256 << 20;
 
-/// The first pause before a request is sent again that no engine read, which doubles each time up
-/// to the longest: a process that is killed closes its sockets within milliseconds.
+/// The pause before resending a request that no engine has read. It doubles until it reaches
+/// `RESEND_MAX`, and starts short because a killed process closes its sockets within milliseconds.
 const RESEND_PAUSE: Duration = Duration::from_millis(1);
 const RESEND_MAX: Duration = Duration::from_millis(500);
 
@@ -165,7 +165,7 @@ impl Client {
         self.bytes(method, path, payload).await.map(|_| ())
     }
 
-    /// A request; its whole answer.
+    /// Sends a request, and returns the whole body of its response.
     pub async fn bytes(&self, method: Method, path: &str, payload: Payload) -> Result<Bytes> {
         let (response, connection) = self.exchange(method, path, &[], payload).await?;
         let answer = Limited::new(response.into_body(), ANSWER_MAX)
@@ -287,7 +287,7 @@ impl Client {
         idle.push((connection, Instant::now()));
     }
 
-    /// The connection of an earlier request, if one still stands.
+    /// Returns an idle connection that is still open.
     async fn reusable(&self) -> Option<SendRequest<Payload>> {
         loop {
             let (mut idle, since) = lock(&self.idle).pop()?;

@@ -43,7 +43,7 @@ impl Peer {
     }
 }
 
-/// A limited socket at work.
+/// A limited socket that is being served.
 #[derive(Debug)]
 pub(crate) struct Gate {
     socket: Socket,
@@ -67,7 +67,7 @@ impl Gate {
     }
 }
 
-/// The limited sockets at work, by name.
+/// The limited sockets that are being served, by name.
 #[derive(Debug, Default)]
 pub(crate) struct Gates {
     /// Held while a socket is created or removed.
@@ -104,7 +104,7 @@ pub(crate) fn open(api: &Arc<Api>, socket: Socket) -> Result<(), ListenError> {
     Ok(())
 }
 
-/// Listens no longer on a limited socket and ends its connections.
+/// Stops listening on a limited socket, and ends its connections.
 pub(crate) async fn close(api: &Api, name: &str) {
     let Some(gate) = api.gates.lock().remove(name) else { return };
     gate.close().await;

@@ -24,9 +24,9 @@ type Route = (Method, &'static str, Handler, Rule);
 /// A limited socket's rule for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Rule {
-    /// Everybody may ask that.
+    /// Every socket permits it.
     Open,
-    /// Nobody may on a limited socket.
+    /// No limited socket permits it.
     Closed,
     /// It needs a permission, and concerns no object that could be out of reach.
     Plain(Permission),

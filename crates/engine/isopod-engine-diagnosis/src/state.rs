@@ -140,7 +140,10 @@ fn out_of_memory(container: &Container, victim: &str) -> Cause {
 /// Explains the last exit, unless it was a success.
 fn exit(container: &Container) -> Option<Cause> {
     let state = &container.inspect.state;
-    let code = Some(state.exit_code).filter(|code| *code != 0)?;
+    let code = state.exit_code;
+    if code == 0 {
+        return None;
+    }
     if state.oom_killed {
         return Some(out_of_memory(container, "it"));
     }
@@ -206,7 +209,7 @@ fn health(container: &Container) -> Option<Cause> {
 
     // The runtime says the first, and a shell exits with 127.
     let is_missing = output.contains("executable file not found")
-        || last.exit_code == 127 && output.ends_with("not found");
+        || (last.exit_code == 127 && output.ends_with("not found"));
     let advice = match is_missing {
         true => {
             "The image lacks the check's program. Install it there, or check with one that it has."

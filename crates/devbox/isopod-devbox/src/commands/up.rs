@@ -44,8 +44,13 @@ pub(super) const COMMANDS: &[Action] = &[
 
 /// Returns the provisioners that the flags select.
 fn selection(flags: &Parsed) -> Selection {
-    let forced =
-        if flags.on("no-provision") { Some(false) } else { flags.on("provision").then_some(true) };
+    let forced = if flags.on("no-provision") {
+        Some(false)
+    } else if flags.on("provision") {
+        Some(true)
+    } else {
+        None
+    };
     Selection { forced, only: only(flags) }
 }
 
@@ -63,7 +68,7 @@ pub(super) fn up(flags: &Parsed) -> Result<()> {
     };
     let boots_first = machines.iter().any(is_member)
         || flags.on("parallel")
-        || !flags.on("no-parallel") && machines.iter().all(boots_independently);
+        || (!flags.on("no-parallel") && machines.iter().all(boots_independently));
     let size = if boots_first { machines.len().max(1) } else { 1 };
     machines.chunks(size).try_for_each(|group| bring_up(group, flags))
 }

@@ -1,4 +1,4 @@
-//! One engine a data directory, and its pid file.
+//! The lock that keeps a second engine out of a data directory, and the engine's pid file.
 
 use crate::daemon::error::DaemonError;
 use rustix::fs::{FlockOperation, flock};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const LOCK_LIMIT: Duration = Duration::from_secs(3);
 const LOCK_POLL: Duration = Duration::from_millis(5);
 
-/// The lock on a data directory. The kernel takes it back when the process ends, however.
+/// The lock on a data directory. The kernel releases it however the process ends.
 #[derive(Debug)]
 pub(crate) struct Instance {
     _lock: File,

@@ -222,8 +222,8 @@ impl Plan {
     fn add(&mut self, service: &Service<'_>, mut route: Route) {
         route.is_restarting = service.is_starting;
         let is_rival = |other: &&Route| {
-            let shares_port =
-                other.serves_http && route.serves_http || other.serves_https && route.serves_https;
+            let shares_port = (other.serves_http && route.serves_http)
+                || (other.serves_https && route.serves_https);
             other.name != route.name
                 && owner_of(&other.name) == owner_of(&route.name)
                 && other.host == route.host
