@@ -6,7 +6,7 @@ use std::io::{ErrorKind, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_base::times::Timestamp;
 use isopod_command::{Operands, Parsed, boolean, list, text};
 use isopod_init_config::pattern::matches;
@@ -203,18 +203,12 @@ fn boot_time(now: Timestamp) -> Timestamp {
 fn parse_time(text: &str, now: Timestamp) -> Result<Timestamp> {
     let midnight = now.seconds() - now.seconds() % DAY_SECONDS;
     if let Some(span) = text.strip_suffix(" ago").or(text.strip_prefix('-')) {
-        let digits = span.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(span.len());
-        let count: u32 =
-            span[..digits].parse().with_context(|| format!("{text:?} has no number"))?;
-        let unit_seconds = match span[digits..].trim() {
-            "" | "s" | "sec" | "secs" | "second" | "seconds" => 1,
-            "m" | "min" | "mins" | "minute" | "minutes" => 60,
-            "h" | "hour" | "hours" => 3600,
-            "d" | "day" | "days" => DAY_SECONDS,
-            "w" | "week" | "weeks" => 7 * DAY_SECONDS,
-            _ => bail!("{text:?} has no unit from seconds to weeks"),
-        };
-        return Ok(at_seconds(now.seconds() - i64::from(count) * unit_seconds));
+        // systemd lacks these two plurals, but earlier releases took them.
+        let span = span.trim().replace("secs", "sec").replace("mins", "min");
+        let span_ms = isopod_systemd::time_span_ms(&span).with_context(|| {
+            format!("{text:?} is no time span, such as -90s or \"2 hours ago\"")
+        })?;
+        return Ok(Timestamp::from_nanos(now.nanos() - i128::from(span_ms) * 1_000_000));
     }
 
     let (date, clock) = text.split_once(' ').unwrap_or((text, "00:00"));
@@ -242,8 +236,11 @@ mod tests {
             ("yesterday", Some("2025-03-09T00:00:00Z")),
             ("2 hours ago", Some("2025-03-10T10:30:00Z")),
             ("-90s", Some("2025-03-10T12:28:30Z")),
+            ("-500ms", Some("2025-03-10T12:29:59.5Z")),
+            ("-1h 30min", Some("2025-03-10T11:00:00Z")),
+            ("5 mins ago", Some("2025-03-10T12:25:00Z")),
             ("2 moons ago", None),
-            ("-500ms", None),
+            ("-", None),
             ("soon", None),
         ] {
             let time = parse_time(text, now).ok().map(Timestamp::rfc3339);

@@ -48,6 +48,8 @@ pub use quadlet::service_of as quadlet_service;
 pub use syntax::{Assignment, SyntaxError, parse};
 #[doc(hidden)]
 pub use timer::{Observed, Timer};
+#[doc(hidden)]
+pub use values::time_span_ms;
 
 /// The file whose presence makes `ConditionFirstBoot=` true.
 pub const FIRST_BOOT_FLAG: &str = "/run/isopod/host/first-boot";

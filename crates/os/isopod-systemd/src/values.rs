@@ -123,6 +123,12 @@ pub(crate) fn size(text: &str) -> Result<u64, ValueError> {
     size.ok_or_else(|| ValueError::Number(text.into()))
 }
 
+/// Returns the milliseconds of a finite time span of systemd.time(7), or `None` for any other text.
+#[must_use]
+pub fn time_span_ms(text: &str) -> Option<u64> {
+    if text.is_empty() { None } else { milliseconds(text).ok().flatten() }
+}
+
 /// Parses a time span such as `90` or `1min 30s`. `infinity` gives `None`.
 pub(crate) fn milliseconds(text: &str) -> Result<Option<u64>, ValueError> {
     if text == "infinity" {
