@@ -213,11 +213,15 @@ fn write_passive_slot(host: &Host, slots: &mut Slots, remote: &Remote, image: &s
 
     // The reference comes first, so that no staged release lacks it after a power cut.
     let source = source_path(slots.running().slot.other());
-    let earlier_image = host.root.read(&source)?;
+    // An unreadable reference must not prevent the update that replaces it.
+    let earlier_image = host.root.read(&source).unwrap_or_default();
     host.root.write(&source, image.as_bytes(), 0o644)?;
     if let Err(error) = slots.stage(&disk, remote, &arguments) {
-        // After a refusal, the slot still holds its earlier release.
-        if let Err(error) = host.root.write(&source, earlier_image.as_bytes(), 0o644) {
+        // A refusal leaves the earlier release in the slot. A later failure has removed its entry.
+        let holds_earlier_release = slots.passive().is_some();
+        if holds_earlier_release
+            && let Err(error) = host.root.write(&source, earlier_image.as_bytes(), 0o644)
+        {
             tracing::warn!("cannot restore {source}: {}", isopod_base::chain(&error));
         }
         return Err(error.into());
