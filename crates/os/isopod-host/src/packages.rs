@@ -70,10 +70,10 @@ pub(crate) fn install(root: &mut Tree, deb: &Deb, role: Role) -> Result<bool> {
         if SKIPPED_DIRECTORIES.iter().any(|directory| short.starts_with(directory)) {
             continue;
         }
-        let is_hidden = |directory: &&str| {
+        let is_hidden_by = |directory: &&str| {
             *directory != "/etc" && path.starts_with(&format!("{}/", &directory[1..]))
         };
-        if WRITABLE.iter().any(is_hidden) {
+        if WRITABLE.iter().any(is_hidden_by) {
             tracing::warn!(
                 "{name}: /{path} is left out, because the host keeps its own files there"
             );

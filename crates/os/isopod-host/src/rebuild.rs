@@ -58,12 +58,12 @@ fn rebuild(flags: &Parsed) -> Result<()> {
     recipe = if is_current { old } else { prepared.write(recipe, &directory)? };
 
     // A push that failed is made up for by the next run.
-    match image.zip(key) {
-        Some((image, key)) if recipe.published_as.as_ref() != Some(image) => {
-            publish(recipe, &directory, image, &key)
-        }
-        _ => Ok(()),
+    if let (Some(image), Some(key)) = (image, key)
+        && recipe.published_as.as_ref() != Some(image)
+    {
+        publish(recipe, &directory, image, &key)?;
     }
+    Ok(())
 }
 
 fn publish(mut recipe: Recipe, directory: &Path, image: &str, key: &str) -> Result<()> {

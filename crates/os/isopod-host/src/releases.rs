@@ -78,9 +78,9 @@ fn install(flags: &Parsed) -> Result<()> {
     let config =
         flags.given("ignition").then(|| load(&flags.text("ignition"), flags, true)).transpose()?;
     // In the installer, the machine that runs this command is the one that will boot the disk.
-    let has_bios = !flags.given("from") && !Path::new("/sys/firmware/efi").exists();
+    let boots_with_bios = !flags.given("from") && !Path::new("/sys/firmware/efi").exists();
     ensure!(
-        !has_bios || release.bios_loader()?.is_some(),
+        !boots_with_bios || release.bios_loader()?.is_some(),
         "this machine has started without UEFI, which the release needs: build it with --bios"
     );
 

@@ -197,8 +197,12 @@ fn status(host: &Host, names: &[String]) -> Result<()> {
 
         say(format!("{name} - {}", unit.description).trim_end_matches([' ', '-']))?;
         say(format_args!("     Active: {} ({})", active_state(unit.state), unit.state.as_str()))?;
-        unit.pid.iter().try_for_each(|pid| say(format_args!("   Main PID: {pid}")))?;
-        unit.message.iter().try_for_each(|text| say(format_args!("   Last end: {text}")))?;
+        if let Some(pid) = &unit.pid {
+            say(format_args!("   Main PID: {pid}"))?;
+        }
+        if let Some(text) = &unit.message {
+            say(format_args!("   Last end: {text}"))?;
+        }
         say("")?;
         journalctl::print_tail(host, name, STATUS_LOG_LINES)?;
     }

@@ -39,9 +39,10 @@ pub(crate) fn edit(host: &Host, name: &str, reads_stdin: bool) -> Result<()> {
 
     let drop_in = format!("{name}.d/{OVERRIDE}");
     let path = format!("/etc/systemd/system/{drop_in}");
-    let text = match reads_stdin {
-        true => std::io::read_to_string(std::io::stdin()).context("cannot read standard input")?,
-        false => run_editor(&host.root.read(&path)?)?,
+    let text = if reads_stdin {
+        std::io::read_to_string(std::io::stdin()).context("cannot read standard input")?
+    } else {
+        run_editor(&host.root.read(&path)?)?
     };
 
     // The parser skips such lines, as systemd's does, and the change would have no effect.
