@@ -1,7 +1,7 @@
 //! Relations between units: which exist, which are enabled, and systemd's implicit ordering.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use isopod_base::chain;
 use isopod_init_config::extended::{Extensions, UnitFile};
@@ -237,7 +237,10 @@ fn is_boot_target(name: &str) -> bool {
 fn required_mounts(units: &Units) -> Vec<(String, Vec<String>)> {
     let mut required = Vec::new();
     for (name, Settings { unit, required_by, .. }) in units {
-        let Some(mount) = unit.mount.as_ref().filter(|_| unit.enabled) else { continue };
+        let Some(mount) = &unit.mount else { continue };
+        if !unit.enabled {
+            continue;
+        }
         let is_optional = mount.options.iter().any(|option| option == "nofail");
         let stops_boot = !is_optional
             && required_by.iter().any(|target| EARLY_TARGETS.contains(&target.as_str()));
@@ -334,6 +337,13 @@ fn resolve_name(directory: &UnitDirectory, known: &BTreeSet<String>, name: &str)
     }
 }
 
+/// The facts about a mount unit that order other units.
+struct MountOrder {
+    name: String,
+    target: PathBuf,
+    waits_for_unit: bool,
+}
+
 /// Orders mounts after their parents, and services after mounts, as `local-fs.target` does.
 fn order_after_mounts(units: &mut Units) {
     let delayed: BTreeSet<String> =
@@ -343,21 +353,26 @@ fn order_after_mounts(units: &mut Units) {
         if let Some(mount) = &unit.mount {
             // A device waits for no unit, so it closes no cycle.
             let follows_a_unit = unit.after.iter().any(|other| suffix(other) != "device");
-            let waits = delayed.contains(name) || follows_a_unit;
-            mounts.push((name.clone(), mount.target.clone(), waits));
+            mounts.push(MountOrder {
+                name: name.clone(),
+                target: mount.target.clone(),
+                waits_for_unit: delayed.contains(name) || follows_a_unit,
+            });
         }
     }
 
     for (name, Settings { unit, mounts_for, default_dependencies, .. }) in units {
         let unit = &mut unit.unit;
-        for (other, target, _) in mounts.iter().filter(|(other, ..)| other != name) {
+        for MountOrder { name: other, target, .. } in mounts.iter().filter(|it| it.name != *name) {
             let own = unit
                 .mount
                 .iter()
                 .flat_map(|mount| [mount.target.as_path(), Path::new(&mount.source)]);
             let mut paths = mounts_for.iter().map(Path::new).chain(own);
             // Ordering every service after a mount that itself waits for one would be a cycle.
-            let waits = mounts.iter().any(|(_, above, waits)| *waits && target.starts_with(above));
+            let waits = mounts
+                .iter()
+                .any(|above| above.waits_for_unit && target.starts_with(&above.target));
             if paths.any(|path| path.starts_with(target)) {
                 unit.requires.push(other.clone());
                 unit.after.push(other.clone());
@@ -370,9 +385,13 @@ fn order_after_mounts(units: &mut Units) {
 
 /// Orders services after the early units, and the engine's clients after its images are loaded.
 fn order_after_preparation(units: &mut Units) {
-    let firewall =
-        units.get(FIREWALL_UNIT).filter(|firewall| firewall.unit.enabled).map(|_| FIREWALL_UNIT);
-    for first in EARLY_UNITS.into_iter().chain(firewall).chain([IMAGES_UNIT]) {
+    let mut preparations = EARLY_UNITS.to_vec();
+    if units.get(FIREWALL_UNIT).is_some_and(|firewall| firewall.unit.enabled) {
+        preparations.push(FIREWALL_UNIT);
+    }
+    preparations.push(IMAGES_UNIT);
+
+    for first in preparations {
         if !units.contains_key(first) {
             continue;
         }
