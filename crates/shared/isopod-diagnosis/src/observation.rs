@@ -71,7 +71,9 @@ impl Processes {
             // A helper of the runtime may be in the group, but it keeps the host's mounts.
             let mut ids = words.filter(|word| word.len() == FULL_LENGTH).peekable();
             if ids.peek().is_some() && !shares_our_mounts(&entry.path()) {
-                ids.for_each(|id| _ = found.entry(id.to_owned()).or_insert(pid));
+                for id in ids {
+                    found.entry(id.to_owned()).or_insert(pid);
+                }
             }
         }
         Self(found)
@@ -95,10 +97,8 @@ impl Observation {
         let mentions_id = |file: &&str| {
             fs::read_to_string(format!("/proc/{pid}/{file}")).is_ok_and(|text| text.contains(id))
         };
-        match ["cgroup", "mountinfo"].iter().any(mentions_id) {
-            true => Self::of_process(pid, mounts),
-            false => Self::default(),
-        }
+        let is_in_container = ["cgroup", "mountinfo"].iter().any(mentions_id);
+        if is_in_container { Self::of_process(pid, mounts) } else { Self::default() }
     }
 
     fn of_process<'a>(pid: u32, mounts: impl IntoIterator<Item = &'a str>) -> Self {

@@ -78,7 +78,8 @@ pub(crate) fn peers(tables: &str) -> BTreeSet<IpAddr> {
     let peer = |line: &str| {
         let mut fields = line.split_whitespace();
         let (remote, state) = (fields.nth(2)?, fields.next()?);
-        socket_address(remote).filter(|_| ![TCP_LISTEN, TCP_SYN_SENT].contains(&state))
+        let was_accepted = state != TCP_LISTEN && state != TCP_SYN_SENT;
+        if was_accepted { socket_address(remote) } else { None }
     };
     tables.lines().filter_map(peer).map(|socket| socket.ip()).collect()
 }
@@ -93,7 +94,7 @@ pub(crate) fn are_only_local(tcp_tables: &str, unix_table: &str) -> bool {
 fn listening_socket(line: &str) -> Option<SocketAddr> {
     let mut fields = line.split_whitespace();
     let (local, state) = (fields.nth(1)?, fields.nth(1)?);
-    socket_address(local).filter(|_| state == TCP_LISTEN)
+    if state == TCP_LISTEN { socket_address(local) } else { None }
 }
 
 fn socket_address(field: &str) -> Option<SocketAddr> {
