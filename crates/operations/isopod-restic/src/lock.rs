@@ -197,8 +197,9 @@ impl Holder {
 
     /// Removes a lock if it can. Otherwise its note stays too, for the next attempt.
     fn remove(&self, path: &str) {
-        if self.files.store.remove(path).is_ok() {
-            self.notes.iter().for_each(|notes| notes.remove(path));
+        let is_removed = self.files.store.remove(path).is_ok();
+        if is_removed && let Some(notes) = &self.notes {
+            notes.remove(path);
         }
     }
 

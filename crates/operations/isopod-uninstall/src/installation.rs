@@ -110,7 +110,7 @@ impl Installation {
             data_root,
             exec_root,
             socket,
-            settings_directory: settings_directory.filter(|_| is_default),
+            settings_directory: if is_default { settings_directory } else { None },
             default_stop_timeout_s: settings.default_stop_timeout,
             is_default,
             is_rootless: usual.rootless,

@@ -147,7 +147,9 @@ impl Archiver {
         // The root of a part has another name in the snapshot.
         let name = node::synthetic(path.file_name().unwrap_or_default(), NodeType::File).name;
         let node = node.map(|node| Node { name, ..node });
-        node.iter().for_each(|node| scan.count(node));
+        if let Some(node) = &node {
+            scan.count(node);
+        }
         scan.report.is_stored = node.is_some();
         Ok((node, scan.report))
     }
@@ -383,7 +385,9 @@ impl Archiver {
             let length = chunk.len() as u64;
             content.push(id.into());
             node.meta.size += length;
-            map.iter_mut().for_each(|map| map.push(id, &chunk));
+            if let Some(map) = &mut map {
+                map.push(id, &chunk);
+            }
             self.transferred.fetch_add(length, Ordering::Relaxed);
 
             if !self.trees.blobs.index.contains(Handle::data(id)) && self.added.insert(id) {

@@ -65,7 +65,8 @@ impl PauseEstimate {
             return self.add_busy_file(parent, name, node.meta.size);
         }
         let depth = relative.components().count();
-        if !node.is_dir() || depth > MAX_DEPTH || depth > 0 && is_mount_point(parent, name) {
+        let is_other_file_system = || depth > 0 && is_mount_point(parent, name);
+        if !node.is_dir() || depth > MAX_DEPTH || is_other_file_system() {
             return Ok(());
         }
 
