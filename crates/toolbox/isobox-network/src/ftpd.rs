@@ -180,7 +180,11 @@ impl Session<'_, '_> {
             "PASV" | "EPSV" => self.listen(verb == "EPSV"),
             "PORT" | "EPRT" => Ok("502 Use PASV or EPSV".to_owned()),
             "REST" => {
-                self.restart_offset = argument.trim().parse().unwrap_or(0);
+                // Taken for 0, it would make the next upload truncate the file.
+                let Ok(offset) = argument.trim().parse::<u64>() else {
+                    return Ok("501 Invalid offset".to_owned());
+                };
+                self.restart_offset = offset;
                 Ok("350 Operation successful".to_owned())
             }
             "SIZE" => Ok(format!("213 {}", self.stat_file(&path)?.st_size)),

@@ -41,6 +41,13 @@ a
 ~ busybox: not in this build
 ~ gnu: not a tool of GNU
 
+# an offset that is no number is refused
+$ mkdir w; unshare -rnpf sh -c 'ip link set lo up; tcpsvd 127.0.0.1 21 ftpd w & until grep -q :0015 /proc/net/tcp*; do sleep .01; done; curl -s -o /dev/null -Q "REST x" ftp://127.0.0.1/; echo $?'
+21
+% curl
+~ busybox: not in this build
+~ gnu: not a tool of GNU
+
 # lists a directory with a space in its name
 $ mkdir -p 'w/a b'; touch 'w/a b/f'; unshare -rnpf sh -c 'ip link set lo up; tcpsvd 127.0.0.1 21 ftpd w & until grep -q :0015 /proc/net/tcp*; do sleep .01; done; curl -sl --ftp-method nocwd ftp://127.0.0.1/a%20b/' | tr -d '\r'
 f
