@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{Read, Seek, Write};
+use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -214,52 +214,50 @@ impl Daemon {
             Ok(user) if is_plain_name => user,
             _ => return self.say(cx, VERBOSE, &format!("ignoring file '{name}' (no such user)")),
         };
-        let opened = File::open(self.directory.join(name));
-        let (status, file) = match opened.and_then(|file| Ok((file.metadata()?, file))) {
-            Ok(opened) => opened,
+        let bytes = match self.load(cx, name, &user) {
+            Ok(Some(bytes)) => bytes,
+            Ok(None) => return,
             // The crontab has been removed.
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return,
             Err(error) => {
-                return self.say(
-                    cx,
-                    NORMAL,
-                    &format!("can't read '{name}': {}", errno_text(&error)),
-                );
+                let text = format!("can't read '{name}': {}", errno_text(&error));
+                return self.say(cx, NORMAL, &text);
             }
         };
 
-        // An unprivileged daemon runs only its own user's jobs, from a file that this user or root owns.
-        let own_uid = rustix::process::geteuid().as_raw();
-        if own_uid != 0 && user.uid != own_uid {
-            return self.say(
-                cx,
-                NORMAL,
-                &format!("ignoring file '{name}' (crond runs as another user)"),
-            );
-        }
-        if ![0, own_uid].contains(&status.uid()) || !status.is_file() {
-            let owner = if own_uid == 0 { "root" } else { name };
-            return self.say(cx, NORMAL, &format!("ignoring file '{name}' (not owned by {owner})"));
-        }
-
-        let mut bytes = Vec::new();
-        if let Err(error) = file.take(MAX_CRONTAB_BYTES).read_to_end(&mut bytes) {
-            return self.say(cx, NORMAL, &format!("can't read '{name}': {}", errno_text(&error)));
-        }
-        if status.len() > MAX_CRONTAB_BYTES {
-            // The limit may fall within a line, and a part of a command must not run.
-            bytes.truncate(bytes.iter().rposition(|byte| *byte == b'\n').unwrap_or(0));
-            self.say(
-                cx,
-                NORMAL,
-                &format!("user {name}: ignoring the lines after {MAX_CRONTAB_BYTES} bytes"),
-            );
-        }
         let (jobs, wrong) = parse(&String::from_utf8_lossy(&bytes));
         for why in wrong {
             self.say(cx, NORMAL, &format!("user {name}: {why}"));
         }
         self.tabs.push(Tab { user: name.to_owned(), jobs });
+    }
+
+    /// Returns a crontab's text, or logs why its jobs must not run and returns `None`.
+    fn load(&self, cx: &mut Context<'_>, name: &str, user: &User) -> io::Result<Option<Vec<u8>>> {
+        let file = File::open(self.directory.join(name))?;
+        let status = file.metadata()?;
+
+        // An unprivileged daemon runs only its own user's jobs, from a file that this user or root owns.
+        let own_uid = rustix::process::geteuid().as_raw();
+        if own_uid != 0 && user.uid != own_uid {
+            self.say(cx, NORMAL, &format!("ignoring file '{name}' (crond runs as another user)"));
+            return Ok(None);
+        }
+        if ![0, own_uid].contains(&status.uid()) || !status.is_file() {
+            let owner = if own_uid == 0 { "root" } else { name };
+            self.say(cx, NORMAL, &format!("ignoring file '{name}' (not owned by {owner})"));
+            return Ok(None);
+        }
+
+        let mut bytes = Vec::new();
+        file.take(MAX_CRONTAB_BYTES).read_to_end(&mut bytes)?;
+        if status.len() > MAX_CRONTAB_BYTES {
+            // The limit may fall within a line, and a part of a command must not run.
+            bytes.truncate(bytes.iter().rposition(|byte| *byte == b'\n').unwrap_or(0));
+            let text = format!("user {name}: ignoring the lines after {MAX_CRONTAB_BYTES} bytes");
+            self.say(cx, NORMAL, &text);
+        }
+        Ok(Some(bytes))
     }
 
     /// Starts the jobs of a minute, or with `None` the `@reboot` jobs.
@@ -321,7 +319,7 @@ fn is_first_start() -> bool {
     let suffix = if own_uid.is_root() { String::new() } else { format!(".{}", own_uid.as_raw()) };
     match File::create_new(format!("/var/run/crond.reboot{suffix}")) {
         Ok(_) => true,
-        Err(error) => error.kind() != std::io::ErrorKind::AlreadyExists,
+        Err(error) => error.kind() != io::ErrorKind::AlreadyExists,
     }
 }
 
