@@ -1,6 +1,7 @@
 //! Pods and pod templates.
 
 mod device_status;
+mod gated;
 mod resize;
 mod status;
 
@@ -102,15 +103,22 @@ fn annotations(pod: &Cursor<'_>) {
     }
 }
 
-/// Returns a spec without its images and some of its own fields.
-fn masked(spec: &Value, own: &[&str]) -> Value {
+/// Returns a spec without the fields that an update may change.
+fn masked(spec: &Value, is_gated: bool) -> Value {
     let mut spec = spec.clone();
     for list in ["containers", "initContainers"] {
         for container in spec[list].as_array_mut().into_iter().flatten() {
             container["image"] = Value::Null;
         }
     }
-    own.iter().for_each(|name| spec[*name] = Value::Null);
+    for name in ["activeDeadlineSeconds", "tolerations", "schedulingGates"] {
+        spec[name] = Value::Null;
+    }
+    // Pod affinity stays fixed, because `matchLabelKeys` are merged into it only on creation.
+    if is_gated {
+        spec["nodeSelector"] = Value::Null;
+        spec["affinity"]["nodeAffinity"] = Value::Null;
+    }
     spec
 }
 
@@ -138,11 +146,11 @@ fn update(spec: &Cursor<'_>, old: &Value) {
         ));
     }
 
-    let mut mutable = vec!["activeDeadlineSeconds", "tolerations", "schedulingGates"];
-    if !gates.is_empty() {
-        mutable.extend(["nodeSelector", "affinity"]);
+    let is_gated = !gates.is_empty();
+    if is_gated {
+        gated::validate(spec, old);
     }
-    if masked(spec.value, &mutable) != masked(old, &mutable) {
+    if masked(spec.value, is_gated) != masked(old, is_gated) {
         spec.forbidden(
             "pod updates may not change fields other than `spec.containers[*].image`,\
              `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only \
