@@ -17,7 +17,8 @@ pub fn validate_metadata(
     namespaced: bool,
     check_name: NameCheck,
 ) -> Vec<FieldError> {
-    let (metadata, path) = (&object["metadata"], FieldPath::new("metadata"));
+    let metadata = &object["metadata"];
+    let path = FieldPath::new("metadata");
     let text = |name: &str| metadata[name].as_str().unwrap_or_default();
     let mut errors = Vec::new();
     if let Some(prefix) = metadata["generateName"].as_str() {

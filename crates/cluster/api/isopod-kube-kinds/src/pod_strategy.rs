@@ -10,35 +10,45 @@ use crate::defaults::{fill, items, pod_resources};
 pub(crate) fn prepare_create(pod: &mut Value) {
     let metadata = pod["metadata"].clone();
     let spec = &mut pod["spec"];
+    merge_all_label_keys(spec, &metadata["labels"]);
+    copy_app_armor_annotations(spec, &metadata["annotations"]);
+    pod_resources(spec);
+
+    let class = crate::qos_class(spec);
+    pod["status"]["qosClass"] = class.into();
+}
+
+/// Merges the label keys of each affinity term and spread constraint into its selector.
+fn merge_all_label_keys(spec: &mut Value, labels: &Value) {
     for kind in ["podAffinity", "podAntiAffinity"] {
         let Some(affinity) = spec.get_mut("affinity").and_then(|own| own.get_mut(kind)) else {
             continue;
         };
         for term in items(affinity, "requiredDuringSchedulingIgnoredDuringExecution") {
-            merge_label_keys(term, &metadata["labels"]);
+            merge_label_keys(term, labels);
         }
         for preference in items(affinity, "preferredDuringSchedulingIgnoredDuringExecution") {
-            merge_label_keys(&mut preference["podAffinityTerm"], &metadata["labels"]);
+            merge_label_keys(&mut preference["podAffinityTerm"], labels);
         }
     }
     for constraint in items(spec, "topologySpreadConstraints") {
-        merge_label_keys(constraint, &metadata["labels"]);
+        merge_label_keys(constraint, labels);
     }
+}
+
+/// Gives each container the profile of its AppArmor annotation, unless it has one or inherits it.
+fn copy_app_armor_annotations(spec: &mut Value, annotations: &Value) {
     let own_profile = spec["securityContext"]["appArmorProfile"].clone();
     for list in ["containers", "initContainers"] {
         for container in items(spec, list) {
             let name = container["name"].as_str().unwrap_or_default();
             let key = format!("{APP_ARMOR_PREFIX}{name}");
-            let profile = metadata["annotations"][key].as_str().and_then(app_armor_profile);
+            let profile = annotations[key].as_str().and_then(app_armor_profile);
             if let Some(profile) = profile.filter(|profile| *profile != own_profile) {
                 fill(&mut container["securityContext"], "appArmorProfile", profile);
             }
         }
     }
-
-    pod_resources(spec);
-    let class = crate::qos_class(spec);
-    pod["status"]["qosClass"] = class.into();
 }
 
 /// Keeps the pod-level resources that an older client leaves out, and completes those of a resize.

@@ -112,7 +112,8 @@ fn count_or_percent(field: &Cursor<'_>, at_most_all: bool) -> i64 {
 
 pub(super) fn deployment(spec: &Cursor<'_>, old: Option<&Value>) {
     controller(spec, "Deployment", old);
-    let (strategy, rolling) = (spec.get("strategy"), spec.get("strategy.rollingUpdate"));
+    let strategy = spec.get("strategy");
+    let rolling = spec.get("strategy.rollingUpdate");
     match strategy.get("type").text() {
         "Recreate" if rolling.is_set() => {
             rolling.forbidden("may not be specified when strategy `type` is 'Recreate'")

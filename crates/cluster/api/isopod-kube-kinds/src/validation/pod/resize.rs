@@ -18,6 +18,7 @@ pub(super) fn validate(pod: &Cursor<'_>, old: &Value) {
         return super::content(pod);
     }
     if let Some(kind) = fixed_size_kind(old) {
+        // Kubernetes reports this under an empty path, which prints as `[]`.
         return pod.entry("").forbidden(&format!("{kind} pods cannot be resized"));
     }
 
