@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_kube_patch::{FieldManager, Schema};
-use isopod_kube_schema::{FieldPath, Message, format_time};
+use isopod_kube_schema::{FieldPath, format_time};
 use isopod_kube_storage::Key;
 use serde_json::{Map, Value};
 
@@ -178,8 +178,8 @@ impl Call {
         };
 
         // A subresource with a kind of its own, such as Scale, has no fields that are discarded.
-        let (api_version, kind) = self.served.body_kind(&self.subresource);
-        match Message::of_kind(api_version, kind).filter(|_| !self.has_own_kind()) {
+        let (api_version, _) = self.served.body_kind(&self.subresource);
+        match self.subresource_message() {
             Some(message) => FieldManager {
                 schema: Schema::Builtin(message),
                 api_version,

@@ -150,12 +150,18 @@ impl Call {
     /// Returns the built-in type of this call's bodies; `None` for a custom resource.
     fn message(&self) -> Option<&'static Message> {
         let (api_version, kind) = self.served.body_kind(&self.subresource);
-        Message::of_kind(api_version, kind)
-            .filter(|_| self.served.builtin.is_some() || !self.has_own_kind())
+        let is_custom_object = self.served.builtin.is_none() && self.has_resource_kind();
+        if is_custom_object { None } else { Message::of_kind(api_version, kind) }
     }
 
-    pub(crate) fn has_own_kind(&self) -> bool {
+    /// Returns whether the bodies are of the resource's kind, and not of another, such as Scale.
+    pub(crate) fn has_resource_kind(&self) -> bool {
         self.served.body_kind(&self.subresource) == self.served.body_kind("")
+    }
+
+    /// Returns the type of this call's bodies, if its subresource has a kind of its own.
+    pub(crate) fn subresource_message(&self) -> Option<&'static Message> {
+        if self.has_resource_kind() { None } else { self.message() }
     }
 
     /// Normalizes and defaults a JSON object of this call's kind. Returns its unknown fields.
@@ -163,7 +169,7 @@ impl Call {
         &self,
         object: &mut Value,
     ) -> std::result::Result<Vec<String>, DecodeError> {
-        match self.message().filter(|_| !self.has_own_kind()) {
+        match self.subresource_message() {
             Some(message) => {
                 let unknown = normalize(message, object)?;
                 isopod_kube_kinds::set_defaults(message, object);

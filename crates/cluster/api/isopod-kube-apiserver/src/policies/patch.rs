@@ -80,7 +80,7 @@ fn decode(
 ) -> Result<Value, MutationError> {
     call.check_kind(&mut object).map_err(|cause| refuse(cause.to_string()))?;
     // A custom object's unknown fields are pruned once it is in the request's version again.
-    if call.served.builtin.is_none() && call.has_own_kind() {
+    if call.served.builtin.is_none() && call.has_resource_kind() {
         call.served.strategy.set_defaults(&mut object);
         return Ok(object);
     }

@@ -1,7 +1,7 @@
 //! The ways in which a request describes a new version of an object.
 
 use isopod_kube_patch::{PatchError, json_patch, merge_patch, strategic_patch};
-use isopod_kube_schema::{FieldPath, Message};
+use isopod_kube_schema::{DecodeError, FieldPath, Message};
 use serde_json::{Value, json};
 
 use super::Writer;
@@ -131,7 +131,7 @@ impl Writer {
         })?;
 
         call.canonicalize_result(&mut merged).map_err(|cause| {
-            let is_base64 = cause.to_string().starts_with("illegal base64");
+            let is_base64 = matches!(cause, DecodeError::Base64(_));
             let decoding = if is_base64 { "error decoding from json: " } else { "" };
             let message = format!(
                 "failed to convert new object ({subject}) to proper version: \
