@@ -71,11 +71,10 @@ pub(super) fn call<'a>(
         }
         ("indexOf" | "lastIndexOf", [Text(part), from @ ..]) => {
             let from = if let [Int(index)] = from { Some(offset(text, *index)?) } else { None };
-            let found = match (name, from.unwrap_or(0)) {
-                ("indexOf", start) => text[start..].find(&***part).map(|at| start + at),
-                _ => text[..text
-                    .floor_char_boundary(from.map_or(text.len(), |start| start + part.len()))]
-                    .rfind(&***part),
+            let found = if name == "indexOf" {
+                find_from(text, part, from.unwrap_or(0))
+            } else {
+                rfind_from(text, part, from.unwrap_or(text.len()))
             };
             Int(found.map_or(-1, |at| text[..at].chars().count() as i64))
         }
@@ -95,6 +94,17 @@ pub(super) fn call<'a>(
         }
         _ => return Err(Error::Overload),
     })
+}
+
+/// Returns the offset of the first `part` that begins at or after the offset `start`.
+fn find_from(text: &str, part: &str, start: usize) -> Option<usize> {
+    text[start..].find(part).map(|at| start + at)
+}
+
+/// Returns the offset of the last `part` that begins at or before the offset `start`.
+fn rfind_from(text: &str, part: &str, start: usize) -> Option<usize> {
+    let end = text.floor_char_boundary(start + part.len());
+    text[..end].rfind(part)
 }
 
 /// Splits as Go's `strings.SplitN` does: an empty separator stands between any two code points.
