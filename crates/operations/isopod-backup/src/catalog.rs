@@ -79,14 +79,19 @@ impl Machine {
             scope.unwrap_or_else(|| TAG.to_owned()),
             format!("{ENGINE_TAG}{}", self.engine_id),
         ];
-        tags.extend((!manifest.gaps.is_empty()).then(|| INCOMPLETE_TAG.to_owned()));
+        if !manifest.gaps.is_empty() {
+            tags.push(INCOMPLETE_TAG.to_owned());
+        }
         tags.extend(manifest.last_copies.iter().map(|copy| format!("{KEEPS_TAG}{}", copy.backup)));
         tags.extend(manifest.cluster_id.iter().map(|id| format!("{CLUSTER_TAG}{id}")));
+
         // Commas separate tags. No compose project has one, but any container can have its label.
         let applications =
             manifest.applications.iter().map(|(name, id)| format!("{APPLICATION_TAG}{name}:{id}"));
         tags.extend(applications.filter(|tag| !tag.contains(',')));
-        tags.extend(is_relayed.then(|| RELAYED_TAG.to_owned()));
+        if is_relayed {
+            tags.push(RELAYED_TAG.to_owned());
+        }
         tags
     }
 }
@@ -112,6 +117,31 @@ impl<S> Backup<S> {
 }
 
 impl Backup {
+    /// Reads the tags that [`Machine::tags`] has written.
+    fn from_snapshot(snapshot: Snapshot) -> Self {
+        let has_tag = |wanted: &str| snapshot.tags().any(|tag| tag == wanted);
+        let value_of = |prefix: &str| {
+            snapshot.tags().find_map(|tag| tag.strip_prefix(prefix)).map(str::to_owned)
+        };
+
+        let engine_id = value_of(ENGINE_TAG).unwrap_or_default();
+        let applications = snapshot
+            .tags()
+            .filter_map(|tag| tag.strip_prefix(APPLICATION_TAG)?.rsplit_once(':'))
+            .map(|(name, id)| (name.to_owned(), id.to_owned()))
+            .collect();
+        Self {
+            id: snapshot.id(),
+            machine: Machine { host: snapshot.host().to_owned(), engine_id },
+            is_complete: !has_tag(INCOMPLETE_TAG),
+            is_relayed: has_tag(RELAYED_TAG),
+            project: value_of(PROJECT_TAG),
+            cluster_id: value_of(CLUSTER_TAG),
+            applications,
+            snapshot,
+        }
+    }
+
     pub(crate) fn is_pinned(&self) -> bool {
         self.snapshot.tags().any(|tag| tag == PINNED_TAG)
     }
@@ -124,32 +154,7 @@ pub(crate) fn list(repository: &Repository) -> Result<Vec<Backup>> {
         warn(format!("backup {} is damaged, and left out; see `isopod backup repair`", &id[..8]));
     }
 
-    let backups = listing.snapshots.into_iter().filter(is_backup).map(|snapshot| {
-        let engine_id = snapshot.tags().find_map(|tag| tag.strip_prefix(ENGINE_TAG));
-        let engine_id = engine_id.unwrap_or_default().to_owned();
-        let is_complete = !snapshot.tags().any(|tag| tag == INCOMPLETE_TAG);
-        let is_relayed = snapshot.tags().any(|tag| tag == RELAYED_TAG);
-        let machine = Machine { host: snapshot.host().to_owned(), engine_id };
-        let project = snapshot.tags().find_map(|tag| tag.strip_prefix(PROJECT_TAG));
-        let project = project.map(str::to_owned);
-        let cluster_id =
-            snapshot.tags().find_map(|tag| tag.strip_prefix(CLUSTER_TAG)).map(str::to_owned);
-        let applications =
-            snapshot.tags().filter_map(|tag| tag.strip_prefix(APPLICATION_TAG)?.rsplit_once(':'));
-        let applications =
-            applications.map(|(name, id)| (name.to_owned(), id.to_owned())).collect();
-        Backup {
-            id: snapshot.id(),
-            cluster_id,
-            applications,
-            machine,
-            is_complete,
-            is_relayed,
-            project,
-            snapshot,
-        }
-    });
-    Ok(backups.collect())
+    Ok(listing.snapshots.into_iter().filter(is_backup).map(Backup::from_snapshot).collect())
 }
 
 pub(crate) fn is_backup(snapshot: &Snapshot) -> bool {

@@ -274,16 +274,11 @@ fn list(flags: &Parsed) -> Result<()> {
 
     let mut table = String::from("ID\tTIME\tHOST\tSTATUS\tADDED\tSERIES\n");
     for backup in &backups {
-        let mut status =
-            vec![if backup.is_complete { "complete" } else { "incomplete" }.to_owned()];
-        status.extend(backup.project.as_ref().map(|name| format!("only {}", sanitize(name))));
-        status.extend(holds_last_copy(backup).then(|| "last copy".to_owned()));
-        status.extend(backup.is_pinned().then(|| "pinned".to_owned()));
         let cells = [
             backup.short_id().to_owned(),
             local_time(backup.snapshot.time().seconds()),
             sanitize(&backup.machine.host),
-            status.join(", "),
+            status_of(backup, holds_last_copy(backup)),
             human_size(backup.snapshot.added_bytes()),
             sanitize(backup.machine.series()),
         ];
@@ -291,4 +286,19 @@ fn list(flags: &Parsed) -> Result<()> {
     }
     align(&table).lines().for_each(say);
     Ok(())
+}
+
+/// Returns the column STATUS, such as `complete, pinned`.
+fn status_of(backup: &Backup, holds_last_copy: bool) -> String {
+    let mut status = String::from(if backup.is_complete { "complete" } else { "incomplete" });
+    if let Some(project) = &backup.project {
+        status += &format!(", only {}", sanitize(project));
+    }
+    if holds_last_copy {
+        status += ", last copy";
+    }
+    if backup.is_pinned() {
+        status += ", pinned";
+    }
+    status
 }

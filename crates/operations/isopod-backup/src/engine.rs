@@ -1,4 +1,5 @@
-//! A blocking client of the local engine, and the facts about its objects that both directions need.
+//! A blocking client of the local engine, and the facts about its objects that both
+//! backups and restores need.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -83,24 +84,24 @@ struct Pieces<F> {
 impl Engine {
     /// Connects as the other commands do, which starts the engine unless a foreign socket is named.
     pub(crate) fn connect(settings: &Settings) -> Result<Self> {
-        let (endpoint, may_start) = Self::endpoint(settings)?;
-        Self::at(endpoint, may_start)
+        let uses_docker_host =
+            variable("ISOPOD_HOST").is_none() && variable("DOCKER_HOST").is_some();
+        let is_foreign = settings.host.is_some() || uses_docker_host;
+        Self::at(Self::endpoint(settings)?, !is_foreign)
     }
 
     /// Like [`Engine::connect`], but starts no engine.
     pub(crate) fn attach(settings: &Settings) -> Result<Self> {
-        Self::at(Self::endpoint(settings)?.0, false)
+        Self::at(Self::endpoint(settings)?, false)
     }
 
-    /// Returns the socket, and whether an engine may be started on it.
-    fn endpoint(settings: &Settings) -> Result<(Endpoint, bool)> {
-        let (host, may_start) = match (&settings.host, variable("ISOPOD_HOST")) {
-            (Some(host), _) => (Some(host.clone()), false),
-            (None, Some(host)) => (Some(host), true),
-            (None, None) => (variable("DOCKER_HOST"), variable("DOCKER_HOST").is_none()),
-        };
-        let endpoint = host.map(|host| Endpoint::parse(&host, PLAIN_PORT)).transpose()?;
-        Ok((endpoint.unwrap_or_else(Endpoint::default_socket), may_start))
+    /// Returns the socket that `--host`, `ISOPOD_HOST` or `DOCKER_HOST` names, in this order.
+    fn endpoint(settings: &Settings) -> Result<Endpoint> {
+        let from_environment = || variable("ISOPOD_HOST").or_else(|| variable("DOCKER_HOST"));
+        match settings.host.clone().or_else(from_environment) {
+            Some(host) => Ok(Endpoint::parse(&host, PLAIN_PORT)?),
+            None => Ok(Endpoint::default_socket()),
+        }
     }
 
     pub(crate) fn at(endpoint: Endpoint, may_start: bool) -> Result<Self> {

@@ -51,13 +51,12 @@ pub(crate) fn prune(flags: &Parsed) -> Result<()> {
         named.collect::<Result<_>>()?
     };
 
+    match &lock {
+        Some(lock) => delete(&repository, lock, &doomed)?,
+        None => print_deleted(&doomed, "Would delete"),
+    }
     if doomed.is_empty() {
-        lock.iter().try_for_each(|lock| delete(&repository, lock, &[]))?;
         say(if is_dry_run { "Would delete only unused data" } else { "Deleted only unused data" });
-    } else if let Some(lock) = &lock {
-        delete(&repository, lock, &doomed)?;
-    } else {
-        print_deleted(&doomed, "Would delete");
     }
     Ok(())
 }

@@ -48,7 +48,7 @@ pub(crate) struct Invocation {
     pub(crate) order: Option<Order>,
     #[serde(default)]
     pub(crate) binds: Vec<DeclaredBind>,
-    /// It is no flag, which an earlier isopod would refuse.
+    /// It is not among the `words`, because an earlier isopod would refuse an unknown flag.
     #[serde(default)]
     pub(crate) verifies_own: bool,
 }

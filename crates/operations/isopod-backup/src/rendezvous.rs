@@ -70,7 +70,7 @@ impl Vote {
 }
 
 impl Barrier {
-    /// Returns the starter's party, and those of so many others.
+    /// Returns the starter's party, and one for each other machine.
     pub(crate) fn parties(other_count: usize) -> (Party, Vec<Party>) {
         let members = Mutex::new(vec![Member::default(); other_count + 1]);
         let barrier = Arc::new(Self { members, changed: Condvar::new() });

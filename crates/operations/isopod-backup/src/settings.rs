@@ -188,7 +188,9 @@ impl Settings {
         let mut remote_flags =
             Vec::from_iter(["max-age", "max-pause", "retry-lock"].into_iter().filter_map(given));
         let pins = flags.on("pin");
-        remote_flags.extend(pins.then(|| "--pin".to_owned()));
+        if pins {
+            remote_flags.push("--pin".to_owned());
+        }
 
         Ok(Self {
             repo: text("repo", file.repo).or_else(|| variable("RESTIC_REPOSITORY")),
@@ -266,7 +268,9 @@ impl Settings {
     pub(crate) fn open(&self) -> Result<Repository> {
         let mut repository = self.connect()?;
         repository.limit_bandwidth(self.limit_upload, self.limit_download);
-        crate::state::lock_notes().iter().for_each(|directory| repository.note_locks_in(directory));
+        if let Some(directory) = crate::state::lock_notes() {
+            repository.note_locks_in(&directory);
+        }
         Ok(repository)
     }
 
@@ -294,8 +298,9 @@ impl Settings {
         loop {
             match repository.lock(access) {
                 Err(error @ Error::Locked(_)) if began.elapsed() < self.retry_lock => {
-                    if !std::mem::replace(&mut is_announced, true) {
+                    if !is_announced {
                         note(format!("Waiting: {error}"));
+                        is_announced = true;
                     }
                     std::thread::sleep(backoff.next_wait());
                 }

@@ -149,8 +149,9 @@ impl State {
             if let Some(state) = Self::try_take_turn()? {
                 return Ok(state);
             }
-            if !std::mem::replace(&mut is_announced, true) {
+            if !is_announced {
                 note("Waiting for another backup or restore on this machine");
+                is_announced = true;
             }
             std::thread::sleep(LOCK_POLL_INTERVAL);
         }
@@ -166,7 +167,8 @@ impl State {
         Ok(outcome)
     }
 
-    /// Notes the series that this machine goes on from, until it has a backup of its own.
+    /// Notes the machine that this one was restored from. Commands use that machine's backups until
+    /// this one has its own.
     pub(crate) fn record_predecessor(&self, engine_id: &str) {
         let path = self.directory.join(PREDECESSOR_FILE);
         if let Err(error) = files::replace(&path, engine_id.as_bytes(), 0o644) {
