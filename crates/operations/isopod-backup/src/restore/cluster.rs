@@ -15,8 +15,7 @@ use super::namespaces::NamespacePlan;
 use super::selection::{Selection, ServerMode};
 use super::transfer::Transfer;
 use super::{Outline, Session};
-use crate::cluster::REPLICAS_DIRECTORY;
-use crate::cluster::volume_directory;
+use crate::cluster::{REPLICAS_DIRECTORY, volume_directory};
 use crate::engine::{is_mounted, resolved};
 use crate::manifest::{self, CLUSTER_SNAPSHOT, CLUSTER_TOKEN, Claim, Data, Outcome, Owner};
 use crate::output::{note, say};
@@ -179,9 +178,10 @@ fn next_steps(cluster: &manifest::Cluster, rejoins: bool) -> Vec<String> {
         return vec![format!("Start `isopod agent` with --server and --token{name}.")];
     }
     if !rejoins {
-        let others = "On each other server, pass --rejoin to `isopod restore`.";
         let mut steps = vec![format!("Start `isopod server` with its earlier flags{name}.")];
-        steps.extend((cluster.servers.len() > 1).then(|| others.to_owned()));
+        if cluster.servers.len() > 1 {
+            steps.push("On each other server, pass --rejoin to `isopod restore`.".to_owned());
+        }
         return steps;
     }
 
@@ -243,11 +243,13 @@ impl<'a> ClaimStep<'a> {
             session.plan_files(data, Some(&step.target), outline)?
                 || data.outcome == Outcome::Excluded && !is_hidden && !step.target.exists()
         };
-        if is_needed {
-            let in_use = refuse_if_in_use(data, &step.target);
-            outline.obstacles.extend(in_use.err().map(|error| error.to_string()));
+        if !is_needed {
+            return Ok(None);
         }
-        Ok(is_needed.then_some(step))
+        if let Err(error) = refuse_if_in_use(data, &step.target) {
+            outline.obstacles.push(error.to_string());
+        }
+        Ok(Some(step))
     }
 
     /// A directory that a restore made there would be on the node's own disk, or in its memory.
@@ -296,7 +298,10 @@ impl<'a> ClaimStep<'a> {
             }
             rustix::fs::syncfs(File::open(directory)?)?;
         }
-        Ok(self.disk().map_or(Ok(()), |mount| Disk::at(mount).mount())?)
+        if let Some(mount) = self.disk() {
+            Disk::at(mount).mount()?;
+        }
+        Ok(())
     }
 }
 

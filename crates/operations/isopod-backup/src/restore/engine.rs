@@ -178,7 +178,8 @@ impl<'a> EnginePlan<'a> {
         Ok(())
     }
 
-    /// Starts the stopped containers again, after a failure that has replaced nothing.
+    /// Starts the stopped containers again, after a failure that has replaced nothing. Those that
+    /// fail to start stay in the list, so that [`EnginePlan::unfinished`] names them.
     pub(super) fn resume(&mut self, session: &Session<'_>) {
         let engine = session.engine;
         self.stopped.retain(|name| engine.run(engine.client.containers().start(name)).is_err());
@@ -228,16 +229,11 @@ impl<'a> EnginePlan<'a> {
                 create_container(session, container),
             );
         }
-        for file in session
-            .manifest
-            .copied_files
-            .iter()
-            .filter(|it| self.containers.to_fill.contains(&&*it.container))
-        {
-            attempt(
-                format!("copy a secret or config to container/{}", file.container),
-                file.upload(engine),
-            );
+        for file in &session.manifest.copied_files {
+            if self.containers.to_fill.contains(&&*file.container) {
+                let what = format!("copy a secret or config to container/{}", file.container);
+                attempt(what, file.upload(engine));
+            }
         }
         failures
     }
@@ -271,7 +267,6 @@ impl<'a> EnginePlan<'a> {
         session: &Session<'_>,
         flawed: &[Transfer<'_>],
     ) -> Vec<String> {
-        let engine = session.engine;
         let mut names = self.containers.to_start.clone();
         let stopped =
             self.stopped.iter().filter(|it| !self.containers.to_leave_stopped.contains(*it));
@@ -286,30 +281,42 @@ impl<'a> EnginePlan<'a> {
         };
         names.sort_by_key(|name| (started_at(name).is_none(), started_at(name)));
 
-        let start = |name: &str| {
-            // One that could not be created has been reported.
-            let Some(container) = engine.find_container(name)? else { return Ok(()) };
-            if let Some(transfer) = flawed.iter().find(|it| it.is_used_by(&container.mounts))
-                && !session.options.accepts_damage
-            {
-                bail!(
-                    "{} lacks files; start it yourself if it can do without them",
-                    transfer.data.name()
-                );
+        let mut failures = Vec::new();
+        for name in names {
+            if let Err(error) = self.start_container(session, name, flawed) {
+                failures.push(format!("container/{name} is not started: {error:#}"));
             }
-            if container.state.running {
-                return Ok(());
-            }
-            let labels = &container.config.labels;
-            if let Some(load) = self.failed_loads.iter().find(|it| it.concerns(name, labels)) {
-                bail!("{} is not loaded", load.dump.label());
-            }
-            note(format!("Starting container/{name}"));
-            Ok(engine.run(engine.client.containers().start(name))?)
-        };
-        let failure =
-            |name| start(name).err().map(|it| format!("container/{name} is not started: {it:#}"));
-        names.into_iter().filter_map(failure).collect()
+        }
+        failures
+    }
+
+    fn start_container(
+        &self,
+        session: &Session<'_>,
+        name: &str,
+        flawed: &[Transfer<'_>],
+    ) -> Result<()> {
+        let engine = session.engine;
+        // One that could not be created has been reported.
+        let Some(container) = engine.find_container(name)? else { return Ok(()) };
+        if let Some(transfer) = flawed.iter().find(|it| it.is_used_by(&container.mounts))
+            && !session.options.accepts_damage
+        {
+            bail!(
+                "{} lacks files; start it yourself if it can do without them",
+                transfer.data.name()
+            );
+        }
+        if container.state.running {
+            return Ok(());
+        }
+
+        let labels = &container.config.labels;
+        if let Some(load) = self.failed_loads.iter().find(|it| it.concerns(name, labels)) {
+            bail!("{} is not loaded", load.dump.label());
+        }
+        note(format!("Starting container/{name}"));
+        Ok(engine.run(engine.client.containers().start(name))?)
     }
 }
 

@@ -362,7 +362,7 @@ fn new_volume(claim: &Claim, claim_uid: Option<&str>, path: &Path, node: &Node) 
     }
 
     let name = &node.metadata.name;
-    let host = node.metadata.labels.get(HOSTNAME_LABEL).unwrap_or(name);
+    let host = node.hostname();
     let term =
         json!({"matchExpressions": [{"key": HOSTNAME_LABEL, "operator": "In", "values": [host]}]});
     for (pointer, value) in [

@@ -33,10 +33,11 @@ impl Session<'_> {
         let volumes = self.manifest.projects.get(project).into_iter().flat_map(|it| &it.volumes);
         let volumes = Vec::from_iter(volumes.map(|name| format!("volume/{name}")));
         let all = self.manifest.data.iter().chain(&self.manifest.unsaved);
-        !all.filter(|data| data.outcome != Outcome::Saved).any(|data| match &data.owner {
+        let mut own = all.filter(|data| match &data.owner {
             Owner::Host { projects } => projects.iter().any(|it| it == project),
             _ => volumes.contains(&data.name()),
-        })
+        });
+        own.all(|data| data.outcome == Outcome::Saved)
     }
 
     pub(super) fn has_saved(&self, path: &Path) -> Result<bool> {

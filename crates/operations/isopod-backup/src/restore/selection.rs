@@ -196,8 +196,6 @@ impl Selection {
 
     /// Fails for a name that the backup does not have, and says which it has.
     fn check(&self, manifest: &Manifest) -> Result<()> {
-        let labels = manifest.containers.iter().map(|container| &container.config.labels);
-        let labels = labels.chain(manifest.volumes.iter().map(|volume| &volume.labels));
         let claims = || {
             manifest.data.iter().filter_map(|data| match &data.owner {
                 Owner::Claim(claim) if !claim.name.is_empty() => Some(claim),
@@ -219,13 +217,7 @@ impl Selection {
             }
         }
 
-        let owners =
-            manifest.data.iter().chain(&manifest.nested).flat_map(|data| match &data.owner {
-                Owner::Host { projects } => projects.clone(),
-                _ => Vec::new(),
-            });
-        let labelled = labels.filter_map(|it| it.get(PROJECT_LABEL).cloned());
-        require("project", &self.projects, labelled.chain(owners))?;
+        require("project", &self.projects, project_names(manifest).into_iter())?;
         require("volume", &self.volumes, manifest.volumes.iter().map(|it| it.name.clone()))?;
         require(
             "namespace",
@@ -234,6 +226,20 @@ impl Selection {
         )?;
         require("claim", &wanted_claims, claims().map(qualified))
     }
+}
+
+/// Returns the projects that own a container, a volume or a path of the host.
+fn project_names(manifest: &Manifest) -> BTreeSet<String> {
+    let labels = manifest.containers.iter().map(|container| &container.config.labels);
+    let labels = labels.chain(manifest.volumes.iter().map(|volume| &volume.labels));
+    let mut names = BTreeSet::from_iter(labels.filter_map(|it| it.get(PROJECT_LABEL).cloned()));
+
+    for data in manifest.data.iter().chain(&manifest.nested) {
+        if let Owner::Host { projects } = &data.owner {
+            names.extend(projects.iter().cloned());
+        }
+    }
+    names
 }
 
 fn require(kind: &str, wanted: &[String], known: impl Iterator<Item = String>) -> Result<()> {

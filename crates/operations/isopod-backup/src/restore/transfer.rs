@@ -89,7 +89,7 @@ impl<'a> Staged<'a> {
             if keeps_previous {
                 say(format!("The previous files of {name} are kept in {}", previous.display()));
             } else if let Some(user) = mounts::describe_user(&previous) {
-                // An engine that knows no holds has let something start.
+                // An engine that ignores the `Hold` has started a container on the old tree.
                 let kept = isopod_restic::keep_previous(&previous)?;
                 bail!(
                     "{name}: {user} has the previous files mounted, now {}; restart it",

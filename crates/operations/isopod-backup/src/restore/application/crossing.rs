@@ -168,15 +168,9 @@ impl Target {
                 (node, volume.spec.path().context("its claim is on a storage system")?.to_owned())
             }
             Storage::Host(path) => {
-                let of_pod =
-                    || nodes.named(pod_of(pods, service).map(|pod| pod.spec.node_name.as_str()));
-                (
-                    nodes
-                        .named(mount.hostname.as_deref())
-                        .or_else(of_pod)
-                        .with_context(unplaced)?,
-                    path.clone(),
-                )
+                let pod_node = pod_of(pods, service).map(|pod| pod.spec.node_name.as_str());
+                let node = nodes.named(mount.hostname.as_deref()).or(nodes.named(pod_node));
+                (node.with_context(unplaced)?, path.clone())
             }
         };
         Ok(Some(Self { host: nodes.host(node), path, name: mount.storage.to_string() }))
@@ -262,7 +256,7 @@ pub(super) fn pair(
     outline: &mut Outline,
 ) -> Transfers {
     let mut pairs: BTreeMap<Target, InBackup<Data>> = BTreeMap::new();
-    let mut homeless = BTreeMap::new();
+    let mut unplaced = BTreeMap::new();
     for (slot, data) in sources {
         let name = data.item.name();
         match target_of(&slot) {
@@ -278,18 +272,21 @@ pub(super) fn pair(
                 }
             }
             Ok(None) if data.item.outcome == Outcome::Excluded => {}
-            Ok(None) => drop(homeless.insert(name, slot)),
+            Ok(None) => {
+                unplaced.insert(name, slot);
+            }
             Err(error) => outline.obstacles.push(format!("{name}: {error:#}")),
         }
     }
 
     let mut transfers = Transfers::default();
     for (Target { host, path, name }, data) in pairs {
-        homeless.remove(&data.item.name());
+        // One service with a place for the data is enough.
+        unplaced.remove(&data.item.name());
         let name = format!("{name}, from {}", data.item.name());
         transfers.add(host, Item { data, target: path }, &name, true, outline);
     }
-    for (name, (service, path)) in homeless {
+    for (name, (service, path)) in unplaced {
         outline.obstacles.push(format!(
             "{name} has no place: {service} has no volume at {} here; deploy one",
             path.display()

@@ -262,10 +262,10 @@ pub(super) fn whole_data(
     outline: &mut Outline,
 ) -> Result<BTreeMap<Storage, InBackup<Data>>> {
     let (data, gaps) = saved.data()?;
-    for mount in
-        saved.mounts()?.iter().filter(|it| it.holds_data() && !data.contains_key(&it.storage))
-    {
-        outline.step("note", format!("{} of {} is not restored", mount.storage, mount.service));
+    for mount in saved.mounts()? {
+        if mount.holds_data() && !data.contains_key(&mount.storage) {
+            outline.step("note", format!("{} of {} is not restored", mount.storage, mount.service));
+        }
     }
     for gap in gaps {
         if session.options.accepts_damage {
@@ -386,12 +386,10 @@ impl Changes {
         workloads::create(cluster, &self.to_create)?;
         self.to_replace.iter().try_for_each(|object| workloads::replace(cluster, object))?;
 
-        for object in self
-            .to_create
-            .iter()
-            .filter(|it| backups::ownership(project, it) == Some(Ownership::Credentials))
-        {
-            cluster.run(backups::enable_credentials(&cluster.client, object))?;
+        for object in &self.to_create {
+            if backups::ownership(project, object) == Some(Ownership::Credentials) {
+                cluster.run(backups::enable_credentials(&cluster.client, object))?;
+            }
         }
         let Some(saved) = &self.variables else { return Ok(()) };
         cluster.run(backups::restore_variables(&cluster.client, project, namespace, saved))

@@ -342,7 +342,7 @@ impl SavedRelease {
         self.record.application.current_release().map(|it| it.services.clone()).unwrap_or_default()
     }
 
-    /// Returns the service whose objects have a name.
+    /// Returns the compose service for a name on the cluster. An unknown name is returned as it is.
     fn service(&self, name: &str) -> String {
         self.services()
             .into_keys()
@@ -363,7 +363,9 @@ impl SavedRelease {
             None => session.engine.find_image(reference)?,
         };
         match id {
-            Some(id) => drop(self.image_ids.insert(service.to_owned(), id)),
+            Some(id) => {
+                self.image_ids.insert(service.to_owned(), id);
+            }
             None => outline.obstacles.push(format!(
                 "the image {reference} of {service} is not in the backup; pull it first"
             )),
@@ -395,8 +397,8 @@ impl SavedRelease {
 impl Stage {
     fn create() -> Result<Self> {
         let path = crate::state::data_root().join("backup/files");
-        // This removes what a killed restore has left.
-        drop(Self(path.clone()));
+        // A killed restore may have left one. If it cannot be removed, the creation fails.
+        std::fs::remove_dir_all(&path).ok();
         let created = std::fs::DirBuilder::new().mode(0o700).create(&path);
         created.with_context(|| format!("cannot create {}", path.display()))?;
         Ok(Self(path))

@@ -166,9 +166,10 @@ impl SavedApplication {
         }
 
         for (name, namespaces) in cluster_projects(session) {
-            for namespace in
-                namespaces.iter().filter(|it| name != self.name || **it != self.namespace)
-            {
+            for namespace in &namespaces {
+                if name == self.name && *namespace == self.namespace {
+                    continue;
+                }
                 let other = Self::read(session, backup, backups, &name, namespace)?;
                 if !other.shared_networks()?.is_disjoint(&own)
                     && !other.running_services()?.is_empty()
@@ -281,7 +282,7 @@ impl SavedApplication {
             };
             match data {
                 Some(data) if data.item.outcome != Outcome::Failed => {
-                    drop(found.insert(storage, data))
+                    found.insert(storage, data);
                 }
                 None if self.is_whole => {}
                 _ => gaps.push(format!("the backup lacks {storage}")),
@@ -332,7 +333,8 @@ impl SavedApplication {
 
     /// Returns whether none of its data was left out.
     pub(super) fn has_all_data(&self) -> Result<bool> {
-        Ok(self.data()?.0.values().all(|data| data.item.outcome == Outcome::Saved))
+        let (data, _) = self.data()?;
+        Ok(data.values().all(|data| data.item.outcome == Outcome::Saved))
     }
 
     pub(super) fn dump_of(&self, service: &str) -> Option<InBackup<Dump>> {

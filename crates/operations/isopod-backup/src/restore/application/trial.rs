@@ -244,16 +244,19 @@ impl Isolation<'_> {
             }
             _ => false,
         };
-        is_needed.then(|| {
-            let mut copy = saved.clone();
-            copy["metadata"]["namespace"] = self.namespace.into();
-            remove_keys(&mut copy, "/metadata", &["managedFields"]);
-            self.disown(&mut copy);
-            remove_keys(&mut copy, "/spec/selector", &[PROJECT_LABEL]);
-            copy
-        })
+        if !is_needed {
+            return None;
+        }
+
+        let mut copy = saved.clone();
+        copy["metadata"]["namespace"] = self.namespace.into();
+        remove_keys(&mut copy, "/metadata", &["managedFields"]);
+        self.disown(&mut copy);
+        remove_keys(&mut copy, "/spec/selector", &[PROJECT_LABEL]);
+        Some(copy)
     }
 
+    /// Returns the one pod that stands in for a controller.
     fn pod(&self, controller: &Value) -> Result<Value> {
         let template = workloads::template(controller).context("a workload has no pod template")?;
         let mut pod = template.clone();
@@ -266,6 +269,19 @@ impl Isolation<'_> {
         remove_keys(&mut pod, "/metadata/annotations", &[COMMAND_KEY, RUN_ONCE]);
 
         let spec = &mut pod["spec"];
+        self.isolate(spec);
+
+        let mounts = workloads::mounts([controller].into_iter())?;
+        let is_written =
+            |storage: &Storage| mounts.iter().any(|it| it.storage == *storage && it.is_writable);
+        for volume in entries(spec, "/volumes") {
+            self.redirect(volume, is_written)?;
+        }
+        Ok(pod)
+    }
+
+    /// Ties a pod's spec to this node and to the trial's names, and takes away its host access.
+    fn isolate(&self, spec: &mut Value) {
         remove_keys(
             spec,
             "",
@@ -294,14 +310,6 @@ impl Isolation<'_> {
         for list in ["/containers", "/initContainers"] {
             entries(spec, list).for_each(confine);
         }
-
-        let mounts = workloads::mounts([controller].into_iter())?;
-        let is_written =
-            |storage: &Storage| mounts.iter().any(|it| it.storage == *storage && it.is_writable);
-        for volume in entries(spec, "/volumes") {
-            self.redirect(volume, is_written)?;
-        }
-        Ok(pod)
     }
 
     /// Points a volume at its copy. Of the node's own files, only those that are read stay.
