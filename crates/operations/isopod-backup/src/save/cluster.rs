@@ -172,17 +172,7 @@ impl Inventory {
             self.add_unknown_volumes(&cluster.data_dir, &known);
         }
 
-        let mut pod_images: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-        for pod in &pods {
-            self.add_pod(pod, &place);
-            if own_node.as_ref().is_some_and(|own| own.metadata.name == pod.spec.node_name) {
-                self.add_host_paths(pod);
-                let containers = pod.spec.containers.iter().chain(&pod.spec.init_containers);
-                let images = pod_images.entry(pod.metadata.namespace.clone()).or_default();
-                images.extend(containers.map(|container| container.image.clone()));
-            }
-        }
-
+        let pod_images = self.add_pods(&pods, &place);
         if is_server {
             self.declared_binds = pod_binds::declared(cluster)?;
             self.add_distant_binds(cluster, &place)?;
@@ -203,6 +193,22 @@ impl Inventory {
             ..manifest::Cluster::default()
         });
         Ok(())
+    }
+
+    /// Adds the pods' backup commands and bind mounts. Returns the images of this node's pods, by
+    /// namespace.
+    fn add_pods(&mut self, pods: &[Pod], place: &Place<'_>) -> BTreeMap<String, BTreeSet<String>> {
+        let mut pod_images: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for pod in pods {
+            self.add_pod(pod, place);
+            if place.own_node.is_some_and(|own| own.metadata.name == pod.spec.node_name) {
+                self.add_host_paths(pod);
+                let containers = pod.spec.containers.iter().chain(&pod.spec.init_containers);
+                let images = pod_images.entry(pod.metadata.namespace.clone()).or_default();
+                images.extend(containers.map(|container| container.image.clone()));
+            }
+        }
+        pod_images
     }
 
     /// Names the cluster and its applications. A server whose backup another server of the cluster
@@ -341,22 +347,14 @@ impl Inventory {
         if place.own_node.is_some_and(|own| own.metadata.name == *node) {
             self.add_command(dump, scopes, command, command_container(pod));
         } else if place.is_server && node.is_empty() {
-            self.add_command(
-                dump,
-                scopes,
-                command,
-                Err(anyhow::anyhow!("the pod is not scheduled")),
-            );
-        } else if place.is_server && !self.is_excluded(&format!("dump/{name}")) {
-            let name = format!("dump/{name}");
+            let unscheduled = anyhow::anyhow!("the pod is not scheduled");
+            self.add_command(dump, scopes, command, Err(unscheduled));
+        } else if place.is_server && !self.is_excluded(&dump.label()) {
+            let known = place.nodes.iter().find(|it| it.metadata.name == *node);
             self.elsewhere.push(Elsewhere {
-                name,
+                name: dump.label(),
                 node: Some(node.clone()),
-                node_uid: place
-                    .nodes
-                    .iter()
-                    .find(|it| it.metadata.name == *node)
-                    .map(|it| it.metadata.uid.clone()),
+                node_uid: known.map(|it| it.metadata.uid.clone()),
                 ..Elsewhere::default()
             });
         }
@@ -475,7 +473,7 @@ fn namespaces(
     namespaces.retain(|it| only.is_none_or(|name| it.name() == name));
     // Another server may be verifying its backup just now.
     namespaces.retain(|it| it.label(crate::engine::TRIAL_LABEL).is_none());
-    let mut objects: BTreeMap<_, _> =
+    let mut objects: BTreeMap<String, Vec<Value>> =
         namespaces.into_iter().map(|object| (object.name().to_owned(), vec![object])).collect();
 
     let discovery = cluster.run(Discovery::fetch(&cluster.client))?;
@@ -490,10 +488,9 @@ fn namespaces(
         let plural = &found.resource.plural;
         let group = found.resource.group();
         let name = format!("{KIND_PREFIX}{plural}.{group}").trim_end_matches('.').to_owned();
-        if excluded
-            .iter()
-            .any(|pattern| pattern.starts_with(KIND_PREFIX) && matches(pattern, &name))
-        {
+        let excludes_kind =
+            |pattern: &String| pattern.starts_with(KIND_PREFIX) && matches(pattern, &name);
+        if excluded.iter().any(excludes_kind) {
             continue;
         }
 
@@ -502,9 +499,9 @@ fn namespaces(
             Vec::new()
         });
         for object in listed {
-            objects
-                .entry(object.namespace().to_owned())
-                .and_modify(|list| list.push(object.clone()));
+            if let Some(list) = objects.get_mut(object.namespace()) {
+                list.push(object);
+            }
         }
     }
     Ok(objects)

@@ -158,6 +158,29 @@ impl Inventory {
     /// Adds the images that have a name, a container or a kept release. Pulled ones count too: by
     /// the time of a restore, a tag may name a version that cannot open the saved data.
     pub(super) fn add_images(&mut self, engine: &Engine) -> Result<()> {
+        let mut images = self.list_images(engine)?;
+        if self.manifest.scope.is_some() {
+            let references =
+                self.manifest.cluster.iter().flat_map(|it| it.pod_images.values()).flatten();
+            let of_pods =
+                Vec::from_iter(references.flat_map(|it| crate::restore::engine_names(it)));
+            images.retain(|image| {
+                self.manifest.uses_image(&image.id)
+                    || of_pods.iter().any(|name| image.is_called(name))
+            });
+        }
+
+        for image in images {
+            let names = image.names.iter().chain([&image.id]).map(|name| format!("image/{name}"));
+            if !self.is_any_excluded(names) {
+                self.manifest.images.push(image);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the engine's named images, and the nameless ones of containers and kept releases.
+    fn list_images(&self, engine: &Engine) -> Result<Vec<Image>> {
         let mut unlisted: BTreeSet<_> =
             self.manifest.containers.iter().map(|container| container.image.clone()).collect();
         for id in self.manifest.projects.values().flat_map(|project| &project.images) {
@@ -187,24 +210,6 @@ impl Inventory {
             names: Vec::new(),
             digests: Vec::new(),
         }));
-
-        if self.manifest.scope.is_some() {
-            let references =
-                self.manifest.cluster.iter().flat_map(|it| it.pod_images.values()).flatten();
-            let of_pods =
-                Vec::from_iter(references.flat_map(|it| crate::restore::engine_names(it)));
-            images.retain(|image| {
-                self.manifest.uses_image(&image.id)
-                    || of_pods.iter().any(|name| image.is_called(name))
-            });
-        }
-
-        for image in images {
-            let names = image.names.iter().chain([&image.id]).map(|name| format!("image/{name}"));
-            if !self.is_any_excluded(names) {
-                self.manifest.images.push(image);
-            }
-        }
-        Ok(())
+        Ok(images)
     }
 }

@@ -86,7 +86,9 @@ impl Inventory {
             inventory.add_gap("applications", format!("{error:#}"));
         }
         inventory.add_images(engine)?;
-        previous.iter().for_each(|previous| inventory.add_forgotten_projects(previous));
+        if let Some(previous) = previous {
+            inventory.add_forgotten_projects(previous);
+        }
         inventory.add_cluster(&data_dir, settings.data_dir.is_some(), engine, previous);
         if let Err(error) = inventory.add_cluster_pushes() {
             inventory.add_gap("applications", format!("{error:#}"));
@@ -186,8 +188,9 @@ impl Inventory {
         names.extend(manifest.images.iter().map(manifest::Image::name));
         names.extend(containers.map(|name| format!("container/{name}")));
         names.extend(manifest.networks.iter().map(|network| format!("network/{}", network.name)));
-        names
-            .extend(manifest.cluster.iter().filter(|it| it.has_snapshot).map(|_| "cluster".into()));
+        if manifest.cluster.as_ref().is_some_and(|cluster| cluster.has_snapshot) {
+            names.push("cluster".to_owned());
+        }
         names
     }
 
@@ -332,12 +335,13 @@ impl Inventory {
 
     fn add_parents(&mut self, path: &Path) {
         for parent in path.ancestors().skip(1) {
-            let ownership = parent.metadata().ok().map(|it| Ownership {
-                uid: it.uid(),
-                gid: it.gid(),
-                mode: it.mode() & 0o7777,
-            });
-            self.manifest.parents.extend(ownership.map(|it| (parent.to_owned(), it)));
+            let Ok(metadata) = parent.metadata() else { continue };
+            let ownership = Ownership {
+                uid: metadata.uid(),
+                gid: metadata.gid(),
+                mode: metadata.mode() & 0o7777,
+            };
+            self.manifest.parents.insert(parent.to_owned(), ownership);
         }
     }
 
@@ -453,11 +457,10 @@ impl Inventory {
     }
 
     fn warn_of_unused_patterns(&self) {
-        for pattern in self
-            .patterns
-            .iter()
-            .filter(|it| !self.used_patterns.contains(*it) && !it.starts_with(KIND_PREFIX))
-        {
+        let is_unused = |pattern: &&String| {
+            !self.used_patterns.contains(*pattern) && !pattern.starts_with(KIND_PREFIX)
+        };
+        for pattern in self.patterns.iter().filter(is_unused) {
             warn(format!("--exclude {pattern} matches nothing on this machine"));
         }
     }

@@ -52,7 +52,9 @@ impl Locks {
                 }
                 let take = || Lease::take(cluster, &key, "backup", job.settings.retry_lock);
                 match job.state.yield_to_releases(take)? {
-                    Ok(Some(lease)) => drop(self.on_cluster.insert(key, lease)),
+                    Ok(Some(lease)) => {
+                        self.on_cluster.insert(key, lease);
+                    }
                     Ok(None) => {
                         return Ok(Some(format!("another command keeps the lock of {key}")));
                     }

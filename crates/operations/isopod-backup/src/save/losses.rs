@@ -7,7 +7,7 @@ use crate::engine::COPY_LABEL;
 use crate::host_image::HostImage;
 use crate::manifest::{Data, Dump, LastCopy, Loss, Manifest, Outcome, Owner};
 
-/// Data counts as back once it has so many tenths of its earlier size.
+/// Data counts as back once it has this many tenths of its earlier size.
 const RECOVERED_TENTHS: u64 = 9;
 /// An edit may halve a smaller single file, such as `.env`. An SQLite database has this size at least.
 const MIN_WATCHED_FILE_BYTES: u64 = 8192;

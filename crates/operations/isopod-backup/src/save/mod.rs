@@ -51,7 +51,10 @@ pub(crate) fn command(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
         "pass either --verify or --verify-own"
     );
     let settings = || anyhow::Ok(Settings::load(flags)?.with_starter(starter.clone()));
-    settings().iter().for_each(rootless::enter_for_engine);
+    // Invalid settings are reported below, when they are loaded again.
+    if let Ok(settings) = settings() {
+        rootless::enter_for_engine(&settings);
+    }
     if flags.on("dry-run") {
         return dry_run(&settings()?);
     }

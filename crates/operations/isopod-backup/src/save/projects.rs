@@ -54,7 +54,9 @@ impl Inventory {
             self.missing_files.retain(|_, owner| owner.as_deref() != project);
         } else {
             inventory.files.iter().for_each(|file| self.add_project_file(file, project));
-            directory.iter().for_each(|directory| self.add_environment_files(directory, project));
+            if let Some(directory) = directory {
+                self.add_environment_files(directory, project);
+            }
         }
         if !matches!(application.place, Place::Elsewhere { .. }) {
             for bind in &inventory.binds {
@@ -96,7 +98,9 @@ impl Inventory {
         for file in files.map(Path::new).filter(|file| file.is_absolute()) {
             self.add_project_file(file, project);
         }
-        directory.iter().for_each(|directory| self.add_environment_files(directory, project));
+        if let Some(directory) = directory {
+            self.add_environment_files(directory, project);
+        }
 
         for mount in container.mounts.iter().filter(|mount| mount.kind == "bind") {
             let writer = mount.rw.then(|| name_of(container));

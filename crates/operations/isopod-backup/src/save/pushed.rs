@@ -74,10 +74,13 @@ fn all_homes() -> io::Result<BTreeSet<PathBuf>> {
     Ok(homes.filter(|home| home.is_absolute()).map(resolved).collect())
 }
 
-/// With a link, any account could choose what root saves, and later replaces.
+/// Returns whether a path is a real directory of the account that owns `home`. With a link, any
+/// account could choose what root saves, and later replaces.
 fn is_own_directory(path: &Path, home: &Path) -> bool {
-    let both = path.symlink_metadata().ok().zip(home.metadata().ok());
-    both.is_some_and(|(own, home)| own.is_dir() && own.uid() == home.uid())
+    match (path.symlink_metadata(), home.metadata()) {
+        (Ok(own), Ok(home)) => own.is_dir() && own.uid() == home.uid(),
+        _ => false,
+    }
 }
 
 /// An account with a kubeconfig need not have root's rights, so it must not choose what root replaces.
@@ -110,14 +113,16 @@ impl Inventory {
         }
 
         for name in names {
-            let is_known = self.manifest.projects.get(&name).is_some_and(|it| it.tree.is_some());
-            if !is_known && let Some(source) = PushedSource::named(&name) {
-                let mut project = self.manifest.projects.remove(&name).unwrap_or_default();
-                self.add_pushed_source(&source, &mut project);
-                self.manifest.projects.insert(name.clone(), project);
-            } else if !is_known {
-                warn_of_other_sources(&name);
+            if self.manifest.projects.get(&name).is_some_and(|it| it.tree.is_some()) {
+                continue;
             }
+            let Some(source) = PushedSource::named(&name) else {
+                warn_of_other_sources(&name);
+                continue;
+            };
+            let mut project = self.manifest.projects.remove(&name).unwrap_or_default();
+            self.add_pushed_source(&source, &mut project);
+            self.manifest.projects.insert(name.clone(), project);
         }
         Ok(())
     }
@@ -151,10 +156,11 @@ impl Inventory {
     /// Notes an account's Git repository and deploy keys. An account that does not own the source
     /// may have nothing to do with the application, so it cannot fail the backup.
     fn add_account(&mut self, home: &Path, is_owner: bool, name: &str, project: &mut Project) {
-        let mut report = |path: &Path, error: io::Error| match is_owner {
-            true => self.add_unreadable(path, &error),
-            false => {
-                warn(format!("cannot look for pushes of {name} in {}: {error}", path.display()))
+        let mut report = |path: &Path, error: io::Error| {
+            if is_owner {
+                self.add_unreadable(path, &error);
+            } else {
+                warn(format!("cannot look for pushes of {name} in {}: {error}", path.display()));
             }
         };
 
@@ -180,6 +186,7 @@ impl Inventory {
         }
     }
 
+    /// Adds a tree without the paths in `apart`. A directory above one of them is added entry by entry.
     fn add_tree(&mut self, path: &Path, apart: &[PathBuf], project: &str) {
         if path.is_symlink() {
             // A pushed link may lead anywhere on the machine.

@@ -30,7 +30,8 @@ impl Releases {
         let inventory = take()?;
         let mut after = Self::observe(engine, None)?;
 
-        // The inventory may have a part of each release, so it must equal no later observation.
+        // Where a release came between, the inventory may mix the old and the new one. A random fact
+        // makes such a scope differ from every later observation.
         let scopes = BTreeSet::from_iter(before.0.keys().chain(after.0.keys()).cloned());
         for scope in scopes {
             if before.0.get(&scope) != after.0.get(&scope) {
@@ -38,7 +39,9 @@ impl Releases {
             }
         }
 
-        inventory.server().map_or(Ok(()), |cluster| after.add_cluster(cluster))?;
+        if let Some(cluster) = inventory.server() {
+            after.add_cluster(cluster)?;
+        }
         Ok((inventory, after))
     }
 
@@ -54,7 +57,9 @@ impl Releases {
             listing.records.iter().for_each(|application| releases.add_record(application));
         }
 
-        server.map_or(Ok(()), |cluster| releases.add_cluster(cluster))?;
+        if let Some(cluster) = server {
+            releases.add_cluster(cluster)?;
+        }
         Ok(releases)
     }
 

@@ -67,7 +67,9 @@ impl Job<'_> {
         writer.add(vec![Part::new(MANIFEST, Content::Bytes(json))])?;
         writer.warnings().for_each(warn);
         let mut tags = machine.tags(&manifest, self.settings.is_relayed());
-        tags.extend(self.settings.pins.then(|| PINNED_TAG.to_owned()));
+        if self.settings.pins {
+            tags.push(PINNED_TAG.to_owned());
+        }
         let snapshot = writer.commit(&machine.host, &tags)?;
         Ok((snapshot, manifest.gaps))
     }

@@ -112,9 +112,28 @@ pub(super) fn divide(
     writers: Vec<Writer>,
 ) -> Vec<Unit> {
     let wanted = wanted(manifest);
-    let mut pieces = Vec::new();
+    let mut units: Vec<Unit> = Vec::new();
+    for piece in pieces(manifest, &wanted, commands, writers) {
+        let touching = Vec::from_iter(units.extract_if(.., |unit| unit.overlaps(&piece)));
+        units.push(touching.into_iter().fold(piece, Unit::join));
+    }
 
-    for index in &wanted {
+    // One step takes all data that nobody owns or writes to.
+    let taken = BTreeSet::from_iter(units.iter().flat_map(|unit| unit.data.iter().copied()));
+    units.push(Unit { data: &wanted - &taken, ..Unit::default() });
+    units.retain(|unit| !unit.data.is_empty() || !unit.commands.is_empty());
+    units
+}
+
+/// Returns a unit for each owner, writer and backup command. These may still overlap.
+fn pieces(
+    manifest: &Manifest,
+    wanted: &BTreeSet<usize>,
+    commands: &[DumpCommand],
+    writers: Vec<Writer>,
+) -> Vec<Unit> {
+    let mut pieces = Vec::new();
+    for index in wanted {
         let scopes = owners(&manifest.data[*index], manifest);
         if !scopes.is_empty() {
             pieces.push(Unit { scopes, data: [*index].into(), ..Unit::default() });
@@ -146,18 +165,7 @@ pub(super) fn divide(
         let scopes = command.scopes.clone();
         pieces.push(Unit { scopes, commands: [index].into(), ..Unit::default() });
     }
-
-    let mut units: Vec<Unit> = Vec::new();
-    for piece in pieces {
-        let touching = Vec::from_iter(units.extract_if(.., |unit| unit.overlaps(&piece)));
-        units.push(touching.into_iter().fold(piece, Unit::join));
-    }
-
-    // One step takes all data that nobody owns or writes to.
-    let taken = BTreeSet::from_iter(units.iter().flat_map(|unit| unit.data.iter().copied()));
-    units.push(Unit { data: &wanted - &taken, ..Unit::default() });
-    units.retain(|unit| !unit.data.is_empty() || !unit.commands.is_empty());
-    units
+    pieces
 }
 
 fn owners(data: &Data, manifest: &Manifest) -> BTreeSet<Scope> {
