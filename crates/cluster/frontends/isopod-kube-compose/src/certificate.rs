@@ -30,21 +30,11 @@ impl Converter<'_> {
             Secret { metadata, r#type: "kubernetes.io/tls".into(), ..Secret::default() };
         let shown = chain_file.display();
 
-        let chain = match self.target.files.is_replayed() {
-            true => Err(ErrorKind::NotFound.into()),
-            false => read_text(chain_file),
-        };
-        let (chain, key) = match (chain, &self.target.certificates) {
-            (Ok(chain), _) => {
-                let unreadable = |error| format!("cannot read {}: {error}", key_file.display());
-                (chain, read_text(key_file).map_err(|it| self.refusal(FIELD, &unreadable(it)))?)
-            }
-            (Err(error), _) if error.kind() != ErrorKind::NotFound => {
-                return Err(self.refusal(FIELD, &format!("cannot read {shown}: {error}")));
-            }
-            // The cluster may have it, and has not been asked yet.
-            (Err(_), None) => return Ok(secret),
-            (Err(_), Some(stored)) => {
+        let (chain, key) = match self.read_pair(chain_file, key_file)? {
+            Some(pair) => pair,
+            None => {
+                // The cluster may have it, and has not been asked yet.
+                let Some(stored) = &self.target.certificates else { return Ok(secret) };
                 let stored = stored.get(&secret.metadata.name).ok_or_else(|| {
                     let reason = format!("{shown} is not on this machine, which must send it once");
                     self.refusal(FIELD, &reason)
@@ -63,6 +53,24 @@ impl Converter<'_> {
         let Certificate { chain, key, .. } = certificate;
         secret.data = [(CHAIN, chain.into_bytes()), (KEY, key.into_bytes())].into();
         Ok(secret)
+    }
+
+    /// Returns the chain and the key, unless this machine lacks the chain or replays a release.
+    fn read_pair(&self, chain_file: &Path, key_file: &Path) -> Result<Option<(String, String)>> {
+        if self.target.files.is_replayed() {
+            return Ok(None);
+        }
+        let unreadable = |path: &Path, error: io::Error| {
+            self.refusal(FIELD, &format!("cannot read {}: {error}", path.display()))
+        };
+
+        let chain = match read_text(chain_file) {
+            Ok(chain) => chain,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(unreadable(chain_file, error)),
+        };
+        let key = read_text(key_file).map_err(|error| unreadable(key_file, error))?;
+        Ok(Some((chain, key)))
     }
 }
 

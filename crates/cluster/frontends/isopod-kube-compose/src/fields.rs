@@ -28,7 +28,7 @@ impl Fault {
 }
 
 impl Converter<'_> {
-    /// Refuses the settings that a service would be something else without.
+    /// Refuses shared namespaces and other runtimes. To ignore them would change the service's isolation.
     pub(crate) fn check_isolation(&self) -> Result<()> {
         let process = &self.spec.process;
         let network_mode = &self.spec.networking.network_mode;
@@ -53,9 +53,9 @@ impl Converter<'_> {
         let placement = format!("services.{}.deploy.placement", self.service.name);
         for (location, fault) in &self.spec.faults {
             let below = location.path.strip_prefix(&placement);
-            if below.is_some_and(|rest| rest.is_empty() || rest.starts_with(".constraints"))
-                && *fault != Fault::Unknown
-            {
+            let has_constraints =
+                below.is_some_and(|rest| rest.is_empty() || rest.starts_with(".constraints"));
+            if has_constraints && *fault != Fault::Unknown {
                 let Location { place, path: field, .. } = location.clone();
                 return Err(ComposeError::Field { place, field, reason: fault.reason() });
             }
@@ -64,7 +64,7 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// Reports those of some fields that are set.
+    /// Warns that each of `fields` has no effect, if the file sets it.
     pub(crate) fn ignore(&mut self, fields: &[&Unused], reason: &str) {
         for location in fields.iter().filter_map(|field| field.0.as_ref()) {
             self.unused.push((location.ordinal, location.omission(reason)));

@@ -24,7 +24,7 @@ impl<'a> Converter<'a> {
     pub(crate) fn join_shared_networks(&mut self, workload: &mut Workload) {
         for Attachment { network: key, .. } in &workload.networks {
             let Some(name) = self.shared_name(key) else { continue };
-            // The word `external` says so itself.
+            // A network that is marked `external` is shared on purpose, and needs no warning.
             if !self.all.networks[key].external {
                 let text = format!("is open to every namespace of the cluster that names {name}");
                 self.warn(&format!("networks.{key}"), &text);
@@ -54,7 +54,7 @@ impl<'a> Converter<'a> {
                 }
             }
 
-            // That is the Service with the virtual IP, or without one the headless one.
+            // The last object with names is the Service with the virtual IP, or else the headless one.
             let mut all = objects.iter_mut().map(|object| &mut object.metadata_mut().annotations);
             if let Some(annotations) = all.rfind(|it| it.contains_key(DNS_NAMES)) {
                 let mut names = annotations.remove(DNS_NAMES).unwrap_or_default();
