@@ -80,8 +80,11 @@ impl Routes {
 
     fn report(&mut self, ingress: &Ingress, reason: &'static str, message: String) {
         let problem = Problem { ingress: ingress.key(), reason, message };
-        let own = self.problems.iter().rev().take_while(|other| other.ingress == problem.ingress);
-        if own.into_iter().all(|other| *other != problem) {
+        // Ingresses are handled one after the other, so this one's problems are the last.
+        let mut own =
+            self.problems.iter().rev().take_while(|other| other.ingress == problem.ingress);
+        let is_repeated = own.any(|other| *other == problem);
+        if !is_repeated {
             self.problems.push(problem);
         }
     }
@@ -124,11 +127,10 @@ impl Routes {
             route.middlewares.extend(settings.redirect.clone());
             settings.options.apply(&mut route, HTTPS_PORT);
             route.set_authenticator_endpoints(authenticators.as_deref().unwrap_or_default());
-            route
-                .middlewares
-                .extend(settings.middlewares.iter().cloned().chain(service.middlewares));
-            if let Some(target) =
-                settings.rewrite_target.clone().filter(|it| it != route.path.text())
+            route.middlewares.extend(settings.middlewares.iter().cloned());
+            route.middlewares.extend(service.middlewares);
+            if let Some(target) = settings.rewrite_target.clone()
+                && target != route.path.text()
             {
                 let pattern = pattern(route.path.text())?;
                 route.middlewares.push(Middleware::Rewrite { pattern, target });

@@ -35,7 +35,9 @@ impl<'a> Translation<'a> {
         let container = &mut draft.container;
         let (name, setting) = value.split_once('=').unwrap_or((value, ""));
         match key {
-            "label" => drop(self.docker_labels.insert(name, setting)),
+            "label" => {
+                self.docker_labels.insert(name, setting);
+            }
             "env" if value.contains('=') => {
                 set_variable(container, literal_variable(name, setting))
             }
@@ -52,7 +54,9 @@ impl<'a> Translation<'a> {
             "hostname" | "add-host" | "dns" | "dns-search" | "dns-option" | "dns-opt" | "net"
             | "network" => self.apply_network_parameter(key, value)?,
             // The pod's first process reaps orphans, and the pod is removed with its task.
-            "init" | "rm" => drop(boolean(value)?),
+            "init" | "rm" => {
+                boolean(value)?;
+            }
             "env" => self.ignore_parameter(key, "the agent's environment is not passed on"),
             "log-driver" | "log-opt" => self.ignore_parameter(key, "the node keeps the log"),
             "stop-timeout" => self.ignore_parameter(key, "kill_policy sets the grace period"),
@@ -74,8 +78,10 @@ impl<'a> Translation<'a> {
             ("hostname", _) => spec.hostname = value.to_owned(),
             ("add-host", _) => {
                 let (name, address) = value.split_once(['=', ':']).unwrap_or((value, ""));
-                let node = self.site.node.address.as_deref().filter(|_| address == "host-gateway");
-                let ip = ip_address(node.unwrap_or(address))?;
+                let ip = match self.site.node.address.as_deref() {
+                    Some(node) if address == "host-gateway" => ip_address(node)?,
+                    _ => ip_address(address)?,
+                };
                 spec.host_aliases.push(host_alias(ip, name));
             }
             ("dns", _) => {

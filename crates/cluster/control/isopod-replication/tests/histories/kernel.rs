@@ -95,8 +95,10 @@ impl Kernels {
 
     /// Lets a node notice that its link is dead.
     pub(crate) fn time_out(&mut self, node: usize) {
-        let is_dead = self.peer(node).is_none();
-        let Some(device) = self.machines[node].device.as_mut().filter(|_| is_dead) else { return };
+        if self.peer(node).is_some() {
+            return;
+        }
+        let Some(device) = &mut self.machines[node].device else { return };
         if matches!(device.connection, Connection::Connected(_, Disk::UpToDate)) {
             device.is_frozen = device.role == Role::Primary;
         }
@@ -143,13 +145,14 @@ impl Kernels {
         let waiting = |node: usize| {
             let machine = &self.machines[node];
             let device = machine.device.filter(|it| it.connection == Connection::Connecting)?;
-            machine.link.filter(|_| device.disk != Disk::Diskless)
+            if device.disk == Disk::Diskless { None } else { machine.link }
         };
         let Some(link) = waiting(node) else { return };
         if !waiting(link.peer).is_some_and(|back| back.peer == node && back.epoch == link.epoch) {
             return;
         }
 
+        // The better copy sorts last, and becomes the source of the resync.
         let mut pair = [node, link.peer];
         pair.sort_by_key(|&node| {
             let Machine { image, link, device, .. } = &self.machines[node];
