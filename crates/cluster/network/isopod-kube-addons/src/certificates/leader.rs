@@ -41,6 +41,13 @@ struct Leader<'a> {
     wildcards: BTreeMap<Key, TypedInformer<Secret>>,
 }
 
+/// The changes of a Secret after which the issuer must check every host again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Trigger {
+    Deletion,
+    AnyChange,
+}
+
 /// Runs the issuer until no Ingress asks for a certificate.
 pub(super) async fn issue_while_needed(
     context: &Context,
@@ -84,12 +91,12 @@ fn watch_store(
     queue: &WorkQueue<()>,
     is_stale: &Arc<AtomicBool>,
 ) -> [TypedInformer<()>; 2] {
-    let watch = |query: Query, counts_updates: bool| {
+    let watch = |query: Query, trigger: Trigger| {
         let informer = TypedInformer::start(client, &Resource::SECRETS, query, drop);
         let queue = queue.clone();
         let is_stale = Arc::clone(is_stale);
         informer.on_change(move |change| {
-            if counts_updates || change.new.is_none() {
+            if trigger == Trigger::AnyChange || change.new.is_none() {
                 is_stale.store(true, Ordering::Relaxed);
                 queue.add(());
             }
@@ -97,8 +104,8 @@ fn watch_store(
         informer
     };
     [
-        watch(Query::in_namespace(CERTIFICATES_NAMESPACE), false),
-        watch(Query::named(&secrets::dns_providers_key()), true),
+        watch(Query::in_namespace(CERTIFICATES_NAMESPACE), Trigger::Deletion),
+        watch(Query::named(&secrets::dns_providers_key()), Trigger::AnyChange),
     ]
 }
 
