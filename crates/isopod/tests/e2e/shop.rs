@@ -84,9 +84,8 @@ pub(super) mod long {
 
     #[test]
     fn histories_of_machines_have_one_writer_and_lose_no_row() {
-        let programs = ["nft", "python3", "redis-check-rdb", "ssh"];
-        if !is_root() || programs.into_iter().any(|program| peer(program).is_none()) {
-            return skip("shop", "needs root, nft, python3, redis-tools and ssh");
+        if !has_prerequisites(&["nft", "python3", "redis-check-rdb", "ssh"]) {
+            return;
         }
         // Each history needs machines of its own.
         for seed in (first_seed()..).take(30) {
@@ -107,11 +106,16 @@ pub(super) mod long {
             "ssh",
             "sudo",
         ];
-        if !is_root() || programs.into_iter().any(|program| peer(program).is_none()) {
+        has_prerequisites(&programs).then(|| isolated(script))
+    }
+
+    /// Returns whether this is root and has the programs. Otherwise it reports the test as skipped.
+    fn has_prerequisites(programs: &[&str]) -> bool {
+        let has_all = is_root() && programs.iter().all(|program| peer(program).is_some());
+        if !has_all {
             skip("shop", &format!("needs root, {}", programs.join(", ")));
-            return None;
         }
-        Some(isolated(script))
+        has_all
     }
 
     /// `SHOP_SEED` repeats a run.
@@ -125,9 +129,8 @@ pub(super) mod long {
     }
 
     fn run(script: &str, target: &str, flags: &[&str]) {
-        let programs = ["git", "mmdebstrap", "nft", "python3", "ssh"];
-        if !is_root() || programs.into_iter().any(|program| peer(program).is_none()) {
-            return skip("shop", "needs root, git, mmdebstrap, nft, python3 and ssh");
+        if !has_prerequisites(&["git", "mmdebstrap", "nft", "python3", "ssh"]) {
+            return;
         }
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let base = base_image(&root.join("../../examples/shop"));
