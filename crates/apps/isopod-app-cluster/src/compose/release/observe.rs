@@ -217,11 +217,11 @@ pub(super) async fn probe(
 
 /// Requests one page from the proxy at `address`. A fault is charged to the instance at `index`.
 async fn ask(address: &str, page: Target, follows_redirects: bool, index: usize) -> Probe {
-    let Target { host, path, is_tls } = page;
+    let Target { host, path, is_tls, is_wildcard } = page;
     let url = format!("{}://{host}{path}", if is_tls { "https" } else { "http" });
     let problem = match visit::probe(address, &host, &path, is_tls, follows_redirects).await {
         // The program need not know the name that stands for a wildcard.
-        Ok(Err(Fault::RefusedHost)) if host.starts_with("probe.") => return Probe::Answers,
+        Ok(Err(Fault::RefusedHost)) if is_wildcard => return Probe::Answers,
         Ok(Err(fault)) => fault.to_string(),
         Ok(Ok(status)) if !is_site_failure(status.as_u16()) => return Probe::Answers,
         Ok(Ok(status)) => format!("it answers {}", status.as_u16()),
@@ -238,6 +238,8 @@ struct Target {
     host: String,
     path: String,
     is_tls: bool,
+    /// Whether `host` is a made-up name that stands for a wildcard domain.
+    is_wildcard: bool,
 }
 
 /// Returns the pages to ask. A route in maintenance, or whose probe is off, has none.
@@ -259,7 +261,8 @@ fn targets(ingress: &Ingress) -> Vec<Target> {
     // A health path outside the route's prefix is one that only the pod's node can ask.
     let target = |(host, path): (&str, &str)| {
         let path = options.probe_targets(path)?.public?;
-        Some(Target { host: host.replace('*', "probe"), path, is_tls })
+        let is_wildcard = host.contains('*');
+        Some(Target { host: host.replace('*', "probe"), path, is_tls, is_wildcard })
     };
     urls(ingress).filter_map(target).collect()
 }
@@ -280,6 +283,19 @@ mod tests {
                 "spec": {"rules": [{"host": "shop.test", "http": {"paths": [{"path": "/"}]}}]},
             }));
             assert_eq!(targets(&ingress).len(), page_count, "{value:?}");
+        }
+    }
+
+    #[test]
+    fn a_domain_named_probe_is_no_wildcard() {
+        for (host, is_wildcard) in [("*.shop.test", true), ("probe.shop.test", false)] {
+            let ingress: Ingress = view(&json!({
+                "spec": {"rules": [{"host": host, "http": {"paths": [{"path": "/"}]}}]},
+                "metadata": {},
+            }));
+            let pages = targets(&ingress);
+            assert_eq!(pages[0].host, "probe.shop.test");
+            assert_eq!(pages[0].is_wildcard, is_wildcard, "{host}");
         }
     }
 }
