@@ -87,6 +87,9 @@ pub(super) async fn run(
             answer => return Ok(answer),
         }
     }
+    if causes.is_empty() {
+        causes.push("no healthy server can save or restore the data".to_owned());
+    }
     Ok(Err(Failure { cause: causes.join("\n"), may_have_changed: false }))
 }
 
