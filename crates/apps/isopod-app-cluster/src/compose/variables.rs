@@ -265,10 +265,13 @@ pub(super) async fn migrate(client: &Client) {
         Ok(true)
     };
 
-    for _ in 0..MIGRATION_ATTEMPTS {
+    for number in 1..=MIGRATION_ATTEMPTS {
         match attempt().await {
             Ok(true) => return,
             Ok(false) => {}
+            Err(error) if number == MIGRATION_ATTEMPTS => {
+                tracing::warn!("cannot take the engine's variables: {error:#}");
+            }
             Err(error) => tracing::debug!("cannot take the engine's variables yet: {error:#}"),
         }
         tokio::time::sleep(MIGRATION_PAUSE).await;
