@@ -86,7 +86,9 @@ pub(super) async fn find(address: &Address, policy: Policy) -> Result<Option<Con
     }
 }
 
+/// Warns if the default engine is behind SSH, while the command uses this machine's cluster.
 fn warn_about_unused_host(address: &Address) {
+    // This is only a hint, so a faulty engine setting must not fail a command for the cluster.
     let Ok(engine) = engine::client("isopod", &Parsed::default()) else { return };
     if engine.endpoint.is_ssh() && address.host.is_none() && address.is_local() {
         super::compose::warn(format!(
@@ -156,6 +158,7 @@ async fn probe(address: &Address) -> Result<Option<Connection>> {
     let ip = url.host().trim_matches(['[', ']']).parse::<std::net::IpAddr>();
     let is_own_address = ip.is_ok_and(|ip| UdpSocket::bind((ip, 0)).is_ok());
     // On a server, $KUBECONFIG may name the same cluster by another server's address.
+    // A user who may not look into the data directory is treated as a remote one.
     let is_server = default_data_directory().join(state::KUBECONFIG_FILE).exists();
     if !is_own_address && !is_server {
         return Ok(None);
@@ -197,7 +200,10 @@ pub(super) async fn nodes(client: &Client) -> Result<Vec<Node>> {
 
 /// Returns the node that this machine is.
 pub(super) fn own_node(nodes: &[Node]) -> Option<&Node> {
-    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    // A machine without a readable boot ID matches no node that reports one, so it counts as remote.
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")
+        .inspect_err(|error| tracing::warn!("cannot read the boot ID: {error}"))
+        .unwrap_or_default();
     // Containers share the boot ID, and `ip_nonlocal_bind` lets any address be bound.
     nodes.iter().find(|node| {
         let addresses = node.status.addresses.iter();
@@ -207,14 +213,20 @@ pub(super) fn own_node(nodes: &[Node]) -> Option<&Node> {
     })
 }
 
+/// Starts `isopod server` in the background, with its errors in `log`.
 fn start(log: &Path) -> Result<std::process::Child> {
     anyhow::ensure!(
         rustix::process::geteuid().is_root(),
         "no cluster runs here, and a node needs root: use sudo, or set KUBECONFIG"
     );
     let data = default_data_directory();
+    let has = |name: &str| {
+        let path = data.join(name);
+        path.try_exists().with_context(|| format!("cannot examine {}", path.display()))
+    };
+    let is_agent_only = has("agent/cred")? && !has(state::KUBECONFIG_FILE)?;
     anyhow::ensure!(
-        !data.join("agent/cred").exists() || data.join(state::KUBECONFIG_FILE).exists(),
+        !is_agent_only,
         "this machine has joined a cluster as an agent: pass a server's kubeconfig with --kubeconfig"
     );
     state::create_directory(&data)?;
