@@ -17,13 +17,18 @@ pub const MAX_SCALE: u32 = 1000;
 /// Checks all enabled services.
 pub(crate) fn services(project: &Project, context: &mut Context) -> Result<()> {
     for service in project.services.values() {
-        fields(service)?;
-        policies(service)?;
-        lists(service)?;
-        dependencies(service, project, context)?;
-        build(service, project)?;
+        check_fields(service)?;
+        check_policies(service)?;
+        check_mounts_and_ports(service)?;
+        check_dependencies(service, project, context)?;
+        check_build(service, project)?;
         crate::jobs::check(project, service)?;
     }
+    check_cycles(project)
+}
+
+/// Refuses a dependency cycle, which shows as services that are missing from the start order.
+fn check_cycles(project: &Project) -> Result<()> {
     let startable: BTreeSet<&str> =
         ordered(project, &[], false).iter().map(|service| service.name.as_str()).collect();
     let stuck: Vec<&Service> = project
@@ -57,11 +62,14 @@ pub fn check_runnable(project: &Project, service: &Service) -> Result<()> {
             ));
         }
     }
+
+    // Loading replaces these fields by the contents of their files, so a field that remains is unread.
     if let Some(field) =
         ["env_file", "label_file"].into_iter().find(|field| service.at(field).is_some())
     {
         return refuse(service, field, "the files could not be read");
     }
+
     for (index, mount) in service.items("volumes").iter().enumerate() {
         let target = mount.get("target").and_then(Node::as_str).unwrap_or_default();
         if !target.starts_with('/') {
@@ -85,7 +93,10 @@ pub(crate) fn warn_about_ignored(project: &Project, whole: &Node, context: &mut 
     let mut found = Vec::new();
     for service in project.services.values() {
         let mut own = limitations(&service.node, SERVICE, &format!("services.{}", service.name));
-        if service.starts_first() || RELEASE_FIELDS.iter().any(|it| service.at(it).is_some()) {
+        let applies_update_config =
+            service.starts_first() || RELEASE_FIELDS.iter().any(|it| service.at(it).is_some());
+        if applies_update_config {
+            // The warning about the whole section gives way to warnings about single fields.
             own.retain(|(field, ..)| !field.ends_with(".deploy.update_config"));
             warn_about_update_config(service, context);
         }
@@ -102,7 +113,7 @@ pub(crate) fn warn_about_ignored(project: &Project, whole: &Node, context: &mut 
 fn warn_about_watch_and_healthcheck(service: &Service, context: &mut Context) {
     let rules = service.items("develop.watch");
     for node in rules.iter().filter_map(|rule| rule.get("x-initialSync")) {
-        // Programs match docker compose's words.
+        // The wording is docker compose's, because other programs search for it.
         let message =
             "x-initialSync is DEPRECATED, please use the official `initial_sync` attribute";
         context.warn(&node.place, message.to_owned());
@@ -116,18 +127,27 @@ fn warn_about_watch_and_healthcheck(service: &Service, context: &mut Context) {
     }
 }
 
+/// The ignored fields that have the same last component.
+struct IgnoredGroup<'a> {
+    first_field: &'a str,
+    node: &'a Node,
+    reason: &'a str,
+    /// The number of fields after the first.
+    more: usize,
+}
+
 fn warn_about_limitations(found: &[(String, &Node, Support)], context: &mut Context) {
     // A field such as `selinux` may be on dozens of mounts, and gets one warning.
-    let mut groups: Vec<(&str, &Node, &str, usize)> = Vec::new();
+    let mut groups: Vec<IgnoredGroup<'_>> = Vec::new();
     let last = |field: &str| field.rsplit('.').next().map(str::to_owned);
     for (field, node, support) in found {
         let Support::Warn(reason) = support else { continue };
-        match groups.iter_mut().find(|(first, ..)| last(first) == last(field)) {
-            Some((.., more)) => *more += 1,
-            None => groups.push((field, node, reason, 0)),
+        match groups.iter_mut().find(|group| last(group.first_field) == last(field)) {
+            Some(group) => group.more += 1,
+            None => groups.push(IgnoredGroup { first_field: field, node, reason, more: 0 }),
         }
     }
-    for (field, node, reason, more) in groups {
+    for IgnoredGroup { first_field: field, node, reason, more } in groups {
         let others = if more == 0 { String::new() } else { format!(" (and {more} more like it)") };
         context.warn(&node.place, format!("{field} is ignored: {reason}{others}"));
     }
@@ -191,7 +211,7 @@ fn refuse_item(
     Err(ComposeError::field(&service.items(field)[index].place, &path, reason))
 }
 
-fn fields(service: &Service) -> Result<()> {
+fn check_fields(service: &Service) -> Result<()> {
     let has = |field| service.at(field).is_some();
     if !has("image") && !has("build") && !has("provider") {
         let reason = "has neither an image nor a build context specified";
@@ -222,7 +242,7 @@ fn fields(service: &Service) -> Result<()> {
 }
 
 /// Checks `restart` and `pull_policy`.
-fn policies(service: &Service) -> Result<()> {
+fn check_policies(service: &Service) -> Result<()> {
     if let Some(text) = service.text("restart") {
         let counted =
             text.strip_prefix("on-failure:").is_some_and(|count| count.parse::<u32>().is_ok());
@@ -248,7 +268,7 @@ fn policies(service: &Service) -> Result<()> {
     Ok(())
 }
 
-fn lists(service: &Service) -> Result<()> {
+fn check_mounts_and_ports(service: &Service) -> Result<()> {
     for (index, mount) in service.items("volumes").iter().enumerate() {
         let required: &[&str] = match mount.get("type").and_then(Node::as_str) {
             Some("bind" | "image") => &["target", "source"],
@@ -266,7 +286,7 @@ fn lists(service: &Service) -> Result<()> {
     Ok(())
 }
 
-fn dependencies(service: &Service, project: &Project, context: &mut Context) -> Result<()> {
+fn check_dependencies(service: &Service, project: &Project, context: &mut Context) -> Result<()> {
     for dependency in service.dependencies() {
         let other = &dependency.service;
         let reason = if *other == service.name {
@@ -292,7 +312,7 @@ fn dependencies(service: &Service, project: &Project, context: &mut Context) -> 
     Ok(())
 }
 
-fn build(service: &Service, project: &Project) -> Result<()> {
+fn check_build(service: &Service, project: &Project) -> Result<()> {
     for name in service.build_dependencies() {
         if project.service(&name).is_none_or(|other| other.at("build").is_none()) {
             let reason = format!("{name:?} is not a service with a build section");

@@ -11,7 +11,7 @@ impl Project {
         let Some(node) = settings.and_then(|(_, node)| node.get("copies")) else {
             return Ok(false);
         };
-        // A variable gives a string.
+        // An interpolated value, such as `${COPIES:-2}`, is a string.
         match node.as_int().or_else(|| node.as_str()?.parse().ok()) {
             Some(1) => Ok(false),
             Some(2) => Ok(true),

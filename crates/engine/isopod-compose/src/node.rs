@@ -6,7 +6,7 @@ use std::sync::Arc;
 /// A place in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
-    /// The file's name, as the person knows it.
+    /// The file's name, as it is shown in messages.
     pub file: Arc<str>,
     /// Line, from 1.
     pub line: usize,
@@ -48,7 +48,7 @@ pub enum Kind {
     Map(Vec<(String, Node)>),
 }
 
-/// Compose's tags of YAML.
+/// The YAML tags that Compose defines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Tag {
     /// None.
@@ -81,13 +81,13 @@ impl Node {
         self.entries().iter().find(|(key, _)| key == name).map(|(_, value)| value)
     }
 
-    /// A field below others: `deploy.resources.limits`.
+    /// The field at a dotted path, such as `deploy.resources.limits`.
     #[must_use]
     pub fn at(&self, path: &str) -> Option<&Node> {
         path.split('.').try_fold(self, |node, name| node.get(name))
     }
 
-    /// The fields of a map; none, if it is no map.
+    /// The fields of a map. Any other value has none.
     #[must_use]
     pub fn entries(&self) -> &[(String, Node)] {
         match &self.kind {
@@ -96,7 +96,7 @@ impl Node {
         }
     }
 
-    /// The items of a list; none, if it is no list.
+    /// The items of a list. Any other value has none.
     #[must_use]
     pub fn items(&self) -> &[Node] {
         match &self.kind {
@@ -218,7 +218,7 @@ impl Node {
         }
     }
 
-    /// The value as JSON, maps sorted: what hashes and `--format json` are made of.
+    /// The value as JSON with sorted keys, for hashes and `--format json`.
     #[must_use]
     pub fn to_json(&self) -> serde_json::Value {
         use serde_json::Value;

@@ -61,7 +61,7 @@ pub enum Condition {
     Completed,
 }
 
-/// A service that another one waits for.
+/// A service that another service waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dependency {
     /// The service's name.
@@ -70,7 +70,7 @@ pub struct Dependency {
     pub condition: Condition,
     /// Whether the project is broken without it.
     pub required: bool,
-    /// Whether this one restarts when that one does.
+    /// Whether the dependent service is restarted along with it.
     pub restart: bool,
 }
 
@@ -131,6 +131,8 @@ impl Project {
     }
 
     /// Reports whether services wait for this condition, and all of them with `required: false`.
+    ///
+    /// [`Condition::Started`] is never optional.
     #[must_use]
     pub fn is_optional(&self, service: &str, condition: Condition) -> bool {
         condition != Condition::Started
@@ -163,7 +165,7 @@ impl Project {
 }
 
 impl Service {
-    /// A field, or one below: `deploy.replicas`.
+    /// Returns the field at a dotted path, such as `deploy.replicas`.
     #[must_use]
     pub fn at(&self, path: &str) -> Option<&Node> {
         self.node.at(path)
@@ -204,7 +206,7 @@ impl Service {
             .collect()
     }
 
-    /// Labels; one without a value is empty.
+    /// Returns a mapping of labels. A label without a value gets an empty string.
     #[must_use]
     pub fn labels(&self, path: &str) -> BTreeMap<String, String> {
         let entries = self.at(path).map(Node::entries).unwrap_or_default();
@@ -253,6 +255,8 @@ impl Service {
                 restart: switch("restart", false),
             });
         }
+
+        // Implicit dependencies, unless `depends_on` names the service too.
         let links = self.items("links").iter().filter_map(|link| link.as_str()?.split(':').next());
         let restarting = self.namespace_owners().chain(links).map(|service| (service, true));
         for (service, restart) in
@@ -340,7 +344,8 @@ impl Service {
 }
 
 impl Dependency {
-    /// Reports whether a service with these dependencies on it may fail: it has some, and none is required.
+    /// Reports whether there is at least one dependency, and none is required. The service that they
+    /// point to may then fail.
     #[doc(hidden)]
     pub fn are_optional(all: impl Iterator<Item = Self>) -> bool {
         let mut dependencies = all.peekable();

@@ -30,15 +30,7 @@ pub fn reconcile(
     crate::copies::check_one_machine(project)?;
     let mut planner = Planner::new(project, observed, options);
     let selected = ordered(project, &options.services, options.no_deps);
-    for service in selected.iter().filter(|service| planner.scale(service) > 0) {
-        check_runnable(project, service)?;
-        if is_scheduled(service) && planner.scale(service) > 1 {
-            refuse(service, SCHEDULE_FIELD, "a scheduled service has one container at most")?;
-        }
-    }
-    if !options.prepare {
-        check_container_names(&planner, &selected)?;
-    }
+    check_selected(&planner, &selected)?;
 
     let networks = planner.resources(Resource::Network, &selected, &drift.networks)?;
     let volumes = planner.resources(Resource::Volume, &selected, &drift.volumes)?;
@@ -51,15 +43,8 @@ pub fn reconcile(
     let selected: BTreeSet<&str> = selected.iter().map(|service| service.name.as_str()).collect();
     for service in ordered(project, &[], false) {
         let is_selected = selected.contains(service.name.as_str());
-        let mut after: Vec<usize> = [("networks", &networks), ("volumes", &volumes)]
-            .into_iter()
-            .flat_map(|(section, steps)| {
-                service
-                    .references(section)
-                    .into_iter()
-                    .filter_map(|(key, _)| steps.get(key).copied())
-            })
-            .collect();
+        let mut after = creations_for(service, "networks", &networks);
+        after.extend(creations_for(service, "volumes", &volumes));
         if is_selected {
             after.extend(planner.wait_for_dependencies(service));
         }
@@ -74,6 +59,29 @@ pub fn reconcile(
         }
     }
     Ok(planner.finish())
+}
+
+/// Returns the steps that create the networks or volumes which a service uses.
+fn creations_for(service: &Service, section: &str, steps: &BTreeMap<&str, usize>) -> Vec<usize> {
+    service.references(section).into_iter().filter_map(|(key, _)| steps.get(key).copied()).collect()
+}
+
+/// Checks that the containers of the selected services can be created.
+fn check_selected(planner: &Planner<'_>, selected: &[&Service]) -> Result<()> {
+    for service in selected.iter().filter(|service| planner.scale(service) > 0) {
+        check_runnable(planner.project, service)?;
+        if is_scheduled(service) && planner.scale(service) > 1 {
+            return refuse(
+                service,
+                SCHEDULE_FIELD,
+                "a scheduled service has one container at most",
+            );
+        }
+    }
+    if !planner.options.prepare {
+        check_container_names(planner, selected)?;
+    }
+    Ok(())
 }
 
 /// Refuses two services with one `container_name`, before the first of them has been started.
@@ -219,7 +227,7 @@ impl<'a> Planner<'a> {
         *self.removed.entry(&container.id).or_insert_with(remove)
     }
 
-    /// Brings back the released containers of a service that was not selected.
+    /// Brings back the containers of an unselected service that [`Self::release`] stopped or removed.
     fn restore(&mut self, service: &Service, after: &[usize]) -> Result<()> {
         for container in self.observed.of(service) {
             let (id, name) = (container.id.as_str(), container.name.clone());
@@ -282,14 +290,17 @@ impl<'a> Planner<'a> {
         let names: Vec<&str> = self.done.keys().copied().collect();
         for name in names {
             let service = &self.project.services[name];
-            let condition = match service.readiness() {
-                _ if is_scheduled(service) => continue,
-                _ if self.project.is_job(name) => Condition::Completed,
-                // The failure of that wait is tolerated, and this one's must not be.
-                Condition::Healthy if self.project.is_optional(name, Condition::Healthy) => {
-                    Condition::Started
-                }
-                condition => condition,
+            if is_scheduled(service) {
+                continue;
+            }
+            let condition = if self.project.is_job(name) {
+                Condition::Completed
+            } else if self.project.is_optional(name, Condition::Healthy) {
+                // The executor tolerates the failure of an optional `Healthy` wait, but `--wait`
+                // must fail. `Started` also waits for the health check, and is never optional.
+                Condition::Started
+            } else {
+                service.readiness()
             };
             self.wait(name, condition);
         }
@@ -328,18 +339,16 @@ impl<'a> Planner<'a> {
     ) -> Option<&'static str> {
         let named =
             self.options.services.is_empty() || self.options.services.contains(&service.name);
+        let image = self.observed.images.get(&service.name);
+        let has_old_image = image.is_some_and(|image| *image != container.image);
+
         if self.options.no_recreate {
             None
         } else if self.options.force_recreate && named {
             Some("--force-recreate was given")
         } else if container.config_hash != hash {
             Some("its configuration has changed")
-        } else if self
-            .observed
-            .images
-            .get(&service.name)
-            .is_some_and(|image| *image != container.image)
-        {
+        } else if has_old_image {
             Some("its image has changed")
         } else if service.shared_with().into_iter().any(|other| self.is_renewed(other)) {
             Some("a container whose namespaces or volumes it shares is recreated")
@@ -458,8 +467,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Makes the starts among the steps from `first` on follow the others, so that no replaced
-    /// container still runs during the `pre_start` hooks.
+    /// Reorders the steps from index `first` on, so that each start waits for all steps that are not
+    /// starts. No replaced container then runs during the `pre_start` hooks.
     fn start_last(&mut self, first: usize) {
         let added = self.plan.steps.split_off(first).into_iter();
         let (starts, others): (Vec<_>, _) = added.partition(|it| matches!(it.0, Step::Start(_)));
