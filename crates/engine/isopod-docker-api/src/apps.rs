@@ -34,7 +34,7 @@ use crate::call::{Call, Reply};
 use crate::error::{ApiError, ApiResult};
 use crate::listen::{Listener, Owner};
 
-/// The lines that may wait for a slow client. One that falls further behind is cut off, and reads
+/// The lines that may wait for a slow client. A client that falls further behind is cut off, and reads
 /// the outcome from the record.
 const LINES_MAX: usize = 4096;
 /// An idle answer gets a line feed this often. TCP notices a client that is gone only by sending,
@@ -102,7 +102,7 @@ pub(crate) async fn operate(mut call: Call) -> ApiResult<Reply> {
 
     let started = start(&call.api, &call.name, &request).await;
     let (child, input) = started.map_err(|error| internal("start the release worker", &error))?;
-    // The worker reports a request without an ID.
+    // A request without an ID gets no review. The worker reports that error to the client.
     let header = serde_json::from_slice(&request);
     let (sender, mut lines) = mpsc::channel(LINES_MAX);
     tokio::spawn(async move {
@@ -115,6 +115,7 @@ pub(crate) async fn operate(mut call: Call) -> ApiResult<Reply> {
     });
 
     let body = Body::produced(move |output| async move {
+        // The worker's standard input closes when the client leaves and this body is dropped.
         let _input = input;
         loop {
             match tokio::time::timeout(HEARTBEAT, lines.recv()).await {
@@ -142,17 +143,24 @@ pub(crate) fn resume(api: &Arc<Api>) {
                 false
             }
         };
-        let has_file = |file: &str| data_root.join(DIRECTORY).join(&name).join(file).exists();
+        let has_file = |file: &str| {
+            let path = data_root.join(DIRECTORY).join(&name).join(file);
+            path.try_exists().unwrap_or_else(|error| {
+                tracing::warn!(path = %path.display(), %error, "cannot check for unfinished work");
+                false
+            })
+        };
         if is_releasing || has_file(MOVE_FILE) || has_file(PENDING_FILE) {
             tokio::spawn(recover(Arc::clone(api), name));
         }
     }
 }
 
-/// Lets a worker look at the release of a request a few times, if that has made a good one.
+/// Has a worker check a request's release again at each of the [`REVIEW_TIMES`], for as long as that
+/// release is current and good.
 async fn review(api: &Arc<Api>, name: &str, request_id: &str) {
     let committed = tokio::time::Instant::now();
-    // The commands that need a damaged record report it.
+    // An unreadable record ends the reviews. The next command that needs the record reports the error.
     let is_due = || {
         let found = record(&api.engine.config().data_root, name);
         matches!(found, Ok(Some(it)) if it.release_to_review(request_id).is_some())
@@ -171,7 +179,7 @@ async fn review(api: &Arc<Api>, name: &str, request_id: &str) {
     }
 }
 
-/// Encodes a request of the engine itself. Those who wait for the lock see its `purpose`.
+/// Encodes a request of the engine itself. Clients that wait for the lock are shown `purpose`.
 fn own_request(purpose: &str, operation: Operation) -> Vec<u8> {
     let author =
         Author { name: "the engine".to_owned(), command: purpose.to_owned(), time: String::new() };
@@ -219,12 +227,32 @@ async fn start(api: &Arc<Api>, name: &str, request: &[u8]) -> io::Result<(Child,
 async fn follow(mut child: Child, mut client: Option<mpsc::Sender<String>>) -> bool {
     let output = child.stdout.take().expect("it was piped");
     let mut lines = BufReader::new(output).lines();
-    while let Ok(Some(line)) = lines.next_line().await {
-        client = client.filter(|client| client.try_send(line + "\n").is_ok());
+    loop {
+        let line = match lines.next_line().await {
+            Ok(Some(line)) => line,
+            Ok(None) => break,
+            Err(error) => {
+                tracing::warn!(%error, "cannot read a worker's output");
+                break;
+            }
+        };
+        // A client that has left, or that is `LINES_MAX` behind, is cut off.
+        let is_cut_off = client.as_ref().is_some_and(|it| it.try_send(line + "\n").is_err());
+        if is_cut_off {
+            client = None;
+        }
     }
-    child.wait().await.is_ok_and(|status| status.success())
+
+    match child.wait().await {
+        Ok(status) => status.success(),
+        Err(error) => {
+            tracing::warn!(%error, "cannot wait for a worker");
+            false
+        }
+    }
 }
 
+/// Serves the API on the workers' socket, from the first call on. Returns the socket's directory.
 fn serve_run_directory(api: &Arc<Api>) -> io::Result<PathBuf> {
     let path = api.engine.config().exec_root.join(DIRECTORY);
     let mut slot = lock(&api.workers.0);

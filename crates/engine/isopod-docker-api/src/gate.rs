@@ -22,10 +22,10 @@ use tokio::sync::watch;
 /// The grace period for connections when their socket is removed.
 const CLOSING: Duration = Duration::from_secs(2);
 
-/// The client's identity.
+/// The client's credentials, for the audit log only. All are 0 if they are unknown.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub(crate) struct Peer {
-    /// Process; 0 where that is unknown.
+    /// The process ID, or 0 if it is unknown.
     pid: i32,
     uid: u32,
     gid: u32,
@@ -35,7 +35,10 @@ impl Peer {
     pub(crate) fn of(connection: &Connection) -> Self {
         match connection {
             Connection::Unix(stream) => stream.peer_cred().map_or_else(
-                |_| Self::default(),
+                |error| {
+                    tracing::warn!(%error, "cannot read a client's credentials for the audit log");
+                    Self::default()
+                },
                 |peer| Self { pid: peer.pid().unwrap_or(0), uid: peer.uid(), gid: peer.gid() },
             ),
             Connection::Tls(_) => Self::default(),
@@ -52,17 +55,17 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    /// Waits until it is shut.
+    /// Waits until [`Self::close`] has been called.
     pub(crate) async fn shut(&self) {
         // The sender lives as long as `self`.
         let _ = self.shut.subscribe().wait_for(|shut| *shut).await;
     }
 
-    /// Shuts it, and gives its connections time to end.
+    /// Tells the listener and the connections to end, and waits up to [`CLOSING`] for them.
     async fn close(&self) {
         // `send` would drop the value while nobody waits yet, and the listener would stay open.
         self.shut.send_replace(true);
-        // Everybody who waits for it holds a receiver.
+        // Each caller of `shut` holds a receiver, so `closed` returns when all have been woken.
         let _ = tokio::time::timeout(CLOSING, self.shut.closed()).await;
     }
 }
@@ -81,7 +84,7 @@ impl Gates {
     }
 }
 
-/// Listens on every limited socket. One that fails is logged, and does not stop the others.
+/// Listens on every limited socket. A socket that fails is logged, and does not stop the others.
 pub(crate) fn open_all(api: &Arc<Api>) {
     for socket in api.engine.sockets() {
         let name = socket.name.clone();
@@ -155,8 +158,8 @@ impl Pass {
     }
 }
 
-/// Lets a request pass, or refuses it. Names in its path become ids, so that no renaming changes
-/// what is meant; filters get the socket's labels.
+/// Lets a request pass, or refuses it. The name of a container or network in its path is replaced
+/// by the ID, so that a rename cannot redirect the request. The socket's labels are added to filters.
 pub(crate) async fn admit(rule: Rule, call: &mut Call) -> ApiResult<()> {
     let Some(pass) = call.pass.clone() else { return Ok(()) };
     pass.concerns(&call.name);
@@ -181,9 +184,9 @@ pub(crate) async fn admit(rule: Rule, call: &mut Call) -> ApiResult<()> {
     // The first permission checked is the one that is audited.
     let _ = pass.verb.set(permission);
     // An import has a permission of its own, which its handler asks for.
-    let import =
+    let is_import =
         rule == Rule::Confined(Permission::ImagesPull) && call.query.get("fromSrc").is_some();
-    if !import {
+    if !is_import {
         scope.require(permission)?;
     }
     match rule {

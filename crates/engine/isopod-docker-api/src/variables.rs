@@ -29,7 +29,7 @@ pub(crate) async fn inspect(call: Call) -> ApiResult<Reply> {
 /// `POST /isopod/variables/{name}`: answers with the changes that undo these.
 pub(crate) async fn update(mut call: Call) -> ApiResult<Reply> {
     let path = path(&call)?;
-    // The parser's message may quote a value.
+    // The parser's error is dropped, because it may quote a secret value.
     let changes: VariableChanges = serde_json::from_slice(&call.bytes().await?)
         .map_err(|_| ApiError::bad_request("the request is no list of changes to variables"))?;
     Reply::ok(&change(path, |variables| variables.change(changes)).await?)
@@ -38,6 +38,7 @@ pub(crate) async fn update(mut call: Call) -> ApiResult<Reply> {
 /// `POST /isopod/logins/{name}`: adds or replaces registry logins.
 pub(crate) async fn store_logins(mut call: Call) -> ApiResult<Reply> {
     let path = path(&call)?;
+    // The parser's error may quote a password.
     let logins: Logins = serde_json::from_slice(&call.bytes().await?)
         .map_err(|_| ApiError::bad_request("the request is no list of logins"))?;
     Reply::ok(&change(path, |variables| variables.logins.extend(logins)).await?)
@@ -68,6 +69,7 @@ fn read(path: &Path) -> io::Result<Variables> {
     };
 
     let fault = |problem: &str| io::Error::other(format!("{} {problem}", path.display()));
+    // The parser's error may quote a secret value.
     let variables: Variables = serde_json::from_slice(&bytes).map_err(|_| fault("is damaged"))?;
     if variables.version > VERSION {
         return Err(fault("was written by a newer isopod"));
@@ -83,7 +85,7 @@ fn write(path: &Path, variables: &Variables) -> io::Result<()> {
 
     let directory = path.parent().unwrap_or(path);
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    // The application's directory, that of all applications, and the data root.
+    // New directories must be durable too: this syncs the application's, `apps` and the data root.
     let synced = directory.ancestors().take(3).try_for_each(files::sync_directory);
     synced.and_then(|()| files::replace(path, &bytes, 0o600)).map_err(|error| error.source)
 }

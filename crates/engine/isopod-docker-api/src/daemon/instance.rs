@@ -54,7 +54,7 @@ impl Instance {
             Err(errno) => return Err(fail("lock it")(errno.into())),
         }
 
-        // The PID is only for the error message of another engine, so a full disk may refuse it.
+        // The PID only serves another engine's error message, so a failed write is not fatal.
         let note = format!("{}\n", std::process::id());
         let written = file.write_all_at(note.as_bytes(), 0);
         let length = if written.is_ok() { note.len() } else { 0 };
@@ -72,7 +72,7 @@ pub(crate) struct PidFile {
 }
 
 impl PidFile {
-    /// Writes it. On a full disk the engine goes without, since it is needed to free space.
+    /// Writes the pid file. A full disk is not an error, because the engine must run to free space.
     pub(crate) fn write(path: &Path) -> Result<Self, DaemonError> {
         let fail = |action| move |source| DaemonError::Io { path: path.to_owned(), action, source };
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
@@ -95,8 +95,8 @@ impl Drop for PidFile {
     }
 }
 
-/// Locks `file`. A killed engine may still be exiting, and a child of its holds the lock until it
-/// executes its own program.
+/// Locks `file`. A killed engine may still be exiting, and a child that it has forked holds the
+/// lock until execve(2).
 fn lock_when_free(file: &File) -> rustix::io::Result<()> {
     let deadline = Instant::now() + LOCK_LIMIT;
     loop {
