@@ -1,4 +1,4 @@
-//! A daemon of a test's own, with an image called `bb`.
+//! A daemon for a single test, with a BusyBox image called `bb`.
 
 use isopod_testkit::{Limited, NetworkSandbox};
 use std::fs;
@@ -27,6 +27,7 @@ pub(crate) struct Outcome {
 pub(crate) struct Daemon {
     process: Child,
     directory: TempDir,
+    /// Whether it is dockerd, and not isopod.
     peer: bool,
 }
 
@@ -35,7 +36,7 @@ pub(crate) fn skip(why: &str) {
     isopod_testkit::skip(std::thread::current().name().unwrap_or("test"), why);
 }
 
-/// Starts the daemon, in a network of its own if one is given. Its log goes on where it was.
+/// Starts dockerd if `peer` is set, or else isopod, and appends the output to the file `log`.
 fn spawn(directory: &Path, peer: bool, network: Option<&NetworkSandbox>) -> Option<Child> {
     let mut command = if peer { dockerd(directory, network) } else { isopod(directory, network) }?;
     let log = fs::OpenOptions::new().create(true).append(true).open(directory.join("log"));
@@ -63,15 +64,15 @@ impl Daemon {
         Self::start_with(None, |_| {})
     }
 
-    /// Starts a daemon in a network that the test has made, networks and all; with the image `bb`.
+    /// Starts a daemon with the image `bb` in the test's network namespace.
     pub(crate) fn start_in(network: &NetworkSandbox) -> Option<Self> {
         let daemon = Self::start_with(Some(network), |_| {})?;
         daemon.import("bb");
         Some(daemon)
     }
 
-    /// Likewise, by a configuration: `configure` writes `daemon.json` in the daemon's directory,
-    /// where the socket `api.sock` is among the hosts.
+    /// Like [`Self::start_in`], after `configure` has prepared the daemon's directory. A `daemon.json`
+    /// that it writes must list that directory's `api.sock` among the hosts.
     pub(crate) fn start_configured(
         network: &NetworkSandbox,
         configure: impl FnOnce(&Path),
@@ -83,6 +84,7 @@ impl Daemon {
 
     /// Starts a dockerd that can export caches and attestations, beside the engine under test.
     pub(crate) fn start_current_dockerd(network: &NetworkSandbox) -> Option<Self> {
+        // A dockerd that cannot be run has no version, so the test is skipped.
         let version = Command::new("dockerd").arg("--version").output();
         let version = version.map(|output| outcome(output).stdout).unwrap_or_default();
         let major = version.split([' ', '.']).find_map(|word| word.parse::<u32>().ok());
@@ -90,7 +92,7 @@ impl Daemon {
             skip("dockerd 28 or later is not installed");
             return None;
         }
-        // A bridge of its own keeps it off that of the other engine.
+        // A separate bridge keeps dockerd off the bridge of the engine under test.
         let script = "ip link add peer0 type bridge && ip addr add 10.250.0.1/24 dev peer0";
         assert!(network.command("sh").args(["-c", script]).status().expect("sh runs").success());
         let config = r#"{"features": {"containerd-snapshotter": true}, "bridge": "peer0",
@@ -153,7 +155,7 @@ impl Daemon {
         self.process.wait().expect("our child");
     }
 
-    /// Starts it again where it was.
+    /// Starts a killed daemon again with its data, in a new network namespace.
     pub(crate) fn restart(&mut self) {
         let _ = fs::remove_file(self.socket());
         self.process = spawn(self.directory.path(), self.peer, None).expect("it ran before");
@@ -170,7 +172,8 @@ impl Daemon {
     pub(crate) fn await_empty(&self, directory: &str) {
         // The runtime keeps compiled filters in `.seccomp`, for all containers.
         let left = || -> Vec<_> {
-            let entries = fs::read_dir(self.path(directory)).expect(directory).flatten();
+            let entries = fs::read_dir(self.path(directory)).expect(directory);
+            let entries = entries.map(|entry| entry.expect("a directory entry"));
             entries.filter(|entry| entry.file_name() != ".seccomp").collect()
         };
         if let Err(error) = Limited::HANG.until(directory, || left().is_empty()) {
@@ -196,7 +199,7 @@ impl Daemon {
         fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
 
-    /// Whether this is Debian's dockerd (20.10), which lacks what came later.
+    /// Whether this is dockerd. Debian's version, 20.10, lacks the later features.
     pub(crate) fn is_peer(&self) -> bool {
         self.peer
     }
@@ -225,7 +228,7 @@ impl Daemon {
         self.command_of("docker", args)
     }
 
-    /// Likewise, of a certain docker client.
+    /// Like [`Self::command`], with another program as the client.
     pub(crate) fn command_of(&self, client: &str, args: &[&str]) -> Command {
         let mut command = Command::new("timeout");
         command
@@ -306,6 +309,7 @@ impl Daemon {
         let mut stream = self.connect();
         stream.write_all(request.as_bytes()).expect("the daemon listens");
         let mut answer = Vec::new();
+        // After a reset or a timeout, the test judges the bytes that have arrived.
         let _ = stream.read_to_end(&mut answer);
         String::from_utf8_lossy(&answer).into_owned()
     }
@@ -320,7 +324,8 @@ impl Daemon {
 
 impl Drop for Daemon {
     fn drop(&mut self) {
-        // Containers outlive an engine on purpose: they go first.
+        // Errors are ignored, because a panic during a failed test would abort the whole run.
+        // Containers outlive their engine, so they are removed first.
         let ids = self.docker(&["ps", "-aq", "--no-trunc"]).stdout;
         let mut remove = vec!["rm", "-fv"];
         remove.extend(ids.lines());
@@ -350,6 +355,7 @@ pub(crate) fn fed(mut command: Command, input: &[u8]) -> Outcome {
     let mut stdin = child.stdin.take().expect("piped");
     let input = input.to_vec();
     let writer = std::thread::spawn(move || {
+        // The command may exit without reading its input.
         let _ = stdin.write_all(&input);
     });
     let output = child.wait_with_output().expect("our child");
@@ -370,7 +376,7 @@ fn cgroup_parent(directory: &Path) -> String {
     directory.file_name().expect("a temporary directory").to_string_lossy().into_owned()
 }
 
-/// Into a mount namespace of its own, and a network of its own or the one that is given.
+/// Returns an `unshare` command for a new mount namespace, in `network` or a new network namespace.
 fn unshare(network: Option<&NetworkSandbox>) -> Command {
     match network {
         Some(network) => {

@@ -35,6 +35,7 @@ impl Disk {
         assert!((0..2000).any(is_refused));
     }
 
+    /// Counts the files of the disk reserve. A test may have removed their directory.
     fn reserved_parts(&self) -> usize {
         fs::read_dir(self.path("data/build/reserve")).map_or(0, Iterator::count)
     }

@@ -18,7 +18,8 @@ DOCKER_HOST=$ENGINE exec sh -c "$*"
 #[track_caller]
 fn script(daemon: &Daemon, text: &str) -> String {
     let programs = daemon.path("bin");
-    if fs::create_dir(&programs).is_ok() {
+    if !programs.try_exists().expect("readable") {
+        fs::create_dir(&programs).expect("writable");
         symlink(isopod_testkit::isopod(), programs.join("isopod")).expect("writable");
         fs::write(programs.join("ssh"), SSH).expect("writable");
         let executable = fs::Permissions::from_mode(0o755);

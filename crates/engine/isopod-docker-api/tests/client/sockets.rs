@@ -333,7 +333,7 @@ fn images_keep_their_names_and_labels() {
     team.ok(&["commit", "-c", "LABEL team=b", "box", "made"]);
     assert_eq!(daemon.ok(&["inspect", "--type", "image", "-f", format, "made"]), "a");
     team.ok(&["rmi", "ours:2"]);
-    // Without the permission to see others, theirs cannot be used either.
+    // Without `images:unlabelled`, an image that lacks the labels cannot be run either.
     let blind = Limited::create(&daemon, "blind", &[&label[..], &create].concat());
     blind.fails(&["create", "bb"], "bb");
     blind.ok(&["create", "--network", "none", "ours"]);
@@ -385,7 +385,7 @@ fn sockets_outlive_the_engine_and_leave_a_trace() {
 }
 
 #[test]
-fn mistakes_are_told() {
+fn invalid_sockets_are_refused() {
     let Some(daemon) = daemon() else { return };
     Limited::create(&daemon, "one", &["--allow", "containers:list"]);
     let taken = daemon.path("taken");
