@@ -18,6 +18,8 @@ use crate::{
 };
 
 const WEB_PORTS: [u16; 2] = [80, 443];
+/// The exit codes after SIGINT and SIGTERM.
+const STOP_REQUEST_CODES: [i64; 2] = [130, 143];
 
 /// A container, and what was seen inside it.
 #[derive(Debug, Default)]
@@ -26,7 +28,9 @@ pub(crate) struct Container {
     pub(crate) seen: Observation,
     /// The addresses with which it has, or has just had, a TCP connection.
     pub(crate) peers: BTreeSet<IpAddr>,
-    /// More of its log than is shown: the last minutes of one that runs, or the end of one that fails.
+    /// Whether the engine refused the request for its log, as it does for some log drivers.
+    pub(crate) is_log_unreadable: bool,
+    /// The log that is searched: the last minutes if the container runs, or the end if it has failed.
     pub(crate) recent_log: Vec<String>,
     /// Its log since a request to its project's site that failed. It is empty while the site works.
     pub(crate) site_log: Vec<String>,
@@ -78,6 +82,11 @@ impl Container {
         self.status() == "running"
     }
 
+    /// Returns whether its program chose to exit with an error. Codes from 128 on stand for signals.
+    pub(crate) fn has_exited_with_error(&self) -> bool {
+        (1..128).contains(&self.inspect.state.exit_code)
+    }
+
     pub(crate) fn instance(&self, now: Timestamp) -> Instance {
         crate::instance_of(&self.inspect, &BTreeSet::new(), now)
     }
@@ -96,6 +105,7 @@ impl Container {
         }
     }
 
+    /// Returns a cause as a problem of this container.
     pub(crate) fn has(&self, cause: Cause) -> Problem {
         cause.of(format!("container/{}", self.name()))
     }
@@ -107,6 +117,7 @@ impl Container {
             true => &self.inspect.network_settings.ports,
             false => &self.inspect.host_config.port_bindings,
         };
+        // UDP bindings, and host ports that are not chosen yet, do not parse and are left out.
         let bindings =
             ports.iter().flat_map(|(port, list)| list.iter().flatten().map(move |it| (port, it)));
         bindings
@@ -117,6 +128,7 @@ impl Container {
             .collect()
     }
 
+    /// Returns its problems, with the deepest cause first.
     pub(crate) fn diagnose<'a>(&self, all: &'a [Self], now: Timestamp) -> Diagnosis<'a> {
         let failed = dependencies::failed(self, all);
         // The failure of a dependency says why a container was never started.
@@ -131,22 +143,15 @@ impl Container {
         {
             causes.extend(interpreter_cause(path, line));
         }
-        // These are the exit codes after SIGINT and SIGTERM.
         let was_stopped =
-            self.status() == "exited" && [130, 143].contains(&self.inspect.state.exit_code);
+            self.status() == "exited" && STOP_REQUEST_CODES.contains(&self.inspect.state.exit_code);
         if (has_failed && !was_stopped) || self.is_running() {
-            if has_failed {
-                causes.extend(format_error(&self.seen.log));
-            }
-            let is_unexplained = has_failed && causes.is_empty();
-            let program = if is_unexplained { program_cause(&self.recent_log) } else { None };
-            causes.extend(program.or_else(|| self.logged_cause(has_failed)));
-            causes.extend(self.connection_causes(all, has_failed));
-            causes.extend(self.unserved_port());
+            self.add_observed_causes(&mut causes, all, has_failed);
         }
-        // A mount may hide the command, unless that was found and its interpreter was not.
+        // A mount may hide a missing command. If `script` is set, only the interpreter is missing.
         let error = &self.inspect.state.error;
-        if verdict.is_some() && self.script.is_none() && error.contains("no such file") {
+        let is_command_missing = self.script.is_none() && error.contains("no such file");
+        if verdict.is_some() && is_command_missing {
             causes.extend(storage_cause(std::slice::from_ref(error), &self.mounts(), true));
         }
         causes.extend(verdict.as_ref().map(|verdict| verdict.cause.clone()));
@@ -164,6 +169,19 @@ impl Container {
         }
     }
 
+    /// Adds the causes that its log, its connections and its sockets show.
+    fn add_observed_causes(&self, causes: &mut Vec<Cause>, all: &[Self], has_failed: bool) {
+        if has_failed {
+            causes.extend(format_error(&self.seen.log));
+        }
+        let is_unexplained = has_failed && causes.is_empty();
+        let program = if is_unexplained { program_cause(&self.recent_log) } else { None };
+        causes.extend(program.or_else(|| self.logged_cause(has_failed)));
+
+        causes.extend(self.connection_causes(all, has_failed));
+        causes.extend(self.unserved_port());
+    }
+
     /// Returns the first cause in its log or its mounts: storage, start-up, then known errors.
     fn logged_cause(&self, has_failed: bool) -> Option<Cause> {
         let log = &self.seen.log;
@@ -171,8 +189,7 @@ impl Container {
             return Some(cause);
         }
 
-        // The codes from 128 on stand for signals, so the program has not chosen to exit.
-        let gave_up = has_failed && (1..128).contains(&self.inspect.state.exit_code);
+        let gave_up = has_failed && self.has_exited_with_error();
         if gave_up
             && let Some(cause) = startup_cause(log, Some(&self.variables()), self.neighbour())
         {
@@ -190,7 +207,7 @@ impl Container {
 
     fn connection_causes(&self, all: &[Self], has_failed: bool) -> Vec<Cause> {
         let mut causes = connections::diagnose(self, all, has_failed);
-        // The wrong server refuses the right password, so a fault in the name comes first.
+        // A wrong host name also causes refused logins, so logins count only if the names are right.
         if causes.is_empty() {
             causes.extend(logins::diagnose(self, all));
         }
@@ -209,7 +226,7 @@ impl Container {
         let is_loopback = |port: u16| matches!(sockets.state(port), PortState::Loopback(_));
         // Many files publish a port that is not in use yet, such as 443 beside 80.
         let is_served = published.iter().any(|(.., port)| sockets.state(*port) == PortState::Open);
-        // But 433 beside an unpublished socket on 443 is a slip of the finger.
+        // But 433 beside an unpublished socket on 443 is a typo.
         let is_mistyped = |port: u16| {
             let mut missed = WEB_PORTS.into_iter().filter(|web| {
                 sockets.state(*web) == PortState::Open && published.iter().all(|(.., it)| it != web)

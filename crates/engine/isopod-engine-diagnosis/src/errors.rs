@@ -13,14 +13,14 @@ const QUOTE_CHARACTERS_MAX: usize = 200;
 const CLIENT_MISTAKES: [&str; 3] = ["] error:  ", "] statement:  ", "] detail:  "];
 const ERROR_WORDS: [&str; 6] = ["error", "exception", "fatal", "panic", "[crit", "[emerg]"];
 
-/// An error. A line has it if it has all the phrases, in lower case, of one of the wordings.
+/// A known error. A line matches if, in lower case, it contains all phrases of any one wording.
 struct Rule {
     wordings: &'static [&'static [&'static str]],
     problem: &'static str,
     advice: &'static str,
 }
 
-/// The beginning of the problem of a web server that has nothing to serve.
+/// The first words of the problem that is reported for a web server with nothing to serve.
 pub const NO_INDEX: &str = "its web root has no index file";
 
 const RULES: &[Rule] = &[
@@ -132,8 +132,8 @@ pub(crate) fn while_serving(container: &Container) -> Option<Cause> {
         Vec::from_iter(own_lines(&container.site_log).filter(has_phrase).cloned())
     };
 
-    // The other rules for a program that has ended would blame any stranger's request for a missing
-    // file or an unknown host.
+    // The rules for a program that has exited see only selected lines here. On the whole log, they
+    // would match any visitor's request for a missing file or an unknown host.
     let disk_errors = with(&["permission denied", "eacces", "no space left", "enospc"]);
     known(&container.site_log, &container.secrets)
         .or_else(|| program_cause(&with(&["pg_hba.conf"])))
@@ -164,7 +164,7 @@ fn own_lines(log: &[String]) -> impl DoubleEndedIterator<Item = &String> {
 
 /// Shortens a line to its message, without stored values.
 fn quote(line: &str, secrets: &Secrets) -> String {
-    // A value that has been cut would no longer be found.
+    // Secrets are concealed first, because a secret that is cut short would not be recognized.
     let line = secrets.conceal_in_line(line);
 
     // nginx appends the request.

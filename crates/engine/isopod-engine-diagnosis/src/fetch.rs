@@ -18,8 +18,9 @@ use crate::secrets::Secrets;
 use crate::{Entrance, Subject, errors, fronts, state};
 
 const LOG_BYTES_MAX: usize = 1 << 20;
-/// The lines that are searched in the log of a container that has failed, and of one that runs.
+/// The lines that are searched in the log of a container that has failed.
 const FAILURE_LINES: usize = 50;
+/// The lines that are searched in the log of a running container.
 const RECENT_LINES: usize = 200;
 /// The age up to which an error in a running container's log counts.
 const RECENT_S: i128 = 300;
@@ -29,8 +30,8 @@ const NANOS_PER_S: i128 = 1_000_000_000;
 const SEARCH_PATH_MAX: usize = 16;
 const TAR_BLOCK_BYTES: usize = 512;
 const ARCHIVE_HEAD_BYTES: usize = 8 * TAR_BLOCK_BYTES;
-const CHECKS: [&str; 6] =
-    ["states", "exit codes", "health checks", "dependencies", "logs", "host names in settings"];
+/// The checks that need only the engine's description of the containers.
+const STATE_CHECKS: [&str; 4] = ["states", "exit codes", "health checks", "dependencies"];
 
 /// Examines a subject's containers and the services that they depend on. Returns `None` if no
 /// container matches.
@@ -80,8 +81,8 @@ async fn examine_each(
     report
 }
 
-/// Returns the hops of a request. If it leads to no container there are none, and the cause names
-/// one that may have been meant.
+/// Returns the hops of a request. If the request reaches no container, there are no hops, and the
+/// cause names a container that may have been meant.
 ///
 /// # Errors
 /// The engine cannot be reached.
@@ -101,9 +102,9 @@ pub async fn trace(
     Ok((crate::trace::follow(entrance, &all, now), hint))
 }
 
-/// Examines the project of the container that a request reaches, since a front only passes on the
-/// errors of the services behind it. The request was sent at `failed_at`, and has failed. The hops are
-/// the containers on its way.
+/// Examines the project of the container that a request reaches, since a reverse proxy only passes on
+/// the errors of the services behind it. The request was sent at `failed_at`, and has failed. The hops
+/// are the containers on its way.
 ///
 /// # Errors
 /// The engine cannot be reached.
@@ -143,7 +144,7 @@ fn follow_path(report: &mut Report, stops: &[fronts::Stop<'_>]) {
             .any(|it| it.object.strip_prefix("container/") == Some(container.name()))
     };
 
-    // A front only repeats the error of its backend, so the deepest one counts.
+    // A reverse proxy only repeats the error of its backend, so the deepest container's error counts.
     if !stops.iter().any(|stop| has_problem(report, stop.container)) {
         let mut deepest = stops.iter().rev().map(|stop| stop.container);
         report.problems.extend(deepest.find_map(|it| Some(it.has(errors::unknown(it)?))));
@@ -168,7 +169,14 @@ fn follow_path(report: &mut Report, stops: &[fronts::Stop<'_>]) {
 }
 
 fn note_coverage(report: &mut Report, container: &Container) {
-    CHECKS.iter().for_each(|what| report.check(what));
+    STATE_CHECKS.iter().for_each(|what| report.check(what));
+    if container.is_log_unreadable {
+        report.skip(format!("the log of {}, which cannot be read", container.name()));
+    } else {
+        report.check("logs");
+    }
+    report.check("host names in settings");
+
     if !container.is_running() {
         return;
     }
@@ -211,7 +219,9 @@ pub(crate) async fn inspect_all(
 /// takes long, so those of other containers are left alone.
 async fn look_into(client: &Client, container: &mut Container) {
     container.seen.usage = observe(client, &container.inspect, &container.mounts()).usage;
-    container.seen.log = log(client, &container.inspect.id, LOG_LINES, String::new()).await;
+    let tail = log(client, &container.inspect.id, LOG_LINES, String::new()).await;
+    container.is_log_unreadable = tail.is_none();
+    container.seen.log = tail.unwrap_or_default();
     container.recent_log = recent_log(client, container, Timestamp::now()).await;
     container.script = unrunnable_script(client, container).await;
 
@@ -241,7 +251,9 @@ fn observe(client: &Client, inspect: &ContainerInspect, mounts: &[Mount]) -> Obs
 }
 
 /// Returns the part of a log that bears on the present. A running container's older errors may have
-/// been repaired, but one that has failed may have done so long ago, or in its previous run.
+/// been repaired. A failed container's error may be old, or from its previous run.
+///
+/// An unreadable log is empty here. [`look_into`] notes that for the report.
 pub(crate) async fn recent_log(
     client: &Client,
     container: &Container,
@@ -249,47 +261,48 @@ pub(crate) async fn recent_log(
 ) -> Vec<String> {
     let id = &container.inspect.id;
     if !container.is_running() || state::is_looping(container, now) {
-        return log(client, id, FAILURE_LINES, String::new()).await;
+        return log(client, id, FAILURE_LINES, String::new()).await.unwrap_or_default();
     }
 
     log_since(client, container, Timestamp::from_nanos(now.nanos() - RECENT_S * NANOS_PER_S)).await
 }
 
-/// Returns the log of a container's present run, from `horizon` on.
+/// Returns the log of a container's present run, from `horizon` on. An unreadable log is empty.
 async fn log_since(client: &Client, container: &Container, horizon: Timestamp) -> Vec<String> {
     let id = &container.inspect.id;
     let start = Timestamp::parse(&container.inspect.state.started_at).unwrap_or(horizon);
     let since = start.max(horizon).nanos();
     log(client, id, RECENT_LINES, format!("{}.{:09}", since / NANOS_PER_S, since % NANOS_PER_S))
         .await
+        .unwrap_or_default()
 }
 
-/// Returns the end of a container's log, or nothing if its driver cannot be read.
-async fn log(client: &Client, id: &str, lines: usize, since: String) -> Vec<String> {
+/// Returns the end of a container's log, or `None` if the engine refuses it. If the stream breaks off,
+/// the lines that have arrived are still evidence.
+async fn log(client: &Client, id: &str, lines: usize, since: String) -> Option<Vec<String>> {
     let options = LogOptions { tail: lines.to_string(), since, ..LogOptions::default() };
+    let mut output = client.containers().logs(id, &options).await.ok()?;
     let mut bytes = Vec::new();
-    if let Ok(mut output) = client.containers().logs(id, &options).await {
-        while bytes.len() < LOG_BYTES_MAX
-            && let Ok(Some((_, piece))) = output.next().await
-        {
-            bytes.extend_from_slice(&piece);
-        }
+    while bytes.len() < LOG_BYTES_MAX
+        && let Ok(Some((_, piece))) = output.next().await
+    {
+        bytes.extend_from_slice(&piece);
     }
-    log_lines(&bytes, lines)
+    Some(log_lines(&bytes, lines))
 }
 
 /// Returns the path and the `#!` line of a command for which execve(2) answered ENOENT, as it does
 /// when the file exists and its interpreter does not.
 async fn unrunnable_script(client: &Client, container: &Container) -> Option<(String, String)> {
     let ContainerInspect { path: command, state, config, id, .. } = &container.inspect;
-    // The runtime or the init says so last, and names the command.
+    // The runtime reports ENOENT in the state's error, and the init in the log's last line.
     let message = match container.seen.log.last() {
         Some(line) if state.error.is_empty() => line,
         _ => &state.error,
     };
     let is_missing = message.to_lowercase().contains("no such file") && message.contains(command);
-    let is_own_error = !message.contains("exec") && !message.starts_with("init: ");
-    if container.is_running() || !is_missing || is_own_error {
+    let is_from_program = !message.contains("exec") && !message.starts_with("init: ");
+    if container.is_running() || !is_missing || is_from_program {
         return None;
     }
 
@@ -309,6 +322,8 @@ async fn unrunnable_script(client: &Client, container: &Container) -> Option<(St
     None
 }
 
+/// Returns the `#!` line of a file in a container. A failed download gives `None`: most directories
+/// of `PATH` lack the file, and the failed start is still reported without this detail.
 async fn interpreter_line(client: &Client, id: &str, path: &str) -> Option<String> {
     let mut archive = client.containers().download(id, path).await.ok()?;
     let mut bytes = Vec::new();

@@ -1,4 +1,4 @@
-//! Describes a container to the judgement that releases and `isopod status` share. No IO.
+//! Converts a container to the [`Instance`] by which releases and `isopod status` judge it. No IO.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use isopod_docker_types::ContainerInspect;
 const STOP_CODES: [i64; 3] = [130, 137, 143];
 
 /// Returns a container's state, without its health check's output, which may hold secrets.
-/// `stops` are the runs that a user is known to have stopped.
+/// `stops` are the runs that a user is known to have stopped, each as `ID STARTED_AT`.
 #[must_use]
 pub fn instance_of(
     container: &ContainerInspect,
@@ -38,7 +38,7 @@ pub fn instance_of(
 
 fn state(container: &ContainerInspect, was_stopped: bool, now: Timestamp) -> State {
     let state = &container.state;
-    // With such a policy, only a stop keeps a container down.
+    // These policies restart a container even after a success, so it is down only if it was stopped.
     let policy = container.host_config.restart_policy.name.as_str();
     let is_kept_down = matches!(policy, "always" | "unless-stopped") && state.exit_code == 0;
     let was_signaled = STOP_CODES.contains(&state.exit_code) && !state.oom_killed;
@@ -46,6 +46,7 @@ fn state(container: &ContainerInspect, was_stopped: bool, now: Timestamp) -> Sta
     match state.status.as_str() {
         "restarting" => State::Restarting(state.exit_code),
         "running" | "paused" => {
+            // Without a valid start time, the container does not count as recently started.
             let age = Timestamp::parse(&state.started_at).map(|time| time.elapsed_at(now));
             State::Running(age.unwrap_or(Duration::MAX))
         }

@@ -114,6 +114,7 @@ impl Subject {
                 by_id(name),
             ],
         };
+        // The first interpretation that matches any container wins.
         candidates.into_iter().find(|found| !found.is_empty()).unwrap_or_default()
     }
 }

@@ -20,7 +20,8 @@ pub(crate) struct Secrets {
 }
 
 impl Secrets {
-    /// Reads them. An engine that keeps none, or shows none to this client, gives an empty set.
+    /// Reads the variables of a container's project. An engine that stores none, or shows none to this
+    /// client, gives an empty set. After an error, the report withholds logs and health checks.
     pub(crate) async fn read(client: &Client, container: &Container) -> Self {
         let Some(project) = container.project() else { return Self::default() };
         match client.apps().effective_variables(project).await {
@@ -29,7 +30,7 @@ impl Secrets {
         }
     }
 
-    /// Conceals them in the health check, before its words are quoted for a shell.
+    /// Conceals all values in the health check, before its words are quoted for a shell.
     pub(crate) fn conceal_in_check(&self, inspect: &mut ContainerInspect) {
         // The first word is the kind of the check, such as `CMD`.
         let words =
@@ -44,12 +45,12 @@ impl Secrets {
         }
     }
 
-    /// Conceals the distinctive ones in a line of the log that a problem is to quote.
+    /// Conceals the long values in a line of the log that a problem is to quote.
     pub(crate) fn conceal_in_line(&self, line: &str) -> String {
         if self.are_unknown { WITHHELD.to_owned() } else { conceal_values(line, &self.distinct()) }
     }
 
-    /// Conceals the distinctive ones in a problem's sentences and in the lines of its log.
+    /// Conceals the long values in a problem's sentences and in the lines of its log.
     pub(crate) fn conceal_in_problem(&self, mut problem: Problem) -> Problem {
         if self.are_unknown && !problem.log.is_empty() {
             problem.log = vec![WITHHELD.to_owned()];
@@ -63,6 +64,7 @@ impl Secrets {
         problem
     }
 
+    /// Returns the variables whose values have at least [`DISTINCT_BYTES_MIN`] bytes.
     fn distinct(&self) -> StoredVariables {
         let mut distinct = self.stored.clone();
         distinct.retain(|_, variable| variable.value.len() >= DISTINCT_BYTES_MIN);

@@ -12,6 +12,7 @@ use crate::{SCHEDULE_LABEL, dependencies};
 /// A server that ends sooner than this has not been stopped by anyone.
 const EARLY_EXIT: Duration = Duration::from_secs(3);
 
+/// The problem that a container's state shows.
 #[derive(Debug)]
 pub(crate) struct Verdict {
     pub(crate) cause: Cause,
@@ -21,6 +22,7 @@ pub(crate) struct Verdict {
     pub(crate) is_unstarted: bool,
 }
 
+/// Returns the problem that a container's state shows, if any.
 pub(crate) fn diagnose(
     container: &Container,
     all: &[Container],
@@ -30,7 +32,7 @@ pub(crate) fn diagnose(
     let restarts = container.inspect.restart_count;
     let plain = |cause| Verdict { cause, shows_log: false, is_unstarted: false };
     let with_log = |cause| Verdict { shows_log: true, ..plain(cause) };
-    let run = |problem: &str, verb: &str| {
+    let advise_command = |problem: &str, verb: &str| {
         plain(Cause::new(problem, format!("Run `isopod {verb} {name}`.")))
     };
 
@@ -40,13 +42,14 @@ pub(crate) fn diagnose(
         }
         "created" if container.label(SCHEDULE_LABEL).is_some() => None,
         "created" if dependencies::is_needless_job(container, all) => None,
-        "created" => {
-            Some(Verdict { is_unstarted: true, ..run("it has not been started", "start") })
-        }
-        "paused" => Some(run("it is paused", "unpause")),
-        "dead" => Some(run("its removal failed", "rm --force")),
+        "created" => Some(Verdict {
+            is_unstarted: true,
+            ..advise_command("it has not been started", "start")
+        }),
+        "paused" => Some(advise_command("it is paused", "unpause")),
+        "dead" => Some(advise_command("its removal failed", "rm --force")),
         // After a reboot, the engine starts it once the network and its dependencies are there.
-        "restarting" if restarts == 0 && !(1..128).contains(&state.exit_code) => {
+        "restarting" if restarts == 0 && !container.has_exited_with_error() => {
             Some(plain(Cause::new(
                 "it waits to be started by its restart policy",
                 "If that lasts, the engine's log says what it waits for.",
@@ -63,7 +66,7 @@ pub(crate) fn diagnose(
             Some(with_log(Cause { problem, ..last }))
         }
         "exited" if state.exit_code == 0 && is_left_behind(container, all) => {
-            Some(run("it is stopped while the rest of its project runs", "start"))
+            Some(advise_command("it is stopped while the rest of its project runs", "start"))
         }
         "exited" => exit(container).or_else(|| early_exit(container)).map(with_log),
         _ if is_looping(container, now) => Some(with_log(Cause::new(
@@ -189,6 +192,18 @@ fn early_exit(container: &Container) -> Option<Cause> {
     })
 }
 
+/// Returns the health check as a command line for a shell.
+fn check_command(container: &Container) -> String {
+    let test = container.inspect.config.healthcheck.iter().flat_map(|check| &check.test);
+    let mut test = test.map(String::as_str);
+
+    // The first word is the kind of the check, `CMD` or `CMD-SHELL`.
+    let mut words = if test.next() == Some("CMD-SHELL") { vec!["sh", "-c"] } else { Vec::new() };
+    words.extend(test);
+    Vec::from_iter(words.into_iter().map(isopod_diagnosis::quote)).join(" ")
+}
+
+/// Explains a health check whose last run failed, unless the container is still healthy.
 fn health(container: &Container) -> Option<Cause> {
     let health = container.inspect.state.health.as_ref()?;
     let last = health.log.last().filter(|last| last.exit_code != 0)?;
@@ -201,13 +216,9 @@ fn health(container: &Container) -> Option<Cause> {
     };
     let output = last.output.trim().lines().last().unwrap_or("no output");
 
-    let test = container.inspect.config.healthcheck.iter().flat_map(|check| &check.test);
-    let mut words = Vec::from_iter(test.map(String::as_str));
-    let shell = if words.first() == Some(&"CMD-SHELL") { &["sh", "-c"][..] } else { &[] };
-    words.splice(..words.len().min(1), shell.iter().copied());
-    let command = Vec::from_iter(words.into_iter().map(isopod_diagnosis::quote)).join(" ");
+    let command = check_command(container);
 
-    // The runtime says the first, and a shell exits with 127.
+    // For a missing program, the runtime says "executable file not found", and a shell exits with 127.
     let is_missing = output.contains("executable file not found")
         || (last.exit_code == 127 && output.ends_with("not found"));
     let advice = match is_missing {

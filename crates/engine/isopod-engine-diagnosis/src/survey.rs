@@ -17,7 +17,8 @@ pub struct Ailment {
     pub container: String,
     /// The fault, as the rest of a sentence that begins with the name.
     pub predicate: String,
-    /// Whether it is an exit, which only the report on its project shows.
+    /// Whether the fault is the failed exit of a compose service. Only the report on the container's
+    /// project shows such a fault.
     pub is_of_project: bool,
 }
 
@@ -33,7 +34,7 @@ pub async fn survey(
     let mut all = fetch::inspect_all(client, listed).await?;
     let now = Timestamp::now();
 
-    // Each log is a connection of its own, which over SSH is a login.
+    // Only a local engine is examined further: each log takes a connection, and over SSH a login.
     if matches!(client.endpoint, Endpoint::Unix(_)) {
         look_for_stale_addresses(client, &mut all, now).await;
         for container in all.iter_mut().filter(|it| it.is_running() && !it.published().is_empty()) {
@@ -44,7 +45,8 @@ pub async fn survey(
     Ok(all.iter().filter_map(|container| judge(container, &all, applications, now)).collect())
 }
 
-/// Reads the logs of those that may have a stale address, and the sockets only if one seems to.
+/// Reads the log of each running container that has a newer neighbour, whose address may have changed.
+/// If any log names an unreachable address, the sockets of all containers are read too.
 async fn look_for_stale_addresses(client: &Client, all: &mut [Container], now: Timestamp) {
     for index in 0..all.len() {
         let container = &all[index];
@@ -66,7 +68,7 @@ fn has_dead_port(container: &Container) -> bool {
     let is_starting =
         container.inspect.state.health.as_ref().is_some_and(|it| it.status == "starting");
 
-    // Beside a domain, a published port is often a debugger's.
+    // A container with a domain is reached through the proxy. Its published port is often a debugger's.
     container.project().is_some()
         && !container.has_domain()
         && listens
@@ -74,6 +76,7 @@ fn has_dead_port(container: &Container) -> bool {
         && container.unserved_port().is_some()
 }
 
+/// Returns a container's most serious fault, if it has any.
 pub(crate) fn judge(
     container: &Container,
     all: &[Container],
@@ -83,7 +86,7 @@ pub(crate) fn judge(
     let application = applications.iter().find(|it| container.project() == Some(&it.name));
     let release = application.and_then(Application::current_release);
     let service = release.and_then(|it| it.services.get(container.host_name()));
-    // Without a record, nothing says that a container may end.
+    // Only a release record marks a service as a job, so without a record it counts as a server.
     let kind = service.map_or(ServiceKind::Server, |it| it.policy.kind);
     let no_runs = BTreeSet::new();
     let recovered_runs = application.map_or(&no_runs, |it| &it.recovered_runs);
@@ -104,6 +107,7 @@ pub(crate) fn judge(
         "restarting" => fault.as_deref().map(ailment),
         "dead" => Some(ailment("is dead")),
         "paused" | "removing" => None,
+        // The remaining containers are created or have exited.
         _ if !is_service || container.is_one_off() => None,
         _ if !state.error.is_empty() => Some(ailment("cannot start")),
         _ if state.oom_killed && state.exit_code != 0 => Some(ailment("was killed for memory")),
