@@ -48,7 +48,12 @@ impl AppHolds {
                 {
                     continue;
                 }
-                read => read.unwrap_or_default(),
+                Err(error) => {
+                    tracing::warn!(path = %path.display(), %error, "cannot read the file, so no image or volume is pruned");
+                    holds.holds_all = true;
+                    continue;
+                }
+                Ok(bytes) => bytes,
             };
 
             if let Ok(HoldFile { version: 1, images, volumes }) = serde_json::from_slice(&bytes) {

@@ -12,7 +12,8 @@ use crate::images::ImageService;
 use crate::live::LiveSettings;
 use crate::logs::log_path;
 use crate::{BudgetUsage, Config};
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
@@ -22,8 +23,10 @@ const PERIOD: Duration = Duration::from_secs(300);
 /// The debounce delay, so that a burst causes one check.
 const BURST: Duration = Duration::from_secs(1);
 
-/// The first of the doubling pauses after a requested check. A release gives up old images when it
-/// ends, some time after it has last touched a container.
+/// The pause before the first follow-up of a requested check. Each further pause is twice as long.
+///
+/// A release requests a check when it changes a container, but gives up its old images only when it
+/// ends. The follow-ups find those images sooner than the regular check would.
 const FOLLOW_UP: Duration = Duration::from_secs(2);
 
 /// A rotated log file.
@@ -66,6 +69,7 @@ impl BudgetService {
         let service = Arc::downgrade(self);
         let requests = self.settings.budget_check_requests();
         tokio::spawn(async move {
+            // `wait` is the time until the next check. `follow_up` caps it while releases have images.
             let mut wait = FOLLOW_UP;
             let mut follow_up = PERIOD;
             loop {
@@ -101,7 +105,7 @@ impl BudgetService {
         ];
         for (what, outcome) in outcomes {
             if let Err(error) = outcome {
-                tracing::warn!(error = %error.full_message(), "{what}: over the budget");
+                tracing::warn!(error = %error.full_message(), "{what}: failed to enforce the disk budget");
             }
         }
         is_done
@@ -156,7 +160,7 @@ impl BudgetService {
                     break;
                 }
                 match std::fs::remove_file(&log.path) {
-                    Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                    Err(error) if error.kind() != io::ErrorKind::NotFound => {
                         return Err(Error::io(format_args!("remove {}", log.path.display()))(
                             error,
                         ));
@@ -182,17 +186,9 @@ impl BudgetService {
             let mut bytes = 0;
             let mut old = Vec::new();
             for log in logs {
-                let Some((directory, name)) = log.parent().zip(log.file_name()) else { continue };
-                let name = name.to_string_lossy();
-                for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
-                    let file = entry.file_name().to_string_lossy().into_owned();
-                    let Some(rest) = file.strip_prefix(&*name) else { continue };
-                    let Ok(metadata) = entry.metadata() else { continue };
-                    bytes += metadata.len();
-                    if rest.starts_with('.') {
-                        let written = metadata.modified().unwrap_or(SystemTime::UNIX_EPOCH);
-                        old.push(OldLog { written, bytes: metadata.len(), path: entry.path() });
-                    }
+                // One unreadable directory must not stop the eviction of the other logs.
+                if let Err(error) = measure_log(&log, &mut bytes, &mut old) {
+                    tracing::warn!(path = %log.display(), %error, "cannot measure a log for the disk budget");
                 }
             }
             old.sort_by_key(|log| log.written);
@@ -200,4 +196,32 @@ impl BudgetService {
         })
         .await
     }
+}
+
+/// Adds the size of a log and its rotated files, `NAME.*`, to `bytes`, and the rotated files to `old`.
+fn measure_log(log: &Path, bytes: &mut u64, old: &mut Vec<OldLog>) -> io::Result<()> {
+    let (Some(directory), Some(name)) = (log.parent(), log.file_name()) else { return Ok(()) };
+    let name = name.to_string_lossy();
+    let entries = match std::fs::read_dir(directory) {
+        // The container has not run yet, or has just been removed.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+
+    for entry in entries {
+        let entry = entry?;
+        let file = entry.file_name().to_string_lossy().into_owned();
+        let Some(suffix) = file.strip_prefix(&*name) else { continue };
+        let metadata = match entry.metadata() {
+            // The file has just been rotated.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            metadata => metadata?,
+        };
+        *bytes += metadata.len();
+        if suffix.starts_with('.') {
+            let written = metadata.modified()?;
+            old.push(OldLog { written, bytes: metadata.len(), path: entry.path() });
+        }
+    }
+    Ok(())
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// The cache shrinks to keep a fifth of the disk free, but no more than this.
 const WANTED_FREE_MAX_BYTES: u64 = 10 << 30;
-/// It can always have a fiftieth of the disk, but no more than this.
+/// The cache can always have a fiftieth of the disk, but no more than this.
 const GUARANTEED_MAX_BYTES: u64 = 512 << 20;
 
 /// Bounds on the build cache that a prune leaves.
@@ -33,6 +33,7 @@ impl CacheBounds {
             Some(missing) if missing > 0 => cached.saturating_sub(missing),
             _ => u64::MAX,
         });
+        // Without an upper bound, a prune removes everything but the reserved size.
         let most = [self.max_used_bytes, for_free].into_iter().flatten().min().unwrap_or(0);
         most.max(self.reserved_bytes)
     }
@@ -107,7 +108,7 @@ impl BuildService {
                 images.collect(&CollectPolicy::default())?;
             }
 
-            // Steps cost more to make again, so contexts get only the room that is left.
+            // Steps cost more to rebuild than contexts do to send, so contexts get only the room that is left.
             let contexts = mirrors.prune(&what, what.keep_bytes.saturating_sub(cache.step_bytes()));
             pruned.ids.extend(contexts.ids);
             pruned.bytes += contexts.bytes;

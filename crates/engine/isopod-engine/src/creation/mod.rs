@@ -91,8 +91,9 @@ impl ContainerCreator {
 
         let (networks, overlay) = self.resolve_references(&mut request)?;
 
-        // Choose the ID, and reserve the name.
         let shallow_read_only = request.shallow_read_only;
+
+        // A swarm task chooses its container's ID, unless another container has that ID.
         let id = match &task {
             Some(task) if self.containers.find(&task.id).is_err() => task.id.clone(),
             _ => isopod_base::id::full(),
@@ -146,7 +147,8 @@ impl ContainerCreator {
         self.containers.insert(Arc::clone(&container));
         self.containers.emit(&container, "create", &[]);
 
-        // A release that fails at once may hold its image only until the next one.
+        // The image is recorded now: a release that fails at once may hold it only until the next
+        // release begins.
         if container.look(Record::is_of_release) {
             self.images.record_released_images().await;
             self.images.request_expiry();
@@ -155,7 +157,7 @@ impl ContainerCreator {
     }
 
     /// Resolves a request's references to other containers and to networks. Returns the planned
-    /// endpoints, and apart from them the swarm networks.
+    /// endpoints on local networks, and the swarm networks.
     fn resolve_references(
         &self,
         request: &mut CreateContainer,
@@ -187,7 +189,8 @@ impl ContainerCreator {
     /// renamed.
     fn pin_joined(&self, host: &mut crate::HostConfig) {
         let pin = |name: &mut String| {
-            // A pod's container is replaced under its name.
+            // A pod's container keeps its name when it is replaced, so that name is not pinned.
+            // Neither is a name that matches no container.
             if let Ok(other) = self.containers.find(name)
                 && other.look(|record| record.pod.as_ref().is_none_or(|pod| pod.is_task))
             {
@@ -286,9 +289,9 @@ impl ContainerCreator {
         let directory = self.config.data_dir(id);
         let id = id.to_owned();
         cleanup(move || {
-            if matches!(store.snapshots().stat(&id), Ok(Some(_)))
-                && let Err(error) = store.snapshots().remove(&id)
-            {
+            // After a failed `stat`, the removal is still tried, so that its failure is logged.
+            let is_absent = matches!(store.snapshots().stat(&id), Ok(None));
+            if !is_absent && let Err(error) = store.snapshots().remove(&id) {
                 tracing::warn!(container = %id, error = %isopod_base::chain(&error), "failed to remove the snapshot of a container that was not created");
             }
             remove_tree(&directory);
@@ -296,6 +299,7 @@ impl ContainerCreator {
         .await;
     }
 
+    /// Reserves the requested name, or else a generated name.
     fn take_name(&self, name: Option<String>, id: &str) -> Result<String> {
         if let Some(name) = name.filter(|name| !name.is_empty()) {
             let plain = name.strip_prefix('/').unwrap_or(&name).to_owned();
@@ -305,6 +309,7 @@ impl ContainerCreator {
         }
         loop {
             let name = names::choose(|name| self.containers.has_name(name));
+            // This fails only if another creation has taken the name meanwhile.
             if self.containers.reserve_name(&name, id).is_ok() {
                 return Ok(name);
             }
