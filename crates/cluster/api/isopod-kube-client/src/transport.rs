@@ -21,7 +21,8 @@ use crate::error::TransportError;
 use crate::failover::Need;
 use crate::{Config, Error, failover};
 
-/// Servers allow at least 100 streams, and watches hold theirs.
+/// Servers allow at least 100 streams on a connection. A watch keeps its stream open, so a request
+/// opens another connection rather than wait for a free stream.
 const STREAMS_PER_CONNECTION: usize = 90;
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(15);
@@ -67,11 +68,12 @@ impl Body {
 struct Shared {
     sender: http2::SendRequest<Full<Bytes>>,
     endpoint: Arc<Endpoint>,
-    /// The dialer whose certificate it presented. After a renewal it takes no new streams.
+    /// The dialer that opened the connection. Once a renewed certificate has replaced this dialer,
+    /// the connection takes no new streams.
     dialer: Arc<Dialer>,
     /// Each open stream holds a clone.
     load: Arc<()>,
-    /// A duplicate, because hyper keeps a connection open while it has streams.
+    /// A duplicate of the socket, for `close`: hyper keeps a connection open while it has streams.
     socket: Arc<std::net::TcpStream>,
 }
 
@@ -154,7 +156,8 @@ impl Transport {
         self.shared.lock().await.iter().any(|shared| !shared.sender.is_closed())
     }
 
-    /// Closes the connections to other servers, and those to this one too if they hang.
+    /// Closes the connections to servers other than `ready`, or all connections if `are_hanging`.
+    /// The next request then dials again.
     pub(crate) async fn switch_to(&self, ready: Arc<Endpoint>, are_hanging: bool) {
         tracing::info!(server = &*ready.base, "failing over");
         close(&mut *self.shared.lock().await, |shared| {
@@ -163,8 +166,10 @@ impl Transport {
     }
 }
 
-/// Returns a server that is ready, or else one whose answer tells why not. During an election none is
-/// ready, and dialling the lost leader would hold up all requests until long after its end.
+/// Returns the server to dial: a ready one, or else a reachable one, or else the first.
+///
+/// During a leader election no server is ready, but a reachable server at least answers with the
+/// reason. Dialling the lost leader would hold up all requests until long after the election.
 async fn choose(dialer: &Arc<Dialer>) -> Arc<Endpoint> {
     if dialer.endpoints.len() > 1 {
         for need in [Need::Ready, Need::Reachable] {
@@ -209,6 +214,7 @@ async fn share(
         .keep_alive_timeout(PING_TIMEOUT)
         .handshake(TokioIo::new(stream))
         .await?;
+    // If the connection fails, its open streams get the error, and `send` drops the closed sender.
     tokio::spawn(connection);
     Ok(Shared { sender, endpoint, dialer, load: Arc::default(), socket })
 }
