@@ -15,6 +15,8 @@ use crate::{LIST_TYPE, formats, items, member_schema, text};
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
 const COLUMN_FORMATS: [&str; 8] =
     ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
+/// The most dot-separated parts that a path of the `scale` subresource may have.
+const SCALE_PATH_PARTS_MAX: usize = 64;
 const ONE_STORAGE_VERSION: &str = "must have exactly one version marked as storage version";
 
 /// Adds the storage version to `status.storedVersions` of a normalized definition.
@@ -52,6 +54,7 @@ pub fn validate_definition(new: &Value, old: Option<&Value>) -> Vec<FieldError> 
     errors
 }
 
+/// Checks the definition's name, group and scope, and `preserveUnknownFields`.
 fn identity(definition: &Value, errors: &mut Vec<FieldError>) {
     let spec = &definition["spec"];
     let name = text(&definition["metadata"]["name"]);
@@ -92,6 +95,7 @@ fn identity(definition: &Value, errors: &mut Vec<FieldError>) {
     }
 }
 
+/// Checks the annotation that a definition in a protected group needs.
 fn approval(annotation: &str) -> Option<FieldError> {
     let path = FieldPath::new("metadata.annotations").at(APPROVAL_ANNOTATION);
     let rule = format!("protected groups must have approval annotation {APPROVAL_ANNOTATION:?}");
@@ -112,6 +116,7 @@ fn one_of(value: &Value, supported: &[&str], path: &FieldPath, errors: &mut Vec<
     }
 }
 
+/// Checks a required DNS-1035 label.
 fn label(value: &Value, allows_capitals: bool, path: &FieldPath, errors: &mut Vec<FieldError>) {
     let (checked, prefix) = match allows_capitals {
         true => (text(value).to_lowercase(), "may have mixed case, but should otherwise match: "),
@@ -147,42 +152,29 @@ fn resource_names(names: &Value, errors: &mut Vec<FieldError>) {
     }
 }
 
+/// Checks each version, and that the names are unique and exactly one version is stored.
 fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
     let versions = items(&spec["versions"]);
     let list_path = FieldPath::new("spec.versions");
     let patterns = Patterns::default();
+
     // Kubernetes reports a field that all versions share once, under its v1beta1 path.
     let all_share = |field: &str| versions.iter().all(|it| it[field] == versions[0][field]);
-    let parent_of = |field: &str, index: usize| match all_share(field) {
-        true => (index == 0).then(|| FieldPath::new("spec")),
-        false => Some(list_path.at(index)),
-    };
-    let is_shared = all_share("schema");
+    let shares_schema = all_share("schema");
+    let shares_subresources = all_share("subresources");
+    let shares_columns = all_share("additionalPrinterColumns");
 
     for (index, version) in versions.iter().enumerate() {
         let path = list_path.at(index);
         version_name(version, index, &path, errors);
-
-        let schema_path = path.child("schema.openAPIV3Schema");
-        match version["schema"].get("openAPIV3Schema") {
-            None => errors.push(schema_path.required("")),
-            Some(_) if is_shared && index > 0 => {}
-            Some(schema) if is_shared => {
-                errors.extend(validate_schema(
-                    &patterns,
-                    schema,
-                    &FieldPath::new("spec.validation.openAPIV3Schema"),
-                ));
-            }
-            Some(schema) => errors.extend(validate_schema(&patterns, schema, &schema_path)),
-        }
+        errors.extend(version_schema(&patterns, version, index, shares_schema));
         if let Some(scale) = version["subresources"].get("scale")
-            && let Some(parent) = parent_of("subresources", index)
+            && let Some(parent) = reported_parent(index, shares_subresources)
         {
             scale_paths(scale, &parent.child("subresources.scale"), errors);
         }
         deprecation_warning(version, &path.child("deprecationWarning"), errors);
-        if let Some(parent) = parent_of("additionalPrinterColumns", index) {
+        if let Some(parent) = reported_parent(index, shares_columns) {
             columns(version, &parent, errors);
         }
         selectable_fields(version, &path, errors);
@@ -196,6 +188,35 @@ fn versions(spec: &Value, errors: &mut Vec<FieldError>) {
         let shown = if versions.is_empty() { Value::Null } else { names.into() };
         errors.push(list_path.invalid(shown, ONE_STORAGE_VERSION));
     }
+}
+
+/// Returns the path below which a field of the version at `index` is reported, or `None` if all
+/// versions share the field and the first has already reported it.
+fn reported_parent(index: usize, is_shared: bool) -> Option<FieldPath> {
+    match (is_shared, index) {
+        (false, _) => Some(FieldPath::new("spec.versions").at(index)),
+        (true, 0) => Some(FieldPath::new("spec")),
+        (true, _) => None,
+    }
+}
+
+/// Validates a version's schema. A schema that all versions share is validated only for the first.
+fn version_schema(
+    patterns: &Patterns,
+    version: &Value,
+    index: usize,
+    is_shared: bool,
+) -> Vec<FieldError> {
+    let own_path = FieldPath::new("spec.versions").at(index).child("schema.openAPIV3Schema");
+    let Some(schema) = version["schema"].get("openAPIV3Schema") else {
+        return vec![own_path.required("")];
+    };
+    let path = match (is_shared, index) {
+        (false, _) => own_path,
+        (true, 0) => FieldPath::new("spec.validation.openAPIV3Schema"),
+        (true, _) => return Vec::new(),
+    };
+    validate_schema(patterns, schema, &path)
 }
 
 fn version_name(version: &Value, index: usize, path: &FieldPath, errors: &mut Vec<FieldError>) {
@@ -239,12 +260,14 @@ fn scale_paths(scale: &Value, path: &FieldPath, errors: &mut Vec<FieldError>) {
         ("statusReplicasPath", &[".status."], ".status"),
         ("labelSelectorPath", &[".spec.", ".status."], "either .spec or .status"),
     ] {
+        let is_below_root = |value: &str| {
+            roots.iter().any(|root| value.starts_with(root))
+                && value.split('.').count() <= SCALE_PATH_PARTS_MAX
+        };
         match text(&scale[field]) {
             "" if field == "labelSelectorPath" => {}
             "" => errors.push(path.child(field).required("")),
-            value
-                if roots.iter().any(|root| value.starts_with(root))
-                    && value.split('.').count() <= 64 => {}
+            value if is_below_root(value) => {}
             value => errors.push(
                 path.child(field).invalid(value, format!("should be a json path under {place}")),
             ),
@@ -300,6 +323,7 @@ fn selectable_fields(version: &Value, path: &FieldPath, errors: &mut Vec<FieldEr
     }
 }
 
+/// Checks that `status.storedVersions` has the storage version, and only versions of the spec.
 fn stored_versions(definition: &Value, errors: &mut Vec<FieldError>) {
     let versions = items(&definition["spec"]["versions"]);
     let stored = items(&definition["status"]["storedVersions"]);

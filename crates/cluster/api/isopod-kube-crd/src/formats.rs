@@ -51,14 +51,13 @@ pub(crate) fn matches(format: &str, text: &str) -> bool {
         "uri" => text.starts_with('/') || has_scheme(text),
         "uuid" | "uuid3" | "uuid4" | "uuid5" => {
             let digits = text.replace('-', "");
-            is_hexadecimal(&digits, &[32]) && digits[12..].starts_with(&format["uuid".len()..])
+            // The thirteenth digit is the version. The format `uuid` asks for none.
+            let version = &format["uuid".len()..];
+            is_hexadecimal(&digits, &[32]) && digits[12..].starts_with(version)
         }
         "bsonobjectid" => is_hexadecimal(text, &[24]),
         "hexcolor" => is_hexadecimal(text.strip_prefix('#').unwrap_or(text), &[3, 6]),
-        "mac" => [(':', 2), ('-', 2), ('.', 4)].into_iter().any(|(separator, width)| {
-            text.split(separator).all(|group| is_hexadecimal(group, &[width]))
-                && [12, 16, 40].contains(&(text.split(separator).count() * width))
-        }),
+        "mac" => is_mac_address(text),
         "hostname" => text.len() <= 255 && text.split('.').all(is_host_label),
         "duration" => {
             text == "0" || text.split(|c: char| c.is_ascii_digit()).skip(1).any(starts_with_unit)
@@ -77,6 +76,15 @@ fn has_scheme(text: &str) -> bool {
 
 fn is_hexadecimal(text: &str, lengths: &[usize]) -> bool {
     lengths.contains(&text.len()) && text.bytes().all(|digit| digit.is_ascii_hexdigit())
+}
+
+/// Accepts an address of 6, 8 or 20 bytes, grouped like `00:00:5e`, `00-00-5e` or `0000.5e00`.
+fn is_mac_address(text: &str) -> bool {
+    const DIGIT_COUNTS: [usize; 3] = [12, 16, 40];
+    [(':', 2), ('-', 2), ('.', 4)].into_iter().any(|(separator, width)| {
+        text.split(separator).all(|group| is_hexadecimal(group, &[width]))
+            && DIGIT_COUNTS.contains(&(text.split(separator).count() * width))
+    })
 }
 
 fn is_host_label(label: &str) -> bool {

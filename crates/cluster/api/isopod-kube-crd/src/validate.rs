@@ -48,7 +48,7 @@ impl Validator<'_> {
             if schema[INT_OR_STRING] == true { "integer,string" } else { text(&schema["type"]) };
         let found = type_name(value);
         let has_expected_type = expected.is_empty()
-            || expected.contains(found)
+            || expected.split(',').any(|name| name == found)
             || (expected, found) == ("number", "integer");
         if !has_expected_type {
             return self.wrong_type(path, expected, found);
@@ -98,13 +98,19 @@ impl Validator<'_> {
         } else if let Some(min) = schema["minLength"].as_u64().filter(|min| length < *min) {
             self.should(path, string, &format!("be at least {min} chars long"));
         } else if let Some(pattern) = schema["pattern"].as_str()
-            && !self.patterns.get(pattern).is_ok_and(|regex| regex.is_match(string))
+            && !self.matches_pattern(pattern, string)
         {
             self.should(path, string, &format!("match '{pattern}'"));
         }
         if !formats::matches(text(&schema["format"]), string) {
             self.wrong_type(path, text(&schema["format"]), string);
         }
+    }
+
+    /// A definition is refused if a pattern does not compile. Should such a pattern be stored all
+    /// the same, it matches nothing, so that no string goes unchecked.
+    fn matches_pattern(&self, pattern: &str, string: &str) -> bool {
+        self.patterns.get(pattern).is_ok_and(|regex| regex.is_match(string))
     }
 
     fn number(&mut self, schema: &Value, value: &Value, path: &FieldPath) {
@@ -119,9 +125,10 @@ impl Validator<'_> {
 
         if let Some(factor) = schema["multipleOf"].as_f64() {
             let quotient = number / factor;
-            if factor <= 0.0
-                || (quotient - quotient.round()).abs() > quotient.abs() * 4.0 * f64::EPSILON
-            {
+            // Floating-point division is inexact: 0.3 / 0.1 gives 2.9999999999999996.
+            let tolerance = quotient.abs() * 4.0 * f64::EPSILON;
+            let has_remainder = (quotient - quotient.round()).abs() > tolerance;
+            if factor <= 0.0 || has_remainder {
                 self.should(path, value.clone(), &format!("be a multiple of {factor}"));
             }
         }
@@ -239,26 +246,33 @@ impl Validator<'_> {
         for keyword in ["anyOf", "oneOf", "allOf"] {
             let (passed, failed): (Vec<_>, Vec<_>) =
                 items(&schema[keyword]).iter().map(check).partition(Vec::is_empty);
-            let only_one = "validate one and only one schema (oneOf). Found";
-            let rule = match (keyword, passed.len()) {
-                ("oneOf", count @ 2..) => {
-                    self.errors.push(fail(&format!("{only_one} {count} valid alternatives")));
-                    continue;
-                }
-                _ if failed.is_empty() => continue,
-                ("anyOf", 0) => "validate at least one schema (anyOf)".to_owned(),
-                ("oneOf", 0) => format!("{only_one} none valid"),
-                ("allOf", 0) => "validate all the schemas (allOf). None validated".to_owned(),
-                ("allOf", _) => "validate all the schemas (allOf)".to_owned(),
-                _ => continue,
-            };
+            let Some(rule) = broken_rule(keyword, passed.len(), failed.len()) else { continue };
             self.errors.push(fail(&rule));
+
+            // The branch that came closest explains the failure, unless too many branches passed.
+            if keyword == "oneOf" && passed.len() > 1 {
+                continue;
+            }
             self.errors.extend(failed.into_iter().min_by_key(Vec::len).unwrap_or_default());
         }
 
         if schema.get("not").is_some_and(|branch| check(branch).is_empty()) {
             self.errors.push(fail("not validate the schema (not)"));
         }
+    }
+}
+
+/// Returns the rule of `anyOf`, `oneOf` or `allOf` that a value breaks, given the numbers of
+/// branches that it passed and failed. A keyword without branches demands nothing.
+fn broken_rule(keyword: &str, passed: usize, failed: usize) -> Option<String> {
+    const ONLY_ONE: &str = "validate one and only one schema (oneOf). Found";
+    match (keyword, passed, failed) {
+        ("anyOf", 0, 1..) => Some("validate at least one schema (anyOf)".to_owned()),
+        ("oneOf", 0, 1..) => Some(format!("{ONLY_ONE} none valid")),
+        ("oneOf", 2.., _) => Some(format!("{ONLY_ONE} {passed} valid alternatives")),
+        ("allOf", 0, 1..) => Some("validate all the schemas (allOf). None validated".to_owned()),
+        ("allOf", 1.., 1..) => Some("validate all the schemas (allOf)".to_owned()),
+        _ => None,
     }
 }
 
