@@ -80,19 +80,25 @@ impl Timetable {
     }
 }
 
-/// Walks real minutes, so that a skipped local time never matches and a repeated one matches twice.
+/// Returns the nearest time that the calendar names, at most `span` seconds from the whole minute
+/// `start`. `direction` is 1 to search forwards and -1 to search backwards.
+///
+/// The search walks real minutes, so a skipped local time never matches and a repeated one matches
+/// twice.
 fn search(calendar: &Calendar, zone: Tz, start: i64, direction: i64, span: i64) -> Option<i64> {
     let mut time = start;
     while (time - start).abs() <= span {
         let local = DateTime::from_timestamp(time, 0)?.with_timezone(&zone);
         let weekday = local.weekday().num_days_from_sunday();
         let is_day = calendar.has_date(local.month(), local.day(), weekday);
-        let minutes = match is_day && calendar.has_hour(local.hour()) {
-            true if calendar.has_minute(local.minute()) => return Some(time),
-            true => 1,
-            false if direction > 0 => 60 - local.minute(),
-            false => local.minute() + 1,
-        };
+        let is_hour = is_day && calendar.has_hour(local.hour());
+        if is_hour && calendar.has_minute(local.minute()) {
+            return Some(time);
+        }
+
+        // An hour that the calendar does not name is left in one step.
+        let to_adjacent_hour = if direction > 0 { 60 - local.minute() } else { local.minute() + 1 };
+        let minutes = if is_hour { 1 } else { to_adjacent_hour };
         time += direction * 60 * i64::from(minutes);
     }
     None
