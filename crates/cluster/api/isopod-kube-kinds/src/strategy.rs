@@ -104,7 +104,7 @@ impl Resource {
         match self.kind {
             "ServiceAccount" => items(object, "secrets")
                 .for_each(|secret| *secret = json!({"name": secret["name"]})),
-            // This follows the generated labels, which a job without labels of its own gets too.
+            // `generate_job_selector` has run by now, so the generated labels are inherited too.
             "Job" => inherit_template_labels(object),
             _ => {}
         }
@@ -186,7 +186,7 @@ impl Resource {
     }
 
     fn changes_generation(&self, new: &Value, old: &Value) -> bool {
-        // This version has a part of its spec in annotations.
+        // This version keeps a part of its spec in annotations, so the stored forms are compared.
         if self.api_version == "autoscaling/v1" {
             let mut both = [new.clone(), old.clone()];
             both.iter_mut().for_each(|object| self.to_storage(object));
@@ -194,7 +194,7 @@ impl Resource {
         }
 
         let mut old = respelled(self.message(), old, new);
-        // These kinds have defaults that are newer than some stored objects, and no change.
+        // A stored object of these kinds may predate some defaults. Gaining them is not a change.
         if matches!(self.kind, "StatefulSet" | "CSIDriver") {
             self.set_defaults(&mut old);
         }
@@ -282,6 +282,7 @@ pub(crate) fn has_only_generated_labels(job: &Value) -> bool {
         && labels.as_object().is_some_and(|labels| labels.keys().all(is_generated))
 }
 
+/// Replaces `new` with `old`, except for its `managedFields` and its `resourceVersion`.
 fn restore_all_but_managed_fields(new: &mut Value, old: &Value) {
     let mut metadata = std::mem::replace(new, old.clone())["metadata"].take();
     for name in ["managedFields", "resourceVersion"] {
@@ -312,6 +313,7 @@ fn resize(new: &mut Value, old: &Value) {
     }
 }
 
+/// Returns the number in a DaemonSet's annotation. An absent or malformed number counts as 0.
 pub(crate) fn template_generation(daemon_set: &Value) -> i64 {
     let text = daemon_set["metadata"]["annotations"][TEMPLATE_GENERATION].as_str();
     text.and_then(|text| text.parse().ok()).unwrap_or(0)
@@ -354,21 +356,25 @@ fn initial_pod_status(spec: &Value, now: &str) -> Value {
 
 /// Returns the QoS class of a defaulted pod spec.
 pub fn qos_class(spec: &Value) -> &'static str {
-    let containers = ["containers", "initContainers"].map(|list| spec[list].as_array());
+    // Pod-level resources take the place of the containers'.
+    let containers = spec["containers"].items().iter().chain(spec["initContainers"].items());
     let resources: Vec<&Value> = match spec.get("resources") {
         Some(own) if *own != json!({}) => vec![own],
-        _ => containers.into_iter().flatten().flatten().map(|c| &c["resources"]).collect(),
+        _ => containers.map(|container| &container["resources"]).collect(),
     };
+
+    // An amount of zero counts as absent.
     let amount = |value: &Value| {
         let quantity: isopod_kube_schema::Quantity = value.as_str()?.parse().ok()?;
         Some(quantity).filter(|quantity| quantity.nanos() > 0)
     };
-    let pairs: Vec<_> = (resources.iter())
-        .flat_map(|own| {
-            ["cpu", "memory"]
-                .map(|name| (amount(&own["requests"][name]), amount(&own["limits"][name])))
-        })
-        .collect();
+    let mut pairs = Vec::new();
+    for own in resources {
+        for name in ["cpu", "memory"] {
+            pairs.push((amount(&own["requests"][name]), amount(&own["limits"][name])));
+        }
+    }
+
     if pairs.iter().all(|pair| *pair == (None, None)) {
         "BestEffort"
     } else if pairs.iter().all(|(request, limit)| limit.is_some() && request == limit) {

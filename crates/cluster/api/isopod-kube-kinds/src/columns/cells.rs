@@ -24,6 +24,7 @@ pub(super) enum Cell {
     Each(&'static str, &'static str),
     /// A structured selector or a map of labels.
     Selector(&'static str),
+    /// A text computed from the object and the present time, in seconds since the Unix epoch.
     Computed(fn(&Value, i64) -> String),
     /// A computed cell that need not be a string.
     Json(fn(&Value) -> Value),
@@ -54,7 +55,12 @@ impl Cell {
     }
 }
 
+/// Formats a structured selector, or a plain map of labels such as a Service's.
+///
+/// An invalid selector gives an empty text. The cell is only displayed, and one bad object must not
+/// fail a whole table.
 pub(super) fn selector(own: &Value) -> String {
+    // The members of a structured selector are a map and a list, never strings.
     let is_labels = own.as_object().is_some_and(|map| map.values().all(Value::is_string));
     let selector = if is_labels { &serde_json::json!({"matchLabels": own}) } else { own };
     LabelSelector::from_json(selector).unwrap_or_default().to_string()
@@ -76,10 +82,12 @@ pub(super) fn text(value: &Value) -> String {
     }
 }
 
+/// Returns `text`, or `absent` if `text` is empty.
 pub(super) fn or(text: String, absent: &str) -> String {
     if text.is_empty() { absent.to_owned() } else { text }
 }
 
+/// Joins the parts that are not empty with commas.
 pub(super) fn join(parts: impl Iterator<Item = String>) -> String {
     parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(",")
 }
@@ -207,7 +215,7 @@ pub(super) fn access_modes(modes: &Value) -> String {
     join(present.map(|(_, short)| short.to_owned()))
 }
 
-/// Returns `FIRST/NAME` of a reference, or nothing if it is absent.
+/// Returns a reference's field `first`, a slash and its name. An absent reference gives no text.
 pub(super) fn reference(reference: &Value, first: &str) -> String {
     if reference.is_null() {
         String::new()

@@ -6,7 +6,7 @@ use super::cells::Cell::{Age, Computed, Count, Flag, Json, Number, Text};
 use super::cells::{self, NONE, UNSET, join, list, or, reference, text};
 use super::default_class::ingress_class_name;
 use super::kinds::{AGE, Definition, NAME};
-use super::summaries::{self, qualified, quota_usage, subjects};
+use super::summaries::{self, subjects};
 
 const CREATED_AT: Definition = ("Created At@", Text("/metadata/creationTimestamp", ""));
 
@@ -52,8 +52,8 @@ pub(super) const KINDS: &[(&str, &[Definition])] = &[
         "ResourceQuota",
         &[
             NAME,
-            ("Request", Computed(|quota, _| quota_usage(quota, false))),
-            ("Limit", Computed(|quota, _| quota_usage(quota, true))),
+            ("Request", Computed(summaries::quota_requests)),
+            ("Limit", Computed(summaries::quota_limits)),
             AGE,
         ],
     ),
@@ -63,27 +63,11 @@ pub(super) const KINDS: &[(&str, &[Definition])] = &[
         &[
             ("Name", Computed(ingress_class_name)),
             ("Controller", Text("/spec/controller", "")),
-            (
-                "Parameters",
-                Computed(|class, _| {
-                    qualified(&class["spec"]["parameters"], ["kind", "apiGroup"], false)
-                }),
-            ),
+            ("Parameters", Computed(summaries::class_parameters)),
             AGE,
         ],
     ),
-    (
-        "IPAddress",
-        &[
-            NAME,
-            (
-                "ParentRef",
-                Computed(|address, _| {
-                    qualified(&address["spec"]["parentRef"], ["resource", "group"], true)
-                }),
-            ),
-        ],
-    ),
+    ("IPAddress", &[NAME, ("ParentRef", Computed(summaries::address_parent))]),
     (
         "ServiceCIDR",
         &[

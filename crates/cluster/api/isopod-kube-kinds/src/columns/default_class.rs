@@ -5,8 +5,10 @@ use std::cmp::Reverse;
 use isopod_kube_schema::Object;
 use serde_json::Value;
 
-/// Marks the StorageClass that a new claim gets in the Table of `classes`: the newest of those that
-/// are annotated as the default. A single object's row has no mark, since that depends on the others.
+/// Marks the default StorageClass in `table`, which has a row for each of `classes`.
+///
+/// A new claim gets the newest of the classes that are annotated as the default. That depends on
+/// all classes, so the Table of a single class has no mark.
 pub fn mark_default_storage_class(table: &mut Value, classes: &[Value]) {
     let defaults = classes.iter().enumerate().filter(|(_, class)| {
         is_default(class, "storageclass") || is_default(class, "storageclass.beta")

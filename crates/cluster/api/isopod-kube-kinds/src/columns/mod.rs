@@ -19,7 +19,7 @@ pub struct Column {
     pub name: &'static str,
     /// The OpenAPI type of its cells: `string`, `integer`, `boolean`, `date`.
     pub cell_type: &'static str,
-    /// The OpenAPI format: `name` for the object's name, else empty.
+    /// The OpenAPI format: `name` for a column that Kubernetes declares as a name, else empty.
     pub format: &'static str,
     /// 0, or 1 for a column that only `-o wide` shows.
     pub priority: i32,
@@ -30,6 +30,8 @@ impl Resource {
     pub fn columns(&self) -> Vec<Column> {
         let column = |(header, _): &kinds::Definition| {
             let name = header.trim_matches(['#', '?', '@', '+']);
+            // Kubernetes also declares a VolumeAttachment's attacher as a name, and leaves the
+            // format out for a StorageVersionMigration.
             let is_name =
                 matches!(name, "Name" | "Attacher") && self.kind != "StorageVersionMigration";
             Column {
@@ -84,6 +86,7 @@ fn duration(seconds: i64) -> String {
         (8 * YEAR, (YEAR, 'y'), Some((DAY, 'd'))),
         (i64::MAX, (YEAR, 'y'), None),
     ];
+    // As in kubectl, a time one second ahead is put down to clock skew, and counts as now.
     let seconds = match seconds {
         ..-1 => return "<invalid>".to_owned(),
         seconds => seconds.max(0),

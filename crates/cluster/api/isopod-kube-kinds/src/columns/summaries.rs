@@ -5,6 +5,9 @@ use serde_json::Value;
 use super::cells::{NONE, UNSET, at, condition, join, list, or, text};
 use super::{age, duration};
 
+/// The most hosts, addresses or ports that a cell lists.
+const LISTED_MAX: usize = 3;
+
 /// Joins the first `most` parts, and counts the rest.
 fn abridge(parts: &[String], most: usize, separator: &str) -> String {
     match parts.len().saturating_sub(most) {
@@ -16,10 +19,10 @@ fn abridge(parts: &[String], most: usize, separator: &str) -> String {
 pub(super) fn ingress_hosts(ingress: &Value, _: i64) -> String {
     let rules = list(&ingress["spec"]["rules"]);
     let hosts: Vec<String> = rules.iter().filter_map(|rule| rule.get("host")).map(text).collect();
-    match hosts.get(..3) {
+    match hosts.get(..LISTED_MAX) {
         // Kubernetes counts the rules without a host among the rest.
-        Some(first) if hosts.len() > 3 => {
-            format!("{} + {} more...", first.join(","), rules.len() - 3)
+        Some(first) if hosts.len() > LISTED_MAX => {
+            format!("{} + {} more...", first.join(","), rules.len() - LISTED_MAX)
         }
         _ => or(hosts.join(","), "*"),
     }
@@ -43,7 +46,7 @@ pub(super) fn endpoints(endpoints: &Value, _: i64) -> String {
         let pairs = ports
             .iter()
             .flat_map(|port| addresses.iter().map(move |own| host_port(&own["ip"], &port["port"])));
-        shown.extend(pairs.take(3 - shown.len()));
+        shown.extend(pairs.take(LISTED_MAX - shown.len()));
         count += ports.len() * addresses.len();
     }
     match count - shown.len() {
@@ -63,45 +66,54 @@ fn host_port(ip: &Value, port: &Value) -> String {
 
 pub(super) fn slice_ports(slice: &Value, _: i64) -> String {
     let port = |port: &Value| text(port.get("port").unwrap_or(&port["name"]));
-    or(abridge(&list(&slice["ports"]).iter().map(port).collect::<Vec<_>>(), 3, ","), UNSET)
+    let ports: Vec<String> = list(&slice["ports"]).iter().map(port).collect();
+    or(abridge(&ports, LISTED_MAX, ","), UNSET)
 }
 
 pub(super) fn slice_addresses(slice: &Value, _: i64) -> String {
     let addresses = list(&slice["endpoints"]).iter().flat_map(|own| list(&own["addresses"]));
-    or(abridge(&addresses.map(text).collect::<Vec<_>>(), 3, ","), UNSET)
+    or(abridge(&addresses.map(text).collect::<Vec<_>>(), LISTED_MAX, ","), UNSET)
 }
 
 pub(super) fn autoscaler_targets(autoscaler: &Value, _: i64) -> String {
-    let describe = |(index, metric): (usize, &Value)| {
-        let sources = ["resource", "containerResource", "pods", "object", "external"];
-        let source =
-            sources.into_iter().find(|name| metric.get(name).is_some()).unwrap_or_default();
-        let target = &metric[source]["target"];
-        let current = &autoscaler["status"]["currentMetrics"][index][source]["current"];
-        let field = ["averageValue", "averageUtilization"]
-            .into_iter()
-            .find(|name| target.get(name).is_some())
-            .unwrap_or("value");
-        let unit = if field == "averageUtilization" { "%" } else { "" };
-        let now = current.get(field).map_or("<unknown>".to_owned(), |value| text(value) + unit);
-        let name = metric[source].get("name").map(|name| text(name) + ": ").unwrap_or_default();
-        let is_average = field == "averageValue" && ["object", "external"].contains(&source);
-        format!(
-            "{name}{now}/{}{unit}{}",
-            text(&target[field]),
-            if is_average { " (avg)" } else { "" }
-        )
-    };
-    let metrics: Vec<String> =
-        list(&autoscaler["spec"]["metrics"]).iter().enumerate().map(describe).collect();
-    or(abridge(&metrics, 2, ", "), NONE)
+    let statuses = &autoscaler["status"]["currentMetrics"];
+    let metrics = list(&autoscaler["spec"]["metrics"]).iter().enumerate();
+    let targets: Vec<String> =
+        metrics.map(|(index, metric)| metric_target(metric, &statuses[index])).collect();
+    or(abridge(&targets, 2, ", "), NONE)
 }
 
-/// Returns the usage of either a quota's limits or its other resources.
-pub(super) fn quota_usage(quota: &Value, limits: bool) -> String {
+/// Returns a metric's current value and its target: `cpu: 40%/80%`, `3/10 (avg)`.
+fn metric_target(metric: &Value, status: &Value) -> String {
+    let sources = ["resource", "containerResource", "pods", "object", "external"];
+    let source = sources.into_iter().find(|name| metric.get(name).is_some()).unwrap_or_default();
+    let target = &metric[source]["target"];
+    let averages = ["averageValue", "averageUtilization"];
+    let field = averages.into_iter().find(|name| target.get(name).is_some()).unwrap_or("value");
+
+    let name = metric[source].get("name").map(|name| text(name) + ": ").unwrap_or_default();
+    let unit = if field == "averageUtilization" { "%" } else { "" };
+    let current = status[source]["current"].get(field);
+    let current = current.map_or("<unknown>".to_owned(), |value| text(value) + unit);
+
+    // Only these sources can have either a total or an average as their target value.
+    let is_average = field == "averageValue" && ["object", "external"].contains(&source);
+    let suffix = if is_average { " (avg)" } else { "" };
+    format!("{name}{current}/{}{unit}{suffix}", text(&target[field]))
+}
+
+pub(super) fn quota_requests(quota: &Value, _: i64) -> String {
+    quota_usage(quota, |name| !name.starts_with("limits."))
+}
+
+pub(super) fn quota_limits(quota: &Value, _: i64) -> String {
+    quota_usage(quota, |name| name.starts_with("limits."))
+}
+
+/// Returns `NAME: USED/HARD` for each resource of a quota that `is_shown` selects.
+fn quota_usage(quota: &Value, is_shown: fn(&str) -> bool) -> String {
     let hard = quota["status"]["hard"].as_object().into_iter().flatten();
-    let mut entries: Vec<_> =
-        hard.filter(|(name, _)| name.starts_with("limits.") == limits).collect();
+    let mut entries: Vec<_> = hard.filter(|(name, _)| is_shown(name.as_str())).collect();
     entries.sort_by_key(|(name, _)| *name);
     let entry = |(name, hard): (&String, &Value)| {
         format!("{name}: {}/{}", or(text(&quota["status"]["used"][name]), "0"), text(hard))
@@ -153,22 +165,27 @@ pub(super) fn revision_controller(revision: &Value, _: i64) -> String {
     })
 }
 
-/// Returns `KIND.GROUP/NAMESPACE/NAME` without its absent parts, from the fields with these names.
-pub(super) fn qualified(
-    reference: &Value,
-    [kind, group]: [&str; 2],
-    with_namespace: bool,
-) -> String {
-    let part = |separator: &str, name: &str| {
-        reference.get(name).map(|own| separator.to_owned() + &text(own))
-    };
-    let parts = [
-        part("", kind),
-        part(".", group),
-        if with_namespace { part("/", "namespace") } else { None },
-        part("/", "name"),
-    ];
-    or(parts.into_iter().flatten().collect(), NONE)
+/// Returns an IngressClass's parameters as `KIND.GROUP/NAME`.
+pub(super) fn class_parameters(class: &Value, _: i64) -> String {
+    qualified(&class["spec"]["parameters"], &[("", "kind"), (".", "apiGroup"), ("/", "name")])
+}
+
+/// Returns an IPAddress's parent as `RESOURCE.GROUP/NAMESPACE/NAME`.
+pub(super) fn address_parent(address: &Value, _: i64) -> String {
+    let parts = [("", "resource"), (".", "group"), ("/", "namespace"), ("/", "name")];
+    qualified(&address["spec"]["parentRef"], &parts)
+}
+
+/// Joins the fields that a reference has. Each part is a separator and the field that follows it.
+fn qualified(reference: &Value, parts: &[(&str, &str)]) -> String {
+    let mut joined = String::new();
+    for &(separator, field) in parts {
+        if let Some(value) = reference.get(field) {
+            joined.push_str(separator);
+            joined.push_str(&text(value));
+        }
+    }
+    or(joined, NONE)
 }
 
 pub(super) fn requested_duration(request: &Value, _: i64) -> String {

@@ -25,7 +25,7 @@ pub(super) fn apply(message: &Message, object: &mut Value) {
             let policy = pull_policy(object["image"].as_str().unwrap_or_default());
             fill(object, "imagePullPolicy", policy);
         }
-        ("core.v1", "Volume") if object.as_object().is_some_and(|volume| volume.len() == 1) => {
+        ("core.v1", "Volume") if lacks_source(object) => {
             object["emptyDir"] = json!({});
         }
         ("core.v1", "ImageVolumeSource") => {
@@ -69,6 +69,12 @@ pub(super) fn apply(message: &Message, object: &mut Value) {
     }
 }
 
+/// Returns whether a volume has only one field, which in a valid volume is its name.
+fn lacks_source(volume: &Value) -> bool {
+    volume.as_object().is_some_and(|fields| fields.len() == 1)
+}
+
+/// Returns the elements of the list `name`. Unlike indexing, this does not add an absent member.
 pub(crate) fn items<'a>(
     object: &'a mut Value,
     name: &str,
@@ -76,8 +82,9 @@ pub(crate) fn items<'a>(
     object.get_mut(name).and_then(Value::as_array_mut).into_iter().flatten()
 }
 
-/// Keeps a list equal to the older field for its first element, which wins if they differ.
-/// `member` names the value's place in an element that is an object.
+/// Makes the older field `single` agree with the first element of `list`, as `podIP` and `podIPs`.
+/// If both are set and differ, `single` replaces the whole list. Where the elements are objects,
+/// `member` names the field that holds the value.
 fn mirror_first(object: &mut Value, single: &str, list: &str, member: Option<&str>) {
     let first = member.map_or(&object[list][0], |name| &object[list][0][name]).clone();
     fill(object, single, first.clone());
@@ -94,7 +101,7 @@ fn fill_entries(object: &mut Value, to: &str, from: &str) {
     }
 }
 
-/// These apply to pods only, not to templates.
+/// Fills in the defaults that a Pod's spec gets and a pod template does not.
 fn pod(spec: &mut Value) {
     fill(spec, "enableServiceLinks", true);
     if spec["terminationGracePeriodSeconds"].as_i64().is_some_and(i64::is_negative) {
@@ -189,7 +196,7 @@ fn definition_names(names: &mut Value) {
     }
 }
 
-/// These apply to jobs only, not to a CronJob's template.
+/// Fills in the defaults that a Job gets and a CronJob's template does not.
 fn job(job: &mut Value) {
     let spec = &mut job["spec"];
     if spec["parallelism"].is_null() {

@@ -45,22 +45,14 @@ pub fn set_defaults(message: &'static Message, object: &mut Value) {
     debug_assert_eq!(result, Ok(Vec::new()), "a default broke the schema of {}", message.name);
 }
 
+/// Fills in the defaults of an object, and then those of the objects inside it.
 fn walk(message: &'static Message, object: &mut Value) {
     if !object.is_object() {
         return;
     }
-    let constants = CONSTANTS.get(&(message.package, message.name)).and_then(Value::as_object);
-    let declared = message.fields.iter().filter_map(|f| Some((f.name, f.default.as_ref()?)));
-    for (name, value) in
-        constants.into_iter().flatten().map(|(n, v)| (n.as_str(), v)).chain(declared)
-    {
-        // Go cannot tell an empty string from none, unless the field is a pointer.
-        let is_plain = message.field(name).is_some_and(|field| field.shape == Shape::Plain);
-        if object[name].is_null() || (is_plain && (object[name] == "" || object[name] == 0)) {
-            object[name] = value.clone();
-        }
-    }
+    fill_constants(message, object);
     computed::apply(message, object);
+
     for field in &message.fields {
         match (field.element, object.get_mut(field.name)) {
             (Type::Message(id), Some(Value::Array(items))) => {
@@ -75,6 +67,24 @@ fn walk(message: &'static Message, object: &mut Value) {
     }
 }
 
+/// Fills in the defaults of `constants.txt`, and then those that the schema declares.
+fn fill_constants(message: &'static Message, object: &mut Value) {
+    let constants = CONSTANTS.get(&(message.package, message.name)).and_then(Value::as_object);
+    let listed = constants.into_iter().flatten().map(|(name, value)| (name.as_str(), value));
+    let declared =
+        message.fields.iter().filter_map(|field| Some((field.name, field.default.as_ref()?)));
+
+    for (name, value) in listed.chain(declared) {
+        // Go cannot tell an empty string or a 0 from an absent field, unless it is a pointer.
+        let is_plain = message.field(name).is_some_and(|field| field.shape == Shape::Plain);
+        let is_zero_value = object[name] == "" || object[name] == 0;
+        if object[name].is_null() || (is_plain && is_zero_value) {
+            object[name] = value.clone();
+        }
+    }
+}
+
+/// Rounds a quantity up to thousandths. A malformed quantity is left as it is.
 fn round_to_millis(value: &mut Value) {
     let quantity = value.as_str().and_then(|text| text.parse::<Quantity>().ok());
     if let Some(quantity) = quantity.filter(|quantity| quantity.round_up_to_millis() != *quantity) {

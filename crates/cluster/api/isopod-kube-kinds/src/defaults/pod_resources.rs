@@ -22,7 +22,8 @@ pub(crate) fn has_pod_resources(spec: &Value) -> bool {
     ["requests", "limits"].iter().any(|list| !spec["resources"][list].is_null())
 }
 
-/// A pod gets its containers' huge pages, unless it names that size.
+/// Limits each size of huge pages to the containers' total, unless the pod has its own request or
+/// limit for that size.
 fn huge_page_limits(spec: &mut Value) {
     let sizes = containers(spec).flat_map(|own| huge_pages(&own["resources"]["limits"]));
     for name in Vec::from_iter(sizes) {
@@ -72,22 +73,34 @@ fn huge_pages(amounts: &Value) -> impl Iterator<Item = String> {
     names.filter(|name| name.starts_with("hugepages-")).cloned()
 }
 
-/// Returns the most of a resource that a pod's containers have at one time. `amounts` is
-/// `requests` or `limits`.
+/// Returns the most of a resource that a pod's containers have at one time, or `None` if no
+/// container names the resource. `amounts` is `requests` or `limits`.
+///
+/// Init containers run one at a time, each beside the sidecars that started before it. The regular
+/// containers then run beside all sidecars.
 pub(crate) fn container_total(spec: &Value, amounts: &str, name: &str) -> Option<Quantity> {
-    let list = |list: &str| spec[list].as_array().into_iter().flatten();
-    let amount = |own: &Value| own["resources"][amounts][name].as_str()?.parse::<Quantity>().ok();
-    let mut running = None;
-    let mut peak = None;
-    for (container, stays) in list("initContainers")
-        .map(|own| (own, own["restartPolicy"] == "Always"))
-        .chain(list("containers").map(|own| (own, true)))
-    {
-        let total = running.into_iter().chain(amount(container)).reduce(|sum, own| sum + own);
+    let add = |sum: Option<Quantity>, container: &Value| {
+        // Normalization has refused malformed quantities.
+        let amount = container["resources"][amounts][name].text().parse::<Quantity>().ok();
+        match (sum, amount) {
+            (Some(sum), Some(amount)) => Some(sum + amount),
+            _ => sum.or(amount),
+        }
+    };
+
+    let mut running: Option<Quantity> = None;
+    let mut peak: Option<Quantity> = None;
+    for container in spec["initContainers"].items() {
+        let total = add(running, container);
         peak = peak.max(total);
-        if stays {
+        let is_sidecar = container["restartPolicy"] == "Always";
+        if is_sidecar {
             running = total;
         }
+    }
+    for container in spec["containers"].items() {
+        running = add(running, container);
+        peak = peak.max(running);
     }
     peak
 }

@@ -11,6 +11,8 @@ use crate::metadata::ANNOTATIONS_BYTES_MAX;
 use crate::{NameCheck, names};
 
 const DECISIONS: [&str; 2] = ["Approved", "Denied"];
+/// A domain, a slash, and a path with room for `NAMESPACE.NAME`.
+const SIGNER_NAME_BYTES_MAX: usize = 253 + 1 + 63 + 1 + 253;
 const USAGES: [&str; 23] = [
     "any",
     "cert sign",
@@ -83,8 +85,7 @@ pub(super) fn signer_name(signer: &Cursor<'_>) {
             .invalid_as(domain, "should be a domain with at least two segments separated by dots");
     }
     check_labels(path, names::dns_subdomain);
-    // The path has room for a namespace and a name.
-    signer.no_longer_than(571);
+    signer.no_longer_than(SIGNER_NAME_BYTES_MAX);
 }
 
 pub(super) fn is_kubernetes_signer(signer: &str) -> bool {
@@ -123,34 +124,44 @@ pub(super) fn user_annotations(annotations: &Cursor<'_>) {
     }
 }
 
-/// Checks that only `approval` decides on a request, and that no decision is taken back.
+/// Checks a write to a request's status. `old` is the stored status.
 pub(super) fn status(status: &Cursor<'_>, subresource: &str, old: &Value) {
     let conditions = status.get("conditions");
-    let find =
-        |list: &Value, kind: &str| list.as_array()?.iter().find(|own| own["type"] == kind).cloned();
-    for kind in ["Approved", "Denied", "Failed"] {
-        let is_fixed = subresource != "approval" && DECISIONS.contains(&kind);
-        let verb = match (find(&old["conditions"], kind), find(conditions.value, kind)) {
-            (Some(_), None) => "remove",
-            (None, Some(_)) if is_fixed => "add",
-            (Some(before), Some(now)) if is_fixed && before != now => "modify",
-            _ => continue,
-        };
-        conditions.forbidden(&format!("updates may not {verb} a condition of type {kind:?}"));
-    }
+    condition_changes(&conditions, subresource, &old["conditions"]);
+
     for condition in conditions.items() {
         let kind = condition.get("type").text();
         condition.require_all(&["type", "status"]);
         let is_final = DECISIONS.contains(&kind) || kind == "Failed";
         condition.get("status").one_of(if is_final { "True" } else { "False True Unknown" });
     }
+
     if !old["certificate"].is_null() && old["certificate"] != status.value["certificate"] {
         status.get("certificate").forbidden("updates may not modify existing certificate content");
     }
-    if DECISIONS.iter().all(|kind| find(conditions.value, kind).is_some()) {
+
+    if DECISIONS.iter().all(|kind| find_condition(conditions.value, kind).is_some()) {
         let [approved, denied] =
             DECISIONS.map(|kind| format!(r#"conditions[{{"type": "{kind}"}}]"#));
         let rule = format!("must specify at most one of: `{approved}`, `{denied}`");
         conditions.invalid_as(format!("{{{approved}, {denied}}}"), &rule);
     }
+}
+
+/// Checks that only `approval` decides on a request, and that no decision or failure is taken back.
+fn condition_changes(conditions: &Cursor<'_>, subresource: &str, old: &Value) {
+    for kind in ["Approved", "Denied", "Failed"] {
+        let may_write = subresource == "approval" || !DECISIONS.contains(&kind);
+        let verb = match (find_condition(old, kind), find_condition(conditions.value, kind)) {
+            (Some(_), None) => "remove",
+            (None, Some(_)) if !may_write => "add",
+            (Some(before), Some(now)) if !may_write && before != now => "modify",
+            _ => continue,
+        };
+        conditions.forbidden(&format!("updates may not {verb} a condition of type {kind:?}"));
+    }
+}
+
+fn find_condition<'a>(conditions: &'a Value, kind: &str) -> Option<&'a Value> {
+    conditions.as_array()?.iter().find(|condition| condition["type"] == kind)
 }

@@ -124,7 +124,8 @@ pub(super) fn priority_class(class: &Cursor<'_>, old: Option<&Value>) {
 }
 
 pub(super) fn runtime_class(class: &Cursor<'_>, old: Option<&Value>) {
-    // Kubernetes' declarative rule, which counts bytes, skips an update.
+    // On create, Kubernetes' declarative rule words the error, and speaks of bytes. On update, that
+    // rule is skipped.
     class.get("handler").required_name(if old.is_none() { short_name } else { names::dns_label });
     class.get("scheduling.nodeSelector").labels();
     for (name, amount) in class.get("overhead.podFixed").entries() {

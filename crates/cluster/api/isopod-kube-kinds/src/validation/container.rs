@@ -12,6 +12,10 @@ use crate::names;
 
 pub(super) const PROTOCOLS: &str = "SCTP TCP UDP";
 
+/// The actions of probes and hooks, in Kubernetes' order. The first that is set is validated, and
+/// each later one is refused.
+const HANDLER_KINDS: [&str; 5] = ["exec", "httpGet", "tcpSocket", "grpc", "sleep"];
+
 pub(super) fn validate(container: &Cursor<'_>, pod: &Cursor<'_>, volumes: &HashSet<&Value>) {
     container.get("name").required_name(names::dns_label);
     container.require_all(&["image"]);
@@ -133,7 +137,7 @@ pub(super) fn claims(container: &Cursor<'_>, pod: &Cursor<'_>) {
         let request = claim.get("request");
         request.name(names::dns_label);
 
-        // An entry without a request stands for all of the claim's.
+        // An entry without a request uses the whole claim, and is recorded as an empty name.
         let requests = used.entry(name).or_default();
         let overlaps = requests.contains("") || (!request.is_set() && !requests.is_empty());
         if overlaps && !name.is_empty() {
@@ -306,7 +310,9 @@ pub(super) fn resource_name(name: &str, amount: &Cursor<'_>) {
     let is_standard =
         ["cpu", "memory", "ephemeral-storage"].contains(&name) || name.starts_with("hugepages-");
     if !is_standard && !name.contains('/') {
-        if name != "storage" && name != "pods" && problems.is_empty() {
+        // These names are standard for other kinds, so they get only the second message.
+        let is_standard_elsewhere = name == "storage" || name == "pods";
+        if !is_standard_elsewhere && problems.is_empty() {
             fail("must be a standard resource type or fully qualified");
         }
         fail("must be a standard resource for containers");
@@ -315,6 +321,7 @@ pub(super) fn resource_name(name: &str, amount: &Cursor<'_>) {
     }
 }
 
+/// Returns whether a name is that of an extended resource, such as `example.com/gpu`.
 fn is_extended(name: &str) -> bool {
     name.contains('/') && !name.contains("kubernetes.io/")
 }
@@ -371,9 +378,10 @@ pub(super) fn requests_within_limits(resources: &Cursor<'_>) {
     }
 }
 
+/// Checks that a probe or a hook has exactly one valid action. `settings` names its other fields.
 fn handler(handler: &Cursor<'_>, settings: &[&str]) {
     let mut kinds = handler.set_fields(settings);
-    kinds.sort_by_key(|kind| "exec httpGet tcpSocket grpc sleep".find(kind));
+    kinds.sort_by_key(|kind| HANDLER_KINDS.iter().position(|known| known == kind));
     let Some((first, others)) = kinds.split_first() else {
         return handler.missing("must specify a handler type");
     };
@@ -398,6 +406,8 @@ fn handler(handler: &Cursor<'_>, settings: &[&str]) {
         .for_each(|other| handler.get(other).forbidden("may not specify more than 1 handler type"));
 }
 
+/// Checks a probe. `may_restart` holds for liveness and startup probes, whose failure restarts the
+/// container.
 fn probe(probe: &Cursor<'_>, may_restart: bool) {
     const SETTINGS: [&str; 6] = [
         "initialDelaySeconds",
@@ -410,7 +420,7 @@ fn probe(probe: &Cursor<'_>, may_restart: bool) {
     handler(probe, &SETTINGS);
     SETTINGS
         .iter()
-        .filter(|name| !name.starts_with("termination"))
+        .filter(|name| **name != "terminationGracePeriodSeconds")
         .for_each(|name| probe.get(name).non_negative());
     if let Some(seconds) = probe.find("terminationGracePeriodSeconds") {
         seconds.within(1.., "must be greater than 0");

@@ -82,7 +82,7 @@ pub(super) fn capacity(capacity: &Cursor<'_>, old: Option<&Value>) {
 
 pub(super) fn attachment(attachment: &Cursor<'_>, old: Option<&Value>) {
     let spec = attachment.get("spec");
-    // Kubernetes' declarative rule, which has its own wording, skips an update.
+    // On create, Kubernetes' declarative rule words the error. On update, that rule is skipped.
     let check = if old.is_none() { super::devices::declared_driver_name } else { driver_name };
     spec.get("attacher").required().inspect(check);
     let source = spec.get("source");

@@ -119,7 +119,7 @@ impl<'a> Cursor<'a> {
         self.value.as_str().unwrap_or_default()
     }
 
-    /// Decodes a base64 value.
+    /// Decodes a base64 value. Normalization has already refused malformed base64.
     pub(super) fn bytes(&self) -> Vec<u8> {
         base64::engine::general_purpose::STANDARD.decode(self.text()).unwrap_or_default()
     }
@@ -155,12 +155,12 @@ impl<'a> Cursor<'a> {
         self.report([self.path.invalid(value, detail)]);
     }
 
-    /// Reports the field as invalid, and shows a struct of the table's type `type_name`.
+    /// Reports the field as invalid, and shows a struct of the schema type `type_name`.
     pub(super) fn invalid_struct(&self, type_name: &str, value: &Value, detail: &str) {
         self.report_struct(type_name, self.path.invalid(value.clone(), detail));
     }
 
-    /// Reports an error whose value is a struct of the table's type `type_name`, or a list of them.
+    /// Reports an error whose value is a struct of the schema type `type_name`, or a list of them.
     pub(super) fn report_struct(&self, type_name: &str, mut error: FieldError) {
         // A `Value` would lose the order of Go's fields, so the text joins the detail.
         let shown = super::go_value::render(type_name, &error.value.take().unwrap_or_default());
@@ -283,7 +283,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Checks that a struct of the table's type `type_name`, or a list of them, equals `old`.
+    /// Checks that a struct of the schema type `type_name`, or a list of them, equals `old`.
     pub(super) fn immutable_struct(&self, type_name: &str, old: &Value) {
         if self.value != old {
             self.invalid_struct(type_name, self.value, "field is immutable");
@@ -291,7 +291,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Checks fields as [`Self::immutable`] does, where Kubernetes' declarative rule
-    /// `+k8s:immutable` is in force. That one shows null for any value.
+    /// `+k8s:immutable` is in force. Its error shows null in place of the value.
     pub(super) fn frozen(&self, old: &Value, paths: &[&str]) {
         for path in paths {
             let field = self.get(path);
@@ -339,7 +339,8 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Returns the names of the set fields, without `except`.
+    /// Returns the names of the fields that are present, without `except`. Unlike [`Self::is_set`],
+    /// this counts a field whose value is an empty string.
     pub(super) fn set_fields(&self, except: &[&str]) -> Vec<&'a str> {
         self.entries().map(|(name, _)| name).filter(|name| !except.contains(name)).collect()
     }

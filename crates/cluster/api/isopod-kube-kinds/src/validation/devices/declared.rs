@@ -30,6 +30,7 @@ enum Rule {
     Format(fn(&Cursor<'_>)),
 }
 
+/// Returns a field's rules, in the order in which they are checked. The first matching arm wins.
 fn rules(type_name: &str, field: &str) -> &'static [Rule] {
     const EFFECT: Rule = Enum("NoExecute NoSchedule None");
     const RESULT: &str = "DeviceRequestAllocationResult";
@@ -88,11 +89,14 @@ pub(in crate::validation) fn declared(message: &Message, parent: &Cursor<'_>, ol
         if old == Some(own.value) {
             continue;
         }
+        // `all` stops at the first rule whose failure makes the later rules pointless.
         let goes_on =
             rules(message.name, field.name).iter().all(|rule| rule.check(field, &own, old));
 
         let Type::Message(id) = field.element else { continue };
-        if !goes_on || own.value.is_null() || id.get().package != message.package {
+        // The rules cover only this API group's types, and not shared types such as metadata.
+        let is_foreign = id.get().package != message.package;
+        if !goes_on || own.value.is_null() || is_foreign {
             continue;
         }
         match field.shape {
@@ -115,6 +119,7 @@ impl Rule {
         match self {
             Required => return own.need(""),
             Immutable => return refuse_change("field is immutable"),
+            // The rules below apply only to a field that is present.
             _ if own.value.is_null() => {}
             SetOnce => return refuse_change("field cannot be modified once set"),
             MaxItems(most) => return own.passes(|| own.at_most(most)),
