@@ -41,10 +41,12 @@ pub(crate) fn is_in_range(type_name: &str, format: &str, number: f64) -> bool {
 
 /// Returns whether the text has the format. Unknown formats accept everything.
 pub(crate) fn matches(format: &str, text: &str) -> bool {
-    match format {
+    // Kubernetes ignores the dashes in a format's name.
+    let format = format.replace('-', "");
+    match format.as_str() {
         "byte" => base64::engine::general_purpose::STANDARD.decode(text).is_ok(),
         "date" => parse_time(&format!("{text}T00:00:00Z")).is_some(),
-        "date-time" | "datetime" => parse_time(&text.to_ascii_uppercase()).is_some(),
+        "datetime" => parse_time(&text.to_ascii_uppercase()).is_some(),
         "ipv4" => text.parse::<Ipv4Addr>().is_ok(),
         "ipv6" => text.parse::<Ipv6Addr>().is_ok(),
         "cidr" => is_cidr(text),
@@ -62,8 +64,8 @@ pub(crate) fn matches(format: &str, text: &str) -> bool {
         "duration" => {
             text == "0" || text.split(|c: char| c.is_ascii_digit()).skip(1).any(starts_with_unit)
         }
-        "k8s-short-name" => names::dns_label(text).is_empty(),
-        "k8s-long-name" => names::dns_subdomain(text).is_empty(),
+        "k8sshortname" => names::dns_label(text).is_empty(),
+        "k8slongname" => names::dns_subdomain(text).is_empty(),
         _ => true,
     }
 }
@@ -103,4 +105,22 @@ fn starts_with_unit(text: &str) -> bool {
         .to_lowercase();
     UNITS.split(' ').any(|unit| unit == word)
         || UNIT_WORDS.split(' ').any(|start| word.starts_with(start))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_dashes_in_a_format_name_do_not_matter() {
+        for (format, valid) in [
+            ("k8s-short-name", "a"),
+            ("k8sshortname", "a"),
+            ("date-time", "2026-01-01T00:00:00Z"),
+            ("uuid-4", "00000000-0000-4000-8000-000000000000"),
+        ] {
+            assert!(matches(format, valid), "{format}");
+            assert!(!matches(format, "_"), "{format}");
+        }
+    }
 }
