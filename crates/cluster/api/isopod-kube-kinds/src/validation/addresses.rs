@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use isopod_kube_schema::Object;
 use serde_json::Value;
 
 use super::cursor::Cursor;
@@ -126,6 +127,7 @@ pub(super) fn routable_ip(text: &str) -> Vec<String> {
     let (is_link_local, is_local_multicast) = match address {
         IpAddr::V4(address) => (address.is_link_local(), address.octets()[..3] == [224, 0, 0]),
         IpAddr::V6(address) => {
+            // The mask skips the four flag bits between the prefix `ff` and the scope 2.
             (address.is_unicast_link_local(), address.segments()[0] & 0xff0f == 0xff02)
         }
     };
@@ -156,18 +158,38 @@ pub(super) fn service_cidr(spec: &Cursor<'_>, old: Option<&Value>) {
     if ranges.items().count() > 2 {
         ranges.invalid("may only hold up to 2 values");
     }
+
+    // An update may add a range for dual stack, but neither change nor remove a range.
+    let old_ranges = old.map(|old| old["spec"]["cidrs"].items()).unwrap_or_default();
     for (index, range) in ranges.items().enumerate() {
         range.check(|text| canonical(text, cidr));
-        if old.and_then(|old| old["spec"]["cidrs"].get(index)).is_some_and(|old| old != range.value)
-        {
+        if old_ranges.get(index).is_some_and(|old| old != range.value) {
             range.invalid("field is immutable");
         }
+    }
+    if ranges.items().count() < old_ranges.len() {
+        ranges.invalid("field is immutable");
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::cell::RefCell;
+
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn a_service_cidr_may_gain_a_range_but_not_lose_one() {
+        let single = json!({"spec": {"cidrs": ["10.0.0.0/24"]}});
+        let dual = json!({"spec": {"cidrs": ["10.0.0.0/24", "fd00::/112"]}});
+        for (old, new, faults) in [(&single, &dual, 0), (&dual, &dual, 0), (&dual, &single, 1)] {
+            let errors = RefCell::new(Vec::new());
+            service_cidr(&Cursor::new(new, &errors).get("spec"), Some(old));
+            assert_eq!(errors.into_inner().len(), faults, "{old} to {new}");
+        }
+    }
 
     #[test]
     fn ambiguous_forms_are_refused() {
