@@ -125,6 +125,8 @@ pub(crate) async fn submit(
     request: &Request<'_>,
     options: &Options,
 ) -> Result<()> {
+    // This yields the request's ID if a server has taken the release over, and `None` if there is
+    // nothing to follow.
     let work = async {
         let Some((mut history, id)) = begin(client, query, request, options).await? else {
             return Ok(None);
@@ -139,6 +141,7 @@ pub(crate) async fn submit(
             return Ok(Some(id));
         }
 
+        // This process drives the release. If it is interrupted, the ticket stays for a server.
         let outcome = site::finish(client, &mut history).await;
         if has_ticket && !outcome.as_ref().is_err_and(Interrupted::is_cause_of) {
             ticket::discard(client, &id).await;
@@ -168,7 +171,7 @@ pub(crate) async fn deploy(
     Ok(())
 }
 
-/// Makes the release that is under way fail, and waits for the return.
+/// Makes the release that is under way fail, and waits until the project has been rolled back.
 pub(crate) async fn cancel(client: &Client, project: &str, query: &Query) -> Result<()> {
     let history = History::read(client, query).await?;
     let release = service::open_release(&history.application).map_err(anyhow::Error::msg)?;
@@ -256,8 +259,8 @@ async fn stand_in(change: &VariableChange<'_>, history: &History) -> Result<Opti
     revise::reproduce(connection, engine, history, source, variables).await.map(Some)
 }
 
-/// Reads the history, and finishes the transaction of a driver that has died. Its failure is not
-/// the caller's.
+/// Reads the history, and finishes the transaction of a driver that has died. If that release
+/// fails, the record says so, and this function still succeeds.
 async fn recover(client: &Client, query: &Query) -> Result<History> {
     let mut history = History::read(client, query).await?;
     let mut application = history.application.clone();

@@ -20,6 +20,7 @@ use super::{
     namespace_object, placement, release, rollout, variables, volumes, warn,
 };
 use crate::engine::Engine;
+use crate::image_name::has_digest;
 use crate::server::{self, Connection, Policy};
 
 /// A dry run works without a cluster, so it does not wait long for one.
@@ -143,7 +144,8 @@ async fn prepare_namespace(
     data::record(client, query, project, &source.data, application).await?;
 
     if deployed.controllers.is_empty() || draft.has_new_logins {
-        // The variables of a new project have only now got a namespace to be stored in.
+        // The variables of a new project have only now got a namespace to be stored in. New logins
+        // reach the cluster in the same exchange.
         let store = variables::Store::new(client, &project.name, &query.namespace);
         store.synchronize(variables::Peer::find(&request.address, connection)?.as_ref()).await?;
     }
@@ -168,7 +170,8 @@ fn describe_change(
     change.commit = request.provenance.commit(&project.directory);
     change.origin = Some((project.clone(), source));
     if request.registry.is_none() {
-        change.built_images = target.images.into_values().filter(|it| !it.contains('@')).collect();
+        // A name with a digest can be pulled from its registry.
+        change.built_images = target.images.into_values().filter(|it| !has_digest(it)).collect();
         change.image_node.clone_from(&connection.node);
     }
     Ok(change)

@@ -33,18 +33,19 @@ struct Round {
 
 /// Keeps images on two nodes, and replicas spread. `own_name` is this server's.
 pub async fn run_upkeep(client: &Client, own_name: &str) -> Infallible {
-    let mut keeper = images::Keeper::default();
+    let mut copier = images::Copier::default();
     let mut balancer = replicas::Balancer::default();
     let mut prefetcher = standby::Prefetcher::default();
     // A slow pull must not hold up the replicas.
     tokio::select! {
         never = super::pushes::maintain(client) => never,
-        never = repeat(client, own_name, "copy images", async |it| keeper.run(client, it).await) => never,
+        never = repeat(client, own_name, "copy images", async |it| copier.run(client, it).await) => never,
         never = repeat(client, own_name, "prepare standbys", async |it| prefetcher.run(client, it).await) => never,
         never = repeat(client, own_name, "spread replicas", async |it| balancer.run(client, it).await) => never,
     }
 }
 
+/// Runs `work` in each round that falls to this server. `purpose` names it in the log.
 async fn repeat(
     client: &Client,
     own_name: &str,
@@ -72,7 +73,9 @@ impl Round {
         let real = Query { labels: format!("!{SIMULATED}"), ..Query::default() };
         let nodes: Vec<Node> = objects::list(client, &real).await?;
         let first = nodes.iter().find(|node| node.label(MANAGER_LABEL).is_some() && is_up(node));
-        if nodes.len() < 2 || first.is_some_and(|node| node.name() != own_name) {
+        // If no server's node is up, every server does the work.
+        let is_left_to_another = first.is_some_and(|node| node.name() != own_name);
+        if nodes.len() < 2 || is_left_to_another {
             return Ok(None);
         }
 
@@ -85,7 +88,7 @@ impl Round {
     }
 }
 
-/// Returns the query for the objects of the project that has an object.
+/// Returns the query for all objects of the project to which `object` belongs.
 fn project_of(object: &impl Meta) -> Query {
     let labels = format!("{PROJECT_LABEL}={}", object.label(PROJECT_LABEL).unwrap_or_default());
     Query { labels, ..Query::in_namespace(object.namespace()) }

@@ -72,22 +72,23 @@ impl Document {
         self.superseded.drain(..self.superseded.len().saturating_sub(SUPERSEDED_MAX));
     }
 
-    /// Takes the values of an engine that the cluster has not seen. With `replaces`, such a value
-    /// also takes the place of an older one.
-    fn import(&mut self, theirs: &Variables, replaces: bool) {
+    /// Takes the values of an engine that the cluster has not seen. Only a node's engine may
+    /// replace older values, and add registry logins.
+    fn import(&mut self, theirs: &Variables, is_node: bool) {
+        // A time that cannot be parsed counts as older than any other.
         let time = |variable: &Variable| Timestamp::parse(&variable.time).ok();
         for (is_for_previews, all) in [(false, &theirs.own), (true, &theirs.previews)] {
             let ours = if is_for_previews { &self.variables.previews } else { &self.variables.own };
             let is_new = |(name, new): &(&String, &Variable)| {
                 !self.superseded.contains(&new.revision)
-                    && ours.get(*name).is_none_or(|old| replaces && time(new) > time(old))
+                    && ours.get(*name).is_none_or(|old| is_node && time(new) > time(old))
             };
             let new = all.iter().filter(is_new).map(|(name, it)| (name.clone(), Some(it.clone())));
             self.change(VariableChanges { is_for_previews, values: new.collect() });
         }
 
         // A developer's own engine has logins that nobody has meant for this cluster.
-        if !replaces {
+        if !is_node {
             return;
         }
         for (repository, new) in &theirs.logins {
@@ -151,7 +152,7 @@ impl<'a> Store<'a> {
     /// Returns the document and its `resourceVersion`, which is empty if it is not stored.
     async fn read_with_revision(&self) -> Result<(Document, String)> {
         let found = match self.client.find(&Resource::SECRETS, &self.key).await {
-            // Such a user can deploy no secret at all.
+            // A user who may not read Secrets can still deploy a project that needs none.
             Err(error) if error.code() == 403 => None,
             found => found.context("cannot read the project's variables")?,
         };
@@ -207,6 +208,8 @@ impl<'a> Store<'a> {
         self.exchange(peer, inherited).await
     }
 
+    /// Imports the peer's new values, and stores `inherited` if it is given. A node's engine then
+    /// gets the result, while any other engine's differing values only cause a warning.
     async fn exchange(
         &self,
         peer: Option<&Peer>,

@@ -45,14 +45,14 @@ pub(super) struct Content {
 pub(super) async fn revisions(client: &Client) -> Result<BTreeMap<String, String>> {
     let query = Query { labels: TYPE.to_owned(), ..Query::in_namespace(NAMESPACE) };
     let all: Vec<Secret> = objects::list(client, &query).await?;
-    // The exchange of a server that has the application reports a damaged one.
+    // A damaged Secret is skipped here. A server that has the application reports it on reading it.
     let entry = |secret: Secret| {
         Some((document::decode::<Content>(&secret).ok()?.name, secret.metadata.resource_version))
     };
     Ok(all.into_iter().filter_map(entry).collect())
 }
 
-/// A project's name need not be a valid one for an object.
+/// Returns the key of an application's Secret. The name is hashed, since it may be invalid for an object.
 fn key(name: &str) -> Key {
     Key::new(NAMESPACE, &format!("isopod-pushes-{:.16}", Digest::sha256(name.as_bytes()).hex()))
 }

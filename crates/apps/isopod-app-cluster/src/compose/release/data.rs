@@ -53,7 +53,7 @@ impl Deployed {
         let options = Options::new(&self.address, timeout);
         super::submit(&self.connection.client, &self.name, &self.query, &request, &options).await?;
 
-        // Reading them gives the node's engine the restored passwords.
+        // Reading the variables also copies them to the node's engine, with the restored passwords.
         self.variables().await.map(drop)
     }
 }
@@ -94,7 +94,7 @@ pub(super) async fn propose(
     proposal.applied = serving.clone().map(|(_, it)| it.service.clone()).collect();
     proposal.work.steps = serving.map(|(name, _)| Step::new(name)).collect();
     proposal.work.restore_from = Some(backup_id.to_owned());
-    // Without a fallback, failed pods stay.
+    // This release has no fallback, so it runs with the command's options, which keep failed pods.
     proposal.work.options = options.clone();
     Ok(proposal)
 }
@@ -129,8 +129,8 @@ pub(super) async fn restore(
     Ok(Ok(()))
 }
 
-/// Makes a release on restored data, for a caller that has the lock. No later release may start on
-/// that data, so a failure returns to none.
+/// Makes a release on restored data, for a caller that has the lock. It has no fallback: the
+/// recorded releases may be newer than the data, and must not start on it.
 pub(in crate::compose) async fn adopt(
     client: &Client,
     query: &Query,

@@ -33,6 +33,9 @@ const FENCE_TIMEOUT: Duration = Duration::from_secs(45);
 /// A job without a heartbeat for so long has ended, since this is well over [`FENCE_TIMEOUT`].
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
 const LINES_PER_WRITE_MAX: usize = 256;
+/// The exit code of a job that has none of its own. Unlike [`UNCHANGED_CODE`], it leaves open
+/// whether data has changed.
+const FAILURE_CODE: i32 = 1;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct DataJob {
@@ -148,6 +151,7 @@ async fn follow(client: &Client, id: &str) -> Result<Answer> {
     Ok(if code == Some(0) { Ok(output) } else { Err(failure.with_code(code)) })
 }
 
+/// Ends a job that its server has not taken, so that the next server can be asked.
 fn withdraw(ticket: &mut Ticket) {
     if !ticket.is_taken {
         ticket
@@ -166,12 +170,14 @@ pub(super) async fn attend(
 ) -> Result<()> {
     let Some(job) = ticket.job.as_ref().filter(|job| job.server == server) else { return Ok(()) };
 
-    // A job that this server has taken before was interrupted. Its sender decides on a repetition.
-    let mut code = 1;
+    // A ticket that is taken already is of a job that was interrupted on this server. That job
+    // fails, like an unwanted one, and the sender decides whether to repeat it.
+    let mut code = FAILURE_CODE;
     if !ticket.is_taken && is_wanted(client, ticket, job).await? {
         let is_own = |it: &Ticket| {
             it.exit_code.is_none() && it.job.as_ref().is_some_and(|job| job.server == server)
         };
+        // The sender may withdraw the ticket at the same time, so the stored one decides.
         Ticket::update(client, id, |ticket| ticket.is_taken |= is_own(ticket)).await?;
         if !Ticket::read(client, id).await?.is_some_and(|it| is_own(&it) && it.is_taken) {
             return Ok(());
@@ -183,7 +189,8 @@ pub(super) async fn attend(
     Ticket::update(client, id, |ticket| ticket.exit_code = ticket.exit_code.or(Some(code))).await
 }
 
-/// A ticket may outlive its sender, and must not replace data once its transaction is over.
+/// Reports whether a job is still to be done. A ticket may outlive its sender, and must not
+/// replace data once its transaction is over.
 async fn is_wanted(client: &Client, ticket: &Ticket, job: &DataJob) -> Result<bool> {
     let Action::Restore(backup) = &job.action else { return Ok(true) };
     let address = Address { namespace: Some(ticket.namespace.clone()), ..Address::default() };
@@ -213,7 +220,7 @@ async fn perform(
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().context("cannot run `isopod backup`")?;
 
-    // The child ends when this closes.
+    // The child ends when its standard input closes, so it cannot outlive this function.
     let _lifeline = child.stdin.take();
     let output = lines(child.stdout.take().expect("it was piped"), Line::Stdout);
     let errors = lines(child.stderr.take().expect("it was piped"), Line::Stderr);
@@ -226,10 +233,11 @@ async fn perform(
         let reported = timeout(FENCE_TIMEOUT, report(client, id, &batch)).await;
         ensure!(reported == Ok(true), "the job has lost its ticket");
     }
-    Ok(child.wait().await?.code().unwrap_or(1))
+    Ok(child.wait().await?.code().unwrap_or(FAILURE_CODE))
 }
 
-/// Adds output and a heartbeat, through any outage. Returns whether the ticket still exists.
+/// Adds output and a heartbeat to a ticket, and retries while the API is down. Returns whether
+/// the ticket was found.
 async fn report(client: &Client, id: &str, lines: &[Line]) -> bool {
     let exists = AtomicBool::new(false);
     let change = |ticket: &mut Ticket| {

@@ -54,7 +54,8 @@ impl Observer {
         Ok(observation)
     }
 
-    /// Returns a controller's pods. Where those do not tell its state, it is an instance itself.
+    /// Returns an instance for each of a controller's pods. A further one stands for the controller
+    /// if it lacks pods, or if they do not tell its state.
     pub(in crate::compose) fn instances(
         &self,
         controller: &Controller,
@@ -136,8 +137,8 @@ impl Observer {
 
     fn state(&self, status: &ContainerStatus, run: &str) -> State {
         if let Some(running) = &status.state.running {
-            // The node's clock shortens the wait, and ours bounds it if the two differ. The node's
-            // time is rounded down to a second.
+            // The age is the time since the start that the node reports, less a second for its
+            // rounding. The node's clock may be ahead, so it is at least the time that we have seen.
             let started_s = running.started_at.as_ref().map_or(i64::MAX, |time| time.seconds());
             let age_s = Timestamp::now().seconds().saturating_sub(started_s).saturating_sub(1);
             let seen = *self.0.borrow_mut().entry(run.to_owned()).or_insert_with(Instant::now);
@@ -148,13 +149,12 @@ impl Observer {
 
         let ended = status.state.terminated.as_ref().or(status.last_state.terminated.as_ref());
         let reason = status.state.waiting.as_ref().map_or("", |waiting| waiting.reason.as_str());
+        let is_permanent = matches!(reason, "InvalidImageName" | "ErrImageNeverPull");
+        // The node retries these, such as `ImagePullBackOff` and `CreateContainerConfigError`.
+        let is_start_failure = reason.contains("Image") || reason.ends_with("Error");
         match ended {
-            _ if matches!(reason, "InvalidImageName" | "ErrImageNeverPull") => {
-                State::Invalid(reason.to_owned())
-            }
-            _ if reason.contains("Image") || reason.ends_with("Error") => {
-                State::Blocked(reason.to_owned())
-            }
+            _ if is_permanent => State::Invalid(reason.to_owned()),
+            _ if is_start_failure => State::Blocked(reason.to_owned()),
             Some(ended) => State::Restarting(ended.exit_code),
             None => State::Pending,
         }

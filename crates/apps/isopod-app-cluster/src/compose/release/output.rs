@@ -12,7 +12,8 @@ use crate::compose::document::{self, Slot};
 use crate::compose::{History, rollout};
 
 const TYPE: &str = "isopod.io/release-outputs";
-/// It lacks the project's label: it is written without the lock, and `down` may have come between.
+/// The Secret has this label in place of the project's. It is written without the project's lock,
+/// so a write just after `down` would otherwise leave an object that counts as the project's.
 const OWNER_LABEL: &str = "isopod.io/outputs-of";
 
 pub(crate) async fn read(client: &Client, project: &str, query: &Query) -> Result<Outputs> {

@@ -58,6 +58,7 @@ impl Overview {
             let judged = timeout_at(deadline, judge(&client, record)).await;
             judged.context("no answer in time").flatten().context(record.name.clone())
         };
+        // The errors of unreadable records reach the caller in `records`.
         let judged = stream::iter(records.iter().flatten()).map(&judge_in_time);
 
         let mut verdicts = Vec::new();

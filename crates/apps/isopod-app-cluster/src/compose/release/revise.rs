@@ -15,6 +15,7 @@ use super::super::inputs::{Inputs, narrow};
 use super::super::volumes::Deployed;
 use super::super::{certificates, data, data_node, images, new_target, placement, rollout};
 use crate::engine::Engine;
+use crate::image_name::{has_digest, has_id_tag};
 use crate::lifecycle::{Controller, view};
 use crate::server::Connection;
 
@@ -26,7 +27,7 @@ pub(super) async fn convert_revisions(
 ) -> Result<Vec<Component>> {
     let query = &history.query;
     let deployed = Deployed::read(client, query).await?;
-    let contents = store_contents(client, query).await?;
+    let contents = read_mounted_files(client, query).await?;
 
     let mut revised = Vec::new();
     for revision in revisions.iter().filter(|revision| !revision.changed.is_empty()) {
@@ -34,7 +35,8 @@ pub(super) async fn convert_revisions(
         let mut target = new_target(query);
         Inputs::restore(&revision.source, &contents, &mut project, &mut target)?;
         for name in revision.changed.iter().filter(|name| revision.new_image(name).is_some()) {
-            // The nodes pull it. Until the next `up`, it is taken to be made like the one before.
+            // The nodes pull the new image by its name. It is not inspected before the next `up`, so
+            // the old image's health check and ports stay in `target.image_configs`.
             target.images.remove(name);
         }
 
@@ -92,8 +94,9 @@ pub(super) async fn reproduce(
         let controller: Controller = view(service.controller());
         target.images.insert(service.service.clone(), controller.image().to_owned());
     }
-    // An image that the file names is left to the file, so that a difference in it shows.
-    target.images.retain(|_, image| image.contains(":id-") || image.contains('@'));
+    // Only pinned names are kept. Any other comes from the compose file, so that a changed
+    // `image:` there changes the hash.
+    target.images.retain(|_, image| has_id_tag(image) || has_digest(image));
     images::read_configs(engine, &project, &mut target).await;
 
     let application = convert_for(client, query, &deployed, &mut project, &mut target).await?;
@@ -103,7 +106,7 @@ pub(super) async fn reproduce(
 }
 
 /// Returns the values of the project's Secrets and ConfigMaps that hold files.
-async fn store_contents(client: &Client, query: &Query) -> Result<Vec<Vec<u8>>> {
+async fn read_mounted_files(client: &Client, query: &Query) -> Result<Vec<Vec<u8>>> {
     let mut contents = Vec::new();
 
     let opaque = Query { fields: "type=Opaque".to_owned(), ..query.clone() };

@@ -43,8 +43,9 @@ pub(super) struct ClusterSite<'a> {
     pub(super) history: &'a mut History,
     /// The settings of the command that plans a release.
     options: Options,
-    /// Whether the last release is no rollback. Its commit may merge it with one.
-    is_up: bool,
+    /// Whether `up` has made the last release. The record cannot tell this after the commit, which
+    /// merges a release without changes into its predecessor.
+    comes_from_up: bool,
     observer: Observer,
     created: Instant,
 }
@@ -222,7 +223,7 @@ impl Runtime for ClusterSite<'_> {
 
     async fn clean_up(&mut self, _: &Application, conclusion: &Conclusion) {
         let spared = match conclusion.verdict {
-            Verdict::Committed(_) if self.is_up => &[][..],
+            Verdict::Committed(_) if self.comes_from_up => &[][..],
             // A Job that did not run again stays for its log.
             Verdict::Committed(_) | Verdict::Returned { result: Return::Works, .. } => {
                 &[Resource::JOBS][..]
@@ -238,8 +239,12 @@ impl Runtime for ClusterSite<'_> {
     }
 
     async fn is_canceled(&self, request_id: &str) -> bool {
-        // The work itself meets an API that does not answer.
-        self.history.is_canceled(self.client, request_id).await.unwrap_or(false)
+        // A failed read must not cancel a release. The next poll asks again, and a lasting outage
+        // also fails the release's own requests, which report it.
+        let answer = self.history.is_canceled(self.client, request_id).await;
+        answer
+            .inspect_err(|error| tracing::debug!("cannot check for a cancellation: {error:#}"))
+            .unwrap_or(false)
     }
 
     fn now(&self) -> Duration {
@@ -257,7 +262,7 @@ impl Runtime for ClusterSite<'_> {
             Event::Waiting(_) | Event::Ready(_) => {}
             Event::Returning { to, .. } => {
                 tracing::info!(to, "returning to the last good release");
-                // The return goes on without a reader.
+                // The return must go on even if standard error is closed.
                 writeln!(stderr(), "The release has failed; returning to release {to}").ok();
             }
             Event::Note(text) => drop(writeln!(stderr(), "{text}")),
@@ -270,12 +275,13 @@ impl Runtime for ClusterSite<'_> {
 impl<'a> ClusterSite<'a> {
     pub(super) fn new(client: &'a Client, history: &'a mut History, options: &Options) -> Self {
         let options = options.clone();
-        let is_up = history.application.releases.last().is_some_and(|it| it.origin == Origin::Up);
+        let comes_from_up =
+            history.application.releases.last().is_some_and(|it| it.origin == Origin::Up);
         Self {
             client,
             history,
             options,
-            is_up,
+            comes_from_up,
             observer: Observer::default(),
             created: Instant::now(),
         }
@@ -328,6 +334,8 @@ impl<'a> ClusterSite<'a> {
         Ok(())
     }
 
+    /// Checks the ports and domains of an applied release, copies its images, and removes the
+    /// services that go last.
     async fn complete_release(&self, number: u64) -> Result<()> {
         let Self { client, history, .. } = self;
         let task = self.task()?;
@@ -343,7 +351,8 @@ impl<'a> ClusterSite<'a> {
         placement::copy_images(client, query, &change).await;
 
         self.remove_controllers(&task.removed_last).await?;
-        // No release has an orphan that an earlier isopod deployed, so pruning would spare it.
+        // Pruning knows only the services of recorded releases. An orphan that an earlier isopod
+        // deployed is in none, so its objects are deleted here.
         let is_recorded =
             |name: &&String| history.services().any(|service| object_name(service) == **name);
         for name in task.removed_last.iter().filter(|name| !is_recorded(name)) {
@@ -352,6 +361,7 @@ impl<'a> ClusterSite<'a> {
         Ok(())
     }
 
+    /// Applies the release `fallback` again, as far as the plan of the return says.
     async fn return_to(&self, fallback: u64, plan: &Plan, guidance: &Guidance) -> Result<()> {
         let task = self.task()?;
         let query = &self.history.query;
@@ -361,6 +371,8 @@ impl<'a> ClusterSite<'a> {
             Vec::from_iter(objects_with(plan, Action::Run).iter().map(|name| Step::new(name)));
         let earlier = task::assemble(self.client, &query.namespace, &services, &steps).await?;
 
+        // A failure with a stopped service must not keep the running ones from returning, so it is
+        // reported last.
         let replaced = self.replace_idle(&services, &objects_with(plan, Action::Redefine)).await;
         rollout::deploy(self.client, &earlier, query, &task.options.for_return(), guidance).await?;
         replaced

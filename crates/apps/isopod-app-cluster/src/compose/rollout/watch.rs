@@ -25,7 +25,8 @@ pub(super) struct Watch<'a> {
     options: &'a Options,
     guidance: &'a Guidance,
     observer: Observer,
-    /// The time at which each pod was first seen, by its ID. The last of a rolling update comes late.
+    /// The time at which each pod was first seen, by its ID. Each pod has its own timer, since a
+    /// rolling update creates the last one long after the first.
     first_seen: BTreeMap<String, Instant>,
 }
 
@@ -44,6 +45,7 @@ impl<'a> Watch<'a> {
         }
     }
 
+    /// Returns how far the rollout of a service has come.
     pub(super) async fn stage(
         &mut self,
         client: &Client,
@@ -57,19 +59,13 @@ impl<'a> Watch<'a> {
 
         let applied = controller(component);
         let object = client.get(&resource_of(applied)?, &applied.key()).await?;
-        let mut instances = self.observer.instances(&view(&object), &object, pods)?;
-        // A stopped service that is applied with no replicas still has its mark.
-        instances.retain(|it| !it.is_outdated && it.state != State::Stopped(None));
-        // It may be waiting for its claim, or for the room that an old pod gives up.
-        let unscheduled = State::Blocked(UNSCHEDULED.to_owned());
-        for instance in instances.iter_mut().filter(|it| it.state == unscheduled) {
-            instance.state = State::Pending;
-        }
+        let instances = self.current_instances(&object, pods)?;
         let worst = instances.iter().map(|instance| self.judge(component, instance)).max();
 
-        // Only its node can ask a new pod's route, and does so by the startup probe.
-        let port_patience =
-            self.options.port_patience.max(self.patience(component).for_routes(false));
+        // Only a new pod's node can reach its port, and tests that with the startup probe.
+        let has_passed_check = false;
+        let route_patience = self.patience(component).for_routes(has_passed_check);
+        let port_patience = self.options.port_patience.max(route_patience);
         let mut closed = pods.iter().filter(|pod| is_current(pod, &object)).filter_map(closed_port);
         let is_unreachable = closed.any(|(_, time)| time > port_patience);
 
@@ -93,6 +89,20 @@ impl<'a> Watch<'a> {
         })
     }
 
+    /// Returns the instances by which the rollout of the controller `object` is judged.
+    fn current_instances(&self, object: &Value, pods: &[Value]) -> Result<Vec<Instance>> {
+        let mut instances = self.observer.instances(&view(object), object, pods)?;
+        // A stopped service that is applied with no replicas is still marked as stopped.
+        instances.retain(|it| !it.is_outdated && it.state != State::Stopped(None));
+
+        // An unscheduled pod may be waiting for its claim, or for the room that an old pod gives up.
+        let unscheduled = State::Blocked(UNSCHEDULED.to_owned());
+        for instance in instances.iter_mut().filter(|it| it.state == unscheduled) {
+            instance.state = State::Pending;
+        }
+        Ok(instances)
+    }
+
     fn judge(&mut self, component: &Component, instance: &Instance) -> Judgement {
         let waited =
             self.first_seen.entry(instance.id.clone()).or_insert_with(Instant::now).elapsed();
@@ -109,7 +119,8 @@ impl<'a> Watch<'a> {
         instance.judge(kind, &self.patience(component), waited)
     }
 
-    /// Returns a service's patience. One that a restore starts to load a dump belongs to no release.
+    /// Returns the time limits that the release gives a service. A service that a restore starts to
+    /// load a dump belongs to no release, so its limits come from the options.
     fn patience(&self, component: &Component) -> Patience {
         let Options { timeout, restarts_max, .. } = *self.options;
         self.guidance.patience.get(&component.name).copied().unwrap_or(Patience {

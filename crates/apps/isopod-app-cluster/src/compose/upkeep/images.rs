@@ -22,7 +22,7 @@ const FETCH_LIFETIME: Duration = Duration::from_secs(6 * 3600);
 const RETRY_DELAY: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
-pub(super) struct Keeper {
+pub(super) struct Copier {
     /// The images of each record, by its `resourceVersion`.
     wanted: BTreeMap<String, Vec<Image>>,
     attempts: Attempts,
@@ -39,7 +39,7 @@ struct Image {
 #[derive(Default)]
 struct Attempts(BTreeMap<(String, String), (Outcome, Instant)>);
 
-impl Keeper {
+impl Copier {
     pub(super) async fn run(&mut self, client: &Client, round: &Round) -> Result<()> {
         probe::sweep(client, &mut self.ended_probes).await?;
         self.attempts.0.retain(|_, (outcome, time)| {
@@ -49,7 +49,8 @@ impl Keeper {
         let mut earlier = std::mem::take(&mut self.wanted);
         for record in &round.records {
             let version = &record.metadata.resource_version;
-            // Nodes list a release's images by themselves, so a new record waits for a round.
+            // A new record is only read in this round. That gives the nodes time to list the images
+            // that its release has just pulled.
             let images = match earlier.remove(version) {
                 Some(images) => self.copy(client, &images, &round.nodes).await.map(|()| images),
                 None => images_of(client, record).await,
@@ -89,7 +90,8 @@ impl Keeper {
 }
 
 impl Attempts {
-    /// Returns the node that is to fetch an image, if too few have it: best one that may run it.
+    /// Returns the node that is to fetch an image, if too few have it. A node on which `pod` may
+    /// run is preferred.
     fn next_node<'a>(&self, image: &str, pod: &PodSpec, nodes: &'a [Node]) -> Option<&'a Node> {
         let outcome = |node: &Node| self.0.get(&(node.uid().into(), image.into())).map(|it| &it.0);
         let has_it = |node: &&Node| lists(node, image) || outcome(node) == Some(&Outcome::Fetched);
@@ -105,6 +107,8 @@ impl Attempts {
     }
 }
 
+/// Reports whether a node's status lists an image. A name that cannot be parsed matches nothing,
+/// which at worst costs a needless fetch.
 pub(super) fn lists(node: &Node, image: &str) -> bool {
     let Ok(wanted) = Reference::parse(image).map(|it| it.with_default_tag()) else { return false };
     let names = node.status.images.iter().flat_map(|image| &image.names);

@@ -23,6 +23,15 @@ use crate::compose::placement::IMAGE_COPY_TIMEOUT;
 #[derive(Default)]
 pub(super) struct Balancer(BTreeMap<Key, Spreader>);
 
+/// The end of an attempt to evict a replica.
+enum Eviction {
+    Done,
+    /// The replica has data, and stays on its node.
+    Refused,
+    /// The service is not quiet, or the API has put the eviction off. A later round tries again.
+    Postponed,
+}
+
 impl Balancer {
     /// Evicts at most one replica of each service.
     pub(super) async fn run(&mut self, client: &Client, round: &Round) -> Result<()> {
@@ -38,9 +47,9 @@ impl Balancer {
         for (service, replicas) in services {
             let spreader = self.0.entry(service).or_default();
             let Some(pod) = spreader.next(&replicas, &room) else { continue };
-            match relieve(client, pod, &replicas, &room).await {
-                Ok(false) => continue,
-                Ok(true) => {}
+            match try_evict(client, pod, &replicas, &room).await {
+                Ok(Eviction::Postponed) => continue,
+                Ok(Eviction::Done | Eviction::Refused) => {}
                 Err(error) => {
                     tracing::warn!(pod = %pod.key(), "a replica stays on its node: {error:#}")
                 }
@@ -51,11 +60,15 @@ impl Balancer {
     }
 }
 
-/// Evicts a replica, unless it has data. Returns whether the attempt is over, and `false` if it has
-/// to be repeated in a later round.
-async fn relieve(client: &Client, pod: &Pod, replicas: &[&Pod], room: &Room<'_>) -> Result<bool> {
+/// Evicts a replica, unless it has data. Fails if the other nodes may not get its images.
+async fn try_evict(
+    client: &Client,
+    pod: &Pod,
+    replicas: &[&Pod],
+    room: &Room<'_>,
+) -> Result<Eviction> {
     if holds_data(&objects::get(client, &pod.key()).await?) {
-        return Ok(true);
+        return Ok(Eviction::Refused);
     }
     let mut images = ImageCheck::new(client, IMAGE_COPY_TIMEOUT);
     let obstacle = images.obstacle(pod, &room.candidates(pod)).await?;
@@ -64,10 +77,11 @@ async fn relieve(client: &Client, pod: &Pod, replicas: &[&Pod], room: &Room<'_>)
     }
 
     let is_evicted = is_quiet(client, pod, replicas).await? && evict(client, pod).await?;
-    if is_evicted {
-        tracing::info!(pod = %pod.key(), "evicted a replica from a crowded node");
+    if !is_evicted {
+        return Ok(Eviction::Postponed);
     }
-    Ok(is_evicted)
+    tracing::info!(pod = %pod.key(), "evicted a replica from a crowded node");
+    Ok(Eviction::Done)
 }
 
 fn is_replica(pod: &Pod) -> bool {
