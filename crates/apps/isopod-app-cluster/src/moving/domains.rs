@@ -100,16 +100,27 @@ pub(super) async fn copy_certificates(
         }
     }
 
+    copy_dns_providers(client, engine, &files, &hosts, plan.direction).await
+}
+
+/// Gives the new place the DNS providers that it lacks for `hosts`. Returns lines for the user.
+async fn copy_dns_providers(
+    client: &Client,
+    engine: &isopod_client::Client,
+    files: &ProxyFiles,
+    hosts: &BTreeSet<String>,
+    direction: Direction,
+) -> Result<Vec<String>> {
     let on_engine = files.authorities()?.dns_providers;
     let on_cluster = orders::dns_providers(client).await?;
-    let (mut ours, theirs) = match plan.direction {
+    let (mut ours, theirs) = match direction {
         Direction::ToCluster => (on_engine, on_cluster),
         Direction::ToEngine => (on_cluster, on_engine),
     };
     ours.retain(|zone, _| {
         !theirs.contains_key(zone) && hosts.iter().any(|it| is_in_zone(it, zone))
     });
-    if plan.direction == Direction::ToEngine {
+    if direction == Direction::ToEngine {
         engine_proxy::add_dns_providers(engine, ours).await?;
         return Ok(Vec::new());
     }
@@ -159,12 +170,15 @@ pub(super) async fn compare(
     Ok(())
 }
 
+/// Reports whether `ours` expires after `theirs`. A certificate that fails its check counts as
+/// missing, so it is never copied, and any sound one replaces it.
 fn outlasts(ours: &Issued, theirs: Option<&Issued>) -> bool {
     let end = |issued: &Issued| issued.certificate.check().ok().map(|it| it.not_after.seconds());
     end(ours) > theirs.and_then(end)
 }
 
 /// Returns the HTTP status of each domain and path that the machine at an address serves now.
+/// A domain that does not answer is left out, so that [`await_answers`] does not wait for it.
 pub(super) async fn answers(
     address: &str,
     domains: &BTreeSet<(String, String)>,

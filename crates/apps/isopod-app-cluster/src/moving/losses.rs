@@ -87,7 +87,8 @@ impl Losses {
         Ok(())
     }
 
-    /// Adds the containers whose next release would get another image, since its name moves on.
+    /// Adds the projects' containers that use the image `id`. The move gives its `name` to another
+    /// image, which their next release would get.
     pub(super) async fn add_image_users(
         &mut self,
         engine: &isopod_client::Client,

@@ -65,7 +65,8 @@ impl Pages {
         self.0.is_empty()
     }
 
-    /// Creates the Ingresses that have a page. It is a patch of its own, which releases leave alone.
+    /// Creates the Ingresses that have a page. The annotation is patched in separately, so that
+    /// applying a release does not remove it.
     pub(super) async fn show_on_cluster(&self, client: &Client, services: &Services) -> Result<()> {
         for (ingress, object) in services.values().flat_map(ingresses) {
             if let Some(page) = self.0.get(ingress.name()) {
@@ -88,6 +89,7 @@ impl Pages {
         services: &Services,
     ) -> Result<()> {
         let page_of = |(ingress, _): (Ingress, _)| self.0.get(ingress.name());
+        // The project is closed as a whole if all of its Ingresses have the same page.
         let first = self.0.values().next();
         let is_whole = services.values().flat_map(ingresses).all(|it| page_of(it) == first);
 
@@ -105,10 +107,12 @@ impl Pages {
     }
 }
 
-/// Removes the pages of a project that has left the engine, which would greet its return.
+/// Removes the pages of a project that has left the engine. They would otherwise show again if it
+/// moved back.
 pub(super) async fn clear_on_engine(engine: &isopod_client::Client, plan: &Plan) -> Result<()> {
     let served = engine.proxy().status().await?.routes;
     for name in ProxyFiles::of(engine).await?.maintenance()?.keys() {
+        // The page of a host stays if another project still serves that host.
         let is_own_host = plan.domains.iter().any(|(host, _)| host == name)
             && served.iter().all(|route| route.host != *name);
         if is_own_host || name.split('/').next() == Some(&plan.project) {

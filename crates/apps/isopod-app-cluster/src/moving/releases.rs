@@ -119,7 +119,7 @@ pub(super) fn current_model(archive: &Archive) -> Option<Model> {
     archive.models.get(&archive.application.current?).cloned()
 }
 
-/// Creates that many containers of each service, and starts none.
+/// Creates as many containers of each service as `scale` says, and starts none.
 pub(super) async fn create_containers(
     engine: &Client,
     name: &str,

@@ -1,5 +1,5 @@
-//! `isopod cluster replace --adopt`: leads the relative paths of a machine that has left to the files
-//! that this server has in their places.
+//! `isopod cluster replace --adopt`: makes the projects that had relative paths on a removed machine
+//! use this server's files at the same paths.
 
 use anyhow::{Result, ensure};
 use isopod_app_move::Kind;

@@ -24,8 +24,11 @@ use super::{
 const START_PATIENCE: Duration = Duration::from_secs(30);
 /// The question that follows the plan.
 pub const QUESTION: &str = "These pods are down for a moment. Drain it?";
-/// The annotation of a node that a drain has cordoned, and will open again. It outlives a kill.
+/// The annotation of a node that a drain has cordoned, and will open again. If the command is
+/// killed, the next drain can tell this cordon from one that the user has set.
 const BRIEF_CORDON: &str = "isopod.io/cordoned-by-drain";
+/// The end of a provisioned volume's path. The directory above holds all of the volume's files.
+const MOUNTED_DATA_SUFFIX: &str = "/mount/data";
 
 struct Plan {
     survey: Survey,
@@ -79,10 +82,10 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
         finish_transfer(client, &transfer).await?;
     }
 
-    // Until here a failure returns the pods to this node, which must then take them.
+    // The lasting cordon comes only now, since a failed transfer restarts the pods on this node.
     edit_node(client, name, cordon_for_good).await?;
     await_successors(client, request, &survey.pods, &ready(&stateful)).await?;
-    // An interrupted command has moved the data already, and its pods may still be starting.
+    // If an earlier, interrupted drain has moved the data, the pods that use it may still be starting.
     if let Some(done) = &last
         && done.source == *name
         && done.progress.failure.is_none()
@@ -264,7 +267,7 @@ async fn finish_transfer(client: &Client, transfer: &Transfer) -> Result<Transfe
     let done = follow(client, transfer).await?;
     report_volumes(&done)?;
     for volume in &done.volumes {
-        let directory = volume.source_path().trim_end_matches("/mount/data");
+        let directory = volume.source_path().trim_end_matches(MOUNTED_DATA_SUFFIX);
         say(&format!("The old copy stays on {} until you delete {directory}.", done.source))?;
     }
     if !done.paths.is_empty() {

@@ -216,13 +216,14 @@ fn choose_backups(
 
     for volume in &mut inventory.volumes {
         let path = volume.backup_path();
-        // Any node may have made it. An older one is of another claim that had the same name.
+        // The backup may come from any node. If it is older than the claim, it holds the data of an
+        // earlier claim with the same name.
         let created_s = survey.claim_created(volume).seconds();
         let backup = repository.newest_with(&path, |it| it.time.seconds() >= created_s)?;
         restores.add("claim", volume.claim().to_string(), backup.as_ref(), &|pod| {
             uses(pod, std::slice::from_ref(volume))
         });
-        // A volume with a size has its room already.
+        // The backup's size is needed only for a volume that has no size of its own.
         if volume.size_bytes.is_none()
             && let Some(backup) = &backup
         {
@@ -287,10 +288,11 @@ fn directory_backup(
 ) -> Result<Option<Backup>> {
     let is_own = |backup: &Backup| backup.host.eq_ignore_ascii_case(node);
     // Another node may go on saving an old copy that it has at the same path.
-    let backup = repository
-        .newest_with(path, |it| is_own(it) || survey.node(&it.host.to_lowercase()).is_none())?;
+    let is_of_a_node = |backup: &Backup| survey.node(&backup.host.to_lowercase()).is_some();
+    let backup = repository.newest_with(path, |it| is_own(it) || !is_of_a_node(it))?;
 
-    // A node keeps its name when its host gets another, so only the user knows whose this is.
+    // A node keeps its name when its machine's hostname changes. So a backup from an unknown host
+    // may be the lost node's, and only the user can tell.
     if let Some(unknown) = backup.as_ref().filter(|it| choice.id.is_none() && !is_own(it)) {
         anyhow::bail!(
             "the newest backup of {path} is from the host {}; if that is {node}, pass --backup {}, or else name another",

@@ -16,6 +16,7 @@ use isopod_release::Archive;
 use super::Planner;
 use crate::compose::release::output;
 use crate::compose::{History, is_outage, placement};
+use crate::image_name::has_id_tag;
 use crate::moving::machines::agent::Agent;
 use crate::moving::releases::{self, LeftBehind};
 
@@ -39,7 +40,7 @@ impl Planner<'_> {
     /// Names a built image of a release that no node has any more. Other images can be pulled.
     async fn lost_image(&self, release: &Release) -> Result<Option<String>> {
         let images = release.services.values().map(|it| &it.image);
-        for image in images.filter(|it| it.contains(":id-")) {
+        for image in images.filter(|it| has_id_tag(it)) {
             if optional(self.engine.client.images().inspect(image).await)?.is_some() {
                 continue;
             }
@@ -87,8 +88,9 @@ impl Planner<'_> {
         Ok(model)
     }
 
-    /// Returns the locations of the relative paths. One that is a claim has had that of each
-    /// release's checkout, and from now on all releases must agree on it.
+    /// Returns the locations of the relative paths, for all releases. A path that the cluster keeps
+    /// in a claim may have another location in each release's source. On the engine all releases must
+    /// find the same data, so the current release's location wins.
     async fn locations(&self, history: &History) -> Result<DataPaths> {
         let mut locations = self.source.data.clone();
         let services =
@@ -123,7 +125,8 @@ impl Planner<'_> {
         Ok(model)
     }
 
-    /// Returns a model for each service, since each may come from another source. It changes nothing.
+    /// Returns a model for each service, since each may come from another source, and adds
+    /// those to `sources`. It changes nothing on the cluster or the engine.
     async fn translate(
         &self,
         history: &History,

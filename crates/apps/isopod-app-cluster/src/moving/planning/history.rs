@@ -121,7 +121,8 @@ impl Planner<'_> {
             }
             let config = config_of(&self.engine.client.images().inspect(&summary.image_id).await?)?;
             target.image_configs.insert(name.clone(), config);
-            let repository = split_tag(summary.image.split('@').next().unwrap_or_default()).0;
+            let without_digest = summary.image.split('@').next().unwrap_or_default();
+            let (repository, _tag) = split_tag(without_digest);
             let pinned = format!("{repository}:id-{}", short_id(&summary.image_id));
 
             // A service that has not changed since must not restart at a rollback.
@@ -141,6 +142,7 @@ impl Planner<'_> {
         let client = &self.connection.client;
         let mut history = History::read(client, &self.query).await?;
         let Some(record) = &self.record else { return Ok(()) };
+        // A history that the cluster has already is kept, since the release numbers could clash.
         if !history.application.releases.is_empty() {
             return Ok(());
         }

@@ -16,6 +16,7 @@ use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
 
 use super::{Planner, Proposal, add_transfer, domains, running_services};
 use crate::compose;
+use crate::image_name::has_digest;
 use crate::lifecycle::{Controller, ControllerKind, claim_name, view};
 use crate::moving::record::Plan;
 use crate::moving::releases::{self, LeftBehind};
@@ -93,7 +94,7 @@ impl Planner<'_> {
         // The file's name may stand for another image here, which could refuse or upgrade the data.
         let name = self.project.image_of(service);
         let named = optional(images.inspect(&name).await)?.map(|it| it.id);
-        let is_other_tag = name != image && !name.contains('@');
+        let is_other_tag = name != image && !has_digest(&name);
         let leads_to_it = named.is_some() && named == wanted;
         if is_other_tag && !leads_to_it {
             if service.at("build").is_none()
@@ -116,53 +117,53 @@ impl Planner<'_> {
 
         let model = self.send_history_to_engine(left).await?;
 
-        let run_compose = |verb: &str, more: Vec<String>| {
-            let mut words =
-                vec!["compose".to_owned(), verb.to_owned(), "--cluster=false".to_owned()];
-            words.extend(compose::images::project_words(&compose::lookup(self.flags), project));
-            self.engine.run(words.into_iter().chain(more))
-        };
-
-        let mut words = vec!["--no-build".to_owned()];
-        let mut scale = BTreeMap::new();
-        let mut services = Vec::new();
         let controllers = self.deployed.typed_controllers();
+        let mut services = Vec::new();
         for service in project.services.values() {
             let is_own = |it: &&Controller| it.workload() == object_name(&service.name);
             let Some(controller) = controllers.iter().find(is_own) else { continue };
-            let replicas = controller.replicas();
-            let count = if replicas > 0 {
-                words.push(format!("--scale={}={replicas}", service.name));
-                u32::try_from(replicas)?
-            } else {
-                service.scale()
-            };
-            scale.insert(service.name.clone(), count);
             services.push((service, controller));
         }
-        words.push("--".to_owned());
-        words.extend(services.iter().map(|(service, _)| service.name.clone()));
+        let scale = container_counts(&services)?;
 
-        let outcome = async {
+        let create = async {
             match model.filter(|it| scale.keys().all(|name| it.services.contains_key(name))) {
                 Some(model) => {
                     releases::create_containers(&self.engine.client, &project.name, &model, scale)
                         .await?
                 }
-                None => {
-                    ensure!(
-                        run_compose("create", words)?,
-                        "cannot create the containers on the engine"
-                    )
-                }
+                None => self.create_from_checkout(&services)?,
             }
             self.match_containers(&services, plan).await
         };
-        let outcome = outcome.await;
-        if outcome.is_err() && !matches!(run_compose("down", Vec::new()), Ok(true)) {
+        let outcome = create.await;
+        if outcome.is_err() && !matches!(self.run_compose("down", Vec::new()), Ok(true)) {
             compose::warn("the new containers stay; `isopod down --cluster=false` removes them");
         }
         outcome
+    }
+
+    /// Creates the containers from the compose file, for when no release's model has all services.
+    fn create_from_checkout(&self, services: &[(&Service, &Controller)]) -> Result<()> {
+        let mut words = vec!["--no-build".to_owned()];
+        for (service, controller) in services {
+            let replicas = controller.replicas();
+            if replicas > 0 {
+                words.push(format!("--scale={}={replicas}", service.name));
+            }
+        }
+        words.push("--".to_owned());
+        words.extend(services.iter().map(|(service, _)| service.name.clone()));
+
+        ensure!(self.run_compose("create", words)?, "cannot create the containers on the engine");
+        Ok(())
+    }
+
+    /// Runs `isopod compose VERB` for the project on the engine. Returns whether it has succeeded.
+    fn run_compose(&self, verb: &str, arguments: Vec<String>) -> Result<bool> {
+        let mut words = vec!["compose".to_owned(), verb.to_owned(), "--cluster=false".to_owned()];
+        words.extend(compose::images::project_words(&compose::lookup(self.flags), self.project));
+        self.engine.run(words.into_iter().chain(arguments))
     }
 
     /// Carries over suspended schedules, and pairs each claim with a new container's mount.
@@ -189,6 +190,17 @@ impl Planner<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the number of containers of each service: its replicas, or without any the file's scale.
+fn container_counts(services: &[(&Service, &Controller)]) -> Result<BTreeMap<String, u32>> {
+    let mut counts = BTreeMap::new();
+    for (service, controller) in services {
+        let replicas = controller.replicas();
+        let count = if replicas > 0 { u32::try_from(replicas)? } else { service.scale() };
+        counts.insert(service.name.clone(), count);
+    }
+    Ok(counts)
 }
 
 /// Reports whether a service or its schedule is to start on the engine. Fails if a job still runs.
