@@ -1,6 +1,7 @@
 //! The cluster's share of the inventory: claims and backup commands, and on a server all objects.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
@@ -24,6 +25,8 @@ use crate::output::warn;
 
 const MEMBERS: &str = "/v1-isopod/members";
 const SNAPSHOTS: &str = "/v1-isopod/snapshots";
+/// The file in a volume's directory that holds the file system of a volume with a size.
+const DISK_IMAGE: &str = "disk.img";
 /// The files of the data directory that belong to this machine and are in no snapshot.
 const MACHINE_FILES: [&str; 3] = ["node-password", "server/manifests", "agent/pod-manifests"];
 
@@ -45,6 +48,8 @@ struct Member {
 }
 
 impl Inventory {
+    /// Adds this machine's share of a cluster. With `is_expected`, a data directory without a server
+    /// or an agent is a gap.
     pub(super) fn add_cluster(
         &mut self,
         data_dir: &Path,
@@ -55,11 +60,8 @@ impl Inventory {
         if self.is_excluded("cluster") {
             return;
         }
-        let storage = data_dir.join("storage");
-        let has_claims = crate::directories::has_entries(&storage).unwrap_or_else(|error| {
-            self.add_unreadable(&storage, &error);
-            true
-        });
+        // If the directory cannot be listed, `add_unknown_volumes` records the gap.
+        let has_claims = crate::directories::may_have_entries(&data_dir.join("storage"));
         if !cluster::is_member(data_dir) {
             // A restored node has claims before it has joined again.
             if is_expected || has_claims {
@@ -88,8 +90,11 @@ impl Inventory {
         let mut known = self.volume_names();
         for data in previous.iter().flat_map(|previous| &previous.data) {
             let Owner::Claim(claim) = &data.owner else { continue };
-            let has_disk = cluster::volume_directory(&data.path).is_some_and(Path::exists);
-            if (has_disk || data.path.exists()) && known.insert(claim.volume_name.clone()) {
+            // The data of a volume with a size is out of sight while its disk is not mounted.
+            let location = cluster::volume_directory(&data.path).unwrap_or(&data.path);
+            // A volume that cannot be inspected stays, so that saving it reports the error.
+            let is_gone = matches!(metadata_if_exists(location), Ok(None));
+            if !is_gone && known.insert(claim.volume_name.clone()) {
                 let is_left_out =
                     self.is_excluded(&data.name()) || data.outcome == Outcome::Excluded;
                 let outcome = if is_left_out { Outcome::Excluded } else { Outcome::Saved };
@@ -119,19 +124,26 @@ impl Inventory {
     /// Adds the provisioned directories that no PersistentVolume names, as after the restore of an
     /// older snapshot.
     fn add_unknown_volumes(&mut self, data_dir: &Path, known: &BTreeSet<String>) {
-        // `add_cluster` has made a gap of a directory that cannot be listed.
-        for entry in data_dir.join("storage").read_dir().into_iter().flatten().flatten() {
-            let volume_name = entry.file_name().to_string_lossy().into_owned();
-            let path = resolved(entry.path().join(cluster::VOLUME_DATA));
-            let disk_bytes = entry.path().join("disk.img").metadata().ok().map(|disk| disk.len());
+        for directory in self.entries_of(&data_dir.join("storage")) {
+            let volume_name =
+                directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            let path = resolved(directory.join(cluster::VOLUME_DATA));
             let is_saved = self.manifest.data.iter().any(|data| data.path == path);
             // The provisioner builds and deletes a directory under a name with an extension.
-            let is_volume = !volume_name.contains('.') && (path.is_dir() || disk_bytes.is_some());
+            let is_volume = !volume_name.contains('.') && volume_name != "lost+found";
             if !is_volume || is_saved || known.contains(&volume_name) {
                 continue;
             }
 
             let name = manifest::claim_name("", "", &volume_name);
+            let disk = self.metadata_or_gap(&name, &directory.join(DISK_IMAGE));
+            let disk_bytes = disk.map(|disk| disk.len());
+            let has_data = disk_bytes.is_some()
+                || self.metadata_or_gap(&name, &path).is_some_and(|it| it.is_dir());
+            if !has_data {
+                continue;
+            }
+
             let outcome = if self.is_excluded(&name) { Outcome::Excluded } else { Outcome::Saved };
             if outcome == Outcome::Saved {
                 warn(format!(
@@ -150,6 +162,21 @@ impl Inventory {
         }
     }
 
+    /// Returns the metadata of a path of the claim `name`, if the path exists. A path that cannot be
+    /// inspected is a gap, unless the claim is excluded.
+    fn metadata_or_gap(&mut self, name: &str, path: &Path) -> Option<std::fs::Metadata> {
+        match metadata_if_exists(path) {
+            Ok(metadata) => metadata,
+            Err(error) => {
+                if !self.is_excluded(name) {
+                    self.add_gap(name, format!("cannot read {}: {error}", path.display()));
+                }
+                None
+            }
+        }
+    }
+
+    /// Adds the claims, backup commands and bind mounts that a running cluster knows of.
     pub(super) fn add_workloads(&mut self, cluster: &Cluster) -> Result<()> {
         let all = Query::default();
         let own_node = cluster.own_node()?;
@@ -211,8 +238,9 @@ impl Inventory {
         pod_images
     }
 
-    /// Names the cluster and its applications. A server whose backup another server of the cluster
-    /// has started names none: it does not know the other nodes' backups, which their restore needs.
+    /// Records the IDs of the cluster and its applications. If another server of the cluster has
+    /// started this backup, the applications are left out: their restore needs the other nodes'
+    /// backups, which only that server knows.
     fn add_records(&mut self, cluster: &Cluster) -> Result<()> {
         self.manifest.cluster_id = cluster::identity(&cluster.data_dir);
         let is_led_by_peer = self.leader.is_some() && self.leader == self.manifest.cluster_id;
@@ -259,11 +287,14 @@ impl Inventory {
             return Ok(());
         };
 
-        let disk = cluster::volume_directory(path).map(|directory| directory.join("disk.img"));
-        let disk_bytes = disk.and_then(|disk| Some(disk.metadata().ok()?.len()));
+        let disk_bytes = disk_size(path).unwrap_or_else(|error| {
+            warn(format!("{label}: cannot read its size, so a restore sets no limit: {error}"));
+            None
+        });
         let claim = Claim { namespace, name, volume_name, volume: object, disk_bytes };
         let outcome = if is_left_out { Outcome::Excluded } else { Outcome::Saved };
-        // Only the node may set that link, which keeps pods off a copy that must not be written.
+        // A replicated volume's path is a link that only the node may set: it keeps pods off a replica
+        // that must not be written. So that link is not saved.
         if !path.starts_with(cluster::REPLICAS_DIRECTORY) {
             self.add_links(path);
         }
@@ -368,7 +399,22 @@ struct Place<'a> {
     is_server: bool,
 }
 
-/// A Deployment's pod is called `DEPLOYMENT-HASH-SUFFIX`.
+/// Returns a path's metadata, or `None` if nothing is there.
+fn metadata_if_exists(path: &Path) -> io::Result<Option<std::fs::Metadata>> {
+    match path.metadata() {
+        Ok(metadata) => Ok(Some(metadata)),
+        Err(it) if matches!(it.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the size in bytes of the disk image that holds a volume's data, if the volume has one.
+fn disk_size(data: &Path) -> io::Result<Option<u64>> {
+    let Some(directory) = cluster::volume_directory(data) else { return Ok(None) };
+    Ok(metadata_if_exists(&directory.join(DISK_IMAGE))?.map(|disk| disk.len()))
+}
+
+/// Returns the name of a pod's Deployment, whose pods are called `DEPLOYMENT-HASH-SUFFIX`.
 fn deployment_of(pod: &Pod) -> Option<String> {
     let cluster::Metadata { namespace, name, labels, .. } = &pod.metadata;
     let (deployment, _) = name.rsplit_once(&format!("-{}-", labels.get("pod-template-hash")?))?;
