@@ -20,7 +20,7 @@ use crate::engine::{is_mounted, resolved};
 use crate::manifest::{self, CLUSTER_SNAPSHOT, CLUSTER_TOKEN, Claim, Data, Outcome, Owner};
 use crate::output::{note, say};
 
-/// Keeps `isopod server` from beginning a new cluster. It is in the server's directory.
+/// The marker file in the server's directory that keeps `isopod server` from beginning a new cluster.
 const MUST_JOIN: &str = "must-join";
 
 pub(super) enum ClusterPlan<'a> {
@@ -153,7 +153,7 @@ fn plan_snapshot(
              backup, stop them all and pass --cluster-reset",
             cluster.servers.join(", ")
         ));
-    } else if cluster.data_dir.join("server/store").exists() {
+    } else if may_have_store(&cluster.data_dir) {
         outline.replace("cluster: its objects and keys");
         if let Err(error) = restore_snapshot(session, &cluster.data_dir, "--dry-run") {
             outline.obstacles.push(format!("cluster: {error:#}"));
@@ -163,7 +163,14 @@ fn plan_snapshot(
     }
 }
 
-/// The first server's settings name no other, so it would begin a cluster around the restored claims.
+/// Returns whether a server has a store. If that cannot be determined, the store counts as present,
+/// so that the user is asked before it is replaced.
+fn may_have_store(data_dir: &Path) -> bool {
+    data_dir.join("server/store").try_exists().unwrap_or(true)
+}
+
+/// Writes [`MUST_JOIN`]. The settings of a cluster's first server name no server to join, so without
+/// the marker it would begin a new cluster around the restored claims.
 fn require_joining(data_dir: &Path) -> Result<()> {
     let directory = data_dir.join("server");
     DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
@@ -190,7 +197,7 @@ fn next_steps(cluster: &manifest::Cluster, rejoins: bool) -> Vec<String> {
         "If `isopod cluster status` still lists this server, run `isopod cluster remove {}` on another.",
         cluster.node.as_deref().unwrap_or("NAME")
     )];
-    if store.exists() {
+    if may_have_store(&cluster.data_dir) {
         steps.push(format!("Once another server runs, delete the old store, {}.", store.display()));
     }
     steps.push(format!("Start `isopod server` with --server and --token{name}."));
@@ -233,15 +240,19 @@ impl<'a> ClaimStep<'a> {
             return Ok(None);
         }
         // While its own file system is not mounted, the data cannot be compared with the backup.
-        let is_hidden = step.disk().is_some_and(|mount| !is_mounted(&mount));
+        let is_hidden = step.disk()?.is_some_and(|mount| !is_mounted(&mount));
 
         let is_needed = if is_hidden && data.outcome == Outcome::Saved {
             outline.replace(data.name());
             outline.occupied.insert(step.target.clone());
             true
         } else {
-            session.plan_files(data, Some(&step.target), outline)?
-                || data.outcome == Outcome::Excluded && !is_hidden && !step.target.exists()
+            let must_write = session.plan_files(data, Some(&step.target), outline)?;
+            // An excluded claim whose directory is missing comes back empty. If the directory only
+            // cannot be inspected, creating it later reports the error and deletes nothing.
+            let needs_empty_directory =
+                data.outcome == Outcome::Excluded && !is_hidden && !step.target.exists();
+            must_write || needs_empty_directory
         };
         if !is_needed {
             return Ok(None);
@@ -252,18 +263,24 @@ impl<'a> ClaimStep<'a> {
         Ok(Some(step))
     }
 
-    /// A directory that a restore made there would be on the node's own disk, or in its memory.
+    /// Returns whether the target belongs to a replicated volume that is not mounted here. Data
+    /// written there would end up on the node's own disk or in its memory. A target that cannot be
+    /// inspected counts as not mounted, which refuses the restore.
     fn is_unmounted_replica(&self) -> bool {
         let is_old_place = was_replicated(self.claim) && self.target == self.data.path;
         (is_old_place || self.target.starts_with(REPLICAS_DIRECTORY)) && !self.target.is_dir()
     }
 
     /// Returns the mount point of the volume's own file system, if one exists.
-    fn disk(&self) -> Option<PathBuf> {
-        let directory = volume_directory(&self.target)?;
-        directory.join("disk.img").exists().then(|| directory.join("mount"))
+    fn disk(&self) -> Result<Option<PathBuf>> {
+        let Some(directory) = volume_directory(&self.target) else { return Ok(None) };
+        let image = directory.join("disk.img");
+        let has_image =
+            image.try_exists().with_context(|| format!("cannot read {}", image.display()))?;
+        Ok(has_image.then(|| directory.join("mount")))
     }
 
+    /// Creates the claim's volume. Returns the data to write, or `None` if the volume stays empty.
     pub(super) fn prepare(&self) -> Result<Option<Transfer<'a>>> {
         ensure!(!self.is_unmounted_replica(), "{}: {REPLICATED_ADVICE}", self.data.name());
         let context = || format!("cannot create the volume of {}", self.data.name());
@@ -272,6 +289,7 @@ impl<'a> ClaimStep<'a> {
             return Ok(Some(Transfer { data: self.data, target: self.target.clone() }));
         }
 
+        // No owner was saved, and the pods may run as any user.
         fs::create_dir_all(&self.target).with_context(context)?;
         fs::set_permissions(&self.target, Permissions::from_mode(0o777)).with_context(context)?;
         Ok(None)
@@ -281,15 +299,16 @@ impl<'a> ClaimStep<'a> {
     /// there, no pod can start on it.
     fn create_volume(&self) -> Result<()> {
         let Some(directory) = volume_directory(&self.target) else { return Ok(()) };
-        if !directory.exists() {
+        if !directory.try_exists()? {
             let temporary = directory.with_extension("new");
-            if temporary.exists() {
+            if temporary.try_exists()? {
                 fs::remove_dir_all(&temporary)?;
             }
             DirBuilder::new().recursive(true).mode(0o700).create(temporary.join("mount"))?;
 
             if let Some(bytes) = self.claim.disk_bytes {
                 let created = Disk::at(temporary.join("mount")).create_reserved(bytes);
+                // If this cleanup fails, the next attempt repeats it above.
                 let root = created.inspect_err(|_| drop(fs::remove_dir_all(&temporary)))?;
                 fs::rename(&temporary, directory)?;
                 Disk::at(directory.join("mount")).attach(root)?;
@@ -298,7 +317,7 @@ impl<'a> ClaimStep<'a> {
             }
             rustix::fs::syncfs(File::open(directory)?)?;
         }
-        if let Some(mount) = self.disk() {
+        if let Some(mount) = self.disk()? {
             Disk::at(mount).mount()?;
         }
         Ok(())

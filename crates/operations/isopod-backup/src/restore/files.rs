@@ -1,6 +1,7 @@
 //! The plan for one directory or file: a volume's, a claim's or the host's.
 
 use std::fs::{self, Permissions};
+use std::io::ErrorKind;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
@@ -11,6 +12,7 @@ use super::{Outline, Session};
 use crate::engine::resolved;
 use crate::manifest::{Data, Manifest, Outcome};
 use crate::mounts;
+use crate::output::warn;
 use crate::settings::config_directory;
 
 /// The directory of the data root with the proxy's keys and certificates.
@@ -53,6 +55,7 @@ impl Session<'_> {
         let difference = match self.reader.compare(&data.saved_path(), target) {
             Err(Error::Damaged(_)) => {
                 outline.step("skip", format!("{name}: its copy is damaged"));
+                // Staging meets the same damage, and records the data as flawed.
                 return Ok(true);
             }
             difference => difference?,
@@ -83,6 +86,7 @@ impl Session<'_> {
 
     fn plan_space(&self, data: &Data, place: &Path, outline: &mut Outline) -> Result<()> {
         match self.reader.disk_bytes(&data.saved_path()) {
+            // Staging reports the damage.
             Err(Error::Damaged(_)) => {}
             bytes => outline.needs.add(place, bytes?),
         }
@@ -109,11 +113,19 @@ impl Session<'_> {
             return Ok(false);
         }
         let saved = data_root_in(&self.reader.read(&data.saved_path())?);
-        let configured = data_root_in(&fs::read(target).unwrap_or_default());
+        let configured = match fs::read(target) {
+            Ok(daemon_json) => data_root_in(&daemon_json),
+            Err(error) if error.kind() == ErrorKind::NotFound => data_root_in(b""),
+            Err(error) => {
+                warn(format!("cannot read {}: {error}", target.display()));
+                self.engine_root.clone()
+            }
+        };
         Ok(saved != configured && saved != self.engine_root)
     }
 
-    /// Returns something below a target that is not part of its data.
+    /// Returns a path that replacing the target would wrongly delete: the repository, the engine's
+    /// data root, or a mount point below the target.
     pub(super) fn collateral(&self, target: &Path) -> Option<PathBuf> {
         let mut own =
             self.settings.repository_folder().into_iter().chain([self.engine_root.clone()]);
@@ -124,7 +136,9 @@ impl Session<'_> {
     pub(super) fn create_parents(&self, target: &Path) -> Result<()> {
         // The map has each directory before those inside it.
         for (parent, saved) in &self.manifest.parents {
-            if target.starts_with(parent) && target != parent && !parent.exists() {
+            let is_above_target = target.starts_with(parent) && target != parent;
+            // If a parent cannot be inspected, the attempt to create it reports why.
+            if is_above_target && !parent.exists() {
                 let create = || {
                     fs::create_dir_all(parent)?;
                     chown(parent, Some(saved.uid), Some(saved.gid))?;
@@ -168,14 +182,16 @@ pub(super) fn check_data_roots(
     }
 }
 
-/// Returns the data root of an engine with this `daemon.json`, which may be empty.
+/// Returns the data root of an engine with this `daemon.json`. An empty or invalid file configures
+/// no data root, and so gives the default.
 fn data_root_in(daemon_json: &[u8]) -> PathBuf {
     let settings: serde_json::Value = serde_json::from_slice(daemon_json).unwrap_or_default();
     let configured = settings.get("data-root").and_then(serde_json::Value::as_str);
     resolved(configured.map_or_else(crate::state::data_root, PathBuf::from))
 }
 
-/// A container would go on with the deleted files, and its later writes would be lost.
+/// Fails if a target is mounted. The container would go on with the deleted files, and its later
+/// writes would be lost.
 pub(super) fn refuse_if_in_use(data: &Data, target: &Path) -> Result<()> {
     if let Some(user) = mounts::describe_user(target) {
         bail!("{}: {user} has it mounted; stop its pod or container first", data.name());
