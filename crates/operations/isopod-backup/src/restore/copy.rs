@@ -2,6 +2,7 @@
 //! shares nothing writable, no port and no domain with the original.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -29,7 +30,9 @@ const HOST_CAPABILITIES: [&str; 8] = [
     "SYS_RAWIO",
     "SYS_TIME",
 ];
-/// The directory of a copy for the paths from outside the project's own.
+/// The length of a container's short ID. A shorter reference is taken for a name.
+const SHORT_ID_LENGTH: usize = 12;
+/// The subdirectory of a copy that gets the host paths from outside the project's directory.
 const OUTSIDE: &str = "host";
 /// The engine's driver for a bridge that the host has no route to.
 pub(super) const DETACHED_DRIVER: &str = "detached";
@@ -153,13 +156,14 @@ impl Renaming<'_> {
         }
     }
 
-    /// Leads a link of the form `CONTAINER[:ALIAS]` to that container's copy.
+    /// Points a link of the form `CONTAINER[:ALIAS]` to that container's copy.
     fn rename_link(&self, link: &str) -> String {
         let (name, alias) = link.split_once(':').unwrap_or((link, link));
         format!("{}:{alias}", self.rename(name.trim_start_matches('/'), '-'))
     }
 
-    /// Makes a volume a plain one if its data lies where the original's does.
+    /// Relabels a volume, and makes it a plain local volume if its driver or its `device` option
+    /// would give it the original's data.
     fn detach(&self, volume: &mut Volume) {
         let is_shared = volume.driver != "local" || volume.options.contains_key("device");
         if is_shared && storage_of(volume) != Storage::Memory {
@@ -200,7 +204,8 @@ impl Renaming<'_> {
         };
     }
 
-    /// `networks` are the copy's own, by their new names.
+    /// Moves a container to the copy's networks, and takes away its published ports. `networks` has
+    /// the new names of those networks.
     fn rewrite_networking(&self, container: &mut ContainerInspect, networks: &[String]) {
         let old_name = name_of(container).to_owned();
         let host = &mut container.host_config;
@@ -213,7 +218,7 @@ impl Renaming<'_> {
         for (network, mut endpoint) in std::mem::take(endpoints) {
             let renamed = self.rename(&network, '_');
             if networks.contains(&renamed) {
-                // Its neighbours may call it by that name.
+                // The other containers may still look this container up by its old name.
                 endpoint.aliases.push(old_name.clone());
                 if !self.keeps_networks {
                     endpoint.ipam_config = None;
@@ -225,7 +230,7 @@ impl Renaming<'_> {
             }
         }
 
-        // On the host's network it would take the original's ports.
+        // The mode `host` is replaced too: there the copy would take the original's ports.
         if !host.network_mode.starts_with("container:") {
             let renamed =
                 Some(self.rename(&host.network_mode, '_')).filter(|it| endpoints.contains_key(it));
@@ -263,7 +268,8 @@ impl Renaming<'_> {
             true
         });
 
-        // These include the mounts of `volumes_from`, which may name a container of the original.
+        // `volumes_from` may name a container of the original. The mounts that it gave are in
+        // `container.mounts`, and become binds below.
         host.volumes_from.clear();
         host.volume_driver.clear();
         let others = container
@@ -292,15 +298,20 @@ impl Renaming<'_> {
 
         // A read-only mount does not stop a connection to a socket, nor a write to a device.
         let here = crate::engine::resolved(source);
-        let is_live = is_system_path(&here) || here.exists() && !here.is_dir() && !here.is_file();
-        let reaches_live = is_live || here.parent().is_none();
-        if reaches_live && self.is_trial {
-            Ok(None)
-        } else if is_writable && !reaches_live {
-            places.relocate(&real).map(Some)
-        } else {
-            Ok(Some(source.to_owned()))
+        let metadata = here.metadata();
+        let is_special_file = metadata.as_ref().is_ok_and(|it| !it.is_dir() && !it.is_file());
+        let is_root = here.parent().is_none();
+        let reaches_system = is_system_path(&here) || is_special_file || is_root;
+        if is_writable && !reaches_system {
+            return places.relocate(&real).map(Some);
         }
+
+        // A source that cannot be inspected may be a socket too.
+        let is_unknown = metadata.is_err_and(|error| error.kind() != ErrorKind::NotFound);
+        if self.is_trial && (reaches_system || is_unknown) {
+            return Ok(None);
+        }
+        Ok(Some(source.to_owned()))
     }
 
     fn rewrite_container(
@@ -345,6 +356,7 @@ impl Renaming<'_> {
 }
 
 impl Places {
+    /// Returns the copy's path for a real path of the host.
     fn relocate(&self, real: &Path) -> Result<PathBuf> {
         let directory = self.new_directory.as_ref().with_context(|| {
             format!(
@@ -392,7 +404,8 @@ fn name_neighbours(containers: &mut [ContainerInspect]) {
     let names = Vec::from_iter(containers.iter().map(|it| (it.id.clone(), name_of(it).to_owned())));
     for host in containers.iter_mut().map(|container| &mut container.host_config) {
         for mode in [&mut host.network_mode, &mut host.ipc_mode, &mut host.pid_mode] {
-            let other = mode.strip_prefix("container:").filter(|other| other.len() >= 12);
+            let other =
+                mode.strip_prefix("container:").filter(|other| other.len() >= SHORT_ID_LENGTH);
             if let Some((_, name)) =
                 other.and_then(|it| names.iter().find(|(id, _)| id.starts_with(it)))
             {

@@ -1,6 +1,7 @@
-//! The life of a trial's objects, which end with the command that has made them.
+//! Makes sure that a trial's containers, volumes and files are removed, however its command ends.
 //!
-//! That command holds the machine's [`State`]. So whoever else gets that knows a trial to be abandoned.
+//! That command holds the machine's [`State`] lock throughout. So a trial that another process finds
+//! while it holds the lock has been abandoned.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
@@ -46,7 +47,8 @@ pub(super) fn run(engine: &Engine, trial: impl FnOnce(&Path) -> Result<()>) -> R
     *lock(&ACTIVE) = Some(engine.clone());
     let result = trial(&directory);
 
-    // After a signal this waits for the exit, so that the removal is not recorded as a failed trial.
+    // After a signal, the watcher keeps this lock until the process exits. So a trial that the
+    // watcher has removed is not recorded as failed.
     let mut active = lock(&ACTIVE);
     let removed = remove(engine);
     *active = None;
@@ -59,7 +61,8 @@ pub(super) fn run(engine: &Engine, trial: impl FnOnce(&Path) -> Result<()>) -> R
 
 /// Removes the trial of a command that was killed, if there is one.
 pub(crate) fn remove_abandoned(engine: &Engine, _held: &State) -> Result<()> {
-    if !engine.data_root()?.join(DIRECTORY).exists() {
+    let directory = engine.data_root()?.join(DIRECTORY);
+    if !directory.try_exists().with_context(|| format!("cannot read {}", directory.display()))? {
         return Ok(());
     }
     note("Removing the trial of an interrupted verification");
@@ -71,8 +74,8 @@ pub(crate) fn guard_main(endpoint: &str) -> Result<()> {
     std::io::copy(&mut std::io::stdin(), &mut std::io::sink())?;
     let engine = Engine::at(Endpoint::parse(endpoint, PLAIN_PORT)?, false)?;
 
-    // The owner's lock goes a moment after its pipe. A command that has taken it since removes the
-    // trial itself, and one that comes now waits for the guard's turn to end.
+    // The kernel releases the owner's lock a moment after it closes the pipe, so this retries. If the
+    // lock stays taken, another command has it and removes the trial itself.
     for _ in 0..GUARD_ATTEMPTS {
         if let Some(state) = State::try_take_turn()? {
             return remove_abandoned(&engine, &state);
@@ -100,7 +103,8 @@ impl Drop for Guard {
     }
 }
 
-/// Handlers cannot be taken back, so one thread serves all trials, and ends the process between them too.
+/// Starts the thread that removes the active trial and exits on SIGTERM or SIGINT. Tokio cannot
+/// uninstall a signal handler, so this thread serves all trials, and also exits when none is active.
 fn watch_signals(engine: &Engine) -> Result<()> {
     static WATCHER: Once = Once::new();
     if WATCHER.is_completed() {
@@ -136,7 +140,7 @@ fn remove(engine: &Engine) -> Result<()> {
     let remove = || {
         remove_objects(engine)?;
         let directory = engine.data_root()?.join(DIRECTORY);
-        if directory.exists() {
+        if directory.try_exists()? {
             std::fs::remove_dir_all(directory)?;
         }
         anyhow::Ok(())

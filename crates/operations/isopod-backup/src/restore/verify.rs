@@ -30,12 +30,14 @@ pub(crate) struct Request<'a> {
     pub(crate) projects: &'a [String],
 }
 
-/// The end of a verification that has not failed. Only `--verify-own` may try nothing.
+/// The outcome of a verification that has not failed. Trying no project is an error, except with
+/// `--verify-own`.
 enum Tried {
+    /// These projects have passed.
     Projects(Vec<String>),
-    /// The projects were stopped, or cannot be tried here. An earlier failure still stands.
+    /// The projects were stopped, or cannot be tried here. The last recorded result stays.
     NoneOfThem,
-    /// This machine has no project, so an earlier failure is that of one that has left.
+    /// This machine has no project, so the last recorded result is obsolete.
     NoProject,
 }
 
@@ -169,7 +171,8 @@ impl Candidates {
     }
 }
 
-/// Returns the projects that have passed. One that cannot be tried here fails only if it was named.
+/// Returns the projects that have passed. A project that cannot be tried on this machine is a
+/// failure only if the user named it.
 fn try_each(
     projects: &[String],
     backup: &Backup,
@@ -200,6 +203,7 @@ fn try_each(
     Ok(passed)
 }
 
+/// Tries an application alone and, if that fails, together with those on its shared networks.
 fn try_on_cluster(
     whole: &Session<'_>,
     saved: &SavedApplication,
@@ -210,9 +214,12 @@ fn try_on_cluster(
         trials::run(whole.engine, |directory| application::trial::run(whole, all, directory))
     };
     let Err(error) = run(&[saved]) else { return Ok(()) };
+    if error.is::<application::trial::Impossible>() {
+        return Err(error);
+    }
 
     let neighbours = saved.neighbours(whole, backup, backups)?;
-    if neighbours.is_empty() || error.is::<application::trial::Impossible>() {
+    if neighbours.is_empty() {
         return Err(error);
     }
     announce_neighbours(
@@ -301,7 +308,8 @@ impl Trial<'_> {
         health::wait(self.engine, running, self.settings.verify_timeout)
     }
 
-    /// Asks for an empty network of the trial, which dockerd and an earlier isopod refuse.
+    /// Returns whether the engine has the `detached` network driver, which dockerd and an earlier
+    /// isopod lack. The probe creates a network, which is removed with the trial.
     fn can_detach(&self, name: &str) -> Result<bool> {
         let request = NetworkCreateRequest {
             name: name.to_owned(),
