@@ -170,7 +170,8 @@ impl<'a> EnginePlan<'a> {
                 optional(engine.run(engine.client.containers().stop(&container.id, None)));
             stopped.with_context(|| format!("cannot stop container/{name}"))?;
 
-            // The swarm replaces its task, and the old one would then be a second writer.
+            // The swarm replaces a stopped task. Starting the old container again would give the
+            // data a second writer.
             if !container.labels.contains_key(TASK_LABEL) {
                 self.stopped.push(name.to_owned());
             }
@@ -182,7 +183,13 @@ impl<'a> EnginePlan<'a> {
     /// fail to start stay in the list, so that [`EnginePlan::unfinished`] names them.
     pub(super) fn resume(&mut self, session: &Session<'_>) {
         let engine = session.engine;
-        self.stopped.retain(|name| engine.run(engine.client.containers().start(name)).is_err());
+        for name in std::mem::take(&mut self.stopped) {
+            let started = engine.run(engine.client.containers().start(&name));
+            if let Err(error) = started {
+                warn(format!("cannot start container/{name} again: {error}"));
+                self.stopped.push(name);
+            }
+        }
     }
 
     /// Removes the containers of another release. Their volumes stay.
@@ -200,8 +207,9 @@ impl<'a> EnginePlan<'a> {
     /// Describes a restore that has failed.
     pub(super) fn unfinished(&self) -> String {
         let stopped = self.stopped.join(", ");
-        let note = if stopped.is_empty() { stopped } else { format!(" ({stopped} stay stopped)") };
-        format!("the restore is unfinished{note}; fix this and run it again")
+        let detail =
+            if stopped.is_empty() { stopped } else { format!(" ({stopped} stay stopped)") };
+        format!("the restore is unfinished{detail}; fix this and run it again")
     }
 
     /// Creates the networks, sockets and containers. Returns what failed.
@@ -274,7 +282,7 @@ impl<'a> EnginePlan<'a> {
             stopped.map(String::as_str).filter(|it| !self.containers.to_start.contains(it)),
         );
 
-        // The saved ones start in the order in which they once did. Others follow.
+        // Saved containers start in their original order, and the others after them.
         let started_at = |name: &str| {
             let saved = session.manifest.containers.iter().find(|it| name_of(it) == name)?;
             isopod_base::times::Timestamp::parse(&saved.state.started_at).ok()
@@ -297,7 +305,7 @@ impl<'a> EnginePlan<'a> {
         flawed: &[Transfer<'_>],
     ) -> Result<()> {
         let engine = session.engine;
-        // One that could not be created has been reported.
+        // `create_containers` has already reported a container that could not be created.
         let Some(container) = engine.find_container(name)? else { return Ok(()) };
         if let Some(transfer) = flawed.iter().find(|it| it.is_used_by(&container.mounts))
             && !session.options.accepts_damage
@@ -320,6 +328,7 @@ impl<'a> EnginePlan<'a> {
     }
 }
 
+/// Returns the directory with a volume's data, or fails if a restore cannot write there.
 pub(super) fn directory_of(volume: &Volume) -> Result<PathBuf> {
     match storage_of(volume) {
         Storage::Directory(path)
@@ -356,11 +365,13 @@ fn create_container(session: &Session<'_>, saved: &ContainerInspect) -> Result<(
     let engine = session.engine;
     let mut request = container_request(saved, &session.manifest.containers);
 
-    // The image's name may have moved on since the container was created.
+    // The image's name may belong to another image by now, so the saved image is used by its ID.
+    // The name's present image is accepted only if neither the engine nor the backup has that ID.
     let named = engine.find_image(&request.config.image)?;
-    if named.as_ref() != Some(&saved.image) && engine.find_image(&saved.image)?.is_some() {
+    let has_lost_name = named.as_ref() != Some(&saved.image);
+    if has_lost_name && engine.find_image(&saved.image)?.is_some() {
         request.config.image.clone_from(&saved.image);
-    } else if named.as_ref() != Some(&saved.image) && session.manifest.has_image(&saved.image) {
+    } else if has_lost_name && session.manifest.has_image(&saved.image) {
         bail!("its image was not loaded, and {} may be another release", request.config.image);
     } else if named.is_none() {
         bail!(
