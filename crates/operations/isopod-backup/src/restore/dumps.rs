@@ -139,7 +139,8 @@ impl Load<'_> {
     }
 }
 
-/// Reads a dump to its end, because a command would take one that breaks off for a whole one.
+/// Checks that a dump can be read to its end. A load command cannot tell a truncated dump from a
+/// complete dump.
 pub(super) fn check(session: &Session<'_>, dump: &Dump) -> Result<()> {
     Ok(session.reader.copy(&dump.saved_path(), &mut io::sink())?)
 }

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_docker_types::{ContainerInspect, RestartPolicy};
 
 use crate::engine::{Engine, name_of};
@@ -14,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A container without a health check has passed once it has stayed up for this long.
 const STEADY_TIME: Duration = Duration::from_secs(5);
 const MAX_RESTARTS: u32 = 8;
-/// It doubles with each restart.
+/// The delay after the first restart. It doubles with each further restart.
 const FIRST_RESTART_DELAY: Duration = Duration::from_millis(200);
 const MAX_QUOTED_CHARACTERS: usize = 300;
 
@@ -45,28 +45,33 @@ pub(super) fn take_over(containers: &mut [ContainerInspect]) -> Vec<Watched> {
     watched
 }
 
+/// Waits until all containers are healthy, and restarts those that exit meanwhile.
 pub(super) fn wait(engine: &Engine, mut watched: Vec<Watched>, limit: Duration) -> Result<()> {
     let began = Instant::now();
+    // The containers' start times, and when they were first seen. A restart changes a start time.
     let mut steady: Option<(Vec<String>, Instant)> = None;
     loop {
         let current = inspect(engine, &watched)?;
 
         let problem = watched.iter().zip(&current).find_map(|(it, now)| it.problem(now));
-
+        let all_have_checks = current.iter().all(|it| it.state.health.is_some());
         let starts = Vec::from_iter(current.iter().map(|it| it.state.started_at.clone()));
-        match (&problem, &steady) {
-            (None, _) if current.iter().all(|it| it.state.health.is_some()) => return Ok(()),
-            (None, Some((earlier, since))) if *earlier == starts => {
-                if since.elapsed() >= STEADY_TIME {
-                    return Ok(());
-                }
+        let has_time_left = began.elapsed() <= limit;
+
+        if let Some(problem) = problem {
+            ensure!(has_time_left, "{problem}, and --verify-timeout is over");
+            steady = None;
+        } else if all_have_checks {
+            return Ok(());
+        } else if let Some((earlier, since)) = &steady
+            && *earlier == starts
+        {
+            if since.elapsed() >= STEADY_TIME {
+                return Ok(());
             }
-            _ if began.elapsed() > limit => {
-                let problem = problem.unwrap_or_else(|| "a container keeps restarting".to_owned());
-                bail!("{problem}, and --verify-timeout is over");
-            }
-            (None, _) => steady = Some((starts, Instant::now())),
-            (Some(_), _) => steady = None,
+        } else {
+            ensure!(has_time_left, "a container keeps restarting, and --verify-timeout is over");
+            steady = Some((starts, Instant::now()));
         }
 
         for (one, container) in watched.iter_mut().zip(&current) {
@@ -83,6 +88,7 @@ fn inspect(engine: &Engine, watched: &[Watched]) -> Result<Vec<ContainerInspect>
 }
 
 impl Watched {
+    /// Returns the reason why the container has not passed yet, if there is any.
     fn problem(&self, container: &ContainerInspect) -> Option<String> {
         let name = &self.name;
         let state = &container.state;
@@ -98,7 +104,7 @@ impl Watched {
         Some(format!("container/{name} is {} ({output:.MAX_QUOTED_CHARACTERS$})", health.status))
     }
 
-    /// Fails for one that has ended for good.
+    /// Restarts an exited container once its delay is over. Fails if it may not be restarted again.
     fn restart_if_due(&mut self, engine: &Engine, container: &ContainerInspect) -> Result<()> {
         if container.state.running {
             return Ok(());

@@ -8,8 +8,8 @@ use super::{Outline, Session};
 use crate::manifest::Image;
 use crate::output::with_progress;
 
-/// Describes the images that must be loaded, and returns them. `needed` are the IDs that the new
-/// containers have.
+/// Describes the images that must be loaded, and returns them. `needed` has the image IDs of the
+/// containers that the restore creates.
 pub(super) fn plan<'a>(
     session: &Session<'a>,
     selection: &Selection,
@@ -57,6 +57,7 @@ pub(super) fn plan<'a>(
     Ok(images)
 }
 
+/// Loads a saved image. For a copy or a rollback, tags that exist keep their present images.
 pub(super) fn load(session: &Session<'_>, image: &Image) -> Result<()> {
     let engine = session.engine;
 

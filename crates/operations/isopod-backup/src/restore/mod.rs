@@ -204,7 +204,8 @@ fn run(flags: &Parsed, starter: Option<Starter>) -> Result<()> {
         state: state.as_ref(),
         is_confirmed: flags.on("yes"),
     };
-    if request.run(&selection)? {
+    let is_handled = request.run(&selection)?;
+    if is_handled {
         return Ok(());
     }
     restore_selection(&request, &selection, flags, is_new_machine)
@@ -336,7 +337,7 @@ fn rename(manifest: Manifest, selection: &Selection, flags: &Parsed) -> Result<M
     }
 }
 
-/// Keeps `up` and `rollback` away from the projects that the restore changes.
+/// Locks the projects that the restore changes, so that no `up` or `rollback` runs meanwhile.
 fn lock_applications(engine: &Engine, manifest: &Manifest) -> Result<Vec<apps::Lock>> {
     let containers = manifest.containers.iter().map(|container| &container.config.labels);
     let labels = containers.chain(manifest.volumes.iter().map(|volume| &volume.labels));

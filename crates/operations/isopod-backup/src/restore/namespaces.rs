@@ -81,7 +81,8 @@ impl<'a> NamespacePlan<'a> {
             .is_some())
     }
 
-    /// Rights in the whole cluster are not granted by the restore of one namespace.
+    /// Names the saved ClusterRoleBindings that are missing. They are left to the user, because the
+    /// restore of one namespace must not grant rights in the whole cluster.
     fn note_role_bindings(
         &self,
         session: &Session<'_>,
@@ -244,7 +245,7 @@ impl<'a> NamespacePlan<'a> {
         session: &Session<'_>,
         flawed: &[Transfer<'_>],
     ) -> Result<Vec<String>> {
-        // The pods would start at once.
+        // Creating the objects would start pods at once, on data that lacks files.
         let is_claim = |it: &&Transfer<'_>| matches!(it.data.owner, Owner::Claim(_));
         if let Some(Transfer { data, .. }) = flawed.iter().find(is_claim)
             && !session.options.accepts_damage
@@ -297,6 +298,7 @@ impl<'a> NamespacePlan<'a> {
     }
 }
 
+/// Creates an object unless it exists. A pod that is forbidden is retried: see [`CREATE_ATTEMPTS`].
 pub(super) fn create(cluster: &Cluster, resource: &Resource, object: &Value) -> Result<()> {
     let second = std::time::Duration::from_secs(1);
     let mut backoff = isopod_base::Backoff::new(second, 4 * second, 0);

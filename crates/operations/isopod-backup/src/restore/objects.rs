@@ -95,8 +95,9 @@ pub(crate) fn engine_names(reference: &str) -> [String; 2] {
     [tagged.to_owned(), format!("{repository}@{digest}")]
 }
 
+/// Adds the engine's names of all images that an object refers to, at any depth.
 pub(super) fn collect_images(value: &Value, images: &mut BTreeSet<String>) {
-    // The first is that of an image volume, and the second that of a container.
+    // An image volume has `image.reference`, and a container has `image`.
     let reference = value.pointer("/image/reference").or(value.get("image"));
     if let Some(image) = reference.and_then(Value::as_str) {
         images.extend(engine_names(image));
@@ -113,6 +114,7 @@ pub(super) fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
     object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
+/// Drops the objects that must not be created, prepares the others, and sorts them for creation.
 pub(super) fn prepare_all(mut objects: Vec<Value>) -> Vec<Value> {
     let has_selector =
         |it: &&Value| kind(it) == "Service" && it.pointer("/spec/selector").is_some();
@@ -126,7 +128,8 @@ pub(super) fn prepare_all(mut objects: Vec<Value>) -> Vec<Value> {
     objects.iter_mut().for_each(prepare);
     objects.sort_by_key(|object| {
         let rank = FIRST_KINDS.iter().position(|first| *first == kind(object));
-        rank.unwrap_or(FIRST_KINDS.len() + usize::from(kind(object) == "Pod"))
+        let is_pod = kind(object) == "Pod";
+        (is_pod, rank.unwrap_or(FIRST_KINDS.len()))
     });
     objects
 }

@@ -1,5 +1,7 @@
-//! Returns an application's passwords to those of its restored data, where the present release stays.
-//! That is an `env set`, so call it without the application's lock.
+//! Sets an application's passwords back to the values that its restored data expects.
+//!
+//! This is needed when a restore replaces the data but keeps the present release. The change is made
+//! like an `env set`, which takes the application's lock, so the caller must not hold that lock.
 
 use std::path::Path;
 
@@ -49,7 +51,11 @@ impl Session<'_> {
     }
 }
 
-/// Follows a restore on the engine that has left records as they were. `whole` has the whole manifest.
+/// Restores the passwords of the engine's applications whose data was restored without their
+/// records, as with `--volume` or `--keep-containers`.
+///
+/// `whole` has the manifest before the selection narrowed it. `has_failed` tells whether a part of
+/// the restore has failed, in which case the passwords stay.
 pub(super) fn follow_data(
     whole: &Session<'_>,
     selection: &Selection,
@@ -81,7 +87,7 @@ pub(super) fn follow_data(
             continue;
         }
 
-        // Nothing says which part of the data has a password.
+        // Only some of the data was restored, and nothing says which part holds a password.
         for variable in changes_on_engine(engine, name, &saved)?.values.keys() {
             warn(format!(
                 "the password {variable} has changed since this backup; if the restored volume has it, \
@@ -133,6 +139,7 @@ fn changes_on_engine(
     Ok(saved.password_changes(&present.unwrap_or_default()))
 }
 
+/// Submits the changed passwords, or only warns if some of the data was not restored.
 fn apply(
     changes: VariableChanges,
     has_all_data: bool,
@@ -152,7 +159,8 @@ fn apply(
 
     let update = VariableUpdate { changes, ..VariableUpdate::default() };
     let Err(error) = submit(update.clone()) else { return Ok(()) };
-    // Restored data has its passwords, whether or not a release with them works.
+    // The release has failed, but the restored data needs these passwords all the same. So they are
+    // stored for the next release.
     submit(VariableUpdate { is_deferred: true, ..update })
         .with_context(|| format!("the data is restored, but not {names}"))?;
     Err(error.context(format!(

@@ -130,14 +130,15 @@ impl<'a> Plan<'a> {
         stage().context("nothing was replaced or stopped; fix this and run it again")
     }
 
-    /// Does the second half.
+    /// Does the second half of [`Plan::run`]: puts the staged data in place, and starts the containers.
     pub(super) fn install(
         mut self,
         session: &Session<'a>,
         mut staged: Staged<'a>,
         on_data: impl FnOnce(bool),
     ) -> Result<Vec<String>> {
-        // These go first: once the record is in place, a second attempt would leave them out.
+        // The keys go first: once the application's record is in place, a second attempt would take
+        // the missing keys for revoked.
         self.keys.iter().copied().for_each(keys::install);
         let mut failures = self.engine.load_images(session);
 
@@ -171,7 +172,7 @@ impl<'a> Plan<'a> {
         Ok(failures)
     }
 
-    /// The only step during which the application is down.
+    /// Stops the containers that use the data, and exchanges the old trees for the staged ones.
     fn exchange(&mut self, session: &Session<'_>, staged: &mut Staged<'_>) -> Result<()> {
         let hold = Hold::take(&session.engine_root, &staged.transfers())?;
         let stopped = self.engine.stop_users(session, &staged.transfers());

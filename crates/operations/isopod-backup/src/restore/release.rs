@@ -1,5 +1,5 @@
 //! Decides what becomes of each container. Data comes back with the release that wrote it, since a
-//! later one may migrate or damage it again, and no container starts without its data.
+//! later release may migrate or damage the data again. No container starts without its data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -164,7 +164,8 @@ impl<'a> ContainerPlan<'a> {
         Ok(())
     }
 
-    /// Looks at a user of the data whose saved definition is not part of the restore.
+    /// Keeps another release from running on restored data, for a container that uses the data but
+    /// is not restored itself. The container is left stopped, or the restore is refused.
     fn check_release(
         &mut self,
         session: &Session<'_>,
@@ -176,7 +177,8 @@ impl<'a> ContainerPlan<'a> {
         let name = summary_name(container);
         let project = container.labels.get(PROJECT_LABEL);
 
-        // The project was down, so only its compose files tell its release.
+        // The project was down at the time of the backup, so only its compose files tell its
+        // release. Any single file of the project that is replaced counts as such a file.
         let changes_definition = transfers.iter().any(|Transfer { data, target }| {
             let Owner::Host { projects } = &data.owner else { return false };
             project.is_some_and(|it| projects.contains(it)) && target.is_file()
@@ -200,6 +202,8 @@ impl<'a> ContainerPlan<'a> {
 }
 
 impl Transfer<'_> {
+    /// Returns whether any of the mounts gives access to the target. For a host path, that includes a
+    /// writable bind of a directory above it.
     pub(super) fn is_used_by(&self, mounts: &[MountPoint]) -> bool {
         let volume = self.data.volume_name();
         mounts.iter().any(|mount| {
@@ -249,15 +253,19 @@ fn missing_data(
     let mut binds = container.mounts.iter().filter(|mount| mount.kind == "bind");
     let missing = binds.find(|mount| {
         let source = Path::new(&mount.source);
+        // A source that cannot be inspected counts as absent, so the container is withheld.
+        let is_absent = !source.exists();
+        // An unreadable directory may well have the data, so it does not count as empty.
         let is_empty = source.read_dir().is_ok_and(|mut entries| entries.next().is_none());
 
         match provision(manifest, source) {
             Provision::Known(data) if data.outcome == Outcome::Failed => {
-                !source.exists() || is_empty && data.size_bytes != Some(0)
+                let was_empty = data.size_bytes == Some(0);
+                is_absent || (is_empty && !was_empty)
             }
             Provision::Known(_) | Provision::Runtime => false,
             // The engine would create an empty directory in its place.
-            Provision::Unsaved => container.state.running && !source.exists(),
+            Provision::Unsaved => container.state.running && is_absent,
         }
     });
     missing.map(|mount| format!("{}, which this machine lacks too", mount.source))

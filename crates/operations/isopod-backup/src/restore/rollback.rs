@@ -47,6 +47,7 @@ pub(crate) fn run(
     result.map_err(if has_begun { Failure::Unfinished } else { Failure::Unchanged })
 }
 
+/// Does the work of [`run`]. Sets `has_begun` before it stops a container or replaces any data.
 fn restore(
     settings: &Settings,
     state: Option<&State>,
@@ -123,7 +124,8 @@ fn restore_on_engine(
     let mut has_all_data = true;
     let mut failures = plan.install(&session, staged, |is_whole| has_all_data &= is_whole)?;
 
-    // The later release has run on since the comparison, and only now has it stopped.
+    // The newer release kept running until just now, so data that equalled the backup at the
+    // comparison may have changed since. A second pass restores that data.
     kept.retain(|_, path| has_changed_since(path, compared_at));
     let mut late = read_manifest()?;
     late.data.retain(|data| kept.contains_key(&data.name()));
@@ -149,6 +151,7 @@ fn restore_on_engine(
     Ok(())
 }
 
+/// Stages the data, and fails if any file of it is damaged.
 fn stage_whole<'a>(plan: &Plan<'a>, session: &Session<'a>, backup: &Backup) -> Result<Staged<'a>> {
     let staged = plan.stage(session)?;
     ensure!(

@@ -17,7 +17,7 @@ pub(super) struct Selection {
     /// Namespaces and names.
     pub(super) claims: Vec<(String, String)>,
     pub(super) server_mode: Option<ServerMode>,
-    /// `--cluster`
+    /// Whether `--cluster` asks to restore the projects on the cluster.
     pub(super) is_for_cluster: bool,
 }
 
@@ -112,6 +112,7 @@ impl Selection {
             self.namespaces.iter().any(|it| distant.name.starts_with(&format!("claim/{it}/")))
         });
         let containers = &manifest.containers;
+        // A pod's dump is named `NAMESPACE/POD`, and a container's dump after the container.
         manifest.dumps.retain(|dump| match dump.name.split_once('/') {
             Some((namespace, _)) => self.namespaces.iter().any(|it| it == namespace),
             None => containers.iter().any(|container| name_of(container) == dump.name),

@@ -6,8 +6,10 @@ use isopod_restic::{Error, Reader};
 use crate::host_image::HostImage;
 use crate::manifest::{Data, Manifest, Outcome};
 
-/// Replaces each directory that an image shares, which earlier releases saved whole, by its entries.
-/// Those that this machine's image has are left out.
+/// Replaces each directory to which both the host OS image and the machine add files by its entries.
+///
+/// Earlier releases saved such a directory whole, with the image's files. The entries that this
+/// machine's image supplies are left out.
 pub(super) fn split_shared_directories(
     reader: &Reader<'_>,
     mut manifest: Manifest,
@@ -28,6 +30,7 @@ pub(super) fn split_shared_directories(
             entries => entries?,
         };
         let paths = entries.iter().filter_map(|it| Some(data.path.join(it.path.file_name()?)));
+        // A restore resolves its target, so it would overwrite the file that a link points to.
         let own = paths.filter(|path| !image.owns(path) && !path.is_symlink());
         manifest.data.extend(own.map(|path| Data { path, size_bytes: None, ..data.clone() }));
     }

@@ -30,8 +30,8 @@ pub(super) struct Staged<'a> {
 
 impl<'a> Staged<'a> {
     pub(super) fn new(session: &Session<'_>, mut transfers: Vec<Transfer<'a>>) -> Result<Self> {
-        // Two volumes can bind one directory. And one that lies inside another target goes first,
-        // because its stage would move away with the outer one's old tree.
+        // Two volumes can bind one directory. A target inside another target goes first, because
+        // its stage would move away with the old tree of the outer target.
         transfers.sort_by(|one, other| other.target.cmp(&one.target));
         transfers.dedup_by(|one, other| one.target == other.target);
 

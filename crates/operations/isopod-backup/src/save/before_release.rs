@@ -19,7 +19,8 @@ use crate::settings::{SAVE_FLAGS, Settings, config_directory};
 use crate::state::State;
 use crate::{Action, pause};
 
-/// The word after `backup` for another node's share. An earlier isopod refuses it.
+/// The internal `backup` subcommand with which another node saves its share of the project. An
+/// earlier isopod does not know the name, and so refuses it.
 pub(crate) const SHARE_COMMAND: &str = "save-share-1";
 
 pub(crate) static SHARE: Action = Action {
@@ -108,7 +109,8 @@ impl<'a> ProjectJob<'a> {
         Ok(nodes)
     }
 
-    /// Returns the SSH destinations of those nodes. Only the last backup tells which `remote` leads to which.
+    /// Returns the SSH destinations of the other nodes that have data of a namespace. Only the last
+    /// backup tells which configured `remote` leads to which node.
     fn destinations(&self, namespace: &str) -> Result<Vec<String>> {
         let nodes = self.other_nodes(namespace)?;
         let backups = catalog::list(&self.repository)?;
@@ -178,6 +180,7 @@ impl<'a> ProjectJob<'a> {
     }
 }
 
+/// Fails if the backup has any gap.
 fn refuse(gaps: &[String]) -> Result<()> {
     let file = config_directory().join("backup.yaml");
     let advice =

@@ -27,18 +27,19 @@ pub(in crate::restore) struct SavedApplication {
     pub(super) objects: Vec<Value>,
     /// The manifest of each node, the server's first.
     manifests: Vec<InBackup<Manifest>>,
-    /// Whether all those backups exist and are complete, so that what they lack was left out on purpose.
+    /// Whether the server's backup is complete, and each backup that it refers to exists. Data that
+    /// these backups lack was then left out on purpose.
     is_whole: bool,
 }
 
 pub(super) type DataByStorage = BTreeMap<Storage, InBackup<Data>>;
 
-/// Something with the backup that holds it.
+/// A saved item, together with the backup that holds it.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct InBackup<T> {
     /// The backup's ID.
     pub(super) backup: String,
-    /// The node that has made it.
+    /// The node that made the backup.
     pub(super) node: Option<String>,
     pub(super) item: T,
 }
@@ -63,6 +64,8 @@ pub(in crate::restore) fn cluster_projects(
     projects
 }
 
+/// Returns the namespace in which a project was deployed. If there are several, this fails with
+/// `must_be_unique`, and otherwise returns the last by name.
 pub(super) fn namespace_of(
     session: &Session<'_>,
     project: &str,
@@ -78,7 +81,8 @@ pub(super) fn namespace_of(
     Ok(namespaces.pop())
 }
 
-/// Refuses a project of which the cluster had only the data. The engine's restore would omit its claims.
+/// Refuses a project that was down on the cluster, so that only its claims were saved. The restore
+/// would treat it as a project of the engine, and omit those claims.
 pub(super) fn refuse_if_down(session: &Session<'_>, project: &str) -> Result<()> {
     let Some(cluster) = &session.manifest.cluster else { return Ok(()) };
 
@@ -106,6 +110,7 @@ pub(super) fn refuse_if_down(session: &Session<'_>, project: &str) -> Result<()>
 }
 
 impl SavedApplication {
+    /// Reads an application from a server's backup, and the manifests of the other nodes' backups.
     pub(in crate::restore) fn read(
         session: &Session<'_>,
         backup: &Backup,
@@ -113,7 +118,7 @@ impl SavedApplication {
         name: &str,
         namespace: &str,
     ) -> Result<Self> {
-        // An earlier isopod named the other backups only with their claims.
+        // An earlier isopod wrote no `companions`, and named the other backups only in `distant`.
         let companions = session.manifest.companions.iter().map(|it| &it.backup);
         let ids = companions.chain(session.manifest.distant.iter().flat_map(|it| &it.backup));
         let mut related = vec![backup];
@@ -194,15 +199,15 @@ impl SavedApplication {
         SavedRecord::of_cluster(&self.name, &self.objects)
     }
 
-    /// Returns a message for each bind mount that would keep it from being restored on new nodes.
+    /// Returns a message for each bind mount that prevents a restore on new nodes.
     pub(super) fn unsaved_mounts(&self) -> impl Iterator<Item = String> {
         self.manifests.iter().flat_map(|InBackup { item, .. }| {
             restorable::unsaved_mounts(item, restorable::of_pods(self.binds_in(item)))
         })
     }
 
-    /// Returns the paths that it only reads, with their nodes. A node would put an empty directory in
-    /// the place of one that it lacks.
+    /// Returns the host paths that the application only reads, with their nodes. They must exist
+    /// before the pods start, because a node mounts an empty directory for a missing path.
     pub(super) fn read_paths(&self) -> Vec<(Option<&str>, PathBuf)> {
         let mut paths = Vec::new();
         for InBackup { item, node, .. } in &self.manifests {
@@ -313,7 +318,8 @@ impl SavedApplication {
         BTreeSet::from_iter(self.manifests.iter().filter(has_saved).map(|it| &it.node)).len() > 1
     }
 
-    /// Returns whether it has data, and all of that is in backups that other servers made by themselves.
+    /// Returns whether the application has data, and all of it is in backups that other servers made
+    /// on their own.
     pub(in crate::restore) fn is_saved_by_others(&self, server: &Manifest) -> Result<bool> {
         // This server answers for its own node, and for those that it has backed up over SSH.
         let led = server.companions.iter().filter(|it| it.destination.is_some());
@@ -352,7 +358,8 @@ impl SavedApplication {
         names.iter().filter_map(image).collect()
     }
 
-    /// Returns the saved image of a pod's reference. A pinned one's tag may be another image's.
+    /// Returns the saved image for a pod's image reference. The tag of a reference with a digest may
+    /// have moved to another image, so that tag matches only a saved image without known digests.
     pub(super) fn image(&self, reference: &str) -> Option<InBackup<Image>> {
         let named = |name: &String| {
             self.find(|all| all.images.iter().find(|it| it.is_called(name)).cloned())
@@ -371,7 +378,7 @@ impl SavedApplication {
         references.into_iter().filter_map(|reference| self.image(reference)).collect()
     }
 
-    /// Returns the images that no saved one stands for.
+    /// Returns the workloads' image references for which no backup has an image.
     pub(super) fn missing_images(&self) -> Result<BTreeSet<String>> {
         let mut images = BTreeSet::new();
         for template in self.controllers().filter_map(workloads::template) {

@@ -1,4 +1,6 @@
-//! The note of what a restore has stopped, so that its repetition after an interruption starts that again.
+//! A note on disk of the workloads and containers that a restore has stopped.
+//!
+//! If the restore is interrupted, the next attempt reads the note to learn what it must start again.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -19,12 +21,14 @@ pub(super) struct Stopped {
     #[serde(skip)]
     path: PathBuf,
     version: u32,
+    /// The controllers as they were before the restore deleted them.
     pub(super) controllers: Vec<Value>,
+    /// The containers that were stopped on the engine.
     pub(super) container_ids: Vec<String>,
 }
 
 impl Stopped {
-    /// Returns an empty note unless a restore of the project was interrupted.
+    /// Reads a project's note, which is empty unless a restore of the project was interrupted.
     pub(super) fn read(project: &str) -> Result<Self> {
         let path =
             crate::state::data_root().join(format!("backup/stopped-{}.json", label_value(project)));
@@ -41,7 +45,9 @@ impl Stopped {
     pub(super) fn of(deployed: &Deployed) -> Result<Self> {
         let present = deployed.controllers()?;
         let mut note = Self::read(&deployed.project)?;
-        // A workload that the note lacks was deployed since, and may have taken a noted one's volume.
+
+        // A controller that is not in the note was deployed after the interruption. It may have taken
+        // over the volume of a noted controller, so the noted controllers must not come back.
         let is_noted = |object| note.controllers.iter().any(|old| is_same_object(object, old));
         if !present.iter().all(is_noted) {
             note.controllers.clear();
@@ -51,12 +57,14 @@ impl Stopped {
         Ok(note)
     }
 
+    /// Writes the note, and then deletes the noted controllers. Fails if the lease has been lost.
     pub(super) fn stop(&self, deployed: &Deployed, lease: Option<&Lease>) -> Result<()> {
         ensure!(lease.is_none_or(Lease::is_held), "another command has taken the project's lock");
         self.write()?;
         deployed.stop(&self.controllers)
     }
 
+    /// Creates the noted controllers again, and removes the note.
     pub(super) fn resume(&self, deployed: &Deployed) -> Result<()> {
         workloads::create(&deployed.cluster, &self.controllers)?;
         self.remove()

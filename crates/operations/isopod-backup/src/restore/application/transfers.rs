@@ -35,8 +35,9 @@ pub(super) struct Nodes<'a> {
 #[derive(Default)]
 pub(super) struct Transfers {
     items: BTreeMap<Host, Vec<Item>>,
+    /// The paths that must already exist on each machine.
     required: BTreeMap<Host, Vec<PathBuf>>,
-    /// Each machine that gets data loads those of these that it lacks, and so does this one.
+    /// The images to load where they are missing: on this machine, and on each that gets data.
     pub(super) images: Vec<InBackup<Image>>,
 }
 
@@ -45,13 +46,13 @@ pub(super) struct Transfers {
 enum Phase {
     /// The application still runs.
     Staging,
-    /// It may be stopped, and has its data.
+    /// The application may be stopped, but no data has been replaced.
     Stopping,
     /// Some machines may have replaced their data.
     Exchanging,
 }
 
-/// Returns the mark of a project's unfinished restore.
+/// Returns the names under which [`State`] records a project's unfinished restore.
 pub(super) fn parts(project: &str) -> BTreeSet<String> {
     crate::restore::selection::Selection::of_project(project).parts()
 }
@@ -86,7 +87,8 @@ impl<'a> Nodes<'a> {
         Ok(nodes.first().map(|node| (*node, volume)))
     }
 
-    /// Another node is reached as the backup reached it, or else by its name.
+    /// Returns the way to reach a node. A remote node gets the SSH destination that the backup used,
+    /// or else `root@NAME`.
     pub(super) fn host(&self, node: &Node) -> Host {
         let name = &node.metadata.name;
         if self.own.as_ref().is_some_and(|own| own.metadata.name == *name) {
@@ -119,7 +121,8 @@ impl<'a> Nodes<'a> {
     }
 }
 
-/// Returns the dumps to load, by service. As on the engine, one whose data is all saved needs none.
+/// Returns the dumps to load, by service. As on the engine, a service needs no dump if all its data
+/// is saved.
 pub(super) fn loads(saved: &SavedApplication) -> Result<BTreeMap<String, InBackup<Dump>>> {
     let (data, _) = saved.data()?;
     let mut loads = BTreeMap::new();
@@ -166,7 +169,8 @@ impl Host {
 }
 
 impl Transfers {
-    /// Plans to put data into a place of this name, which may hold some already.
+    /// Plans the restore of one item. The outline calls its target `name`, and `exists` tells whether
+    /// that target may hold data already.
     pub(super) fn add(
         &mut self,
         host: Host,
@@ -189,7 +193,7 @@ impl Transfers {
         self.items.entry(host).or_default().push(item);
     }
 
-    /// Makes the restore depend on a path, if its machine takes part in it.
+    /// Requires a path to exist on a machine. Only this machine and those that get data check that.
     pub(super) fn require(&mut self, host: Host, path: PathBuf) {
         self.required.entry(host).or_default().push(path);
     }
@@ -206,8 +210,9 @@ impl Transfers {
     ) -> Result<()> {
         let shares = self.into_shares(session.options);
         let worker = Worker::of(session);
-        // After an earlier attempt the data may be mixed, so nothing may start on it.
-        let was_whole = state.unfinished_parts().is_disjoint(&parts(project));
+        // An unfinished earlier restore may have left a mix of old and restored data, on which the
+        // application must not start.
+        let may_resume = state.unfinished_parts().is_disjoint(&parts(project));
         let mut phase = Phase::Staging;
 
         let results = std::thread::scope(|scope| {
@@ -218,11 +223,13 @@ impl Transfers {
                 threads.push(scope.spawn(run));
             }
 
-            // These are the meetings of `Worker::restore`: staged, stopped, and unused.
+            // `Worker::restore` waits at the same three barriers. At the first, all data is staged.
             let directed = order::meet(&party).and_then(|()| {
                 phase = Phase::Stopping;
                 stop()?;
+                // The application has stopped.
                 order::meet(&party)?;
+                // Each machine has checked that nothing uses its targets.
                 order::meet(&party)?;
                 phase = Phase::Exchanging;
                 state.begin_restore(&parts(project));
@@ -242,7 +249,7 @@ impl Transfers {
             phase != Phase::Exchanging,
             "{project} is half restored, and stays stopped; run this again:\n  {causes}"
         );
-        if phase == Phase::Stopping && was_whole {
+        if phase == Phase::Stopping && may_resume {
             resume().with_context(|| {
                 format!("{causes}\nNo data was replaced, but {project} is stopped")
             })?;

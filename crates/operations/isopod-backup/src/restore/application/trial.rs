@@ -50,7 +50,7 @@ const HARMLESS_CAPABILITIES: [&str; 12] = [
     "SYS_CHROOT",
 ];
 
-/// The reason for which this machine can try no project of a cluster, however good the backup.
+/// The reason why this machine cannot run a trial on a cluster. It is no fault of the backup.
 #[derive(Debug)]
 pub(in crate::restore) struct Impossible(&'static str);
 
@@ -71,6 +71,7 @@ struct Isolation<'a> {
     copies: BTreeMap<Storage, PathBuf>,
 }
 
+/// Starts a trial of each application, and waits until the services that were running are ready.
 pub(in crate::restore) fn run(
     session: &Session<'_>,
     applications: &[&SavedApplication],
@@ -139,7 +140,7 @@ fn start(
     Worker::of(session).restore(&share, None, || {})?;
     workloads::create(
         cluster,
-        &Vec::from_iter(saved.objects.iter().filter_map(|it| isolation.setting(it))),
+        &Vec::from_iter(saved.objects.iter().filter_map(|it| isolation.supporting_object(it))),
     )?;
 
     let controllers = saved
@@ -183,7 +184,7 @@ pub(in crate::restore) fn remove(engine: &Engine, directory: &Path) -> Result<()
     Ok(())
 }
 
-/// Another server may have a trial at the same time.
+/// Returns the label value that tells this server's trial from the trials of other servers.
 fn owner(engine_id: &str) -> String {
     isopod_kube_workload::label_value(engine_id)
 }
@@ -214,7 +215,8 @@ fn closed_namespace(name: &str, engine_id: &str) -> [Value; 2] {
     [json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}), policy]
 }
 
-/// The trial has production's credentials, so it must not run where its policy has no effect.
+/// Waits until this node enforces network policies. The trial has production's credentials, so it
+/// must not run where its policy has no effect. If enforcement cannot be confirmed, this fails.
 fn await_enforcement() -> Result<()> {
     let began = Instant::now();
     while !isopod_netfilter::ruleset::chains()?.iter().any(|chain| chain.table == POLICY_TABLE) {
@@ -232,8 +234,9 @@ fn await_enforcement() -> Result<()> {
 }
 
 impl Isolation<'_> {
-    /// Returns the copy of an object that pods may need, unless it would be noticed outside.
-    fn setting(&self, saved: &Value) -> Option<Value> {
+    /// Returns the trial's copy of a ConfigMap, Secret or Service that its pods may need. Objects
+    /// with an effect outside the namespace, such as a LoadBalancer, get no copy.
+    fn supporting_object(&self, saved: &Value) -> Option<Value> {
         let is_needed = match objects::kind(saved) {
             "ConfigMap" => true,
             "Secret" => ["Opaque", "kubernetes.io/dockerconfigjson"]
@@ -265,7 +268,8 @@ impl Isolation<'_> {
         pod["metadata"]["name"] = controller.name().into();
         pod["metadata"]["namespace"] = self.namespace.into();
         self.disown(&mut pod);
-        // A service may fail until its database is up, for which `depends_on` made it wait.
+        // A trial's pod needs no backup command. It must also be free to restart: a trial ignores
+        // `depends_on`, so a service may fail until its database is up.
         remove_keys(&mut pod, "/metadata/annotations", &[COMMAND_KEY, RUN_ONCE]);
 
         let spec = &mut pod["spec"];
@@ -312,7 +316,8 @@ impl Isolation<'_> {
         }
     }
 
-    /// Points a volume at its copy. Of the node's own files, only those that are read stay.
+    /// Points a volume at its restored copy. Without a copy, a host path stays if it is a plain file
+    /// or directory that is only read. Other host paths and claims become empty directories.
     fn redirect(&self, volume: &mut Value, is_written: impl Fn(&Storage) -> bool) -> Result<()> {
         let PodVolume { name, persistent_volume_claim, host_path, .. } =
             PodVolume::deserialize(&*volume)?;
@@ -321,7 +326,8 @@ impl Isolation<'_> {
             return Ok(());
         };
 
-        // A read-only mount does not keep anybody from using a socket.
+        // A read-only mount does not keep anybody from using a socket. A path that cannot be
+        // inspected does not count as plain, so the trial gets no access to it.
         let is_plain =
             |path: &Path| !workloads::is_runtime_path(path) && (path.is_file() || path.is_dir());
         match (self.copies.get(&storage), &storage) {
@@ -355,8 +361,9 @@ impl Isolation<'_> {
     }
 }
 
+/// Takes away a container's privileges, host ports and CPU reservation.
 fn confine(container: &mut Value) {
-    // The API refuses a pause that is longer than the trial's grace period, and `up` adds such pauses.
+    // `up` adds `preStop` sleeps, and the API refuses a sleep longer than the trial's grace period.
     remove_keys(container, "/lifecycle", &["preStop"]);
 
     remove_keys(container, "/securityContext", &["privileged"]);
@@ -433,7 +440,7 @@ mod tests {
             json!({"kind": "Service", "spec": {"type": "LoadBalancer"}}),
             json!({"kind": "Secret", "type": "isopod.io/application"}),
         ] {
-            assert_eq!(isolation.setting(&public), None);
+            assert_eq!(isolation.supporting_object(&public), None);
         }
         Ok(())
     }

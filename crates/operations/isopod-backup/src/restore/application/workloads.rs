@@ -34,6 +34,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A pod without a health check is ready from its start, so all must stay ready for this long.
 const STEADY_TIME: Duration = Duration::from_secs(5);
 const STOP_LIMIT: Duration = Duration::from_secs(600);
+/// The HTTP status with which the API refuses an invalid object or update.
+const UNPROCESSABLE_ENTITY: i64 = 422;
 
 /// The place of a project on this machine's cluster.
 pub(super) struct Deployed {
@@ -75,7 +77,8 @@ impl fmt::Display for Storage {
     }
 }
 
-/// Returns whether a path of any node has devices or sockets, and no data.
+/// Returns whether a host path is `/` or a system path, such as those of devices and sockets. It
+/// judges by the name alone, so the path may be on another node.
 pub(crate) fn is_runtime_path(path: &std::path::Path) -> bool {
     is_system_path(path) || path.starts_with("/var/run") || path.parent().is_none()
 }
@@ -150,7 +153,7 @@ impl Deployed {
         Ok(pods)
     }
 
-    /// Keeps `up` and `rollback` away.
+    /// Takes the project's lock, which keeps `up` and `rollback` from running.
     pub(super) fn lock(&self, limit: Duration) -> Result<Lease> {
         let key = Key::new(&self.namespace, &self.project);
         let lease = Lease::take(&self.cluster, &key, "restore", limit)?;
@@ -216,8 +219,8 @@ pub(super) fn replace(cluster: &Cluster, earlier: &Value) -> Result<()> {
     objects::prepare(&mut object);
     match cluster.run(cluster.client.update(&resource_of(earlier)?, &object)) {
         Ok(_) => restore_managers(cluster, earlier),
-        // It is immutable, or the field that differs is.
-        Err(error) if error.code() == 422 => {
+        // The object or the changed field is immutable, so the object must be created again.
+        Err(error) if error.code() == UNPROCESSABLE_ENTITY => {
             delete(cluster, earlier)?;
             create(cluster, std::slice::from_ref(earlier))
         }
@@ -225,7 +228,8 @@ pub(super) fn replace(cluster: &Cluster, earlier: &Value) -> Result<()> {
     }
 }
 
-/// The fields belong to whoever has written them last, and `up` removes only its own.
+/// Restores an object's `managedFields`. Otherwise the restore would own the fields that it has
+/// written, and a later `up`, which removes only its own fields, would leave them in place.
 fn restore_managers(cluster: &Cluster, earlier: &Value) -> Result<()> {
     let Some(managers) = earlier.pointer("/metadata/managedFields") else { return Ok(()) };
     let path = resource_of(earlier)?.path(&earlier.key());
@@ -248,7 +252,7 @@ pub(super) fn is_same_object(one: &Value, other: &Value) -> bool {
     objects::kind(one) == objects::kind(other) && one.name() == other.name()
 }
 
-/// Waits until each service has a pod that stays ready, and returns those.
+/// Waits until each service has a pod that stays ready, and returns those pods.
 pub(super) fn await_ready(
     cluster: &Cluster,
     namespace: &str,
@@ -256,31 +260,38 @@ pub(super) fn await_ready(
     limit: Duration,
 ) -> Result<Vec<Pod>> {
     let began = Instant::now();
+    // The container IDs of the ready pods, and when they were first seen. A restart changes an ID.
     let mut steady: Option<(Vec<String>, Instant)> = None;
     loop {
         let mut all: Vec<Pod> = cluster.list(&Resource::PODS, &Query::in_namespace(namespace))?;
         all.retain(|pod| pod.metadata.deletion_timestamp.is_none());
         let ready: Result<Vec<Pod>> = services.iter().map(|it| take_ready(&mut all, it)).collect();
 
-        let containers = ready.iter().flatten().flat_map(|pod| pod.status.containers());
-        let ids = Vec::from_iter(containers.map(|status| status.container_id.clone()));
-        match (ready, &steady) {
-            (Ok(pods), Some((earlier, since))) if *earlier == ids => {
-                if since.elapsed() >= STEADY_TIME {
-                    return Ok(pods);
+        match ready {
+            Ok(pods) => {
+                let containers = pods.iter().flat_map(|pod| pod.status.containers());
+                let ids = Vec::from_iter(containers.map(|status| status.container_id.clone()));
+                if let Some((earlier, since)) = &steady
+                    && *earlier == ids
+                {
+                    if since.elapsed() >= STEADY_TIME {
+                        return Ok(pods);
+                    }
+                } else {
+                    ensure!(began.elapsed() <= limit, "a pod keeps restarting");
+                    steady = Some((ids, Instant::now()));
                 }
             }
-            (Err(problem), _) if began.elapsed() > limit => {
-                bail!("{problem}, and verify-timeout is over")
+            Err(problem) => {
+                ensure!(began.elapsed() <= limit, "{problem}, and verify-timeout is over");
+                steady = None;
             }
-            (Ok(_), _) if began.elapsed() > limit => bail!("a pod keeps restarting"),
-            (Ok(_), _) => steady = Some((ids, Instant::now())),
-            (Err(_), _) => steady = None,
         }
         std::thread::sleep(POLL_INTERVAL);
     }
 }
 
+/// Takes a ready pod of a service out of the list, or fails with the reason why there is none.
 fn take_ready(pods: &mut Vec<Pod>, service: &str) -> Result<Pod> {
     let is_own =
         |pod: &mut Pod| pod.metadata.labels.get(WORKLOAD_LABEL).is_some_and(|it| it == service);
