@@ -243,7 +243,8 @@ async fn renew_once(agent: &Agent, timing: &LeaseTiming) -> bool {
     let Some(lease) = agent.node().map(|node| lease(&node, timing.duration_s)) else {
         return false;
     };
-    let write = api::merge_or_create(&agent.client, &Resource::LEASES, &lease);
+    let resource = Resource::LEASES;
+    let write = api::merge_or_create(&agent.client, &resource, &lease);
     match timeout(timing.timeout, write).await {
         Ok(Ok(())) => return true,
         Ok(Err(error)) => tracing::debug!("cannot renew the Lease: {error}"),
