@@ -1,4 +1,4 @@
-//! One stage, step after step.
+//! Executes the steps of one stage in order, and takes each from the cache if it can.
 
 use super::builder::Job;
 use super::copy::{self, Prepared};
@@ -30,7 +30,7 @@ pub(super) struct Work<'a> {
 /// The sources of a copy.
 pub(super) struct Inputs {
     pub(super) root: Option<Root>,
-    /// An identifier of its content, if that never changes.
+    /// An identifier of the content of `root`. A build context has none, since it may change.
     pub(super) identity: Option<String>,
     /// Whether files keep their owners.
     pub(super) keeps_owners: bool,
@@ -72,7 +72,7 @@ impl<'a> Work<'a> {
         self.job.request
     }
 
-    /// The path of something new in a directory that goes with the build.
+    /// Returns an unused path in the build's temporary directory.
     pub(super) fn scratch(&self, kind: &str) -> Result<PathBuf, BuildError> {
         let path = self.job.scratch.made()?;
         Ok(path.join(format!("{kind}-{}", isopod_base::id::full())))
@@ -140,7 +140,7 @@ impl<'a> Work<'a> {
         let mut state = match &stage.base {
             Input::Stage(other) => {
                 let mut state = State::clone(&*self.job.result(*other)?);
-                // Triggers are for the stage that begins with it, not for this one's image.
+                // The base's `ONBUILD` triggers run in this stage, and are not passed on.
                 state.config.config.on_build.clear();
                 state
             }
@@ -152,7 +152,7 @@ impl<'a> Work<'a> {
         };
         let mut entries = Vec::new();
         let outcome = self.steps(&stage.steps, &mut state, &mut entries);
-        // What was done counts, even if something after it failed.
+        // The finished steps are cached even if a later step has failed.
         let stored = self.cache().put(&entries);
         outcome?;
         stored?;
@@ -202,11 +202,11 @@ impl<'a> Work<'a> {
                 }
                 Ok(())
             }
-            Op::Config => self.config(number, step, state, entries),
+            Op::Config => self.apply_config_step(number, step, state, entries),
             Op::Workdir { path, user } => {
                 let mut key = self.file_key("workdir", state);
                 key.text(path).text(user);
-                self.files(number, step, key, state, entries, &mut |view| {
+                self.apply_file_step(number, step, key, state, entries, &mut |view| {
                     copy::workdir(self, view.root(), path, user)
                 })
             }
@@ -224,7 +224,7 @@ impl<'a> Work<'a> {
                     key.text("volumes").list(volumes.iter().copied());
                 }
 
-                self.files(number, step, key, state, entries, &mut |view| {
+                self.apply_file_step(number, step, key, state, entries, &mut |view| {
                     run::create_volume_directories(&volumes, view)?;
                     run::carry_out(run, self, view, &mut |stream, bytes| {
                         self.job.emit(Event::Output(number, stream, bytes.to_vec()));
@@ -240,7 +240,7 @@ impl<'a> Work<'a> {
                 };
                 let mut key = self.file_key("copy", state);
                 let mut prepared = Some(Prepared::new(copy, &inputs, self, &mut key)?);
-                self.files(number, step, key, state, entries, &mut |view| {
+                self.apply_file_step(number, step, key, state, entries, &mut |view| {
                     let prepared = prepared.take().expect("done once");
                     prepared.carry_out(&inputs, self, view.root())
                 })
@@ -248,6 +248,7 @@ impl<'a> Work<'a> {
         }
     }
 
+    /// Begins the cache key of a step that may change files, with the layers below that step.
     fn file_key(&self, kind: &str, state: &State) -> Key {
         let mut key = Key::new(kind);
         let chain = state.chain().map(|chain| chain.to_string());
@@ -261,6 +262,7 @@ impl<'a> Work<'a> {
         key
     }
 
+    /// Returns the date for a step: the request's epoch, or else the current time.
     fn now(&self) -> Timestamp {
         match self.request().epoch {
             Some(epoch) => Timestamp::from_nanos(i128::from(epoch) * 1_000_000_000),
@@ -269,7 +271,7 @@ impl<'a> Work<'a> {
     }
 
     /// Applies a step that changes no file. The cache supplies only its date.
-    fn config(
+    fn apply_config_step(
         &self,
         number: usize,
         step: &Step,
@@ -280,7 +282,7 @@ impl<'a> Work<'a> {
         key.text(&state.id().to_string()).text(&step.created_by);
         key.bytes(&serde_json::to_vec(&step.config).expect("plain data"));
         let key = key.finish();
-        let known = self.known(&key, step);
+        let known = self.cache_entry(&key, step);
         if known.is_some() {
             self.job.emit(Event::Cached(number));
         }
@@ -296,7 +298,7 @@ impl<'a> Work<'a> {
     }
 
     /// Applies a step that may change files, from the cache or else with `carry_out`.
-    fn files(
+    fn apply_file_step(
         &self,
         number: usize,
         step: &Step,
@@ -307,9 +309,9 @@ impl<'a> Work<'a> {
     ) -> Result<(), BuildError> {
         state.inputs.extend(key.portable());
         let key = key.finish();
-        let mut known = self.known(&key, step);
+        let mut known = self.cache_entry(&key, step);
         if let Some(entry) = &known
-            && !self.is_here(&key, entry, state)?
+            && !self.restore_layer(&key, entry, state)?
         {
             tracing::debug!(step = number, key, "the cached step has lost its layer");
             known = None;
@@ -322,14 +324,16 @@ impl<'a> Work<'a> {
                 (entry.created, entry.layer.clone())
             }
             None => {
-                let layer = self.make(&key, state, carry_out)?;
+                let layer = self.build_layer(&key, state, carry_out)?;
                 (self.now(), layer)
             }
         };
         let entry = renewed(known, layer.clone(), created, step);
         let layers = state.layers.len() + usize::from(layer.is_some());
-        // A layer is held by its lease from now on: its entry must not be lost with the engine.
-        if entry.uses == 0 && layer.is_some() {
+        // A new layer already has its lease. Its entry is stored at once, or a crash of the engine
+        // would leave a lease that the cache does not know.
+        let is_new_layer = entry.uses == 0 && layer.is_some();
+        if is_new_layer {
             self.cache().put(&[(key.clone(), entry)])?;
         } else {
             entries.push((key.clone(), entry));
@@ -340,12 +344,18 @@ impl<'a> Work<'a> {
         Ok(())
     }
 
-    fn known(&self, key: &str, step: &Step) -> Option<CacheEntry> {
+    fn cache_entry(&self, key: &str, step: &Step) -> Option<CacheEntry> {
         if step.no_cache { None } else { self.cache().step(key) }
     }
 
-    /// Reports whether the store has an entry's layer, and unpacks it on top of `state` if necessary.
-    fn is_here(&self, key: &str, entry: &CacheEntry, state: &State) -> Result<bool, BuildError> {
+    /// Unpacks an entry's layer on top of `state`, unless that is done already. Returns `false` if
+    /// the store has lost the layer.
+    fn restore_layer(
+        &self,
+        key: &str,
+        entry: &CacheEntry,
+        state: &State,
+    ) -> Result<bool, BuildError> {
         let Some((blob, diff_id)) = &entry.layer else { return Ok(true) };
         let mut all = state.diff_ids.clone();
         all.push(diff_id.clone());
@@ -361,7 +371,8 @@ impl<'a> Work<'a> {
         Ok(true)
     }
 
-    fn make(
+    /// Runs `carry_out` on a writable view of `state`, and commits its changes as a layer, if any.
+    fn build_layer(
         &self,
         key: &str,
         state: &State,

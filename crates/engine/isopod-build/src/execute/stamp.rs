@@ -19,12 +19,14 @@ use crate::request::Request;
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 const SERVICE_LABEL: &str = "com.docker.compose.service";
 
-/// A reproducible build gets no stamp, which may hold a time.
+/// Reports whether a build is that of a compose service. A reproducible build is excluded, because
+/// a stamp may contain the time of the build.
 pub(super) fn is_wanted(request: &Request) -> bool {
     request.labels.contains_key(SERVICE_LABEL) && request.epoch.is_none()
 }
 
-/// Stamps a result, and returns the key under which the cache remembers that.
+/// Writes the stamp into the result's comment, and returns the stamp's key in the cache. Returns
+/// `None` if the result gets no stamp.
 pub(super) fn apply(job: &Job<'_>, result: &mut State) -> Result<Option<String>, BuildError> {
     if !is_wanted(job.request)
         || result.untouched.is_some()
@@ -36,7 +38,8 @@ pub(super) fn apply(job: &Job<'_>, result: &mut State) -> Result<Option<String>,
     key.text(&result.id().to_string());
     let key = key.finish();
 
-    // An image keeps its first stamp, and so its ID, where other inputs have led to the same files.
+    // If other inputs have built the same image before, their stamp is reused, so that the image's
+    // ID stays the same. The entry's description holds the stamp.
     let cache = &job.builder.cache;
     let now = Timestamp::now();
     let entry = match cache.step(&key) {
@@ -51,6 +54,8 @@ pub(super) fn apply(job: &Job<'_>, result: &mut State) -> Result<Option<String>,
     Ok(Some(key))
 }
 
+/// Digests the inputs of a build. `refreshed_ns` becomes the last time at which this build or that
+/// of a base has bypassed the cache, since the same inputs may then give other files.
 fn compute(job: &Job<'_>, now: Timestamp) -> Result<BuildStamp, BuildError> {
     let mut key = Key::new("inputs");
     key.bytes(&serde_json::to_vec(&job.request.platform).expect("plain data"))
@@ -73,7 +78,8 @@ fn compute(job: &Job<'_>, now: Timestamp) -> Result<BuildStamp, BuildError> {
     for step in &job.plan.steps {
         key.text(&step.text).optional(step.author.as_deref());
         key.bytes(&serde_json::to_vec(&step.config).expect("plain data"));
-        // The digests above lack the files of other stages, so the choice among those counts here.
+        // The digests above omit the files that a step takes from other stages. The names of those
+        // stages and paths stand in for them.
         let sources = match &step.op {
             Op::Copy(copy) => {
                 key.list(&copy.sources);
@@ -98,8 +104,9 @@ fn has_hidden_inputs(step: &Step) -> bool {
     run.mounts.iter().any(|(mount, _)| matches!(mount.kind, MountKind::Secret | MountKind::Ssh))
 }
 
-/// Returns the stamp of a base image that is another service's of the project, or else one of its ID:
-/// a base that is rebuilt every night has the same inputs, and new packages.
+/// Returns the stamp that stands for a base image. An image of the same project has its own stamp.
+/// Any other base is identified by its ID, because a nightly rebuild of the same inputs has new
+/// packages.
 fn stamp_of(image: &Image, request: &Request) -> BuildStamp {
     let is_sibling =
         image.config.config.labels.get(PROJECT_LABEL) == request.labels.get(PROJECT_LABEL);

@@ -44,9 +44,10 @@ impl State {
         let bytes = isopod_oci::image::CONFIG_KEYS.respell(&image.config_bytes);
         let mut unknown = match serde_json::from_slice(&bytes) {
             Ok(Value::Object(object)) => object,
+            // The store has parsed these bytes into `image.config`, which has every known field.
             _ => Map::new(),
         };
-        // Facts about the container that it was committed from, and about its own steps.
+        // These fields describe how the base was made, and would be false for the new image.
         for stale in ["container", "container_config", "id", "parent", "comment", INLINE] {
             unknown.remove(stale);
         }
@@ -63,12 +64,13 @@ impl State {
         }
     }
 
-    /// Name of the snapshot of all layers.
+    /// Returns the chain ID of all layers, which names their snapshot.
     pub(super) fn chain(&self) -> Option<Digest> {
         chain_ids(&self.diff_ids).pop()
     }
 
-    /// Labels the result for `platform`, also where it stands on `FROM --platform=$BUILDPLATFORM`.
+    /// Sets the result's platform, even if its base has another, as after
+    /// `FROM --platform=$BUILDPLATFORM`.
     pub(super) fn set_platform(&mut self, platform: &Platform) {
         let own = isopod_images::platform::normalize(self.config.platform.clone());
         let is_same = (&own.os, &own.architecture) == (&platform.os, &platform.architecture)
@@ -109,7 +111,7 @@ impl State {
     /// Encodes the image configuration, with the `inline` cache if there is one.
     pub(super) fn encode(&self, inline: Option<Value>) -> Vec<u8> {
         let mut merged = self.unknown.clone();
-        if let Ok(Value::Object(known)) = serde_json::to_value(&self.config) {
+        if let Value::Object(known) = serde_json::to_value(&self.config).expect("plain data") {
             merged.extend(known);
         }
         if let Some(inline) = inline {

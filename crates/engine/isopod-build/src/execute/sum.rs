@@ -1,4 +1,4 @@
-//! Digests of files: what the result of a copy depends on. Times do not count, as with docker.
+//! Adds the files that a step reads to its cache key. Their times do not count, as with docker.
 
 use super::key::Key;
 use super::known_sums;
@@ -14,7 +14,7 @@ use std::time::SystemTime;
 
 /// The options of a checksum over files.
 pub(super) struct Summing<'a> {
-    /// Whether owners count, as they do where they are kept.
+    /// Whether owners count. They do for a copy that preserves them.
     pub(super) owners: bool,
     /// The excluded paths.
     pub(super) exclude: &'a IgnoreList,
@@ -23,13 +23,17 @@ pub(super) struct Summing<'a> {
 /// The part of each regular file that goes into a key.
 #[derive(Clone, Copy)]
 enum Pass {
-    /// Its version, as of this time.
+    /// Its inode, size and change time, which need no read. The field is the current time.
     Versions(SystemTime),
+    /// Its bytes.
     Content,
 }
 
 impl Summing<'_> {
-    /// Adds what was found to a key.
+    /// Adds the matched files, and the trees below them, to a key.
+    ///
+    /// A first pass reads only metadata. If an earlier build has seen the same versions of all
+    /// files, its key is reused. Otherwise a second pass reads their contents.
     pub(super) fn add(
         &self,
         key: &mut Key,
@@ -37,7 +41,7 @@ impl Summing<'_> {
         found: &[Match],
     ) -> io::Result<()> {
         let mut versions = key.clone();
-        // A known key is taken whole, so it must have the same digests.
+        // A remembered key replaces `key`, so both must have a portable digest, or neither.
         versions.number(key.portable().is_some().into());
         self.walk(&mut versions, Pass::Versions(SystemTime::now()), root, found)?;
         let versions = versions.finish();
@@ -67,10 +71,10 @@ impl Summing<'_> {
             key.text(&found.kept);
             if tree::is_dir(&stat) {
                 let directory = tree::open(root, &found.path, OFlags::RDONLY | OFlags::DIRECTORY)?;
-                self.node(key, OsStr::new(""), &stat);
-                self.children(key, pass, directory.as_fd(), "", 0)?;
+                self.add_metadata(key, OsStr::new(""), &stat);
+                self.add_children(key, pass, directory.as_fd(), "", 0)?;
             } else {
-                self.node(key, OsStr::new(name), &stat);
+                self.add_metadata(key, OsStr::new(name), &stat);
                 if tree::kind(&stat) == FileType::RegularFile {
                     let flags = OFlags::RDONLY | OFlags::NONBLOCK;
                     add_file(key, pass, &stat, || Ok(tree::open(root, &found.path, flags)?))?;
@@ -80,7 +84,7 @@ impl Summing<'_> {
         Ok(())
     }
 
-    fn node(&self, key: &mut Key, name: &OsStr, stat: &Stat) {
+    fn add_metadata(&self, key: &mut Key, name: &OsStr, stat: &Stat) {
         key.bytes(name.as_bytes()).number(u64::from(stat.st_mode));
         if self.owners {
             key.number(u64::from(stat.st_uid)).number(u64::from(stat.st_gid));
@@ -90,7 +94,7 @@ impl Summing<'_> {
         }
     }
 
-    fn children(
+    fn add_children(
         &self,
         key: &mut Key,
         pass: Pass,
@@ -105,15 +109,16 @@ impl Summing<'_> {
             let below = format!("{path}{}", name.to_string_lossy());
             let Some(stat) = stat_at(directory, &name)? else { continue };
             let excluded = self.exclude.excludes(&below);
+            // An excluded directory is still entered if a pattern may include a path below it.
             let skips_all = !tree::is_dir(&stat) || self.exclude.skips_all_below(&below);
             if excluded && skips_all {
                 continue;
             }
-            self.node(key, &name, &stat);
+            self.add_metadata(key, &name, &stat);
             match tree::kind(&stat) {
                 FileType::Directory => {
                     let inner = enter(directory, &name)?;
-                    self.children(key, pass, inner.as_fd(), &format!("{below}/"), depth + 1)?;
+                    self.add_children(key, pass, inner.as_fd(), &format!("{below}/"), depth + 1)?;
                     key.text("end");
                 }
                 FileType::Symlink => {
@@ -141,12 +146,12 @@ fn add_file(
 ) -> io::Result<()> {
     match pass {
         Pass::Versions(now) => known_sums::add_version(key, stat, now),
-        Pass::Content => content(key, open()?.into(), stat)?,
+        Pass::Content => add_content(key, open()?.into(), stat)?,
     }
     Ok(())
 }
 
-fn content(key: &mut Key, mut file: std::fs::File, stat: &Stat) -> io::Result<()> {
+fn add_content(key: &mut Key, mut file: std::fs::File, stat: &Stat) -> io::Result<()> {
     use std::io::Read;
     key.number(stat.st_size as u64);
     let mut buffer = vec![0; 128 << 10];

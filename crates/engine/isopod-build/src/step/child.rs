@@ -1,4 +1,4 @@
-//! The helper's side: makes the container, waits for it, removes it.
+//! The process behind a `RUN`: creates the step's container, waits for it, and removes it.
 
 use std::ffi::OsString;
 use std::io::{self, IoSliceMut, Write};
@@ -48,7 +48,7 @@ pub fn main(args: Vec<OsString>) -> i32 {
 
 /// Runs the step that the engine sends. Returns `None` if the engine cancels it.
 fn work(socket: &OwnedFd) -> Result<Option<Answer>, String> {
-    // The step also runs without a session, a name and adopted orphans.
+    // Errors of these three calls are ignored, since the step's command does not depend on them.
     let _ = rustix::process::setsid();
     let _ = rustix::thread::set_name(c"isopod-step");
     // Processes that outlive a container without a PID namespace come to us.
@@ -56,13 +56,14 @@ fn work(socket: &OwnedFd) -> Result<Option<Answer>, String> {
 
     let (order, mut fds) = receive(socket).map_err(failed_to("receive the step request"))?;
     let stdio = container_stdio()?;
+    // The first descriptor is the root file system, and `receive` has checked that it is there.
     let root = fds.remove(0);
     attach_all(&order, fds)?;
 
     rustix::process::chdir(&order.bundle).map_err(failed_to("enter the bundle"))?;
     let bytes = std::fs::read("config.json").map_err(failed_to("read the configuration"))?;
     let spec = Spec::parse(&bytes).map_err(|error| error.to_string())?;
-    // It may exist; the runtime reports one that is missing.
+    // The directory may exist. After any other failure, the runtime reports that it is missing.
     let _ = std::fs::create_dir("rootfs");
     let runtime = Runtime::new(&order.runtime_root).systemd_cgroup(order.systemd_cgroup);
     let mut options = CreateOptions::parsed(spec, &order.bundle);
@@ -116,8 +117,9 @@ fn container_stdio() -> Result<Stdio, String> {
 fn attach_all(order: &Order, fds: Vec<OwnedFd>) -> Result<(), String> {
     isopod_sys::clone::unshare(isopod_sys::clone::NEW_MOUNT)
         .map_err(failed_to("unshare the mount namespace"))?;
-    let private = MountPropagationFlags::REC | MountPropagationFlags::DOWNSTREAM;
-    mount_change("/", private).map_err(failed_to("make mounts private"))?;
+    // With `rslave`, the mounts that follow do not propagate to the engine's namespace.
+    let rslave = MountPropagationFlags::REC | MountPropagationFlags::DOWNSTREAM;
+    mount_change("/", rslave).map_err(failed_to("make mounts private"))?;
 
     for (number, (fd, path)) in fds.iter().zip(&order.mounts).enumerate() {
         attach(fd, path, &order.bundle.join(place(number))).map_err(|error| {
@@ -136,8 +138,10 @@ fn close_output() {
     }
 }
 
+/// Receives the engine's request, with a descriptor for the root file system and one for each mount.
 fn receive(socket: &OwnedFd) -> io::Result<(Order, Vec<OwnedFd>)> {
     let mut bytes = vec![0; MESSAGE_BYTES];
+    // This is ample for the control message's header and all descriptors.
     let mut space = vec![MaybeUninit::uninit(); 64 + 8 * (MOUNTS + 1)];
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
     let message = recvmsg(
@@ -167,12 +171,12 @@ fn attach(fd: &OwnedFd, path: &str, target: &Path) -> io::Result<()> {
         Ok(rustix::fs::FileType::from_raw_mode(mode) != rustix::fs::FileType::Directory)
     };
     if path.is_empty() {
-        make_place(target, is_file(fd)?)?;
+        create_mount_point(target, is_file(fd)?)?;
         return Ok(move_mount(fd, c"", CWD, target, empty)?);
     }
     // The whole mount is attached first, since older kernels cannot clone a detached one.
     let whole = target.with_extension("whole");
-    make_place(&whole, false)?;
+    create_mount_point(&whole, false)?;
     move_mount(fd, c"", CWD, &whole, empty)?;
     let root = rustix::fs::open(&whole, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
@@ -181,22 +185,23 @@ fn attach(fd: &OwnedFd, path: &str, target: &Path) -> io::Result<()> {
         | OpenTreeFlags::OPEN_TREE_CLOEXEC
         | OpenTreeFlags::AT_EMPTY_PATH;
     let part = open_tree(&found, c"", flags)?;
-    make_place(target, is_file(&found)?)?;
+    create_mount_point(target, is_file(&found)?)?;
     Ok(move_mount(&part, c"", CWD, target, empty)?)
 }
 
-fn make_place(path: &Path, file: bool) -> io::Result<()> {
+fn create_mount_point(path: &Path, is_file: bool) -> io::Result<()> {
     if let Some(parent) = path.parent() {
         std::fs::create_dir_all(parent)?;
     }
-    if file {
+    if is_file {
         std::fs::File::create(path)?;
         return Ok(());
     }
     std::fs::create_dir_all(path)
 }
 
-/// Waits for the command's end, or for the engine's.
+/// Waits for the command, and returns its exit code as a shell would. Returns `None` if the engine
+/// cancels the step or ends first.
 fn wait(socket: &OwnedFd, process: &OwnedFd) -> io::Result<Option<i32>> {
     loop {
         let mut fds = [PollFd::new(process, PollFlags::IN), PollFd::new(socket, PollFlags::IN)];
