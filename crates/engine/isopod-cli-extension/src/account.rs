@@ -1,8 +1,9 @@
 //! Chooses the engine and the privileges for a command that arrives over SSH.
 //!
 //! A rootless engine ends at logout and cannot open ports 80 and 443. So a remote client gets the
-//! system's engine and cluster, unless the account has chosen another engine or has something on its
-//! own. Every way in decides here, or a push and `up --host` would reach different engines.
+//! system's engine and cluster, unless the account has chosen another engine, or its rootless engine
+//! has containers or volumes. All remote entry points use this module, so that `git push` and
+//! `up --host` reach the same engine.
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
@@ -73,8 +74,9 @@ pub fn enter(arguments: &[OsString]) -> Result<()> {
     };
 
     let program = std::env::current_exe().context("find this program")?;
-    // The cluster's credentials are root's. A trial first would double the time of each connection,
-    // which is seconds where sudo cannot resolve the host's name. A refusal leaves the input unread.
+    // Only root can read the cluster's credentials. sudo is not tested first: that would double the
+    // time of each connection, which is seconds where sudo cannot resolve the host's name. If sudo
+    // is missing or refuses, standard input is still unread, and the relay runs as this account.
     if entry == Entry::ClusterRelay {
         let relayed = sudo_command(&program, &[]).args(&arguments[1..]).status();
         if relayed.is_ok_and(|status| status.success()) {
@@ -135,6 +137,7 @@ fn sudo(program: &Path, entry: Entry, has_socket: bool) -> Result<Option<Command
     let works = |flags: &[&str]| {
         let mut trial = command(flags);
         trial.arg("--version").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        // A sudo that cannot be started is as useless as one that refuses.
         trial.status().is_ok_and(|status| status.success())
     };
     if entry != Entry::Command {
@@ -142,7 +145,7 @@ fn sudo(program: &Path, entry: Entry, has_socket: bool) -> Result<Option<Command
     }
 
     // A command needs its environment: a project's variables, Git's, and the mark of a limited key.
-    // With root's home, its sources are those of a login as root.
+    // `-H` sets root's home, so that the command finds the same files as after a login as root.
     let with_environment = ["-E", "-H"];
     if works(&with_environment) {
         return Ok(Some(command(&with_environment)));

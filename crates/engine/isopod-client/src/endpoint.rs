@@ -74,7 +74,7 @@ impl Endpoint {
     }
 
     /// Runs a shell script without single quotes on the machine of an `ssh://` URL. Returns its
-    /// standard input and output.
+    /// standard input and output. The script is a constant, so its quotes are not checked here.
     #[doc(hidden)]
     pub fn run_over_ssh(&self, script: &'static str) -> io::Result<Box<dyn Transport>> {
         let destination = self.ssh_destination().ok_or(io::ErrorKind::InvalidInput)?;
@@ -108,6 +108,7 @@ impl Endpoint {
 
         let own_socket = user_places::runtime_directory().join("isopod.sock");
         let own_data = std::env::var_os("ISOPOD_DATA_ROOT").filter(|path| !path.is_empty());
+        // A socket or data root that this user cannot even examine is no engine that she can use.
         let has_own_engine = own_socket.exists()
             || own_data.is_some()
             || user_places::data_directory().is_some_and(|data| is_data_root(&data.join("isopod")));

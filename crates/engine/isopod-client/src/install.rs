@@ -14,7 +14,7 @@ use crate::{Endpoint, ServiceManager, Transport};
 const ANSWER_MAX_BYTES: u64 = 64 << 10;
 const BLOCK_BYTES: u64 = 512;
 
-/// A login script may print anything, so the lines that count carry a mark.
+/// The script that examines a machine. A login script may print anything, so its lines have a prefix.
 static PROBE: LazyLock<String> = LazyLock::new(|| {
     let has_service_manager = ServiceManager::shell_test();
     format!(
@@ -25,7 +25,7 @@ for program in isopod docker; do command -v $program >/dev/null && echo "isopod-
     )
 });
 
-/// Nothing is installed before the whole archive has arrived.
+/// The script that unpacks the whole archive from standard input, and then runs its `install` as root.
 const UNPACK: &str = r#"set -e; work=$(mktemp -d); trap "rm -rf \"$work\"" EXIT
 tar -C "$work" -xf -; as_root=; [ "$(id -u)" = 0 ] || as_root="sudo -n"
 $as_root sh "$work/install" "$work" >&2; echo isopod-installed"#;
@@ -43,7 +43,7 @@ sh postinst configure
 /usr/bin/isopod version >/dev/null
 "#;
 
-/// The start of the directories in which [`stage`] leaves `bin/`, `units/` and `postinst`.
+/// The path prefix of the directories in which [`stage`] leaves `bin/`, `units/` and `postinst`.
 pub const STAGE_PREFIX: &str = "/var/lib/isopod/site/next-";
 
 macro_rules! packaged {
@@ -118,7 +118,7 @@ pub async fn install(endpoint: &Endpoint, machine: &Machine) -> Result<(), Insta
 }
 
 /// Copies this isopod to a new directory of a machine, for an upgrade, and returns the program's
-/// path there. It removes those of earlier days that an interrupted upgrade has left.
+/// path there. Staging directories older than a day, left by interrupted upgrades, are removed.
 pub async fn stage(endpoint: &Endpoint, machine: &Machine) -> Result<String, InstallError> {
     let stage = format!("{STAGE_PREFIX}{}", &isopod_base::id::full()[..12]);
     let script = format!(
@@ -169,6 +169,7 @@ async fn read_answer(stream: Box<dyn Transport>) -> io::Result<String> {
 async fn send_archive(stream: &mut Box<dyn Transport>, script: &str) -> io::Result<()> {
     let own = std::env::current_exe()?;
     let companions = COMPANIONS.map(|name| (name, own.with_file_name(name)));
+    // Companions are optional: isopod is installed without one that cannot be found.
     let present = companions.into_iter().filter(|(_, path)| path.is_file());
     for (name, path) in present.chain([("isopod", Path::new("/proc/self/exe").to_owned())]) {
         let file = tokio::fs::File::open(path).await?;

@@ -67,6 +67,8 @@ pub use watchdog::keeper_main;
 
 /// Longest answer that is kept in memory.
 const ANSWER_MAX: usize = 256 << 20;
+/// Longest body of an error response that is read.
+const ERROR_BODY_MAX: usize = 1 << 20;
 
 /// The pause before resending a request that no engine has read. It doubles until it reaches
 /// `RESEND_MAX`, and starts short because a killed process closes its sockets within milliseconds.
@@ -226,9 +228,10 @@ impl Client {
                 (Err(error), _) => return Err(self.broken(error)),
             }
         };
-        if response.status().as_u16() >= 400 {
-            let status = response.status().as_u16();
-            let body = Limited::new(response.into_body(), 1 << 20)
+        let status = response.status().as_u16();
+        if status >= 400 {
+            // The status is the error. A body that cannot be read only costs its message.
+            let body = Limited::new(response.into_body(), ERROR_BODY_MAX)
                 .collect()
                 .await
                 .map(|body| body.to_bytes())
@@ -251,9 +254,10 @@ impl Client {
             .uri(format!("{}{path}", self.prefix))
             .header(header::HOST, "isopod")
             .header(header::USER_AGENT, concat!("isopod/", env!("CARGO_PKG_VERSION")));
-        let typed = headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type"));
+        let has_content_type =
+            headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type"));
         match &payload {
-            _ if typed => {}
+            _ if has_content_type => {}
             Payload::Whole(_) => request = request.header(header::CONTENT_TYPE, "application/json"),
             Payload::Stream(_) => {
                 request = request.header(header::CONTENT_TYPE, "application/x-tar");
@@ -266,9 +270,9 @@ impl Client {
         request.body(payload).map_err(ClientError::Request)
     }
 
-    /// Whether the engine ended before it had read the request, which can then be sent to the next
-    /// engine. A unix socket is reset only if something in it was not read; its peer sees an end
-    /// otherwise. (A socket that still listens takes connections while its engine is being killed.)
+    /// Reports whether the engine ended before it had read the request, which can then be sent to
+    /// the next engine. That happens because a socket accepts connections while its engine is being
+    /// killed. A unix socket is reset only if it is closed with unread data, and gives EOF otherwise.
     fn was_unread(&self, error: &hyper::Error) -> bool {
         let kind = std::error::Error::source(error)
             .and_then(|cause| cause.downcast_ref::<io::Error>())
@@ -279,7 +283,7 @@ impl Client {
         matches!(self.endpoint, Endpoint::Unix(_)) && (is_reset || error.is_canceled())
     }
 
-    /// Keeps a connection for a later request. Only over SSH is a new one worth avoiding for long.
+    /// Keeps a connection for a later request. Several are kept over SSH, where connecting is slow.
     fn keep(&self, connection: SendRequest<Payload>) {
         let limit = if self.endpoint.is_ssh() { IDLE_OVER_SSH_MAX } else { 1 };
         let mut idle = lock(&self.idle);
@@ -297,6 +301,7 @@ impl Client {
         }
     }
 
+    /// Converts the failure of a request: either its payload was unreadable, or the engine hung up.
     fn broken(&self, error: hyper::Error) -> ClientError {
         // An error of the body's source (a file that cannot be read) says all there is to say.
         let mut source = std::error::Error::source(&error);
@@ -315,6 +320,7 @@ impl Client {
         let stream = match self.negotiate().await? {
             Some(Negotiated::Plain(mut connection)) => match connection.ready().await {
                 Ok(()) => return Ok(connection),
+                // The server has closed the connection since the negotiation.
                 Err(_) => self.dial_directly().await?,
             },
             Some(Negotiated::Multiplexer(shared)) => {
@@ -434,7 +440,8 @@ pub fn image_path(name: &str) -> String {
     percent::encode(name, b"/:@")
 }
 
-/// `--filter` arguments as the API takes them: `{"name":{"web":true}}`.
+/// `--filter` arguments as the API takes them: `{"name":{"web":true}}`. An argument without `=` is
+/// ignored, so the caller must have refused it.
 pub fn filters(arguments: &[String]) -> String {
     let mut filters = isopod_docker_types::Filters::default();
     for (key, value) in arguments.iter().filter_map(|argument| argument.split_once('=')) {

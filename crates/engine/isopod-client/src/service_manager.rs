@@ -4,7 +4,8 @@ use std::path::Path;
 
 /// The directory that sd_booted(3) tests.
 const SYSTEMD_MARK: &str = "/run/systemd/system";
-/// The engine's unit under the host OS's init. Other systems with that init have no `systemctl`.
+/// The engine's unit under the host OS's init. The init alone would be the wrong test, because other
+/// systems run it too, and have no `systemctl`.
 const HOST_OS_MARK: &str = "/run/isopod/units/docker.service.json";
 
 /// A process 1 that runs isopod's units, and that `systemctl` and `journalctl` talk to.
@@ -18,7 +19,8 @@ pub enum ServiceManager {
 }
 
 impl ServiceManager {
-    /// Returns the manager of this machine.
+    /// Returns the manager of this machine. A mark that cannot be examined counts as missing, as it
+    /// does for [`Self::shell_test`], with which this must agree.
     pub fn detect() -> Option<Self> {
         if Path::new(HOST_OS_MARK).exists() {
             return Some(Self::HostOs);

@@ -1,7 +1,7 @@
 //! Starts the engine when it is first needed.
 //!
 //! Two command lines that find nobody listening start one engine: a lock file beside the socket
-//! is held from the look until the engine answers.
+//! is held from the second attempt to connect until the engine answers.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -53,6 +53,7 @@ pub(crate) async fn engine(socket: &Path) -> Result<UnixStream, StartError> {
 
     let path = socket.to_owned();
     let by_systemd = tokio::task::spawn_blocking(move || crate::systemd::start_service(&path));
+    // Whatever goes wrong with systemd, the engine is then started directly, which reports errors.
     if by_systemd.await.unwrap_or(false)
         && let Ok(stream) = UnixStream::connect(socket).await
     {
@@ -72,6 +73,7 @@ async fn spawn_and_connect(socket: &Path, deadline: Instant) -> Result<UnixStrea
         .mode(0o600)
         .open(&log_path)
         .map_err(io_error("open the engine's log", &log_path))?;
+    // Without the position, an error message may merely show lines of an earlier engine too.
     let log_start = log.seek(SeekFrom::End(0)).unwrap_or(0);
     let mut child = spawn(socket, &log).map_err(io_error("start the engine for", socket))?;
 
@@ -104,8 +106,8 @@ async fn spawn_and_connect(socket: &Path, deadline: Instant) -> Result<UnixStrea
     }
 }
 
-/// Has isopod-init start the engine. One that was started past init would run containers although
-/// their disk or the firewall is missing.
+/// Asks isopod-init to start the engine. An engine that bypassed init could run containers before
+/// their disk or the firewall is ready.
 async fn start_host_unit(deadline: Instant) -> io::Result<()> {
     let mut command = Command::new("/sbin/isopod-init");
     command.args(["start", "docker.service"]).stdin(Stdio::null()).stderr(Stdio::piped());
@@ -130,7 +132,7 @@ fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Star
     move |source| StartError::Io { action, path: path.to_owned(), source }
 }
 
-/// `/run/isopod.sock` and `log` make `/run/isopod-engine.log`.
+/// Returns the path of an engine's file: `/run/isopod.sock` and `log` make `/run/isopod-engine.log`.
 pub(crate) fn beside(socket: &Path, suffix: &str) -> PathBuf {
     let stem = socket.file_stem().unwrap_or_default().to_string_lossy();
     socket.with_file_name(format!("{stem}-engine.{suffix}"))

@@ -11,6 +11,12 @@ use crate::{ApiError, Client, ClientError, Payload, Result, query, segment};
 
 const PATH: &str = "/isopod/apps";
 const VARIABLES_PATH: &str = "/isopod/variables";
+/// The protocol of an engine that lacks the route which reports it.
+const FIRST_PROTOCOL: u32 = 1;
+/// The first protocol in which the engine stores sources.
+const SOURCES_PROTOCOL: u32 = 2;
+/// The command that is recorded as the author of `ReadSources` and `SetPlace`.
+const MOVE_COMMAND: &str = "move";
 
 /// Calls on applications.
 #[derive(Clone, Copy)]
@@ -27,7 +33,7 @@ pub enum Lookup {
     Known(Box<Application>),
 }
 
-/// The records that can be read, and the others.
+/// An engine's application records, with the damaged ones listed apart.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Listing {
@@ -51,14 +57,17 @@ pub struct Lock {
 
 impl Apps<'_> {
     /// Reports whether the engine stores sources, and releases changes of variables by itself.
+    /// Its protocol may still be older than [`PROTOCOL`].
     pub async fn is_current(self) -> Result<bool> {
-        Ok(self.protocol().await? >= 2)
+        Ok(self.protocol().await? >= SOURCES_PROTOCOL)
     }
 
     /// Returns the engine's version of the [`PROTOCOL`].
     pub async fn protocol(self) -> Result<u32> {
         match self.0.get::<ServiceInfo>("/isopod/service").await {
-            Err(error) if is_unsupported(&error) || error.status() == Some(405) => Ok(1),
+            Err(error) if is_unsupported(&error) || error.status() == Some(405) => {
+                Ok(FIRST_PROTOCOL)
+            }
             info => Ok(info?.protocol),
         }
     }
@@ -149,7 +158,7 @@ impl Apps<'_> {
         }
 
         let failed = |message: String| ApiError { status: 500, message }.into();
-        let mut answer = self.start(name, &request("move", Operation::ReadSources)).await?;
+        let mut answer = self.start(name, &request(MOVE_COMMAND, Operation::ReadSources)).await?;
         loop {
             match answer.next().await?.ok_or(ClientError::Cut)? {
                 // The parser's message may quote a secret.
@@ -204,7 +213,7 @@ impl Apps<'_> {
 
     /// Records where an application runs. Returns `false` if the engine keeps no records.
     pub async fn set_place(self, name: &str, place: Place) -> Result<bool> {
-        self.run(name, &request("move", Operation::SetPlace(place))).await
+        self.run(name, &request(MOVE_COMMAND, Operation::SetPlace(place))).await
     }
 
     /// Runs an operation whose progress does not matter. Returns `false` if the engine keeps no
@@ -237,7 +246,8 @@ pub fn request(command: &str, operation: Operation) -> Request {
     Request { id: isopod_base::id::full(), author, operation }
 }
 
-/// A limited socket answers 403, and an engine without the route 404.
+/// Reports whether a route is unavailable: a limited socket answers 403, and an engine that lacks
+/// the route answers 404.
 fn is_unsupported(error: &ClientError) -> bool {
     matches!(error.status(), Some(403 | 404))
 }

@@ -64,7 +64,7 @@ pub struct ProxySettings {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct ProxyStatus {
-    /// The settings that were made.
+    /// The settings that the user has changed.
     pub settings: ProxySettings,
     /// The open ports of HTTP and HTTPS.
     pub ports: Vec<u16>,
@@ -125,10 +125,10 @@ pub struct ProxyCall {
     /// those of them that have no certificate are tried again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The binding for the CA in `settings`.
+    /// The external account binding for the CA in `settings`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub external_account: Option<ProxyExternalAccount>,
-    /// Something to do besides.
+    /// An operation to perform in addition to the change of settings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub action: Option<ProxyAction>,
 }
@@ -202,7 +202,7 @@ pub struct ProxyReport {
     pub not_before: BTreeMap<String, String>,
     /// The kind of each zone's DNS provider.
     pub dns_providers: BTreeMap<String, String>,
-    /// The CA of each project that has another than the engine's.
+    /// The CA of each project that does not use the engine's.
     pub project_authorities: BTreeMap<String, String>,
     /// The result of [`ProxyAction::Logs`].
     pub log: ProxyLogPage,
@@ -243,7 +243,7 @@ pub struct ProxyHealth {
     /// Whether it shows the maintenance page.
     pub is_in_maintenance: bool,
     /// The path and query that a release requests through the proxy, or empty if it requests none.
-    /// An earlier proxy does not tell.
+    /// `None` if the proxy is too old to report it.
     pub probe_target: Option<String>,
 }
 
@@ -264,7 +264,7 @@ pub struct ProxyProbe {
 pub struct ProxyLogPage {
     /// JSON documents, oldest first.
     pub lines: Vec<String>,
-    /// The place after the last.
+    /// The position after the last line.
     pub end: ProxyLogCursor,
 }
 
@@ -295,7 +295,7 @@ impl ProxyFirewall {
 }
 
 impl Proxy<'_> {
-    /// Like [`Self::update`], with all that this release can ask.
+    /// Like [`Self::update`], with the fields that later releases have added to the request.
     pub async fn call(self, call: &ProxyCall) -> Result<ProxyReport> {
         self.0.post(PATH, call).await
     }
@@ -330,7 +330,7 @@ impl Proxy<'_> {
         self.0.get(PATH).await
     }
 
-    /// Like [`Self::status`], with all that this release reports.
+    /// Like [`Self::status`], with the fields that later releases have added to the answer.
     pub async fn report(self) -> Result<ProxyReport> {
         self.0.get(PATH).await
     }
