@@ -74,52 +74,42 @@ impl<'a> Executor<'a> {
         self.canceled.store(true, Ordering::Relaxed);
     }
 
-    /// Executes all steps. After a failure no new step starts, apart from the start of a container
-    /// whose predecessor is gone. The first error is returned.
+    /// Executes all steps, and returns the first error.
+    ///
+    /// A failure cancels the plan, so no new step starts. There are two exceptions:
+    /// - A container whose predecessor is gone is still started, unless the caller undoes the plan.
+    /// - With `supervision.outlasts_failures`, every step runs that does not need a failed one.
     pub async fn execute(&self, plan: &Plan) -> Result<()> {
         self.canceled.store(false, Ordering::Relaxed);
         let limits = self.limits();
         let pre_start = &PreStart::new(self);
         let rollouts = &Rollouts::new(self);
-        let is_change = |index: usize| !matches!(plan.steps[index].0, Step::Wait { .. });
-        let mut pending: Vec<usize> = (0..plan.steps.len()).collect();
-        let mut done = vec![false; plan.steps.len()];
+        let mut queue = StepQueue::new(plan);
         let mut running = FuturesUnordered::new();
-        let mut changes = 0;
-        let mut failure = None;
+        let mut failure: Option<Error> = None;
+
         loop {
-            pending.retain(|&index| {
-                let (step, after) = &plan.steps[index];
-                let blocked = is_change(index) && changes >= MAX_CONCURRENT_STEPS;
-                let is_owed = failure.is_some()
-                    && !self.supervision.is_undone_on_failure
-                    && completes_replacement(plan, step, after);
-                let is_called_off = limits.is_canceled() && !is_owed;
-                if blocked || is_called_off || !after.iter().all(|before| done[*before]) {
-                    return true;
-                }
-                changes += usize::from(is_change(index));
+            let ends_replacements = failure.is_some() && !self.supervision.is_undone_on_failure;
+            let ready = queue.take_ready(|step, after| {
+                let is_owed = ends_replacements && completes_replacement(plan, step, after);
+                is_owed || !limits.is_canceled()
+            });
+            for index in ready {
+                let step = &plan.steps[index].0;
                 running.push(async move {
                     (index, self.perform(plan, step, pre_start, rollouts, limits).await)
                 });
-                false
-            });
+            }
+
             let Some((index, result)) = running.next().await else { break };
-            changes -= usize::from(is_change(index));
+            let step = &plan.steps[index].0;
+            let result = self.tolerate_failed_wait(step, result);
+            queue.finish(index, result.is_ok());
             match result {
-                Ok(()) => done[index] = true,
-                Err(Error::Canceled) => {}
-                Err(Error::Failed(cause))
-                    if self.supervision.outlasts_failures && !is_change(index) =>
-                {
-                    self.warn(cause);
-                    done[index] = true;
-                }
+                Ok(()) | Err(Error::Canceled) => {}
                 Err(error) => {
-                    failure.get_or_insert(Error::Step {
-                        step: plan.steps[index].0.clone().into(),
-                        source: error.into(),
-                    });
+                    let error = Error::Step { step: step.clone().into(), source: error.into() };
+                    failure.get_or_insert(error);
                     if !self.supervision.outlasts_failures {
                         self.cancel();
                     }
@@ -130,8 +120,19 @@ impl<'a> Executor<'a> {
         self.remove_unused_copies(plan).await;
         match failure {
             Some(error) => Err(error),
-            None if done.contains(&false) => Err(Error::Canceled),
-            None => Ok(()),
+            None if queue.is_done() => Ok(()),
+            None => Err(Error::Canceled),
+        }
+    }
+
+    /// Turns the failure of a wait into a warning, if the plan is to outlast failures.
+    fn tolerate_failed_wait(&self, step: &Step, result: Result<()>) -> Result<()> {
+        match result {
+            Err(Error::Failed(cause)) if self.supervision.outlasts_failures && is_wait(step) => {
+                self.warn(cause);
+                Ok(())
+            }
+            other => other,
         }
     }
 
@@ -201,15 +202,18 @@ impl<'a> Executor<'a> {
                 wait(self, service, containers, *condition, limits).await?
             }
             Step::Remove { name, why } => self.remove_container(name, why).await?,
-            Step::RemoveNetwork(name) => self.removed(
+            Step::RemoveNetwork(name) => self.report_removal(
                 plan,
                 Object::Network,
                 name,
                 self.client.networks().remove(name).await,
             )?,
-            Step::RemoveVolume(name) => {
-                self.removed(plan, Object::Volume, name, self.client.volumes().remove(name).await)?
-            }
+            Step::RemoveVolume(name) => self.report_removal(
+                plan,
+                Object::Volume,
+                name,
+                self.client.volumes().remove(name).await,
+            )?,
         }
         Ok(())
     }
@@ -288,7 +292,7 @@ impl<'a> Executor<'a> {
     }
 
     /// Reports a removal. That the object is in use is an error only if the plan replaces it.
-    fn removed(
+    fn report_removal(
         &self,
         plan: &Plan,
         object: Object,
@@ -301,6 +305,7 @@ impl<'a> Executor<'a> {
         });
         match optional(result) {
             Ok(_) => self.status(object, name, Status::Removed),
+            // A network or volume that is in use gives 403 or 409.
             Err(error) if !replaced && matches!(error.status(), Some(403 | 409)) => {
                 self.warn(format!("{name} is still in use and was not removed"));
             }
@@ -316,6 +321,58 @@ impl<'a> Executor<'a> {
     pub(crate) fn warn(&self, message: String) {
         self.reporter.report(Event::Warning(&message));
     }
+}
+
+/// The progress of a plan. Steps are named by their index in it.
+struct StepQueue<'a> {
+    plan: &'a Plan,
+    /// The steps that have not started.
+    pending: Vec<usize>,
+    /// Whether each step has succeeded.
+    done: Vec<bool>,
+    /// The number of running steps that are not waits.
+    running_changes: usize,
+}
+
+impl<'a> StepQueue<'a> {
+    fn new(plan: &'a Plan) -> Self {
+        let count = plan.steps.len();
+        Self { plan, pending: (0..count).collect(), done: vec![false; count], running_changes: 0 }
+    }
+
+    /// Takes the steps to start now: those whose predecessors have succeeded and that `is_allowed`
+    /// accepts, up to [`MAX_CONCURRENT_STEPS`]. `is_allowed` gets a step and its predecessors.
+    fn take_ready(&mut self, is_allowed: impl Fn(&Step, &[usize]) -> bool) -> Vec<usize> {
+        let plan = self.plan;
+        let mut ready = Vec::new();
+        for index in std::mem::take(&mut self.pending) {
+            let (step, after) = &plan.steps[index];
+            let has_room = is_wait(step) || self.running_changes < MAX_CONCURRENT_STEPS;
+            let is_unblocked = after.iter().all(|before| self.done[*before]);
+            if has_room && is_unblocked && is_allowed(step, after.as_slice()) {
+                self.running_changes += usize::from(!is_wait(step));
+                ready.push(index);
+            } else {
+                self.pending.push(index);
+            }
+        }
+        ready
+    }
+
+    /// Records the end of a running step.
+    fn finish(&mut self, index: usize, has_succeeded: bool) {
+        self.running_changes -= usize::from(!is_wait(&self.plan.steps[index].0));
+        self.done[index] = has_succeeded;
+    }
+
+    /// Reports whether all steps have succeeded.
+    fn is_done(&self) -> bool {
+        !self.done.contains(&false)
+    }
+}
+
+fn is_wait(step: &Step) -> bool {
+    matches!(step, Step::Wait { .. })
 }
 
 /// Reports whether a step starts a container that one of the steps `after` has put in another's place.
