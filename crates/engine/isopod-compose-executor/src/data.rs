@@ -1,7 +1,7 @@
 //! The location of data that a project names by a relative path, such as `./data`.
 //!
 //! Compose resolves such a path against the checkout, so each checkout would have its own data.
-//! An application's path gets its location once, and every later checkout is led there.
+//! The first deployment records the location of each path, and later checkouts use that location.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -17,7 +17,7 @@ use crate::observe::text;
 /// The files that only keep an empty directory in a repository.
 const PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
 
-/// The machine on which a project was loaded, as its server sees that.
+/// The machine on which a project was loaded, from the server's point of view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checkout {
     /// Another machine, whose files say nothing of the server's.
@@ -29,8 +29,8 @@ pub enum Checkout {
     },
 }
 
-/// Leads a project's relative paths to the locations that its application has `recorded`. Returns
-/// the locations of all its data, with those of new paths.
+/// Rewrites a project's relative paths to the locations that its application has `recorded`.
+/// Returns all locations, including those of new paths.
 ///
 /// # Errors
 /// Both a recorded location and the local checkout have data, and the application runs.
@@ -65,7 +65,9 @@ pub fn has_relative_data(project: &Project) -> bool {
     !written_paths(project).is_empty()
 }
 
-/// Decides between the recorded location of a path and that in a checkout on the server.
+/// Reports whether a path's location in a checkout on the server (`own`) replaces the recorded one
+/// (`known`). An empty checkout never replaces a location that exists, and the data of a running
+/// application is never exchanged for other data.
 fn is_own_preferred(known: &Path, own: &Path, is_running: bool, name: &str) -> Result<bool> {
     // The project's directory has been moved or deleted.
     if matches!(known.try_exists(), Ok(false)) {
@@ -86,7 +88,8 @@ fn is_own_preferred(known: &Path, own: &Path, is_running: bool, name: &str) -> R
     )))
 }
 
-/// Reports whether two paths lead to one place, or to regular files with the same content.
+/// Reports whether two paths lead to one place, or to small files with the same content.
+/// Paths that cannot be compared count as different, so the caller refuses to switch between them.
 fn is_same(one: &Path, other: &Path) -> bool {
     const COMPARED_BYTES_MAX: u64 = 1 << 20;
     let is_small = |path: &Path| {
@@ -103,8 +106,8 @@ fn is_same(one: &Path, other: &Path) -> bool {
         && matches!((std::fs::read(one), std::fs::read(other)), (Ok(a), Ok(b)) if a == b)
 }
 
-/// Reports whether a path of this machine holds data. One that cannot be examined does: a
-/// database takes its directory away from other users, and a failing disk is not empty.
+/// Reports whether a path of this machine holds data. A path that cannot be examined counts as
+/// data: a database makes its directory unreadable to others, and a failing disk is not empty.
 #[must_use]
 pub fn has_data(path: &Path) -> bool {
     let metadata = match path.metadata() {
@@ -125,7 +128,7 @@ pub fn has_data(path: &Path) -> bool {
 /// Rewrites the paths of bind mounts, and of volumes that are bind mounts, to their locations.
 pub fn relocate(project: &mut Project, locations: &DataPaths) {
     let directory = project.directory.clone();
-    let lead = &mut |node: &mut Node| {
+    let rewrite = &mut |node: &mut Node| {
         let Kind::Text(path) = &mut node.kind else { return };
         let relative = Path::new(path).strip_prefix(&directory);
         if let Some(location) = relative.ok().and_then(|it| locate(it, locations)) {
@@ -136,12 +139,12 @@ pub fn relocate(project: &mut Project, locations: &DataPaths) {
     for service in project.services.values_mut().chain(project.disabled.values_mut()) {
         service.node.visit("volumes.*", &mut |mount| {
             if text(mount, "type") == "bind" && copies::name_in(mount).is_none() {
-                mount.visit("source", lead);
+                mount.visit("source", rewrite);
             }
         });
     }
     for volume in project.volumes.values_mut() {
-        volume.visit("driver_opts.device", lead);
+        volume.visit("driver_opts.device", rewrite);
     }
 }
 
@@ -180,7 +183,7 @@ fn locate(relative: &Path, locations: &DataPaths) -> Option<PathBuf> {
     })
 }
 
-/// Returns the paths within the project that a service can write to, the shorter ones first.
+/// Returns the paths within the project that a service can write to, each before those below it.
 fn written_paths(project: &Project) -> Vec<PathBuf> {
     let services = project.services.values().chain(project.disabled.values());
     let mut paths = Vec::new();

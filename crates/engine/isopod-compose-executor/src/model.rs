@@ -85,6 +85,7 @@ impl Model {
         });
         project.environment = self.variables.clone();
 
+        // The preferred services come last, so their definitions overwrite the others.
         let mut services = Vec::from_iter(&self.services);
         services.sort_by_key(|(name, _)| preferred.contains(name));
         for (name, model) in services {
@@ -152,6 +153,7 @@ impl ServiceModel {
         self.grants().map(|node| text(&node, "environment")).filter(|name| !name.is_empty())
     }
 
+    /// Returns the definitions of its secrets and configs.
     fn grants(&self) -> impl Iterator<Item = Node> {
         self.secrets.values().chain(self.configs.values()).map(StoredNode::load)
     }

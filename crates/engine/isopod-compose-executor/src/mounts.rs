@@ -13,6 +13,7 @@ use crate::network::pairs;
 use crate::observe::text;
 use crate::request::Surroundings;
 
+/// Adds a service's volumes, tmpfs mounts, secrets and configs to a container's configuration.
 pub(crate) fn add(
     project: &Project,
     service: &Service,
@@ -34,13 +35,13 @@ fn mount(project: &Project, node: &Node) -> Mount {
         return copy;
     }
 
-    let on = |path: &str| node.at(path).and_then(Node::as_bool).unwrap_or(false);
+    let is_on = |path: &str| node.at(path).and_then(Node::as_bool).unwrap_or(false);
     let number = |path: &str| node.at(path).and_then(Node::as_int).unwrap_or(0);
     let mut mount = Mount {
         kind: text(node, "type"),
         source: text(node, "source"),
         target: text(node, "target"),
-        read_only: on("read_only"),
+        read_only: is_on("read_only"),
         ..Mount::default()
     };
     match mount.kind.as_str() {
@@ -61,7 +62,7 @@ fn mount(project: &Project, node: &Node) -> Mount {
                 mount.source = text(volume, "name");
             }
             mount.volume_options = Some(VolumeOptions {
-                no_copy: on("volume.nocopy"),
+                no_copy: is_on("volume.nocopy"),
                 subpath: text(node, "volume.subpath"),
                 labels: pairs(node, "volume.labels"),
                 ..VolumeOptions::default()
@@ -70,6 +71,7 @@ fn mount(project: &Project, node: &Node) -> Mount {
         "tmpfs" => {
             mount.tmpfs_options = Some(TmpfsOptions {
                 size_bytes: number("tmpfs.size"),
+                // Zero selects the engine's default, also for a number that is no mode.
                 mode: u32::try_from(number("tmpfs.mode")).unwrap_or(0),
                 ..TmpfsOptions::default()
             });
@@ -87,13 +89,13 @@ fn inherit(around: &Surroundings, host: &mut HostConfig) {
     let volumes = around.previous_mounts.iter().filter(|mount| mount.kind == "volume");
     for previous in volumes.filter(|mount| !copies::is_copy(&mount.name)) {
         let is_target = |path: &String| Path::new(path) == Path::new(&previous.destination);
+        let is_image_volume =
+            around.image_volumes.iter().any(is_target) && !host.tmpfs.keys().any(is_target);
+        let is_anonymous = |mount: &Mount| mount.kind == "volume" && mount.source.is_empty();
+
         match host.mounts.iter_mut().find(|mount| is_target(&mount.target)) {
-            Some(mount) if mount.kind == "volume" && mount.source.is_empty() => {
-                mount.source.clone_from(&previous.name)
-            }
-            None if around.image_volumes.iter().any(is_target)
-                && !host.tmpfs.keys().any(is_target) =>
-            {
+            Some(mount) if is_anonymous(&*mount) => mount.source.clone_from(&previous.name),
+            None if is_image_volume => {
                 host.mounts.push(Mount {
                     kind: "volume".to_owned(),
                     source: previous.name.clone(),

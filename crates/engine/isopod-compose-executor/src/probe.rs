@@ -15,8 +15,9 @@ use crate::execute::Executor;
 use crate::wait::Limits;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// The time to answer for a container whose health check has passed, and for one that has none.
+/// The time in which a container must become reachable after its health check has passed.
 const GRACE_WHEN_HEALTHY: Duration = Duration::from_secs(10);
+/// The time in which a container without a health check must become reachable.
 const GRACE_WITHOUT_CHECK: Duration = Duration::from_secs(60);
 
 /// Waits until a container answers the proxy on all its routes, and listens where its
@@ -77,7 +78,9 @@ pub async fn route_fault(client: &Client, container: &ContainerInspect) -> Resul
 fn port_fault(old: &ContainerInspect, new: &ContainerInspect) -> Option<String> {
     let read = |container: &ContainerInspect| {
         let table = |name: &str| format!("/proc/{}/net/{name}", container.state.pid);
-        // A host without IPv6 has no second table.
+        // A host without IPv6 has no second table, and a process that has ended has neither. A table
+        // that cannot be read counts as empty: the old container then has no port to compare, and
+        // the new one misses its declared ports, so the caller tries again.
         let tables = ["tcp", "tcp6"].map(|name| std::fs::read_to_string(table(name)).ok());
         Listeners::parse(&String::from_iter(tables.into_iter().flatten()))
     };
@@ -122,8 +125,8 @@ impl Listeners {
         listeners
     }
 
-    /// A release may give up a port on purpose, so only a port that it still declares, or that it
-    /// has moved to the loopback address, counts.
+    /// Describes a port that is open in `old` and not here. A release may give up a port on purpose,
+    /// so a port counts only if it is still declared, or has moved to the loopback address.
     fn fault(&self, old: &Self, is_declared: impl Fn(u16) -> bool) -> Option<String> {
         old.open.difference(&self.open).find_map(|port| {
             if self.loopback.contains(port) {

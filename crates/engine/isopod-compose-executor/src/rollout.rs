@@ -30,8 +30,9 @@ use crate::wait::{Limits, last_check, meets, pause};
 /// The end of a standby name. No service's container has it, unless by its `container_name`.
 const STANDBY_SUFFIX: &str = ".standby";
 const SHARE_VOLUMES: &str = "deploy.update_config.x-share-volumes";
-/// The defaults of `update_config.monitor`, as in a swarm, and of `stop_grace_period`.
+/// The default of `update_config.monitor`, as in a swarm.
 const MONITOR: Duration = Duration::from_secs(5);
+/// The default of `stop_grace_period`.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The lines of a failed successor's output that its error repeats.
 const LOG_LINES: usize = 20;
@@ -51,8 +52,9 @@ struct TakeOver {
 pub(crate) struct Rollouts<'a> {
     /// For each service that starts first, the replicas that may be replaced at once.
     turns: BTreeMap<&'a str, Semaphore>,
-    /// The services of which a replica has been replaced, and the containers that have taken over.
+    /// The services of which a replica has been replaced. Their next replica waits for the delay.
     begun: Mutex<BTreeSet<String>>,
+    /// The names of the containers that have taken over, and so are running already.
     started: Mutex<BTreeSet<String>>,
 }
 
@@ -105,7 +107,8 @@ impl<'a> Rollouts<'a> {
         }
 
         let mut spec = successor_spec(executor, service, replica.number, &old).await?;
-        let is_renamed = old.name.trim_start_matches('/') != name;
+        // The successor inherits the old container's name, which may not be the planned one.
+        let needs_rename = old.name.trim_start_matches('/') != name;
         if let Some(reason) = obstacle(executor, service, &spec, &old).await? {
             executor.warn(format!("{name} stops before its successor starts: {reason}"));
             return Ok(false);
@@ -137,11 +140,12 @@ impl<'a> Rollouts<'a> {
         lock(&self.begun).insert(service.name.clone());
         lock(&self.started).insert(name.to_owned());
         // The proxy follows events, and must have let go of the old container before that stops.
-        // It answers once it has. A limited socket may not ask, and relies on the proxy's retries.
+        // Its status call returns once it has. If the call fails, as on a limited socket, the
+        // proxy's own retries cover the gap.
         executor.client.proxy().status().await.ok();
         executor.stop(id).await?;
         containers.remove(id, DISCARD).await?;
-        if is_renamed {
+        if needs_rename {
             containers.rename(&successor, name).await?;
         }
         Ok(true)
@@ -270,13 +274,19 @@ async fn obstacle(
         return Ok(Some("names on an overlay network cannot move to another container"));
     }
 
-    // An engine that has the route calls an empty request bad.
-    match take_over(executor, &old.id, &TakeOver::default()).await {
-        Err(Error::Client(error)) if matches!(error.status(), Some(403 | 404)) => {
-            Ok(Some("this engine or socket cannot move ports between containers"))
-        }
-        Err(Error::Client(error)) if error.status() == Some(400) => Ok(None),
-        outcome => outcome.map(|()| None),
+    if !supports_take_over(executor, &old.id).await? {
+        return Ok(Some("this engine or socket cannot move ports between containers"));
+    }
+    Ok(None)
+}
+
+/// Probes the take-over route with an empty request, which an engine that has the route refuses
+/// with 400. A limited socket answers 403, and an engine without the route 404.
+async fn supports_take_over(executor: &Executor<'_>, container: &str) -> Result<bool> {
+    match take_over(executor, container, &TakeOver::default()).await {
+        Err(Error::Client(error)) if matches!(error.status(), Some(403 | 404)) => Ok(false),
+        Err(Error::Client(error)) if error.status() == Some(400) => Ok(true),
+        outcome => outcome.map(|()| true),
     }
 }
 
@@ -347,6 +357,7 @@ async fn await_health(
             break problem;
         }
 
+        // Outside a release, the first crash fails the rollout. In a release, `watch` decides.
         let is_hopeless = has_crashed && watch.is_none();
         match meets(state, Condition::Started, watch.is_some()) {
             Err(reason) => break reason,
@@ -365,7 +376,7 @@ async fn await_health(
 }
 
 /// Takes a replica that is scaled away out of the proxy and the DNS, and lets its requests finish.
-/// Returns its ID if it has another name by then.
+/// Draining renames the replica, so its ID is returned. Returns `None` if it was not drained.
 pub(crate) async fn drain_surplus(executor: &Executor<'_>, name: &str) -> Result<Option<String>> {
     #[derive(Serialize)]
     #[serde(rename_all = "PascalCase")]
@@ -386,7 +397,8 @@ pub(crate) async fn drain_surplus(executor: &Executor<'_>, name: &str) -> Result
         Err(error) if error.status() == Some(403) => return Ok(None),
         renamed => renamed?,
     }
-    // Only isopod has a proxy, which answers once it has let go of the container.
+    // The proxy answers once it has let go of the container. Only isopod has one, so an error is
+    // ignored.
     executor.client.proxy().status().await.ok();
 
     let path = format!("/containers/{}/drain", segment(&container.id));

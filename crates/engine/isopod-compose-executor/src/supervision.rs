@@ -47,14 +47,14 @@ pub fn awaited_kind(condition: Condition) -> ServiceKind {
     }
 }
 
-/// Asks the release's verdict about a container that a plan waits for.
+/// Judges a container that a plan waits for by the rules of a release.
 pub(crate) struct Watch {
     kind: ServiceKind,
     patience: Patience,
     began: Instant,
     /// The restarts before the wait, which do not count.
     earlier_restarts: Option<u32>,
-    /// Those since then, at the last look.
+    /// The restarts during the wait, as of the last call of `failure`.
     restarts: u32,
 }
 
@@ -79,18 +79,20 @@ impl Watch {
 
         let earlier = *self.earlier_restarts.get_or_insert(instance.restarts);
         instance.restarts = instance.restarts.saturating_sub(earlier);
-        // The pause before a restart may fall between two looks.
-        let has_restarted =
-            std::mem::replace(&mut self.restarts, instance.restarts) < instance.restarts;
+        let has_restarted = instance.restarts > self.restarts;
+        self.restarts = instance.restarts;
+
+        // A container may crash and run again between two polls. It is judged as restarting.
         let was_missed = has_restarted && matches!(instance.state, State::Running(_));
         if was_missed {
             instance.state = State::Restarting(container.state.exit_code);
         } else if instance.state == State::Stopped(None) {
+            // A container that was never started gets time to start, and does not fail at once.
             instance.state = State::Pending;
         }
 
         match instance.judge(self.kind, &self.patience, self.began.elapsed()) {
-            // The new run has reset the exit code.
+            // The verdict's text would quote the exit code, which the new run has reset.
             Judgement::Failed(_) if was_missed => Some("keeps restarting".to_owned()),
             Judgement::Failed(problem) => Some(problem),
             _ => None,
@@ -99,7 +101,7 @@ impl Watch {
 }
 
 impl Executor<'_> {
-    /// Returns the patience that a release has with a service. Compose has none.
+    /// Returns the time limits that a release gives a service, or `None` outside a release.
     pub(crate) fn patience(&self, service: &str) -> Option<Patience> {
         self.supervision.patience.get(service).copied()
     }
@@ -124,7 +126,8 @@ impl Executor<'_> {
         pinned.cloned().unwrap_or_else(|| self.project.image_of(service))
     }
 
-    /// Fails if the engine lacks a service's image, and gives it the service's copies of files.
+    /// Uploads a service's copies of files, and returns the ID of its image. Fails if the engine
+    /// lacks that image.
     #[doc(hidden)]
     pub async fn provide(&self, service: &Service) -> Result<String> {
         let reference = self.image_reference(service);
@@ -140,7 +143,8 @@ impl Executor<'_> {
 
     /// Undoes the replacements that were interrupted while the old container had its interim name.
     ///
-    /// The old one still has the anonymous volumes, and the new one has never run.
+    /// That name is `SHORTID_NAME`. The old container still has the anonymous volumes, so it gets its
+    /// name back, unless the new container has already run.
     #[doc(hidden)]
     pub async fn undo_interrupted_replacements(&self) -> Result<()> {
         let calls = self.client.containers();

@@ -16,7 +16,8 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// The wait after which its cause is printed. The first health checks of a program often fail.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(20);
-/// The time in which a dependency without a health check may exit. That is the better explanation.
+/// The time for which the failure of a running container without a health check is held back. If
+/// the container exits meanwhile, its exit code explains more than "has no healthcheck configured".
 const EXIT_GRACE: Duration = Duration::from_millis(500);
 
 /// The events that end a wait early.
@@ -91,6 +92,8 @@ async fn await_condition(
         let is_late = limits.is_late();
         let failure = watch.as_mut().and_then(|it| it.failure(&container));
         let state = container.state;
+        // A release's verdict can end a wait that would go on. Past the deadline, the timeout is
+        // reported instead.
         let progress = match (meets(&state, condition, watch.is_some()), failure) {
             (Ok(None), Some(problem)) if !is_late => Err(problem),
             (progress, _) => progress,
@@ -132,8 +135,8 @@ pub(crate) async fn pause(began: Instant) {
     tokio::time::sleep((began.elapsed() / 10).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX)).await;
 }
 
-/// Returns the words by which scripts for docker compose know a failed dependency. A release has its
-/// own report, which goes into a table.
+/// Returns docker compose's prefix for the error of a failed dependency, which scripts search for.
+/// A release on the server omits it, because its errors go into a table.
 fn failure_heading(executor: &Executor<'_>, service: &str) -> &'static str {
     let mut dependencies = executor.project.services.values().flat_map(Service::dependencies);
     let is_awaited = dependencies.any(|dependency| {
@@ -146,7 +149,7 @@ fn failure_heading(executor: &Executor<'_>, service: &str) -> &'static str {
     }
 }
 
-/// Returns the same for `--wait-timeout`.
+/// Like [`failure_heading`], for the error of `--wait-timeout`.
 fn timeout_heading(executor: &Executor<'_>) -> String {
     match executor.wait_timeout {
         Some(timeout) if !executor.supervision.is_on_server => {
@@ -157,7 +160,7 @@ fn timeout_heading(executor: &Executor<'_>) -> String {
 }
 
 /// Returns the status that meets the condition, `None` to keep waiting, or why it cannot be met.
-/// Compose gives up on an unhealthy container. If that `is_watched`, its release decides instead.
+/// An unhealthy container fails, as in Compose, unless `is_watched`: then a [`Watch`] decides.
 pub(crate) fn meets(
     state: &ContainerState,
     condition: Condition,

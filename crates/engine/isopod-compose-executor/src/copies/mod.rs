@@ -49,18 +49,13 @@ pub async fn mark_copies(
 
     if count == 0 {
         *project = marked;
-    } else if mounts_subpaths(client).await? {
+    } else if supports_subpaths(client).await? {
         // Earlier versions hashed the absolute paths, and their containers need not be replaced.
         let portable = with_relative_paths(&marked);
-        let is_earlier = |container: &ContainerSummary| {
-            let hash = |project: &Project| {
-                Some(config_hash(project, project.service(container.service())?))
-            };
-            hash(&marked) != hash(&portable)
-                && hash(&marked).as_deref() == Some(container.label(labels::CONFIG_HASH))
-        };
-        let has_earlier = containers(client, &project.name).await?.iter().any(is_earlier);
-        *project = if has_earlier { marked } else { portable };
+        let existing = containers(client, &project.name).await?;
+        let keeps_absolute_paths =
+            existing.iter().any(|container| has_absolute_hash(container, &marked, &portable));
+        *project = if keeps_absolute_paths { marked } else { portable };
     } else {
         warnings.push(
             "the engine is too old for copies of the project's files (Docker 26 is the first that \
@@ -71,7 +66,17 @@ pub async fn mark_copies(
     Ok(warnings)
 }
 
-/// Returns the number of copies, and the warnings.
+/// Reports whether a container has the hash of its service with absolute paths, and so would be
+/// replaced merely because the paths become relative.
+fn has_absolute_hash(container: &ContainerSummary, absolute: &Project, portable: &Project) -> bool {
+    let hash =
+        |project: &Project| Some(config_hash(project, project.service(container.service())?));
+    let absolute_hash = hash(absolute);
+    absolute_hash != hash(portable)
+        && absolute_hash.as_deref() == Some(container.label(labels::CONFIG_HASH))
+}
+
+/// Writes the names of copies into a project. Returns the number of copies, and the warnings.
 fn mark(project: &mut Project, root: &Path) -> Result<(usize, Vec<String>)> {
     let written = written_paths(project, root);
     let mut namer = Namer { project: project.name.clone(), names: BTreeMap::new() };
@@ -223,11 +228,13 @@ fn written_paths(project: &Project, root: &Path) -> Vec<PathBuf> {
         _ => None,
     };
     let paths = mounts.filter(|mount| !is_read_only(mount)).filter_map(path).map(PathBuf::from);
-    // A monitor's mount of `/` or `/home` is not a way to share the project's files.
+    // A mount above the project, such as a monitoring agent's `/`, is not meant to write to it.
     paths.filter(|path| path.starts_with(root)).collect()
 }
 
-async fn mounts_subpaths(client: &Client) -> Result<bool> {
+/// Reports whether the engine can mount a part of a volume. An API version that does not parse
+/// counts as too old, which the caller warns about.
+async fn supports_subpaths(client: &Client) -> Result<bool> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Version {

@@ -15,24 +15,29 @@ use crate::observe::text;
 /// Returns the project's own files that its services mount by their paths, and not as copies.
 #[must_use]
 pub fn uncopied_files(project: &Project) -> Vec<PathBuf> {
-    let (written, read): (Vec<_>, Vec<_>) =
-        data::binds(project).into_iter().partition(|it| it.is_writable);
+    let (written, read_only): (Vec<_>, Vec<_>) =
+        data::binds(project).into_iter().partition(|bind| bind.is_writable);
+    // A path that overlaps a writable mount is the application's data, and not a project file.
     let is_data = |path: &PathBuf| {
-        written.iter().any(|it| path.starts_with(&it.source) || it.source.starts_with(path))
+        written.iter().any(|bind| path.starts_with(&bind.source) || bind.source.starts_with(path))
     };
-    let binds = read
+    let binds = read_only
         .into_iter()
-        .map(|it| it.source)
-        .filter(|it| it.starts_with(&project.directory) && !is_data(it));
+        .map(|bind| bind.source)
+        .filter(|path| path.starts_with(&project.directory) && !is_data(path));
 
-    let is_file = |node: &&Node| {
-        name_in(node).is_none() && !["", "/dev/null"].contains(&&*text(node, "file"))
-    };
-    let grants = project.secrets.values().chain(project.configs.values()).filter(is_file);
-    binds.chain(grants.map(|node| text(node, "file").into())).collect()
+    let resources = project.secrets.values().chain(project.configs.values());
+    let files = resources.filter(|node| is_uncopied_file(node)).map(|node| text(node, "file"));
+    binds.chain(files.map(PathBuf::from)).collect()
 }
 
-/// Gives an engine a copy that another has. Both have `image`, which is that of `service`.
+/// Reports whether a secret or config is mounted from a path. `/dev/null` stands for no file.
+fn is_uncopied_file(resource: &Node) -> bool {
+    let file = text(resource, "file");
+    name_in(resource).is_none() && !file.is_empty() && file != "/dev/null"
+}
+
+/// Transfers the copy in `volume` between two engines. Both must have `image`, the image of `service`.
 pub async fn relay_copy(
     from: &Executor<'_>,
     to: &Executor<'_>,
@@ -57,6 +62,7 @@ async fn discard(client: &Client, container: &str) -> Result<()> {
 }
 
 async fn relay((from, sender): (&Client, &str), (to, receiver): (&Client, &str)) -> Result<()> {
+    // The marker goes last, so an interrupted transfer does not look complete.
     for entry in [CONTENT, COMPLETE] {
         let mut archive =
             from.containers().download(sender, &format!("{MOUNT_POINT}/{entry}")).await?;

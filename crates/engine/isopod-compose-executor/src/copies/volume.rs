@@ -30,12 +30,13 @@ use crate::observe::{Labeled, all_containers, text};
 
 /// The label of a copy's volume. Its value is the project's name.
 const LABEL: &str = "io.isopod.compose.files";
+/// The hook label of an uploader, the container through which a volume is filled.
 const HOOK: &str = "files";
-/// The age from which an uploader is taken for that of a client which has died.
+/// The age at which an uploader counts as abandoned by its client.
 const UPLOAD_LIFETIME_S: i64 = 6 * 3600;
 pub(super) const COMPLETE: &str = "complete";
 pub(super) const MOUNT_POINT: &str = "/.isopod-files";
-/// The anonymous volumes of the image go with the container.
+/// The options for removing an uploader, with the anonymous volumes that its image declares.
 pub(super) const DISCARD: RemoveOptions = RemoveOptions { force: true, volumes: true };
 
 /// The copies that an executor has seen complete.
@@ -43,7 +44,7 @@ pub(super) const DISCARD: RemoveOptions = RemoveOptions { force: true, volumes: 
 pub(crate) struct Uploads(Mutex<BTreeSet<String>>);
 
 impl Uploads {
-    /// Gives the engine the copies that a service names. `image` is any image that it has.
+    /// Gives the engine the copies that a service names. `image` is any image on the engine.
     pub(crate) async fn provide(
         &self,
         executor: &Executor<'_>,
@@ -93,7 +94,8 @@ pub(super) async fn create_uploader(
     let mut request = ContainerCreateRequest::default();
     request.config.image = image.to_owned();
     request.config.cmd = Some(vec!["never-started".to_owned()].into());
-    // As a hook's container it is no replica, and `down` removes one that was left behind.
+    // With a hook's labels, the uploader is not taken for a replica, and `down` removes it if it is
+    // left behind.
     let marks =
         [(labels::PROJECT, &*project.name), (labels::SERVICE, &service.name), (labels::HOOK, HOOK)];
     request.config.labels = marks.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
@@ -109,7 +111,7 @@ pub(super) async fn create_uploader(
         ..HostConfig::default()
     });
 
-    // A second client, or the release that it waits for, may be using the same copy.
+    // The name is unique, because another client or a running release may upload the same copy.
     let name = format!("{volume}-upload-{}", &isopod_base::id::full()[..8]);
     remove_abandoned_uploaders(executor.client, &project.name).await?;
     let containers = executor.client.containers();
@@ -152,6 +154,7 @@ fn pack(path: &Path, volume: &str) -> io::Result<(File, u64)> {
     let tree = Tree::read(path)?;
     let mut archive = Writer::new(tempfile::tempfile()?);
     tree.pack(&mut archive)?;
+    // The digest comes after packing, so it also catches a file that has changed meanwhile.
     if !volume.ends_with(&tree.digest()?) {
         return Err(io::Error::other("the files here have changed since"));
     }
@@ -164,8 +167,8 @@ fn pack(path: &Path, volume: &str) -> io::Result<(File, u64)> {
     Ok((file, size_bytes))
 }
 
-/// Removes a project's copies that no container, no previous release of one, and no release that
-/// the engine keeps names.
+/// Removes a project's unused copies. A copy is in use if a container mounts it, if a container's
+/// record of its previous release names it, or if a release that the engine keeps does.
 pub(crate) async fn remove_unused(client: &Client, project: &str) -> Result<()> {
     let mut filters = Filters::default();
     filters.add("label", format!("{LABEL}={project}"));
@@ -175,6 +178,8 @@ pub(crate) async fn remove_unused(client: &Client, project: &str) -> Result<()> 
         return Ok(());
     }
 
+    // Records of releases are annotations. A copy's name contains a digest, so a search for that
+    // name in their text is exact enough.
     for summary in all_containers(client, project).await? {
         let container = client.containers().inspect(&summary.id).await?;
         let records = &container.host_config.annotations;
@@ -187,7 +192,7 @@ pub(crate) async fn remove_unused(client: &Client, project: &str) -> Result<()> 
     remove_copies(client, unused.into_iter().map(|volume| volume.name)).await
 }
 
-/// Removes the volumes of copies, except those that a container has.
+/// Removes the volumes of copies, except those that a container mounts (status 409).
 pub async fn remove_copies(client: &Client, names: impl IntoIterator<Item = String>) -> Result<()> {
     for name in names {
         match optional(client.volumes().remove(&name).await) {

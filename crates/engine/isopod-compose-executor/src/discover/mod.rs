@@ -78,7 +78,7 @@ struct Location {
     working_directory: PathBuf,
 }
 
-/// Loads a project from `disk`. `cache` has the files that were read, before and after.
+/// Loads a project from `disk`. Files in `cache` are not read again, and new ones are added to it.
 fn find_in(
     lookup: &ProjectLookup,
     mut disk: Disk,
@@ -106,6 +106,8 @@ fn find_in(
     Ok((found, Location { options: finder.options, start_directory, working_directory: current }))
 }
 
+/// Returns the cached paths that are regular files, without standard input, pipes and the compose
+/// file that is made up for a lone Dockerfile. A file that was just read can also be examined.
 fn regular_files(cache: BTreeMap<PathBuf, String>) -> Vec<PathBuf> {
     cache.into_keys().filter(|path| path.is_file()).collect()
 }
@@ -120,7 +122,8 @@ struct Finder<'a> {
 }
 
 impl<'a> Finder<'a> {
-    /// Reads the `.env` that may name the compose files. It has precedence over the project's own.
+    /// Reads the first `.env`, which may name the compose files. Its variables have precedence over
+    /// those of the `.env` in the project's directory.
     fn new(
         lookup: &'a ProjectLookup,
         mut disk: Disk,
@@ -174,6 +177,7 @@ impl<'a> Finder<'a> {
                 && search(&self.start, &mut Vec::new()).is_empty()
                 && !self.start.join("Dockerfile").is_file()
         };
+        // An operand that cannot be examined is taken for the name of a service.
         self.lookup.files.is_empty()
             && self.start.join(operand).is_dir()
             && (path_like || no_project_here())
@@ -184,7 +188,7 @@ impl<'a> Finder<'a> {
             return self.load_files(self.options.files.clone());
         }
         let files = search(&self.start, &mut self.warnings);
-        if self.start.join("Dockerfile").is_file() && !self.is_part_of(&files) {
+        if self.start.join("Dockerfile").is_file() && !self.covers_dockerfile(&files) {
             let file = self.start.join(FILE_NAMES[0]);
             self.disk.cache.get_mut().insert(file.clone(), lone_dockerfile(&self.start));
             return self.load_files(vec![file]);
@@ -200,8 +204,9 @@ impl<'a> Finder<'a> {
         self.load_files(files)
     }
 
-    /// Reports whether the files are in the start directory, or build the Dockerfile there.
-    fn is_part_of(&self, files: &[PathBuf]) -> bool {
+    /// Reports whether the Dockerfile in the start directory belongs to these compose files: they
+    /// are in the same directory, or one of their services builds it.
+    fn covers_dockerfile(&self, files: &[PathBuf]) -> bool {
         let Some(directory) = directory_of(files) else { return false };
         if directory == self.start {
             return true;
@@ -215,7 +220,7 @@ impl<'a> Finder<'a> {
         };
         let mut skip = Skip::default();
         (skip.env_files, skip.consistency) = (true, true);
-        // Files that do not load are not known to build it.
+        // A broken compose file further up must not keep a lone Dockerfile from running.
         let Ok((project, _)) = load_partly(&self.disk, &options, skip) else { return false };
         let mut services = project.services.values().chain(project.disabled.values());
         services.any(|service| has_dockerfile_in(service, &self.start))
@@ -246,6 +251,9 @@ fn directory_of(files: &[PathBuf]) -> Option<PathBuf> {
 }
 
 /// Returns the nearest compose file in a directory or its parents, with its override.
+///
+/// The search passes through directories that are not the user's, so a name that cannot be examined
+/// is skipped like a missing one.
 fn search(start: &Path, warnings: &mut Vec<Warning>) -> Vec<PathBuf> {
     let mut pick = |directory: &Path, names: &[&str]| {
         let found: Vec<&str> =

@@ -23,6 +23,7 @@ pub struct ProjectFiles {
     disk: Disk,
     /// The texts so far. Standard input cannot be read again.
     cache: BTreeMap<PathBuf, String>,
+    /// The result of loading without stored variables.
     plain: Result<(FoundProject, Location)>,
     name: Option<String>,
 }
@@ -65,7 +66,7 @@ impl ProjectFiles {
         self.name.as_deref()
     }
 
-    /// Returns the project without its stored variables, or why it does not load so.
+    /// Returns the project without its stored variables, or the error of loading it that way.
     pub fn without_variables(&self) -> std::result::Result<&FoundProject, &Error> {
         self.plain.as_ref().map(|(found, _)| found)
     }
