@@ -9,6 +9,8 @@ mod tree;
 mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::Metadata;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use isopod_client::Client;
@@ -38,7 +40,7 @@ const SYSTEM_DIRECTORIES: [&str; 8] =
 /// Makes the services use copies of their secrets, their configs, and their read-only bind mounts
 /// below `root`. The engine gets them when a container needs them.
 ///
-/// Returns a warning for each path with local content that is not copied.
+/// Returns a warning for each path that is not copied although it has local content, or may have.
 pub async fn mark_copies(
     client: &Client,
     project: &mut Project,
@@ -78,19 +80,31 @@ fn has_absolute_hash(container: &ContainerSummary, absolute: &Project, portable:
 
 /// Writes the names of copies into a project. Returns the number of copies, and the warnings.
 fn mark(project: &mut Project, root: &Path) -> Result<(usize, Vec<String>)> {
-    let written = written_paths(project, root);
     let mut namer = Namer { project: project.name.clone(), names: BTreeMap::new() };
+    let mut warnings = mark_binds(project, root, &mut namer)?;
+    warnings.extend(mark_secrets_and_configs(project, &mut namer)?);
+    Ok((namer.names.len(), warnings))
+}
+
+/// Marks the bind mounts that can be copied, and returns warnings about the others.
+fn mark_binds(project: &mut Project, root: &Path, namer: &mut Namer) -> Result<Vec<String>> {
+    let written = written_paths(project, root);
     let mut warnings = Vec::new();
 
     for service in project.services.values_mut() {
         let Some(Kind::List(mounts)) = field_mut(&mut service.node, "volumes") else { continue };
         for mount in mounts.iter_mut().filter(|mount| text(mount, "type") == "bind") {
             let source = PathBuf::from(text(mount, "source"));
-            let is_system = source.parent().is_none()
-                || SYSTEM_DIRECTORIES.iter().any(|directory| source.starts_with(directory));
-            let is_of_engine = is_system && !source.starts_with(root);
-            if !has_content(&source) || is_of_engine {
+            if is_system_path(&source) && !source.starts_with(root) {
                 continue;
+            }
+            match has_content(&source) {
+                Ok(true) => {}
+                Ok(false) => continue,
+                Err(error) => {
+                    warnings.push(not_examined(mount, &source, &error));
+                    continue;
+                }
             }
 
             let reason = if !source.starts_with(root) {
@@ -103,27 +117,48 @@ fn mark(project: &mut Project, root: &Path) -> Result<(usize, Vec<String>)> {
                 namer.mark(mount, &source)?;
                 continue;
             };
-            warnings.push(format!(
-                "{}: {} is not sent, and means that path on the server: {reason}",
-                mount.place,
-                source.display()
-            ));
+            warnings.push(not_sent(mount, &source, reason));
         }
     }
+    Ok(warnings)
+}
 
+/// Marks the files of the secrets and configs that services use. Returns warnings about those that
+/// cannot be examined.
+fn mark_secrets_and_configs(project: &mut Project, namer: &mut Namer) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
     for (section, all) in [("secrets", &mut project.secrets), ("configs", &mut project.configs)] {
         let grants = project.services.values().flat_map(|service| service.items(section));
         for key in BTreeSet::from_iter(grants.map(|grant| text(grant, "source"))) {
             let Some(resource) = all.get_mut(&key) else { continue };
             let file = PathBuf::from(text(resource, "file"));
-            // `/dev/null` stands for an optional secret. A missing file is an error only for a
-            // service that is about to run.
-            if file.is_file() || file.is_dir() {
-                namer.mark(resource, &file)?;
+            match metadata_if_present(&file) {
+                Ok(Some(metadata)) if metadata.is_file() || metadata.is_dir() => {
+                    namer.mark(resource, &file)?;
+                }
+                // `/dev/null` stands for an optional secret. A missing file is an error only for a
+                // service that is about to run.
+                Ok(_) => {}
+                Err(error) => warnings.push(not_examined(resource, &file, &error)),
             }
         }
     }
-    Ok((namer.names.len(), warnings))
+    Ok(warnings)
+}
+
+fn not_sent(node: &Node, path: &Path, reason: &str) -> String {
+    let path = path.display();
+    format!("{}: {path} is not sent, and means that path on the server: {reason}", node.place)
+}
+
+fn not_examined(node: &Node, path: &Path, error: &io::Error) -> String {
+    not_sent(node, path, &format!("it cannot be examined here: {error}"))
+}
+
+/// Reports whether a path is `/` or lies in one of the [`SYSTEM_DIRECTORIES`].
+fn is_system_path(path: &Path) -> bool {
+    path.parent().is_none()
+        || SYSTEM_DIRECTORIES.iter().any(|directory| path.starts_with(directory))
 }
 
 /// Makes the paths of copies relative to the project's directory. A service's hash is then the same
@@ -210,12 +245,23 @@ fn is_read_only(mount: &Node) -> bool {
 }
 
 /// Reports whether a path is a regular file, or a directory that is not known to be empty.
-fn has_content(path: &Path) -> bool {
-    if !path.is_dir() {
-        return path.is_file();
+fn has_content(path: &Path) -> io::Result<bool> {
+    let Some(metadata) = metadata_if_present(path)? else { return Ok(false) };
+    if !metadata.is_dir() {
+        return Ok(metadata.is_file());
     }
     let is_empty = path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
-    !is_empty
+    Ok(!is_empty)
+}
+
+fn metadata_if_present(path: &Path) -> io::Result<Option<Metadata>> {
+    match path.metadata() {
+        Ok(metadata) => Ok(Some(metadata)),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
 }
 
 /// Returns the paths below `root` that a service can write to, also one of an inactive profile.
@@ -282,6 +328,7 @@ mod tests {
     #[test]
     fn only_read_only_files_of_the_project_are_copied() {
         let root = fixture();
+        std::os::unix::fs::symlink("loop", root.path().join("shop/loop")).expect("a link");
         for (volumes, is_copied, warning) in [
             ("./site:/a:ro", true, ""),
             ("./site/page:/a:ro", true, ""),
@@ -289,6 +336,7 @@ mod tests {
             ("./site:/a", false, "not mounted with :ro"),
             ("./site:/a:ro, ./site/uploads:/b", false, "can write to it"),
             ("../outside:/a:ro", false, "outside the project"),
+            ("./loop:/a:ro", false, "cannot be examined"),
             ("./empty:/a:ro", false, ""),
             ("./missing:/a:ro", false, ""),
             ("/etc:/a:ro", false, ""),
