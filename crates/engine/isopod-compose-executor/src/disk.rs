@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Read};
+use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -16,7 +16,7 @@ pub(crate) struct Disk {
     pub(crate) variables: BTreeMap<String, String>,
     /// The files read so far. Loading reads some twice, which stdin and pipes do not allow.
     pub(crate) cache: RefCell<BTreeMap<PathBuf, String>>,
-    /// The directory that every file must be in, without symbolic links.
+    /// The canonical path of the directory that every file must be in.
     pub(crate) root: Option<PathBuf>,
     /// The optional files that this and its clones have looked for in vain.
     pub(crate) absent: Arc<Mutex<BTreeSet<PathBuf>>>,
@@ -24,6 +24,7 @@ pub(crate) struct Disk {
 
 impl Disk {
     pub(crate) fn new() -> Self {
+        // A compose file is text, so it cannot use a variable that is not UTF-8.
         let variables = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         });
@@ -55,13 +56,22 @@ impl Source for Disk {
             )));
         }
         let text =
-            decode(&bytes).map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))?;
+            decode(&bytes).map_err(|reason| io::Error::new(ErrorKind::InvalidData, reason))?;
         self.cache.borrow_mut().insert(path.to_owned(), text.clone());
         Ok(text)
     }
 
     fn exists(&self, path: &Path) -> bool {
-        let exists = path.metadata().is_ok_and(|metadata| !metadata.is_dir());
+        let exists = match path.metadata() {
+            Ok(metadata) => !metadata.is_dir(),
+            // A file in a directory that the user may not search is absent too: after `sudo -u`,
+            // the working directory is often such a one, and is searched for `.env`. After any other
+            // error the file counts as present, so that reading it reports the cause.
+            Err(error) => !matches!(
+                error.kind(),
+                ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied
+            ),
+        };
         if !exists {
             isopod_base::lock(&self.absent).insert(path.to_owned());
         }
@@ -101,6 +111,7 @@ fn decode_utf8(bytes: &[u8]) -> std::result::Result<String, String> {
 /// Returns the working directory as the shell has it, with symbolic links unresolved.
 pub fn current_directory() -> Result<PathBuf> {
     let physical = std::env::current_dir().map_err(Error::io("find the current directory"))?;
+    // `$PWD` is used only if it is known to be the same directory. The physical path is always right.
     let identity =
         |path: &Path| path.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()));
     let logical = std::env::var_os("PWD").map(|path| join_path(Path::new("/"), path));
@@ -121,6 +132,16 @@ pub fn read_env_files(files: Vec<PathBuf>) -> Result<BTreeMap<String, String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_that_fails_is_not_absent() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(".env");
+        assert!(!Disk::new().exists(&path));
+
+        std::os::unix::fs::symlink(".env", &path).unwrap();
+        assert!(Disk::new().exists(&path));
+    }
 
     #[test]
     fn encodings() {
