@@ -6,7 +6,7 @@
 //! `up --host` reach the same engine.
 
 use std::ffi::OsString;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -126,9 +126,32 @@ fn has_own_engine() -> bool {
     let Some(data_root) = user_places::data_directory().map(|it| it.join("isopod")) else {
         return false;
     };
-    let directories = ["containers", "volumes"].map(|name| data_root.join(name).read_dir());
-    let mut entries = directories.into_iter().flatten().flatten().flatten();
-    entries.any(|entry| entry.path().is_dir() && entry.file_name().as_encoded_bytes()[0] != b'.')
+    ["containers", "volumes"].iter().any(|name| match has_subdirectory(&data_root.join(name)) {
+        Ok(has_any) => has_any,
+        // A directory that is missing or closed to the account is not its engine's. After any other
+        // error the account keeps its engine, or an application would start again without its data.
+        Err(error) => !matches!(
+            error.kind(),
+            ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied
+        ),
+    })
+}
+
+/// Reports whether a directory has a subdirectory that is not hidden.
+fn has_subdirectory(directory: &Path) -> io::Result<bool> {
+    for entry in directory.read_dir()? {
+        let entry = entry?;
+        if entry.file_name().as_encoded_bytes().starts_with(b".") {
+            continue;
+        }
+        match entry.path().metadata() {
+            Ok(metadata) if metadata.is_dir() => return Ok(true),
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            // It is a file, or has been removed since the listing.
+            _ => {}
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the command that runs this program as root, unless that would need a password.
