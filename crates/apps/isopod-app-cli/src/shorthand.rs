@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_client::api::optional;
 use isopod_compose::FILE_NAMES;
 use isopod_compose_executor::{ProjectLookup, find_project};
@@ -40,7 +40,7 @@ pub async fn run_or_find_service(
         );
     }
     ensure!(
-        session.is_host_named || !Path::new(SERVERS_FILE).exists(),
+        session.is_host_named || !has_servers_file()?,
         "this directory has {SERVERS_FILE}: put --host before the command, or use `isopod compose` for this machine's copy"
     );
 
@@ -59,15 +59,23 @@ pub async fn run_or_find_service(
         .await
 }
 
+fn has_servers_file() -> Result<bool> {
+    Path::new(SERVERS_FILE).try_exists().with_context(|| format!("cannot examine {SERVERS_FILE}"))
+}
+
+/// Reports whether `name` is a service of the working directory's project, and no container's name.
+///
+/// A compose file that cannot be examined counts as missing, so the container's command runs.
 async fn is_only_a_service(session: &Session, name: &str) -> bool {
     if session.program == "docker" || !FILE_NAMES.iter().any(|file| Path::new(file).is_file()) {
         return false;
     }
     match optional(session.client.containers().inspect(name).await) {
-        // The name `db` is also the beginning of many an ID.
+        // The engine also matches prefixes of IDs, and a service's name such as `db` may be one.
         Ok(Some(container)) if container.name.trim_start_matches('/') == name => return false,
         // The container's command reports an engine that does not answer.
         Err(error) if error.status().is_none() => return false,
+        // No container has the name, or the engine has refused it, as for an ambiguous prefix.
         _ => {}
     }
 

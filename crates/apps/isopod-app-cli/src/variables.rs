@@ -24,9 +24,12 @@ use super::console::Console;
 use super::project::{DataRule, PROJECT_WITH_SHORT_FORMS, lookup, named, prepare};
 use super::{application, install, pushed};
 
-/// The first version of the engine's protocol that keeps the mark of a password.
+/// The first version of the engine's protocol that stores [`Variable::is_password`].
 const PASSWORDS_PROTOCOL: u32 = 3;
 const INPUT_BYTES_MAX: u64 = 1 << 20;
+/// The lengths of random values, in hexadecimal digits.
+const REVISION_DIGITS: usize = 16;
+const PASSWORD_DIGITS: usize = 32;
 
 static SCOPE: &[Flag] = &[
     boolean("existing", ' ', "Fail unless the application is deployed there already"),
@@ -91,7 +94,7 @@ struct Row<'a> {
 async fn set(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let variable = |value: String| Variable {
         value,
-        revision: isopod_base::id::full()[..16].to_owned(),
+        revision: isopod_base::id::full()[..REVISION_DIGITS].to_owned(),
         time: Timestamp::now().rfc3339(),
         is_password: flags.on("password") || flags.on("generate"),
     };
@@ -158,7 +161,8 @@ async fn change(
         },
     };
     let mut services = record.current_release().into_iter().flat_map(|it| it.services.values());
-    if update.is_released() && services.any(|service| service.source_id.is_empty()) {
+    let lacks_source = services.any(|service| service.source_id.is_empty());
+    if update.is_released() && lacks_source {
         update.stand_in = stand_in(session, flags, &name, &record).await?;
     }
 
@@ -187,6 +191,7 @@ async fn send_to_engine(
         return Ok(0);
     }
 
+    // An older engine can at most store the change. This fails if it stores no variables at all.
     fetch(session, name).await?;
     ensure!(
         !update.is_released() || record.current.is_none(),
@@ -202,7 +207,7 @@ async fn send_to_engine(
 /// Returns the application on its cluster, or `None` if it belongs to the engine.
 async fn locate(session: &Session, flags: &Parsed, name: &str) -> Result<Option<ClusterProject>> {
     let found = match cluster::find_loaded(session, flags, &named(name.to_owned())).await {
-        // This may be the first command that a new server gets.
+        // This may be the first command that a new server gets, so isopod may not be installed there.
         Err(error) => return Err(install::explain(session, error).await),
         Ok(found) => found,
     };
@@ -218,7 +223,7 @@ async fn locate(session: &Session, flags: &Parsed, name: &str) -> Result<Option<
 }
 
 /// Returns the project as it was pushed, or as it is in the working directory. The server lacks the
-/// source of a release that an earlier isopod has made, and takes this one if it matches.
+/// source of a release that an earlier isopod has made, and uses this project in its place if they match.
 async fn stand_in(
     session: &Rc<Session>,
     flags: &Parsed,
@@ -228,7 +233,7 @@ async fn stand_in(
     let pushed = pushed::running_version(session, name, record).await?;
     let (flags, operands, tree) = match &pushed {
         Some(version) => (&version.flags, &version.flags.operands[..], Some(&*version.tree)),
-        // A limited key's working directory has none of its files.
+        // A limited key has no checkout of the project in its working directory.
         None if pushed::is_limited() => return Ok(None),
         None => (flags, &[][..], None),
     };
@@ -260,11 +265,11 @@ async fn fetch(session: &Session, name: &str) -> Result<Variables> {
 /// Returns a random value of 128 bits, in hexadecimal so that it needs no escaping in a URL.
 fn generate(name: Option<&String>) -> Result<BTreeMap<String, String>> {
     let name = name.filter(|name| is_name(name)).context("--generate needs a variable's name")?;
-    Ok([(name.clone(), isopod_base::id::full()[..32].to_owned())].into())
+    Ok([(name.clone(), isopod_base::id::full()[..PASSWORD_DIGITS].to_owned())].into())
 }
 
 fn read_values(name: Option<&String>) -> Result<BTreeMap<String, String>> {
-    // The message must not repeat the operand.
+    // The message must not repeat the operand, which may be `NAME=SECRET`.
     ensure!(
         name.is_none_or(|name| is_name(name)),
         "expected a variable's name alone: its value goes to standard input, out of the shell's history"

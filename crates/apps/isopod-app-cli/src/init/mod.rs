@@ -52,8 +52,7 @@ pub(super) static INIT: Command = Command {
 
 fn run(flags: &Parsed) -> Result<i32> {
     let directory = Path::new(flags.operands.first().map_or("", String::as_str));
-    let mut paths = FILE_NAMES.iter().map(|name| directory.join(name));
-    let path = paths.find(|path| path.exists()).unwrap_or_else(|| directory.join("compose.yaml"));
+    let path = find_compose_file(directory);
     let before = read(&path)?;
     ensure!(
         std::env::var_os("COMPOSE_FILE").is_none(),
@@ -100,9 +99,19 @@ fn run(flags: &Parsed) -> Result<i32> {
     Ok(i32::from(!refused.is_empty()))
 }
 
+/// Returns the path of a directory's compose file, or else the path for a new one.
+///
+/// If the directory cannot be searched, reading the returned path reports that.
+fn find_compose_file(directory: &Path) -> PathBuf {
+    let mut paths = FILE_NAMES.iter().map(|name| directory.join(name));
+    paths.find(|path| path.exists()).unwrap_or_else(|| directory.join("compose.yaml"))
+}
+
 /// Returns a note for each override file, such as `compose.override.yaml`, in a directory.
 fn override_notes(directory: &Path) -> Vec<String> {
+    // Each name ends in `.yaml` or `.yml`, and `.override` goes before that.
     let names = FILE_NAMES.iter().map(|name| name.replace(".y", ".override.y"));
+    // A file that cannot be examined costs only its note.
     let present = names.filter(|name| directory.join(name).exists());
     present.map(|name| format!("{name} is deployed too, and was not examined")).collect()
 }
@@ -110,6 +119,7 @@ fn override_notes(directory: &Path) -> Vec<String> {
 /// Fails if a new compose file would hide the one that `up` finds in a parent directory.
 fn check_no_outer_project(new: &Path) -> Result<()> {
     for parent in std::path::absolute(new)?.ancestors().skip(2) {
+        // A file that this account cannot reach does not count, since `up` cannot load it either.
         let has_project = FILE_NAMES.iter().any(|name| parent.join(name).is_file());
         ensure!(
             !has_project,
@@ -149,6 +159,7 @@ fn describe(Edit { service, field, value, reason }: &Edit) -> String {
     }
 }
 
+/// Writes the files, if `--write` or the user's answer allows it.
 fn conclude(flags: &Parsed, files: &[(PathBuf, String)]) -> Result<()> {
     if files.is_empty() {
         return Ok(writeln!(stderr(), "There is nothing to write.")?);
@@ -184,13 +195,7 @@ fn choose_front(flags: &Parsed, file: &File, dockerfile: &str) -> Result<Option<
         );
         return Ok(None);
     };
-    let is_label = |label: &str| {
-        !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
-    };
-    ensure!(
-        domain.split('.').all(is_label),
-        "invalid domain {domain:?}: expected a name such as shop.example.com"
-    );
+    check_domain(&domain)?;
 
     let service = required(
         flags,
@@ -208,6 +213,20 @@ fn choose_front(flags: &Parsed, file: &File, dockerfile: &str) -> Result<Option<
     Ok(Some(Front { service, domain: domain.to_lowercase(), port }))
 }
 
+fn check_domain(domain: &str) -> Result<()> {
+    let is_label = |label: &str| {
+        !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+    };
+    ensure!(
+        domain.split('.').all(is_label),
+        "invalid domain {domain:?}: expected a name such as shop.example.com"
+    );
+    Ok(())
+}
+
+/// Returns the address to write to the servers file at `path`, if that file is to be created.
+///
+/// A file that cannot be examined counts as missing. That is safe, since [`write()`] then refuses it.
 fn choose_server(flags: &Parsed, path: &Path) -> Result<Option<String>> {
     let server = match flags.get("server") {
         Some(_) if path.exists() => bail!("{} exists already: edit that", path.display()),
@@ -276,6 +295,7 @@ fn read(path: &Path) -> Result<Option<String>> {
 fn write(path: &Path, text: &str) -> std::io::Result<()> {
     use std::os::unix::fs::{MetadataExt, fchown};
 
+    // If the path only seems to be missing, `create_new` fails and overwrites nothing.
     if !path.exists() {
         return std::fs::File::create_new(path)?.write_all(text.as_bytes());
     }

@@ -80,6 +80,7 @@ impl File {
         advice
     }
 
+    /// Reports whether another service waits for the service `name` to exit.
     fn is_awaited_job(&self, name: &str) -> bool {
         self.services
             .values()
@@ -88,11 +89,11 @@ impl File {
 }
 
 impl Service {
-    /// Returns its port for plain HTTP, if only one can be meant.
+    /// Returns the container's port for plain HTTP, if the service names exactly one port.
     pub(super) fn guess_port(&self) -> Option<u16> {
         let all = self.ports.as_ref().or(self.expose.as_ref())?;
-        // One with port 443 ends TLS itself, and its port 80 only redirects.
-        only(all.iter().map(target))?.filter(|port| *port != 443)
+        // A service on port 443 terminates TLS itself, so it does not speak plain HTTP there.
+        only(all.iter().map(container_port))?.filter(|port| *port != 443)
     }
 
     fn has(&self, field: &str) -> bool {
@@ -104,6 +105,7 @@ impl Service {
         self.image.rsplit('/').next().unwrap_or_default()
     }
 
+    /// Returns the entry of [`DATABASES`] that the service runs as a server.
     fn database(&self) -> Option<&str> {
         // With its own entrypoint it is a client, such as a job that makes a dump.
         if self.has("entrypoint") {
@@ -128,13 +130,14 @@ impl ServiceAdvice<'_> {
             return;
         }
 
-        // A restart policy would repeat a task for ever.
+        // Only servers get a restart policy, which would repeat a one-off task for ever.
         let listens = is_front
             || service.ports.is_some()
             || service.expose.is_some()
             || service.has("healthcheck");
         let keeps_data = service.database().is_some() && !service.has("command");
         let is_server = listens || keeps_data;
+        // An extended service, which is not read here, may have a policy already.
         if is_server && !service.has("extends") {
             self.add("restart", "unless-stopped", "return after a crash or a reboot");
         } else {
@@ -182,18 +185,17 @@ impl ServiceAdvice<'_> {
             "serve the domain with HTTPS",
         );
 
-        let has_other_ports = service
-            .ports
-            .iter()
-            .flatten()
-            .any(|it| ![Some(*port), Some(443)].contains(&target(it)));
+        // The proxy takes over the HTTP port and HTTPS. Any other port must stay published.
+        let is_proxied = |entry: &Value| [Some(*port), Some(443)].contains(&container_port(entry));
+        let has_other_ports = !service.ports.iter().flatten().all(is_proxied);
         if has_other_ports {
             self.note(&format!("take port {port} out of `ports`, so that visitors pass the proxy"));
         } else if service.ports.is_some() {
             self.remove("ports", "visitors come through the proxy");
         }
 
-        // Two of its containers run at once, so it must have nothing that only one can use.
+        // `start-first` runs two containers at once, so the service must have nothing that only
+        // one container can use.
         let is_exclusive = has_other_ports
             || ["container_name", "extends", "network_mode", "volumes", "volumes_from"]
                 .iter()
@@ -222,7 +224,7 @@ impl ServiceAdvice<'_> {
         }
     }
 
-    /// Names a setting that belongs into a field which the user has written.
+    /// Adds a note if the user has written `field`, but without `setting`.
     fn note_if_lacking(&mut self, field: &str, setting: &str) {
         if self.service.others.get(field).is_some_and(|value| !value.to_string().contains(setting))
         {
@@ -240,10 +242,12 @@ impl ServiceAdvice<'_> {
 }
 
 /// Returns the container's port of an entry of `ports`. A range, a variable and UDP have none.
-fn target(entry: &Value) -> Option<u16> {
+fn container_port(entry: &Value) -> Option<u16> {
     match entry {
         Value::String(text) => text.rsplit(':').next()?.trim_end_matches("/tcp").parse().ok(),
-        Value::Object(fields) if entry["protocol"] != "udp" => target(fields.get("target")?),
+        Value::Object(fields) if entry["protocol"] != "udp" => {
+            container_port(fields.get("target")?)
+        }
         other => other.as_u64()?.try_into().ok(),
     }
 }
@@ -258,5 +262,6 @@ fn is_on_every_address(entry: &Value) -> bool {
 
 /// Returns the item of an iterator that has exactly one.
 pub(super) fn only<T>(mut all: impl Iterator<Item = T>) -> Option<T> {
-    all.next().filter(|_| all.next().is_none())
+    let first = all.next()?;
+    if all.next().is_some() { None } else { Some(first) }
 }

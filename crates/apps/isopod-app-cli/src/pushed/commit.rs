@@ -20,7 +20,7 @@ pub(crate) fn read_commit(repository: &Path, id: &str) -> Result<Commit> {
     Ok(parse_commit(&text))
 }
 
-/// Warns of the files that a commit only points to.
+/// Warns of the files that a commit only points to. An IO error costs only the warning.
 pub(crate) fn warn_about_missing_objects(files: &Path) {
     if files.join(".gitmodules").exists() {
         warn("the repository's submodules are not fetched");

@@ -1,7 +1,8 @@
 //! The relative data paths, such as `./data`, that a limited key may mount as it does a volume.
 //!
-//! The path must have its location already, which a limited key cannot choose. Its containers can
-//! put links there, so nothing below it is ever mounted or read.
+//! Such a path must have a recorded location already, since a limited key may not choose one. The
+//! key's containers can put symbolic links into the data, so nothing below the path is ever mounted
+//! or read.
 
 use std::path::{Path, PathBuf};
 
@@ -17,16 +18,17 @@ use crate::project::named;
 use crate::{application, cluster};
 
 /// An application's data, by paths within its project.
-struct Known {
-    /// Those that have a location.
+struct DataRecord {
+    /// The paths that have a recorded location.
     located: Vec<PathBuf>,
-    /// Those that its kept releases mount, to any of which a limited key may roll back.
+    /// The paths that the kept releases mount. A limited key may roll back to any of those releases.
     mounted: Vec<PathBuf>,
     is_on_cluster: bool,
 }
 
-impl Known {
-    /// A cluster knows the paths that have become claims only if they are among `candidates`.
+impl DataRecord {
+    /// Reads the record from the cluster, or else from the engine. A cluster does not list the paths
+    /// that have become claims, so it is asked about each of `candidates`.
     async fn read(session: &Session, name: &str, candidates: &[PathBuf]) -> Result<Self> {
         let project = named(name.to_owned());
         if let Some(found) =
@@ -41,9 +43,10 @@ impl Known {
         let inventory =
             application::current_record(session, name).await?.unwrap_or_default().inventory;
         let mut locations = inventory.data_paths();
-        // A location that is gone would be given up for one among the key's own files.
+        // `up` would replace a location that is gone by a path among the key's own files, so such
+        // a location does not count.
         locations.retain(|_, location| !matches!(location.try_exists(), Ok(false)));
-        // An earlier isopod has kept no sources.
+        // The inventory covers the releases of an earlier isopod, which kept no sources.
         let mut mounted = relative_paths(inventory.binds, &inventory.directory);
         if !locations.is_empty() {
             mounted.extend(mounted_by(session.client.apps().sources(name).await?.into_values())?);
@@ -72,11 +75,12 @@ fn relative_paths(binds: impl IntoIterator<Item = Bind>, directory: &Path) -> Ve
 /// Reports whether a deployment may touch an application's data paths. A cluster does not list those
 /// that have become claims, so there every project that `may_mount` a path counts.
 pub(super) async fn is_at_stake(session: &Session, name: &str, may_mount: bool) -> Result<bool> {
-    let known = Known::read(session, name, &[]).await?;
+    let known = DataRecord::read(session, name, &[]).await?;
     Ok(!known.located.is_empty() || known.is_on_cluster && may_mount)
 }
 
-/// Returns the sources of bind mounts that stand for the application's data.
+/// Returns the application's data paths, as the project's bind mounts name them. Fails if the project
+/// uses them in a way that [`check`] refuses.
 pub(super) async fn admit(
     session: &Session,
     project: &Project,
@@ -84,7 +88,8 @@ pub(super) async fn admit(
 ) -> Result<Vec<PathBuf>> {
     let written = binds(project).into_iter().filter(|bind| bind.is_writable);
     let known =
-        Known::read(session, &project.name, &relative_paths(written, &project.directory)).await?;
+        DataRecord::read(session, &project.name, &relative_paths(written, &project.directory))
+            .await?;
     let in_project = |path: &PathBuf| project.directory.join(path);
     let data = Vec::from_iter(known.located.iter().map(in_project));
     let earlier = Vec::from_iter(known.mounted.iter().map(in_project));
@@ -105,6 +110,8 @@ fn check(tree: &Path, data: &[PathBuf], used: &[PathBuf], earlier: &[PathBuf]) -
     };
     for path in data {
         let is_used = used.contains(path);
+        // `is_symlink` is false for a path that cannot be examined. `has_data` is true for such a
+        // path, so a project that uses it is still refused.
         let has_link = path.ancestors().any(Path::is_symlink);
         // `up` may prefer a checkout's content to the recorded location.
         let brings_content = is_used && has_data(path);

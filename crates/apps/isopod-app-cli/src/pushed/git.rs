@@ -58,9 +58,9 @@ pub(crate) static RECEIVE: Command = Command {
 /// A reference that a push changes.
 struct Update {
     reference: String,
-    /// The commit that the client has seen there, unless it is new.
+    /// The commit that the client has seen at the reference. `None` if the push creates the reference.
     base: Option<String>,
-    /// Its new commit, unless it is deleted.
+    /// The new commit. `None` if the push deletes the reference.
     commit: Option<String>,
 }
 
@@ -75,6 +75,7 @@ fn init(flags: &Parsed) -> Result<i32> {
     Ok(0)
 }
 
+/// Runs as the hook: deploys the pushed branch, or removes the preview of a deleted branch.
 async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let name = &flags.operands[0];
     check_name(name)?;
@@ -84,13 +85,13 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let updates = read_updates(std::io::stdin().lock())?;
     let Some((branch, update)) = only_branch(&updates)? else { return Ok(0) };
 
-    let has_moved = previews::is_on_cluster(&session, name).await?;
-    let is_on_cluster = has_moved || settings.is_on_cluster;
+    let is_on_cluster = previews::is_on_cluster(&session, name).await? || settings.is_on_cluster;
     let (project, preview) = match settings.is_production(branch) {
         true => (name.clone(), None),
         false => (preview::name(name, branch), Some(branch.to_owned())),
     };
-    // An application that has a record follows it, also after a move back to the engine.
+    // A record says where the application runs, also after a move back to the engine. So only an
+    // application without a record gets `--cluster`.
     let has_record = crate::releases::find_record(&session, &project).await?.is_some();
     let words = up_flags(&settings, is_on_cluster && !has_record);
 
@@ -99,6 +100,7 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         ensure!(preview.is_some(), "{branch} runs production; `isopod down -p {name}` stops that");
         return previews::remove(&session, &project).await.map(|()| 0);
     };
+
     previews::expire(&session, name, &project, &settings).await?;
     if preview.is_some() {
         previews::check_limit(name, &project, &settings)?;
@@ -111,6 +113,7 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     if preview.is_none() && !is_forced {
         check_other_repositories(&source, update, commit)?;
     }
+
     let is_new_preview = preview.is_some() && update.base.is_none() && !has_record;
     let deployment = add_commit(&source, commit, words, preview)?;
     writeln!(stderr(), "Deploying {commit:.12} as {project}")?;
@@ -132,7 +135,7 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     outcome
 }
 
-/// Stores a commit's files as a version of the source, and returns the deployment of that.
+/// Stores a commit's files as a version of the source, and returns the deployment of that version.
 fn add_commit(
     source: &Source,
     commit: &str,
@@ -186,7 +189,7 @@ fn check_not_stale(branch: &str, commit: &str) -> Result<()> {
 }
 
 /// Fails if the branch has moved on in the repository of another account or server, and this push
-/// lacks that. Git compares it only with this repository.
+/// lacks those commits. Git compares a push only with the repository that receives it.
 fn check_other_repositories(source: &Source, update: &Update, commit: &str) -> Result<()> {
     let Some(tip) = source.pushes()?.tip else { return Ok(()) };
     let is_known_to_git =
@@ -195,8 +198,11 @@ fn check_other_repositories(source: &Source, update: &Update, commit: &str) -> R
         return Ok(());
     }
 
+    // Git also fails if this repository has never seen the other commit, which means "no" as well.
+    let query = ["merge-base", "--is-ancestor", "--", &tip.commit, commit];
+    let includes_tip = git(Path::new("."), &query).is_ok();
     ensure!(
-        git(Path::new("."), &["merge-base", "--is-ancestor", "--", &tip.commit, commit]).is_ok(),
+        includes_tip,
         "{:.12} was pushed through another account or server, and this push lacks it: merge that, \
          or replace it with `git push -o force`, which `isopod deploy init` enables",
         tip.commit
@@ -204,7 +210,7 @@ fn check_other_repositories(source: &Source, update: &Update, commit: &str) -> R
     Ok(())
 }
 
-/// Reads the options of `git push -o`.
+/// Reports whether the push has the option `-o force`. Fails for any other option.
 fn is_forced() -> Result<bool> {
     let options = Vec::from_iter(
         (0..).map_while(|index| std::env::var(format!("GIT_PUSH_OPTION_{index}")).ok()),
@@ -215,8 +221,8 @@ fn is_forced() -> Result<bool> {
     }
 }
 
-/// Fails if another push has moved the branch while this one waited for its turn. Git would reject
-/// this one only after its release.
+/// Fails if another push has moved the branch while this push waited for the source's lock. Git
+/// itself would reject the push only after the hook has released it.
 async fn check_base(source: &Source, update: &Update) -> Result<()> {
     let tip = || {
         let listing = ["for-each-ref", "--format=%(refname) %(objectname)", &update.reference];
@@ -252,6 +258,7 @@ fn read_updates(input: impl BufRead) -> Result<Vec<Update>> {
             bail!("expected the input of Git's hook pre-receive");
         };
         ensure!(new.bytes().all(|byte| byte.is_ascii_hexdigit()), "{new:?} is no commit");
+        // Git gives an ID of zeros for a reference that does not exist.
         let existing = |id: &str| id.bytes().any(|digit| digit != b'0').then(|| id.to_owned());
         let reference = reference.to_owned();
         updates.push(Update { reference, base: existing(old), commit: existing(new) });
@@ -259,6 +266,7 @@ fn read_updates(input: impl BufRead) -> Result<Vec<Update>> {
     Ok(updates)
 }
 
+/// Unpacks the files of a commit.
 fn export(commit: &str) -> Result<Version> {
     let mut command = Process::new("git");
     command.args(["archive", "--format=tar", commit]).stdin(Stdio::null()).stdout(Stdio::piped());

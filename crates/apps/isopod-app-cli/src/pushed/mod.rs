@@ -97,10 +97,16 @@ async fn deploy_again(
     let found =
         if record.current.is_some() { source.running(&record)? } else { source.pushes()?.last };
     let mut deployment = found
-        .filter(|it| source.version(&it.version).exists())
+        .filter(|it| has_version(&source, it))
         .with_context(|| format!("the release of {name} was not pushed here: push it again"))?;
     deployment.words.extend(words);
     deploy_and_share(session, source, &deployment).await
+}
+
+/// Reports whether this server has the files of a deployment. Files that cannot be reached cannot be
+/// deployed either, so they count as missing.
+fn has_version(source: &Source, deployment: &Deployment) -> bool {
+    source.version(&deployment.version).exists()
 }
 
 async fn deploy_and_share(
@@ -115,8 +121,8 @@ async fn deploy_and_share(
     outcome
 }
 
-/// Exchanges a project's pushes with the cluster's other servers at once. This server would do that
-/// within seconds, and keeps trying, so a failure is only a warning.
+/// Exchanges a project's pushes with the cluster's other servers at once. A failure is only a
+/// warning, since the server repeats the exchange in the background.
 async fn share(session: &Session, name: &str) {
     if cluster::reach(session, &Parsed::default()).is_some()
         && let Err(error) = Box::pin(isopod_app_cluster::share_pushes(name)).await
@@ -158,10 +164,11 @@ async fn deploy(session: &Rc<Session>, source: &Source, deployment: &Deployment)
     outcome
 }
 
-/// Returns the directory from which a version is deployed, and the version that it had before.
+/// Returns the directory from which a version is deployed, and the version that the tree had before.
 ///
-/// A limited key's containers could put links into data that lies in the tree, and its next deployment
-/// would follow those. So where there is data, its files stay out of the tree.
+/// A limited key's containers could put links into data that lies in the tree, and the key's next
+/// deployment would follow those links. So if the application has data, a limited key deploys from
+/// the version's own directory, and the tree stays as it is.
 async fn lay_out(
     session: &Session,
     source: &Source,
@@ -176,7 +183,8 @@ async fn lay_out(
     Ok((source.tree().canonicalize()?, former))
 }
 
-/// The version of a pushed project that runs, in its tree. No push changes that while this lives.
+/// The version of a pushed project that runs, in its tree. It holds the lock that
+/// keeps pushes from changing the tree.
 pub(super) struct RunningVersion {
     /// The flags of `up` that load it.
     pub(super) flags: Parsed,
@@ -191,7 +199,7 @@ pub(super) async fn running_version(
     record: &Application,
 ) -> Result<Option<RunningVersion>> {
     let Some(source) = Sources::own()?.open_existing(name)? else { return Ok(None) };
-    let running = source.running(record)?.filter(|it| source.version(&it.version).exists());
+    let running = source.running(record)?.filter(|it| has_version(&source, it));
     let Some(deployment) = running else { return Ok(None) };
 
     let (tree, _) = lay_out(session, &source, &deployment).await?;
@@ -228,7 +236,7 @@ async fn enter(
             None => words.push(word.clone()),
         }
     }
-    let mut flags = flags_for(tree, &words)?;
+    let flags = flags_for(tree, &words)?;
 
     // Without this check, the search for a compose file would go on above the tree.
     ensure!(
@@ -237,26 +245,40 @@ async fn enter(
     );
 
     if deployment.preview.is_some() || is_limited() {
-        // The preview's file quotes variables, so it is beside the tree, out of every build context.
-        let root = if deployment.preview.is_some() { tree.parent().unwrap_or(tree) } else { tree };
-        let load = async |flags: &Parsed| {
-            let lookup = lookup(flags, &flags.operands);
-            anyhow::Ok(find_project_on(&session.client, &lookup, Some(root)).await?.0.project)
-        };
-        let mut project = load(&flags).await?;
-        if let Some(branch) = &deployment.preview {
-            let files = preview::compose_files(&project, branch, root)?;
-            words.retain(|word| flag_of(word) != "--file");
-            words.extend(files.iter().map(|file| format!("--file={}", file.display())));
-            flags = flags_for(tree, &words)?;
-            project = load(&flags).await?;
-        }
+        confine(session, deployment, tree, words, flags).await
+    } else {
+        Ok(flags)
+    }
+}
 
-        confinement::check_data(session, &project, tree).await?;
-        if is_limited() {
-            let data = data::admit(session, &project, tree).await?;
-            confinement::check_privileges(&project, tree, &data)?;
-        }
+/// Checks the project of a preview or a limited key. Returns the flags of `up` that load it: `flags`,
+/// which were parsed from `words`, but for a preview with the preview's compose files.
+async fn confine(
+    session: &Session,
+    deployment: &Deployment,
+    tree: &Path,
+    mut words: Vec<String>,
+    mut flags: Parsed,
+) -> Result<Parsed> {
+    // The preview's file quotes variables, so it is beside the tree, out of every build context.
+    let root = if deployment.preview.is_some() { tree.parent().unwrap_or(tree) } else { tree };
+    let load = async |flags: &Parsed| {
+        let lookup = lookup(flags, &flags.operands);
+        anyhow::Ok(find_project_on(&session.client, &lookup, Some(root)).await?.0.project)
+    };
+    let mut project = load(&flags).await?;
+    if let Some(branch) = &deployment.preview {
+        let files = preview::compose_files(&project, branch, root)?;
+        words.retain(|word| flag_of(word) != "--file");
+        words.extend(files.iter().map(|file| format!("--file={}", file.display())));
+        flags = flags_for(tree, &words)?;
+        project = load(&flags).await?;
+    }
+
+    confinement::check_data(session, &project, tree).await?;
+    if is_limited() {
+        let data = data::admit(session, &project, tree).await?;
+        confinement::check_privileges(&project, tree, &data)?;
     }
     Ok(flags)
 }
@@ -267,6 +289,8 @@ fn flags_for(tree: &Path, words: &[String]) -> Result<Parsed> {
     reparse(up::UP.flags, words, operands)
 }
 
+/// Reports whether a deployment names a compose file, or `top` has one under a default name. A file
+/// that cannot be examined cannot be loaded either, so it counts as missing.
 fn has_compose_file(top: &Path, deployment: &Deployment) -> bool {
     deployment.words.iter().any(|word| flag_of(word) == "--file")
         || FILE_NAMES.iter().any(|name| top.join(name).is_file())
@@ -279,11 +303,14 @@ fn flag_of(word: &str) -> &str {
 /// Returns the `name` of a version's compose file.
 fn name_in(version: &Version) -> Result<String> {
     let directory = version.directory();
-    let has_file = FILE_NAMES.iter().any(|name| directory.join(name).is_file());
+    let advice = "name the project with -p";
+    // Without a usable file here, the search would go on above the version's directory.
+    ensure!(FILE_NAMES.iter().any(|name| directory.join(name).is_file()), advice);
+
     let operands = vec![directory.display().to_string()];
     let lookup = ProjectLookup { operands, no_interpolate: true, ..ProjectLookup::default() };
-
-    let name = has_file.then(|| find_project(&lookup)).transpose()?.map(|found| found.project.name);
+    let name = find_project(&lookup)?.project.name;
     // A file without `name` gets that of its directory, which the user has not chosen.
-    name.filter(|name| !directory.ends_with(name)).context("name the project with -p")
+    ensure!(!directory.ends_with(&name), advice);
+    Ok(name)
 }

@@ -43,6 +43,7 @@ pub(super) async fn expire(
             return Ok(());
         }
         let source = sources.open(name)?;
+        // A push may have come in before the lock was taken, so the check is repeated.
         let pushes = source.pushes()?;
         let is_preview =
             pushes.last.as_ref().is_some_and(|deployment| deployment.preview.is_some());
@@ -54,7 +55,7 @@ pub(super) async fn expire(
     };
 
     for name in names(application)?.iter().filter(|name| *name != pushed) {
-        // A preview that stays must not hold up a hotfix.
+        // A preview that cannot be removed must not hold up the push, which may be a hotfix.
         if let Err(error) = expire_one(name).await {
             warn(format!("{name} cannot expire: {error:#}"));
         }
@@ -70,7 +71,8 @@ pub(super) async fn remove(session: &Session, project: &str) -> Result<()> {
     }
 }
 
-/// Reports whether a project belongs to the cluster. Only its first server's engine has recorded that.
+/// Reports whether a project belongs to the cluster. The local engine's record is not enough, since
+/// only the engine of the server that first deployed the project has recorded its place.
 pub(super) async fn is_on_cluster(session: &Session, name: &str) -> Result<bool> {
     let project = named(name.to_owned());
     Ok(Box::pin(cluster::find_loaded(session, &Parsed::default(), &project)).await?.is_some())
@@ -88,12 +90,13 @@ async fn delete(session: &Session, source: Source) -> Result<()> {
 
     let mut command = Process::new("/proc/self/exe");
     std::os::unix::process::CommandExt::arg0(&mut command, "isopod");
-    // Below the home directory, `down` would find a compose file there, and remove its volumes too.
+    // The command runs in `/`. Below the home directory, `down` could find an unrelated compose file in a
+    // parent directory, and would remove that file's volumes too.
     command.args(["down", "--volumes", "--project-name", project]).current_dir("/");
     command.args(if is_on_cluster { ["--cluster"] } else { ["--rmi=local"] });
     ensure!(command.status()?.success(), "the preview {project} cannot be removed");
 
-    // Its images all have its name, and that of no other project.
+    // The preview's images are all in the repository of its name, which no other project uses.
     let prefix = format!("{project}:");
     let filters = isopod_docker_types::Filters::default();
     let images = session.client.images().list(&filters).await?;
