@@ -13,8 +13,8 @@ use isopod_kube_workload::{label_value, object_name};
 /// A cluster as the user names it. The default is this machine's own.
 #[derive(Clone, Debug, Default)]
 pub struct Address {
-    /// The engine of the cluster's machine. Only the command line names one: a host in the
-    /// environment is an engine's, as it is for kubectl.
+    /// The engine of the cluster's machine. Only `--host` sets it: as for kubectl, an engine that
+    /// the environment names does not select a cluster.
     pub host: Option<Endpoint>,
     /// The path of the kubeconfig on that machine.
     pub kubeconfig: Option<String>,

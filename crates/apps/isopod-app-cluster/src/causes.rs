@@ -93,14 +93,22 @@ impl Narrator {
     }
 }
 
-/// Returns the objects of a namespace that a diagnosis needs, as far as the user may list them.
+/// Returns the objects of a namespace that a diagnosis needs. A diagnosis only explains a wait or a
+/// failure, so a kind that cannot be listed, for lack of rights or in an outage, is left out.
 pub(super) async fn snapshot(client: &Client, namespace: &str) -> Snapshot {
     let mut snapshot = Snapshot::default();
     for resource in KINDS.into_iter().filter_map(|(version, kind)| Resource::of_kind(version, kind))
     {
-        snapshot.0.extend(
-            client.list(&resource, &Query::in_namespace(namespace)).await.unwrap_or_default(),
-        );
+        match client.list(&resource, &Query::in_namespace(namespace)).await {
+            Ok(objects) => snapshot.0.extend(objects),
+            Err(error) => {
+                tracing::debug!(
+                    namespace,
+                    "the diagnosis lacks a kind: {}",
+                    isopod_base::chain(&error)
+                );
+            }
+        }
     }
     snapshot
 }
@@ -112,6 +120,7 @@ pub(super) struct Diagnosis {
     starting_pods: HashSet<String>,
 }
 
+/// Finds the problems of some objects, from one snapshot of each of their namespaces.
 pub(super) async fn diagnose(client: &Client, objects: &[&Value]) -> Diagnosis {
     let mut diagnosis = Diagnosis::default();
     for namespace in BTreeSet::from_iter(objects.iter().map(|it| it.namespace())) {

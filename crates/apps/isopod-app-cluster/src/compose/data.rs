@@ -32,7 +32,7 @@ const ANNOTATION_PREFIX: &str = "data-v1.isopod.io/";
 /// The locations by their paths within the project.
 type Locations = BTreeMap<PathBuf, DataLocation>;
 
-/// Leads a project's relative paths to its data, and tells the conversion which nodes have that.
+/// Redirects a project's relative paths to its data, and tells the conversion which nodes have it.
 pub(crate) async fn place(
     client: &Client,
     query: &Query,
@@ -138,8 +138,8 @@ pub(crate) async fn paths(
     Ok(paths)
 }
 
-/// Fails if only a machine's Node is gone. A server registers again, with the real data, whereas
-/// the deletion revokes an agent's certificate.
+/// Fails if a machine without a Node object is still a server. A server registers again, and brings
+/// the real data back. An agent cannot, since deleting its Node revokes its certificate.
 async fn ensure_no_member(client: &Client, name: &str) -> Result<()> {
     let servers = match Members::fetch(client).await {
         // The cluster is not isopod's.
@@ -195,7 +195,7 @@ pub(crate) async fn record_node(
     patched.map(drop).context("cannot record that the project has left its first machine")
 }
 
-/// Tells the conversion which nodes have the data of a project whose paths are led there already.
+/// Tells the conversion which nodes have the data of a project whose paths are redirected already.
 pub(crate) async fn pin(
     client: &Client,
     query: &Query,
@@ -245,6 +245,7 @@ pub(super) fn ensure_own_directory(path: &Path) -> Result<()> {
     if let Some(link) = destination::foreign_link(path)? {
         bail!("{} is a link that root does not own", link.display());
     }
+    // `foreign_link` has reported a path that cannot be examined.
     ensure!(path.is_dir(), "{shown} is missing, or is no directory");
     let is_own = destination::may_hold_data(&destination::resolve(path));
     ensure!(is_own, "{shown} is a directory of the system");
@@ -276,7 +277,8 @@ pub(crate) fn check(
             !application.claims.contains_key(claim)
                 || deployed.claims.iter().any(|it| it.name() == claim)
         }
-        // Of a node's path outside the project nothing is known here, and the user has named it.
+        // A path outside the project is on a node, and cannot be examined here. The user has named
+        // it, so it is taken to have the data.
         (_, Some(path)) => {
             !Path::new(path).starts_with(&project.directory) || data::has_data(Path::new(path))
         }
@@ -322,7 +324,7 @@ fn written_mounts(controller: &Controller) -> impl Iterator<Item = (&Path, &Volu
 }
 
 /// Returns the node's paths that controllers mount for the project's relative paths. Those in
-/// `paths` have been led elsewhere already.
+/// `paths` have been redirected already.
 fn mounted(project: &Project, paths: &DataPaths, controllers: &[Controller]) -> Locations {
     let mut locations = Locations::new();
     for service in project.services.values() {
@@ -333,9 +335,7 @@ fn mounted(project: &Project, paths: &DataPaths, controllers: &[Controller]) -> 
         for mount in service.items("volumes") {
             let text =
                 |field| Path::new(mount.get(field).and_then(Node::as_str).unwrap_or_default());
-            let led = paths.iter().find(|(_, path)| *path == text("source")).map(|(it, _)| &**it);
-            let relative = led.or(text("source").strip_prefix(&project.directory).ok());
-            let Some(relative) = relative.filter(|it| it.file_name().is_some()) else { continue };
+            let Some(relative) = relative_source(project, paths, text("source")) else { continue };
 
             let found = written_mounts(controller).find(|(target, _)| *target == text("target"));
             let source = found.and_then(|(_, volume)| volume.host_path.as_ref());
@@ -347,6 +347,18 @@ fn mounted(project: &Project, paths: &DataPaths, controllers: &[Controller]) -> 
         }
     }
     locations
+}
+
+/// Returns the path within the project for which a mount's source stands. The project's own
+/// directory and paths outside it have none.
+fn relative_source<'a>(
+    project: &Project,
+    paths: &'a DataPaths,
+    source: &'a Path,
+) -> Option<&'a Path> {
+    let redirected = paths.iter().find(|(_, path)| *path == source).map(|(it, _)| it.as_path());
+    let relative = redirected.or(source.strip_prefix(&project.directory).ok());
+    relative.filter(|it| it.file_name().is_some())
 }
 
 /// Returns the host name of the one node to which a controller's pods are tied.
@@ -377,9 +389,11 @@ fn annotation(project: &str) -> String {
     format!("{ANNOTATION_PREFIX}{}", label_value(project))
 }
 
+/// Returns the locations that the namespace records for a project.
 pub(super) async fn read(client: &Client, query: &Query, project: &str) -> Result<Locations> {
     let namespace = match client.find(&Resource::NAMESPACES, &Key::new("", &query.namespace)).await
     {
+        // The namespace is somebody else's, so only the controllers have the locations, as in `write`.
         Err(error) if error.code() == 403 => None,
         found => found?,
     };

@@ -33,7 +33,8 @@ use super::inputs::Inputs;
 use super::{History, warn};
 use crate::UpRequest;
 
-/// The field that an image's configuration gets for its [`BuildStamp`], so that the source keeps that.
+/// The field that is added to an image's configuration, so that a release's source keeps the image's
+/// [`BuildStamp`].
 const STAMP: &str = "BuildStamp";
 
 /// Sets the images that the pods use, and their configurations.
@@ -61,21 +62,16 @@ pub(super) async fn prepare(
             let image = project.image_of(service);
             let id = ids.get(&image).unwrap_or(&image);
             let equivalent = find_equivalent(engine, connection, &query, service, id).await?;
-            if registry.is_none()
-                && let Some((running, config)) = equivalent
-            {
-                if reported.insert(image.clone()) {
-                    writeln!(
-                        stderr(),
-                        "Image {image}  Kept: the one that runs has the same inputs"
-                    )?;
+            let name = match (equivalent, registry) {
+                // An equivalent image stays, so that a rebuild alone replaces no pods.
+                (Some((running, config)), None) => {
+                    report_kept(&image, &mut reported)?;
+                    target.image_configs.insert(service.name.clone(), config);
+                    running
                 }
-                target.image_configs.insert(service.name.clone(), config);
-                target.images.insert(service.name.clone(), running);
-            } else {
-                let pinned = pin(engine, &image, id, registry).await?;
-                target.images.insert(service.name.clone(), pinned);
-            }
+                _ => pin(engine, &image, id, registry).await?,
+            };
+            target.images.insert(service.name.clone(), name);
         }
     }
 
@@ -83,6 +79,14 @@ pub(super) async fn prepare(
     read_configs(engine, project, target).await;
     warn_of_unknown(project, target);
     unpinned.spare(project, target)
+}
+
+/// Says that a built image is not used, once for all services that share it.
+fn report_kept(image: &str, reported: &mut HashSet<String>) -> Result<()> {
+    if reported.insert(image.to_owned()) {
+        writeln!(stderr(), "Image {image}  Kept: the one that runs has the same inputs")?;
+    }
+    Ok(())
 }
 
 /// Returns the name and the configuration of the image that a service runs, if that has the inputs of
@@ -102,7 +106,7 @@ async fn find_equivalent(
         history.application.current_release().and_then(|it| it.services.get(&service.name));
     let Some(summary) = summary else { return Ok(None) };
 
-    // Only the image itself tells whether one without a stamp is equivalent.
+    // A running image without a stamp can only be compared directly with the new image.
     if let Some(present) = optional(engine.client.images().inspect(&summary.image).await)?
         && BuildStamp::parse(&present.comment).is_none()
     {
@@ -121,7 +125,7 @@ async fn find_equivalent(
 
     let is_equivalent =
         BuildStamp::parse(config[STAMP].text()).is_some_and(|old| old.stands_for(&new));
-    // If the last machine with that image is lost, `up` is the repair.
+    // If no node has the running image any more, `up` must replace it with the new one.
     let is_kept = is_equivalent && digests::is_made_on_a_node(connection, &name).await;
     Ok(is_kept.then_some((name, config)))
 }
@@ -141,7 +145,10 @@ fn warn_of_unknown(project: &Project, target: &Target) {
     }
 }
 
-/// Reads the health checks and ports of the images that the engine has, if it runs.
+/// Reads the health checks and ports of the images that the engine has.
+///
+/// This machine need not have the images, or an engine at all, so a failed request is no error.
+/// A deployment names the services that are left without a configuration in [`warn_of_unknown`].
 pub(crate) async fn read_configs(engine: &Engine, project: &Project, target: &mut Target) {
     for service in project.services.values() {
         let name = target.images.get(&service.name).cloned();
@@ -190,7 +197,8 @@ fn build(
 pub(crate) fn project_words(lookup: &ProjectLookup, project: &Project) -> Vec<String> {
     let mut words = vec![format!("--project-name={}", project.name)];
     words.push(format!("--project-directory={}", project.directory.display()));
-    // The project of a lone Dockerfile has no file.
+    // The project of a lone Dockerfile names a file that does not exist. All real files have just
+    // been read, so `is_file` drops none of them.
     let files = project.files.iter().filter(|file| file.is_file());
     words.extend(files.map(|file| format!("--file={}", file.display())));
     for (flag, values) in [("env-file", &lookup.env_files), ("profile", &lookup.profiles)] {
@@ -216,10 +224,12 @@ async fn pin(engine: &Engine, image: &str, id: &str, registry: Option<&str>) -> 
     Ok(pinned)
 }
 
+/// Splits an image's name into its repository and its tag. A registry's port is no tag.
 pub(crate) fn split_tag(image: &str) -> (&str, &str) {
     image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((image, "latest"))
 }
 
+/// Fails unless a node has the image, which this machine cannot build for the cluster.
 fn require_on_a_node(image: &str, nodes: &[Node]) -> Result<()> {
     let familiar = |name: &str| {
         let (repository, tag) = split_tag(name);

@@ -53,8 +53,8 @@ pub(super) const PROJECT_FLAGS: &[Flag] = &[
     text("project-name", 'p', "Compose project name (default: the directory's name)"),
     boolean("remove-orphans", ' ', "Delete the services that the compose file no longer has"),
 ];
-/// [`PROJECT_FLAGS`] without `--remove-orphans`.
-pub(super) const FILE_FLAGS: &[Flag] = PROJECT_FLAGS.split_at(5).0;
+/// [`PROJECT_FLAGS`] without its last entry, `--remove-orphans`.
+pub(super) const FILE_FLAGS: &[Flag] = PROJECT_FLAGS.split_at(PROJECT_FLAGS.len() - 1).0;
 pub(super) const UP_FLAGS: &[Flag] = &[
     text(
         "acme-server",
@@ -97,6 +97,8 @@ pub(super) fn is_outage(error: &anyhow::Error) -> bool {
 }
 
 /// Returns whether the command line means a compose project, and not a folder of manifests.
+///
+/// An operand that cannot be examined counts as a service's name, and is left to the compose loader.
 pub(super) fn is_meant(flags: &Parsed) -> bool {
     let directory = Path::new(flags.operands.first().map_or(".", String::as_str));
     let names_project = PROJECT_FLAGS.iter().any(|flag| flags.given(flag.long))
@@ -116,7 +118,8 @@ pub(super) struct Loaded {
 
 /// Loads the project with the variables of its machine's engine.
 ///
-/// A project that `is_existing` needs no environment files, and with a name no files at all.
+/// With `is_existing`, the command acts on a project that is deployed already. Environment files are
+/// then skipped, and if the project's name is given, the compose file may be missing too.
 pub(super) async fn load(address: &Address, flags: &Parsed, is_existing: bool) -> Result<Loaded> {
     let mut lookup = lookup(flags);
     lookup.skip.env_files = is_existing;
@@ -135,6 +138,7 @@ pub(super) async fn load(address: &Address, flags: &Parsed, is_existing: bool) -
     }
 }
 
+/// Prints the loader's warnings, and returns the project.
 fn announce(LoadedProject { found, source, .. }: LoadedProject) -> Loaded {
     // The loader's warnings about `deploy` hold for the engine. The conversion has its own.
     let is_about_deploy =
@@ -168,9 +172,11 @@ pub(super) fn data_node_annotation(project: &str) -> String {
     format!("data-node.isopod.io/{}", label_value(project))
 }
 
+/// Reads the annotation that [`data_node_annotation`] names.
 async fn data_node(client: &Client, project: &str, query: &Query) -> Result<Option<String>> {
     let namespace = match client.find(&Resource::NAMESPACES, &Key::new("", &query.namespace)).await
     {
+        // A user with rights only within a namespace must be able to deploy, and sees no annotation.
         Err(error) if error.code() == 403 => None,
         found => found?,
     };

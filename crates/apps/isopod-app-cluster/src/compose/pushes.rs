@@ -21,21 +21,25 @@ use crate::Address;
 use crate::server::{self, Policy};
 
 const INTERVAL: Duration = Duration::from_secs(3);
-/// The time after which an exchange is repeated without a sign of change, as for a new rule of sudo.
+/// The time after which an exchange is repeated without a change of the fingerprint, which misses
+/// such changes as a new rule of sudo.
 const REPETITION: Duration = Duration::from_secs(3600);
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// The signs by which a server sees that an application needs another exchange.
+/// The state of an application's files and shared copy. A change calls for another exchange.
 #[derive(PartialEq)]
-struct Signs {
+struct Fingerprint {
+    /// The revision of the shared copy, if there is one.
     revision: Option<String>,
+    /// The modification times of each account's files.
     times: Vec<[Option<SystemTime>; 2]>,
     /// `None` if they cannot be read, which the exchange reports.
     pushes: Option<Pushes>,
 }
 
-/// The signs before each application's last exchange, and the time until which that counts.
-type Settled = BTreeMap<String, (Signs, Instant)>;
+/// Each application's fingerprint before its last exchange, and the time at which the exchange is
+/// repeated even without a change.
+type Settled = BTreeMap<String, (Fingerprint, Instant)>;
 
 /// Makes one exchange for a project, if this is root on one of several servers.
 pub async fn share_pushes(project: &str) -> Result<()> {
@@ -65,18 +69,22 @@ pub(super) async fn maintain(client: &Client) -> Infallible {
 
 async fn round(client: &Client, settled: &mut Settled) -> Result<()> {
     // A server with another data directory is not the one that pushes to this machine reach.
-    if !rustix::process::geteuid().is_root() || !Address::default().kubeconfig_path().exists() {
+    if !rustix::process::geteuid().is_root()
+        || !Address::default().kubeconfig_path().try_exists()?
+    {
         return Ok(());
     }
     let revisions = shared::revisions(client).await?;
-    let mut all = blocking(move || look(revisions)).await?;
-    settled.retain(|name, (signs, until)| all.get(name) == Some(signs) && Instant::now() < *until);
+    let mut all = blocking(move || fingerprints(revisions)).await?;
+    settled.retain(|name, (fingerprint, until)| {
+        all.get(name) == Some(fingerprint) && Instant::now() < *until
+    });
     all.retain(|name, _| !settled.contains_key(name));
     if all.is_empty() || !has_other_servers(client).await? {
         return Ok(());
     }
 
-    for (name, signs) in all {
+    for (name, fingerprint) in all {
         let pause = match exchange::run(client, &name).await {
             Ok(Progress::Done) => REPETITION,
             Ok(Progress::Later) => continue,
@@ -85,25 +93,32 @@ async fn round(client: &Client, settled: &mut Settled) -> Result<()> {
                 RETRY_DELAY
             }
         };
-        settled.insert(name, (signs, Instant::now() + pause));
+        settled.insert(name, (fingerprint, Instant::now() + pause));
     }
     Ok(())
 }
 
-/// Returns the signs of each project that this machine or the cluster has anything of.
-fn look(revisions: BTreeMap<String, String>) -> Result<BTreeMap<String, Signs>> {
+/// Returns the fingerprint of each project that this machine or the cluster has anything of.
+fn fingerprints(revisions: BTreeMap<String, String>) -> Result<BTreeMap<String, Fingerprint>> {
     let accounts = Account::all()?;
     let sources = Sources::of_root(&accounts)?;
     let mut names = BTreeSet::from_iter(revisions.keys().cloned().chain(sources.names()?));
-    // An account with unreadable files must not hold up the others.
-    names.extend(accounts.iter().flat_map(Access::applications).flatten());
+    for account in &accounts {
+        match Access::applications(account) {
+            Ok(applications) => names.extend(applications),
+            // An account with unreadable files must not hold up the others.
+            Err(error) => {
+                tracing::debug!("cannot list the applications of {}: {error:#}", account.name);
+            }
+        }
+    }
 
-    let signs = |name: &String| Signs {
+    let fingerprint = |name: &String| Fingerprint {
         revision: revisions.get(name).cloned(),
         times: accounts.iter().map(|account| Access::times(account, name)).collect(),
         pushes: sources.pushes(name).ok(),
     };
-    Ok(names.iter().map(|name| (name.clone(), signs(name))).collect())
+    Ok(names.iter().map(|name| (name.clone(), fingerprint(name))).collect())
 }
 
 async fn has_other_servers(client: &Client) -> Result<bool> {

@@ -33,7 +33,7 @@ pub struct Listed {
     pub name: String,
     /// Its namespace.
     pub namespace: String,
-    /// Its ID, unless the record has none or is damaged.
+    /// Its ID. Empty if the record has none or is damaged.
     pub id: String,
     /// A text that changes with each write of the record.
     pub revision: String,
@@ -79,7 +79,7 @@ pub async fn list(client: &Client, namespace: &str) -> Result<Vec<Listed>> {
     Ok(objects::list(client, &query).await?.into_iter().map(describe).collect())
 }
 
-/// Runs `work` with an application's lock, and ends it if that is lost.
+/// Runs `work` with an application's lock, and cancels it if the lock is lost.
 pub async fn hold<T>(
     client: &Client,
     project: &str,
@@ -105,7 +105,10 @@ pub fn ownership(project: &str, object: &Value) -> Option<Ownership> {
         key == PROJECT_LABEL || is_owner_label
     };
     let mut labels = object["metadata"]["labels"].as_object()?.iter();
-    labels.find(|(key, value)| names_owner(key) && **value == *label_value(project))?;
+    let is_owned = labels.any(|(key, value)| names_owner(key) && *value == *label_value(project));
+    if !is_owned {
+        return None;
+    }
     Some(match kind {
         variables::TYPE => Ownership::Variables,
         _ => Ownership::Release,
@@ -125,8 +128,10 @@ pub fn required_node(controller: &Value) -> Option<String> {
     data::required_node(&view(controller)).map(str::to_owned)
 }
 
-/// Gives an application its saved variables. The engines' copies then count as replaced, where a
-/// Secret that was merely put back would take their later values again.
+/// Gives an application its saved variables, as a new change.
+///
+/// The engines have copies of the variables. If the saved Secret were merely put back, their later
+/// values would win again at the next synchronization.
 pub async fn restore_variables(
     client: &Client,
     project: &str,
@@ -138,11 +143,16 @@ pub async fn restore_variables(
             .into_iter()
             .for_each(|it| document.change(it));
         document.pending = None;
+        // A present login wins over the saved one.
         for (repository, login) in &saved.logins {
             document.variables.logins.entry(repository.clone()).or_insert_with(|| login.clone());
         }
     };
-    variables::Store::new(client, project, namespace).update(true, restore).await.map(drop)
+    let must_be_stored = true;
+    variables::Store::new(client, project, namespace)
+        .update(must_be_stored, restore)
+        .await
+        .map(drop)
 }
 
 /// Puts restored [`Ownership::Credentials`] to use: pods get logins through the default account.

@@ -27,7 +27,7 @@ pub struct SavedRecord {
     pub application: Application,
     /// The stored variables.
     pub variables: Variables,
-    /// By their IDs.
+    /// The sources of the releases, by their IDs.
     sources: BTreeMap<String, Source>,
     /// The values of the Secrets and ConfigMaps that hold the project's files on a cluster.
     contents: Vec<Vec<u8>>,
@@ -84,6 +84,7 @@ impl SavedRecord {
         match secret.r#type.as_str() {
             history::RECORD_TYPE => self.application = history::decode_record(secret)?,
             history::SOURCE_TYPE => {
+                // The Secret's name ends in `source-ID`.
                 let id = secret.metadata.name.rsplit('-').next().unwrap_or_default();
                 self.sources.insert(id.to_owned(), document::decode(secret)?);
             }
@@ -129,21 +130,23 @@ impl SavedRecord {
         let project = load(source)?;
         let mut files = Vec::new();
         for (name, service) in &project.services {
-            let mut add = |source: &Path, target| {
-                files.push(MountedFile { service: name.clone(), target, source: source.to_owned() })
+            let mut add = |path: &Path, target| {
+                files.push(MountedFile { service: name.clone(), target, source: path.to_owned() })
             };
 
             for mount in service.items("volumes").iter().filter(|it| is_project_file(it, source)) {
                 add(path_at(mount, "source"), path_at(mount, "target").to_owned());
             }
-            for (field, all, base) in
+            for (field, resources, directory) in
                 [("secrets", &project.secrets, "/run/secrets"), ("configs", &project.configs, "/")]
             {
                 for grant in service.items(field) {
+                    // The target is the resource's key by default, and is relative to `directory`.
                     let key = grant.get("source").and_then(Node::as_str).unwrap_or_default();
                     let target = grant.get("target").and_then(Node::as_str).unwrap_or(key);
-                    if let Some(resource) = all.get(key).filter(|it| it.get("file").is_some()) {
-                        add(path_at(resource, "file"), Path::new(base).join(target));
+                    if let Some(resource) = resources.get(key).filter(|it| it.get("file").is_some())
+                    {
+                        add(path_at(resource, "file"), Path::new(directory).join(target));
                     }
                 }
             }
@@ -162,6 +165,7 @@ impl SavedRecord {
             .context("cannot restore the files that its services mount")
     }
 
+    /// Returns the IDs of the sources from which the current release's services came, each once.
     fn source_ids(&self) -> Vec<String> {
         let services =
             self.application.current_release().into_iter().flat_map(|it| it.services.values());
@@ -185,11 +189,13 @@ pub(super) fn is_project_file(mount: &Node, source: &Source) -> bool {
         && !is_data
 }
 
+/// Returns a node's field as a path, which is empty if the field is missing.
 pub(super) fn path_at<'a>(node: &'a Node, field: &str) -> &'a Path {
     Path::new(node.get(field).and_then(Node::as_str).unwrap_or_default())
 }
 
-/// Returns the changes that turn the present variables into the saved ones: its own, and its previews'.
+/// Returns the changes that turn the present variables into the saved ones: first those for the
+/// application, then those for its previews.
 pub(super) fn changes_to(saved: &Variables, present: &Variables) -> [VariableChanges; 2] {
     let pairs = [(false, &saved.own, &present.own), (true, &saved.previews, &present.previews)];
     pairs.map(|(is_for_previews, saved, present)| {

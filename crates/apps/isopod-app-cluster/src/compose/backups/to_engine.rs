@@ -6,7 +6,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_client::Client;
 use isopod_client::api::apps::{self, Inventory, Lookup, Operation, Place, Source, Submission};
 use isopod_command::output::stderr;
@@ -38,7 +38,7 @@ struct Progress;
 
 impl Reporter for Progress {
     fn report(&self, event: Event<'_>) {
-        // The restore goes on without a reader.
+        // A closed standard error must not stop the restore.
         stderr().write_all(&event.text()).ok();
     }
 }
@@ -57,7 +57,9 @@ impl<'a> EngineDraft<'a> {
         draft.send_files().await?;
         draft.ensure_binds_exist()?;
 
-        // Only a container has anonymous volumes. Where there is one, its successor inherits them.
+        // Anonymous volumes come into being only with a container, so a project without containers
+        // gets its containers now. Otherwise only the named volumes are created, and the later containers
+        // inherit the anonymous volumes of the present ones.
         let mut executor = draft.executor();
         let mut plan = plan_up(&executor, &draft.creation(), false).await?;
         if containers(client, &draft.project.name).await?.is_empty() {
@@ -177,8 +179,12 @@ impl<'a> EngineDraft<'a> {
         for bind in binds.iter().filter(|it| self.crossing.running.contains_key(&it.service)) {
             let is_data =
                 bind.is_writable || self.source.data.values().any(|it| bind.source.starts_with(it));
+            if is_data {
+                continue;
+            }
+            let exists = bind.source.try_exists();
             ensure!(
-                is_data || bind.source.exists(),
+                exists.with_context(|| format!("cannot examine {}", bind.source.display()))?,
                 "{} mounts {}, which this machine lacks",
                 bind.service,
                 bind.source.display()
@@ -190,9 +196,11 @@ impl<'a> EngineDraft<'a> {
     /// Turns the staged files into copies. Their paths are relative from then on.
     async fn send_files(&mut self) -> Result<()> {
         let files = self.crossing.files;
-        let lead = &mut |node: &mut Node| {
+        let redirect = &mut |node: &mut Node| {
             let Kind::Text(path) = &mut node.kind else { return };
             let staged = staged_path(files, Path::new(path));
+            // The restore has just written the staging directory, so it can be examined. A file that
+            // the backup lacks keeps its original path.
             if staged.exists() {
                 *path = staged.display().to_string();
             }
@@ -200,16 +208,17 @@ impl<'a> EngineDraft<'a> {
         for service in self.project.services.values_mut() {
             service.node.visit("volumes.*", &mut |mount| {
                 if is_project_file(mount, &self.source) {
-                    mount.visit("source", lead);
+                    mount.visit("source", redirect);
                 }
             });
         }
         for resource in self.project.secrets.values_mut().chain(self.project.configs.values_mut()) {
-            resource.visit("file", lead);
+            resource.visit("file", redirect);
         }
 
         self.project.directory = staged_path(files, &self.source.directory);
-        // Its warnings name the paths that mean the server's, which is this machine.
+        // The warnings are dropped: they say that a path is the server's and not this machine's,
+        // and here the two are the same.
         mark_copies(self.client, &mut self.project, files).await?;
         let executor = self.executor();
         for service in self.project.services.values() {
@@ -227,6 +236,7 @@ impl<'a> EngineDraft<'a> {
         executor.supervision.untouched = scheduled.map(|it| it.name.clone()).collect();
     }
 
+    /// Returns the options of an `up` that creates the saved containers and starts none.
     fn creation(&self) -> UpOptions {
         UpOptions {
             scale: self.crossing.running.clone(),

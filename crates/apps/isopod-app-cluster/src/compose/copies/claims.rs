@@ -22,7 +22,7 @@ use super::record::{Migration, Source, Volume};
 use crate::compose::placement::SELECTED_NODE;
 use crate::compose::{removal, rollout};
 
-/// The name of the size among resources.
+/// The key of the size in a claim's `resources.requests`.
 pub(super) const STORAGE: &str = "storage";
 const CLAIMS: Resource = Resource::PERSISTENT_VOLUME_CLAIMS;
 /// The space for which ext4 has one inode.
@@ -125,7 +125,8 @@ pub(super) async fn await_bound(client: &Client, key: &Key) -> Result<Persistent
 /// Makes the future claim name the volume of its staging claim.
 pub(super) fn adopt(claim: &mut PersistentVolumeClaim, staging: &PersistentVolumeClaim) {
     claim.spec = staging.spec.clone();
-    // These name the provisioner and the node, and are set only on a claim that waits.
+    // The `volume.*` annotations name the provisioner and the node. Kubernetes sets them only on a
+    // pending claim, so they are copied.
     let annotations = staging.metadata.annotations.iter();
     claim.metadata.annotations.extend(annotations.filter(|(key, _)| key.starts_with("volume.")));
 }
@@ -194,7 +195,7 @@ async fn delete(client: &Client, claim: &PersistentVolumeClaim) -> Result<()> {
     let key = claim.key();
     client.delete(&CLAIMS, &key, &only(claim).to_json()).await?;
 
-    // The pods of finished jobs, which stay for their logs, would hold it for ever.
+    // The pods of finished jobs stay for their logs, so the claim's finalizer would never go.
     let patch = json!({"metadata": {"uid": claim.uid(), "finalizers": null}});
     match client.patch(&CLAIMS.path(&key), Patch::Merge, &patch).await {
         Err(error) if !error.is_not_found() => Err(error.into()),

@@ -1,7 +1,7 @@
 //! The servers' part of a migration: the phases of a move, between two directories of one node.
 //!
-//! The server with the data drives it under the project's lock. If that one stays away, another
-//! undoes the migration, or completes it if the new volumes have their second copy.
+//! The server with the data drives it under the project's lock. If that server stays away,
+//! another undoes the migration, or completes it if the new volumes have their second copy.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -31,11 +31,12 @@ use crate::compose::{History, data, lock, rollout};
 use crate::lifecycle::{Controller, ControllerKind, Controllers, claim_name};
 
 /// The time that the server with the data gets to restart, after its lock has expired.
-const STAND_IN_AFTER: Duration = Duration::from_secs(30);
+const TAKEOVER_DELAY: Duration = Duration::from_secs(30);
 /// The time for which requests to the API may fail before the migration is undone.
 const API_PATIENCE: Duration = Duration::from_secs(60);
 
-/// The mirrors by their destinations. The mutex also makes a pass wait for an abandoned one.
+/// The mirrors by their destinations. The mutex also makes a pass wait for an earlier pass whose
+/// future was dropped, but whose thread still copies.
 type Mirrors = Arc<Mutex<BTreeMap<PathBuf, Mirror>>>;
 
 struct Server<'a> {
@@ -73,17 +74,8 @@ impl Server<'_> {
     async fn attend(&self) -> Result<()> {
         let client = self.client;
         while let Some(seen) = Migration::under_way(client).await? {
-            if seen.node == self.name {
-                lock::await_free(client, &seen.project, &seen.namespace).await?;
-            } else {
-                lock::await_abandoned(client, &seen.project, &seen.namespace).await?;
-                // Volumes with one copy may be lost with their node, so the old ones must stay.
-                let is_switching =
-                    matches!(seen.progress.phase, Phase::Starting | Phase::Committing);
-                let needs_its_server = is_switching && !seen.adds_copy();
-                if !self.stays_unchanged(&seen).await? || needs_its_server {
-                    continue;
-                }
+            if !self.await_turn(&seen).await? {
+                continue;
             }
 
             let work = async {
@@ -97,10 +89,28 @@ impl Server<'_> {
         Ok(())
     }
 
+    /// Waits for the project's lock to be free, and reports whether this server may then drive the
+    /// migration: it has the data, or it may take over from the server that has.
+    async fn await_turn(&self, seen: &Migration) -> Result<bool> {
+        if seen.node == self.name {
+            lock::await_free(self.client, &seen.project, &seen.namespace).await?;
+            return Ok(true);
+        }
+
+        lock::await_abandoned(self.client, &seen.project, &seen.namespace).await?;
+        let is_stalled = self.stays_unchanged(seen).await?;
+        // New volumes with one copy may be lost with their node. So no other server completes a
+        // switch to them, which would delete the old volumes.
+        let is_switching = matches!(seen.progress.phase, Phase::Starting | Phase::Committing);
+        let needs_its_server = is_switching && !seen.adds_copy();
+        Ok(is_stalled && !needs_its_server)
+    }
+
+    /// Reports whether nobody writes the migration's record for [`TAKEOVER_DELAY`].
     async fn stays_unchanged(&self, seen: &Migration) -> Result<bool> {
         let began = Instant::now();
         while Migration::read(self.client).await?.is_some_and(|it| it.revision == seen.revision) {
-            if began.elapsed() > STAND_IN_AFTER {
+            if began.elapsed() > TAKEOVER_DELAY {
                 return Ok(true);
             }
             sleep(RETRY_DELAY).await;
@@ -125,10 +135,12 @@ impl Sides for Driver<'_> {
     async fn step(&mut self, phase: Phase) -> Result<Step> {
         let node = &self.migration.node;
         match phase {
+            // Any server can take these steps.
             Phase::Starting => Box::pin(self.switch()).await?,
             Phase::Committing => Box::pin(self.commit()).await?,
             Phase::Restarting => Box::pin(self.start()).await?,
             Phase::Discarding => Box::pin(self.discard()).await?,
+            // All others need the server with the data.
             _ if node != self.server.name => bail!("{node} is down, or has an older isopod"),
             Phase::Checking => Box::pin(self.check()).await?,
             Phase::Copying => Box::pin(self.prepare()).await?,
@@ -156,13 +168,13 @@ impl Sides for Driver<'_> {
 }
 
 impl Driver<'_> {
-    /// Looks for what would make it fail later, and notes the services that run.
+    /// Fails for anything that would stop the migration later, and notes the services that run.
     async fn check(&mut self) -> Result<()> {
         let client = self.server.client;
-        self.ensure_no_user(|pod| {
-            pod.label(WORKLOAD_LABEL).is_none() && pod.controller().is_none()
-        })
-        .await?;
+        // Stopping the services would not end such a pod.
+        let is_unmanaged =
+            |pod: &Pod| pod.label(WORKLOAD_LABEL).is_none() && pod.controller().is_none();
+        self.ensure_no_user(is_unmanaged).await?;
 
         let query = self.migration.query();
         let history = History::read(client, &query).await?;
@@ -194,6 +206,7 @@ impl Driver<'_> {
         Ok(())
     }
 
+    /// Creates the new volumes, and makes a first copy while the services run.
     async fn prepare(&self) -> Result<()> {
         for volume in &self.migration.volumes {
             let used_bytes = match self.source(volume).await? {
@@ -211,6 +224,7 @@ impl Driver<'_> {
         controllers.stop(self.server.client, &controllers.names()).await
     }
 
+    /// Makes the last copy, checks that it is still valid, and notes each claim's new volume.
     async fn finish(&mut self) -> Result<()> {
         let client = self.server.client;
         self.ensure_no_user(|_| true).await?;
@@ -234,6 +248,7 @@ impl Driver<'_> {
         Ok(())
     }
 
+    /// Gives the claims their new volumes, and the services their new claims. The old volumes stay.
     async fn switch(&mut self) -> Result<()> {
         let client = self.server.client;
         isopod_base::files::replace(&self.switch_mark(), b"", 0o600)?;
@@ -254,6 +269,7 @@ impl Driver<'_> {
         Ok(())
     }
 
+    /// Starts the services, and then lets Kubernetes delete the old volumes.
     async fn commit(&mut self) -> Result<()> {
         self.start().await?;
         claims::set_policy(self.server.client, &self.migration.obsolete, ReclaimPolicy::Delete)
@@ -284,6 +300,7 @@ impl Driver<'_> {
         Ok(())
     }
 
+    /// Deletes the staging claims of a failed migration, unless pods may have written to them.
     async fn discard(&mut self) -> Result<()> {
         // Only the server with the data knows whether pods have used the new volumes.
         let is_unused =

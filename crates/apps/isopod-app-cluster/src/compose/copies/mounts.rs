@@ -1,4 +1,4 @@
-//! Leads the services that mount a directory of a node to the claim that has taken it over.
+//! Redirects the services that mount a directory of a node to the claim that has taken it over.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,13 +29,14 @@ pub(super) async fn switch(client: &Client, migration: &Migration) -> Result<()>
         return Ok(());
     }
     let query = migration.query();
-    let lead = |pod: &mut PodSpec| {
+    let redirect = |pod: &mut PodSpec| {
         if has_directory(migration, pod) {
             mount_claims(pod, &directories);
             unpin(pod, &migration.hostname);
         }
     };
-    let history = data::relocation::edit_releases(client, &query, |it| edit_pod(it, lead)).await?;
+    let history =
+        data::relocation::edit_releases(client, &query, |it| edit_pod(it, redirect)).await?;
 
     for object in Deployed::read(client, &query).await?.controllers {
         if has_directory(migration, view::<Controller>(&object).pod()) {

@@ -65,7 +65,7 @@ impl Migration {
         Key::new("kube-system", "isopod-volume-migration")
     }
 
-    /// Returns the last one.
+    /// Returns the cluster's latest migration, which may have ended.
     pub(super) async fn read(client: &Client) -> Result<Option<Self>> {
         let Some(secret) = objects::find::<Secret>(client, &Self::key()).await? else {
             return Ok(None);
@@ -74,15 +74,17 @@ impl Migration {
         Ok(Some(Self { revision: secret.metadata.resource_version, ..migration }))
     }
 
-    /// Returns the last one, unless it has ended.
+    /// Returns the latest migration, unless it has ended.
     pub(super) async fn under_way(client: &Client) -> Result<Option<Self>> {
         Ok(Self::read(client).await?.filter(|it| !it.progress.phase.is_final()))
     }
 
-    /// Returns the one that has a project. The record of another is not decoded, so it blocks nobody.
+    /// Returns a project's unfinished migration. Another project's record is not decoded, so damage
+    /// to it does not block this project.
     pub(super) async fn of_project(client: &Client, project: &str) -> Result<Option<Self>> {
         let secret = match objects::find::<Secret>(client, &Self::key()).await {
-            // The server that drives it has the project's lock.
+            // A user who may not read `kube-system` is still held off by the project's lock, which
+            // the driving server has.
             Err(error) if error.code() == 403 => None,
             found => found?,
         };
@@ -95,7 +97,7 @@ impl Migration {
         self.volumes.iter().all(|volume| super::is_replicated(&volume.claim))
     }
 
-    /// Writes it, unless somebody else has done so since it was read.
+    /// Writes the record. Fails if somebody else has written it since it was read.
     pub(super) async fn save(&mut self, client: &Client) -> Result<()> {
         let project = label_value(&self.project);
         let label = (KIND, if self.progress.phase.is_final() { "" } else { project.as_str() });

@@ -52,7 +52,8 @@ pub(crate) fn claim_directories(
     let is_outermost = |path: &Path| !path.ancestors().skip(1).any(|it| paths.contains_key(it));
     for (relative, path) in paths.iter().filter(|(relative, _)| is_outermost(relative)) {
         let claim = claim_of_path(relative);
-        // The conversion refuses a file, and a directory that is in use beside its claim.
+        // The conversion refuses a file, and a directory that is in use beside its claim. A path
+        // that cannot be examined here passes for a directory, and the server checks it before it copies.
         if target.claims.contains_key(&claim) || path.is_file() {
             continue;
         }
@@ -79,7 +80,7 @@ impl Migration {
         directories: &Directories,
     ) -> Result<Option<Self>> {
         let wants_two = project.is_replicated()?;
-        // An old checkout, which only lacks the line, must not take the second copy away.
+        // An old checkout, whose file merely lacks `copies`, must not take the second copy away.
         if !names_copies(project) {
             return Ok(None);
         }
@@ -132,13 +133,13 @@ impl Migration {
         }
     }
 
-    /// Returns the claims that it makes of directories.
+    /// Returns the claims that take over directories.
     pub(crate) fn new_claims(&self) -> impl Iterator<Item = Value> {
         let new = self.volumes.iter().filter(|it| matches!(it.source, Source::Directory(_)));
         new.map(|volume| volume.claim.to_json())
     }
 
-    /// Has the servers carry it out, and waits for its end.
+    /// Hands the migration to the servers, and waits for its end.
     pub(crate) async fn submit(mut self, client: &Client) -> Result<()> {
         let last = Self::read(client).await.context("cannot change the number of copies")?;
         if let Some(last) = last {
@@ -170,6 +171,7 @@ impl Migration {
         }
     }
 
+    /// Prints the migration's phases and obstacles until it ends, and returns its last progress.
     async fn follow(&self, client: &Client) -> Result<Progress> {
         let mut shown = self.progress.clone();
         let submitted_at = Instant::now();
@@ -177,6 +179,7 @@ impl Migration {
         while !shown.phase.is_final() {
             tokio::time::sleep(POLL_INTERVAL).await;
             let now = match Self::read(client).await {
+                // A short outage is waited out. The error is reported if it lasts.
                 Err(_) if answered_at.elapsed() < PATIENCE => continue,
                 read => read.context("the servers go on copying; run `isopod up` again later")?,
             };
@@ -185,6 +188,7 @@ impl Migration {
             let mut now =
                 now.context("the outcome of the copy is unknown; run `isopod up` again")?;
 
+            // No server has taken the request, so the client withdraws it.
             if now.progress.phase == Phase::Requested && submitted_at.elapsed() > PATIENCE {
                 let cause = "it is busy with the project, or needs `isopod cluster upgrade`";
                 now.progress.failure = Some(format!("{} has not begun: {cause}", self.node));
@@ -271,15 +275,17 @@ fn successor(
 ) -> Result<PersistentVolumeClaim> {
     let mut metadata = ObjectMeta::named(old.namespace(), old.name());
     metadata.labels = old.metadata.labels.clone();
-    // Those of Kubernetes describe the old binding.
+    // The annotations of Kubernetes describe the old binding.
     let annotations = old.metadata.annotations.iter();
     let kept = annotations.filter(|(key, _)| !key.contains("kubernetes.io/") && *key != COPIES);
     metadata.annotations.extend(kept);
 
     let mut claim = PersistentVolumeClaim { metadata, ..PersistentVolumeClaim::default() };
     claim.spec.resources.requests = old.spec.resources.requests.clone();
-    // Only a size that the user has chosen replaces the old one.
-    if target.volume_size != Target::new("").volume_size {
+    // The default size must not replace the old one. A target does not say where its size came
+    // from, so a `--volume-size` that equals the default keeps the old size too.
+    let is_default_size = target.volume_size == Target::new("").volume_size;
+    if !is_default_size {
         let size: Quantity =
             target.volume_size.trim().parse().ok().context("--volume-size is invalid")?;
         claim.spec.resources.requests.insert(claims::STORAGE, size);
@@ -304,6 +310,7 @@ async fn choose_server(client: &Client, holders: &BTreeSet<String>) -> Result<No
 
     let nodes: Vec<Node> = objects::list(client, &Query::default()).await?;
     let fitting = nodes.into_iter().filter(|it| has_all(it) && is_server(it) && is_open(it));
+    // A server that can keep one of two copies is preferred.
     fitting.min_by_key(|node| lack(node).is_some()).with_context(|| {
         format!(
             "to change its number of copies, all data must be on one server that takes pods, and \

@@ -1,7 +1,7 @@
 //! The paths at which a server lets a project's directory arrive.
 //!
-//! Root renames what is there. Whoever may edit a namespace can name any path, and the account of
-//! a checkout can put links into it.
+//! The server, as root, renames whatever is at the destination. The path cannot be trusted: a user
+//! who may edit a namespace can name any path, and the owner of a checkout can put links into it.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -29,7 +29,8 @@ const SYSTEM_TREES: [&str; 17] = [
     "/var/spool",
 ];
 
-/// Reports whether a path is none of the machine's own, and contains none.
+/// Reports whether a path may hold a project's data: it neither lies in nor contains a directory of
+/// the system, and is no home or top-level directory.
 pub(super) fn may_hold_data(path: &Path) -> bool {
     let is_odd = |part: Component<'_>| part == Component::ParentDir || part.as_os_str() == ".ssh";
     let is_system =
@@ -54,7 +55,10 @@ pub(super) fn foreign_link(path: &Path) -> io::Result<Option<&Path>> {
     Ok(None)
 }
 
-/// Follows the links in the part of a path that exists.
+/// Follows the links in the longest leading part of a path that can be resolved, and keeps the rest.
+///
+/// A part that cannot be examined is treated like a missing one. For a destination, callers first
+/// run [`foreign_link`], which reports such a part.
 pub(super) fn resolve(path: &Path) -> PathBuf {
     let through =
         |above: &Path| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?));

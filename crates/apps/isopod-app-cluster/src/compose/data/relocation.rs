@@ -1,5 +1,5 @@
-//! Finds the projects' directories on a node that is drained or replaced, and leads the projects to
-//! their copies.
+//! Finds the projects' directories on a node that is drained or replaced, and redirects the projects
+//! to their copies.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ const SELECTOR: &str =
     "/spec/template/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution";
 
 /// A project's locations on one node.
-struct Resident {
+struct ProjectOnNode {
     namespace: String,
     project: String,
     locations: Vec<DataLocation>,
@@ -50,10 +50,10 @@ pub(crate) async fn movable(
     rows: &mut Vec<String>,
 ) -> Result<Vec<ProjectPaths>> {
     let mut found = Vec::new();
-    for resident in residents(client, hostname).await? {
-        let (paths, users) = resident.describe(client, hostname).await?;
+    for project in projects_on_node(client, hostname).await? {
+        let (paths, users) = project.describe(client, hostname).await?;
 
-        let mut outermost = resident.locations.iter().filter(|it| resident.is_outermost(&it.path));
+        let mut outermost = project.locations.iter().filter(|it| project.is_outermost(&it.path));
         let foreign = outermost.find(|it| !it.is_created || !destination::may_hold_data(&it.path));
         let obstacle = match foreign {
             Some(it) => {
@@ -76,17 +76,21 @@ pub(crate) async fn stranded(
     hostname: &str,
 ) -> Result<Vec<(ProjectPaths, BTreeSet<PathBuf>)>> {
     let mut found = Vec::new();
-    for resident in residents(client, hostname).await? {
-        let (paths, users) = resident.describe(client, hostname).await?;
+    for project in projects_on_node(client, hostname).await? {
+        let (paths, users) = project.describe(client, hostname).await?;
         let mut data = BTreeSet::from_iter(paths.directories.iter().map(|it| it.path.clone()));
         let mounted = users.iter().flat_map(host_paths);
-        data.extend(mounted.filter(|it| is_data_path(it) && !has(&paths, it)).map(PathBuf::from));
+        data.extend(
+            mounted
+                .filter(|it| is_data_path(it) && !is_in_directories(&paths, it))
+                .map(PathBuf::from),
+        );
         found.push((paths, data));
     }
     Ok(found)
 }
 
-impl Resident {
+impl ProjectOnNode {
     /// Returns its paths, and the controllers that mount them.
     async fn describe(
         &self,
@@ -121,10 +125,13 @@ impl Resident {
 }
 
 impl ServerProjects {
-    /// Returns the paths of this machine that projects, pods and containers have, each after its user.
+    /// Returns the paths of this machine that projects, pods and containers use, each with a
+    /// description of its user.
     async fn paths_in_use(&self) -> Result<Vec<(String, PathBuf)>> {
         let mut used = Vec::new();
-        for Resident { project, locations, .. } in residents(&self.client, &self.node).await? {
+        for ProjectOnNode { project, locations, .. } in
+            projects_on_node(&self.client, &self.node).await?
+        {
             used.extend(
                 locations.into_iter().map(|it| (format!("the project {project}"), it.path)),
             );
@@ -173,7 +180,8 @@ impl Projects for ServerProjects {
         if !destination::may_hold_data(&destination::resolve(path)) {
             return Ok(Some("it leads to a directory of the system".into()));
         }
-        // Only an annotation speaks for such a path, so it displaces nothing.
+        // While the project is down, only an editable annotation claims the path. That is not
+        // enough to displace files.
         if paths.workloads.is_empty() && has_data(path) {
             return Ok(Some("it has files there, and its project is down; rename it".into()));
         }
@@ -189,11 +197,11 @@ impl Projects for ServerProjects {
             let history = edit_releases(client, &query, |it| tie(it, paths, hostname)).await?;
             tie_controllers(client, &history, paths, hostname).await?;
 
-            // They come last, since a command that is repeated finds the project by them.
+            // The locations change last, since a repeated command finds the project by them.
             let mut locations = read(client, &query, &paths.project).await?;
             for location in locations
                 .values_mut()
-                .filter(|it| it.node == paths.hostname && has(paths, &it.path))
+                .filter(|it| it.node == paths.hostname && is_in_directories(paths, &it.path))
             {
                 hostname.clone_into(&mut location.node);
             }
@@ -222,6 +230,7 @@ pub(crate) async fn edit_releases(
         // No rollback reaches a release whose model was deleted.
         let Ok(mut services) = history.model(release.number).cloned() else { continue };
         for service in services.values_mut() {
+            // A service's controller is the last of its objects.
             let Some(controller) = service.objects.last_mut() else { continue };
             edit(controller);
             if let Some(entry) = release.services.get_mut(&service.service) {
@@ -294,27 +303,31 @@ fn tie(controller: &mut Value, paths: &ProjectPaths, hostname: &str) {
 /// Returns the reason why a service could not follow the directories.
 fn other_tie(controller: &Controller, paths: &ProjectPaths) -> Option<String> {
     let name = controller.workload();
-    if let Some(path) = host_paths(controller).find(|it| is_data_path(it) && !has(paths, it)) {
+    if let Some(path) =
+        host_paths(controller).find(|it| is_data_path(it) && !is_in_directories(paths, it))
+    {
         return Some(format!("{name} also mounts {}", path.display()));
     }
 
     let required = controller.pod().affinity.as_ref()?.node_affinity.as_ref()?.required.as_ref()?;
     let rules = required.node_selector_terms.iter().flat_map(|it| &it.match_expressions);
+    // One pin is for the directories. A second comes from the service's own placement constraint.
     let is_placed = rules.filter(|rule| is_pin(rule, &paths.hostname)).count() > 1;
     (is_placed || controller.kind() == ControllerKind::DaemonSet)
         .then(|| format!("the `deploy` section of {name} keeps it here"))
 }
 
+/// Reports whether a controller is tied to the directories' node, and mounts a path in one of them.
 fn mounts(controller: &Controller, paths: &ProjectPaths) -> bool {
     required_node(controller) == Some(&paths.hostname)
-        && host_paths(controller).any(|it| has(paths, it))
+        && host_paths(controller).any(|it| is_in_directories(paths, it))
 }
 
 fn host_paths(controller: &Controller) -> impl Iterator<Item = &Path> {
     controller.pod().volumes.iter().filter_map(host_path).map(Path::new)
 }
 
-fn has(paths: &ProjectPaths, path: &Path) -> bool {
+fn is_in_directories(paths: &ProjectPaths, path: &Path) -> bool {
     paths.directories.iter().any(|directory| path.starts_with(&directory.path))
 }
 
@@ -325,12 +338,13 @@ fn query(paths: &ProjectPaths) -> Query {
     }
 }
 
-async fn residents(client: &Client, hostname: &str) -> Result<Vec<Resident>> {
+async fn projects_on_node(client: &Client, hostname: &str) -> Result<Vec<ProjectOnNode>> {
     let mut found = Vec::new();
     for namespace in objects::list::<Namespace>(client, &Query::default()).await? {
         for (key, text) in namespace.metadata.annotations.iter() {
             let Some(project) = key.strip_prefix(ANNOTATION_PREFIX) else { continue };
-            // Its pods then count as tied to the node, and one project holds up no other.
+            // A damaged annotation must not hold up other projects. The pods of its own project
+            // then count as tied to the node.
             let Ok(all) = serde_json::from_str::<Locations>(text) else {
                 warn(format!(
                     "the annotation {key} of the namespace {} is damaged",
@@ -340,7 +354,7 @@ async fn residents(client: &Client, hostname: &str) -> Result<Vec<Resident>> {
             };
             let locations = Vec::from_iter(all.into_values().filter(|it| it.node == hostname));
             if !locations.is_empty() {
-                found.push(Resident {
+                found.push(ProjectOnNode {
                     namespace: namespace.name().into(),
                     project: project.into(),
                     locations,

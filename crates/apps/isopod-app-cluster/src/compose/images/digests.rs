@@ -53,18 +53,20 @@ pub(super) async fn pin(
 
         let is_always = service.text("pull_policy") == Some("always");
         // The digest that the service has now, if that is for the same tag.
-        let running = old.image().strip_prefix(&with_digest(&image, ""));
+        let running = digest_for_tag(old.image(), &image);
 
         let pinned = if connection.node.is_none() {
             // This machine's engine says nothing about the nodes, so the digest stays.
             if is_always { None } else { running.map(|digest| with_digest(&image, digest)) }
         } else if image.contains('@') {
+            // The compose file names the digest itself.
             obtain(engine, service, &image).await?;
             None
         } else if is_always {
             refresh(engine, service, &image).await?
         } else if old.image() == image {
-            // A pod reports a digest also for an image that no registry has.
+            // The service runs by its plain tag, so it gets the digest that its pods report. They
+            // report one also for an image that no registry has, which must keep its tag.
             if is_made_on_a_node(connection, &image).await {
                 continue;
             }
@@ -104,6 +106,7 @@ impl Unpinned {
     }
 }
 
+/// Reports whether a service's image may come from a registry.
 pub(crate) fn may_pull(service: &Service) -> bool {
     service.at("build").is_none() && service.text("pull_policy") != Some("never")
 }
@@ -133,7 +136,8 @@ pub(crate) async fn choose(
     let mut local = find(engine, image).await?;
     let kept = running.map(|digest| with_digest(image, digest));
     if is_made_on_a_node(connection, image).await {
-        // A move to the engine tags the very image that other projects have pinned.
+        // A node's own image wins over the registry's. But a move to the engine only tags the image
+        // that other projects have pinned, and those keep their digest.
         let Some(kept) = kept else { return Ok(None) };
         let old = find(engine, &kept).await?;
         let is_same_image = matches!((local, old), (Some(local), Some(old)) if local.id == old.id);
@@ -141,7 +145,8 @@ pub(crate) async fn choose(
     }
 
     if let Some(name) = &kept {
-        // The tag may be stale on this server, since the nodes pull by digest.
+        // The nodes pull by digest, so this engine's tag may be stale. The service keeps its digest
+        // unless the tag names a newer image.
         match (&local, &obtain(engine, service, name).await?) {
             (Some(local), Some(old)) if replaces(local, old) => {}
             (Some(_), None) => {
@@ -195,7 +200,8 @@ pub(super) async fn is_made_on_a_node(connection: &Connection, image: &str) -> b
     false
 }
 
-/// Reports whether an image is another one than `old`, and was built no earlier.
+/// Reports whether `new` differs from `old`, and was built no earlier. An image without a valid time
+/// of creation counts as the oldest.
 fn replaces(new: &ImageInspect, old: &ImageInspect) -> bool {
     let built = |image: &ImageInspect| Timestamp::parse(&image.created).ok().map(|it| it.nanos());
     new.id != old.id && built(new) >= built(old)
@@ -219,7 +225,13 @@ fn own_digest<'a>(image: &str, digests: &'a [String]) -> Option<&'a str> {
     digests.iter().map(String::as_str).find(|it| repository(it).as_ref() == Some(&wanted))
 }
 
-/// The tag stays in the name, so that the next release knows what the digest stands for.
+/// Returns the digest in `pinned`, if [`with_digest`] has made that name of `image`.
+fn digest_for_tag<'a>(pinned: &'a str, image: &str) -> Option<&'a str> {
+    let (repository, tag) = split_tag(image);
+    pinned.strip_prefix(&format!("{repository}:{tag}@"))
+}
+
+/// Returns `REPOSITORY:TAG@DIGEST`. The tag tells the next release what the digest stands for.
 fn with_digest(image: &str, digest: &str) -> String {
     let (repository, tag) = split_tag(image);
     format!("{repository}:{tag}@{digest}")

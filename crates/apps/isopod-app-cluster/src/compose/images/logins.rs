@@ -30,7 +30,7 @@ const FIELD: &str = ".dockerconfigjson";
 const ATTEMPTS_MAX: u32 = 5;
 
 /// Logins by repository, in the form of Docker's `config.json`. A node tries nothing else where it
-/// has a login, so one for a whole registry would break its public images when it expires.
+/// has a login, so an expired login for a whole registry would break its public images too.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Logins {
     auths: BTreeMap<String, AuthConfig>,
@@ -51,19 +51,7 @@ impl Logins {
                 continue;
             }
 
-            let needed = async {
-                // The engine of a machine that is no node has nothing of this application.
-                if connection.node.is_some()
-                    && let Some(stored) = engine.stored_logins(project).await?.get(&repository)
-                {
-                    // The parser's message may quote the password.
-                    let login = serde_json::from_str(&stored.value).ok();
-                    return login.context("the stored one is damaged").map(Some);
-                }
-                let Some(login) = logins::own(&repository).await else { return Ok(None) };
-                anyhow::Ok(is_private(engine, connection, &image).await?.then_some(login))
-            };
-            match needed.await {
+            match find_login(engine, connection, project, &image, &repository).await {
                 Ok(login) => auths.extend(login.map(|login| (repository, login))),
                 Err(error) => warn(format!("the nodes get no login for {image}: {error:#}")),
             }
@@ -75,7 +63,7 @@ impl Logins {
         self.auths.keys()
     }
 
-    /// Adds them to the project's. Its namespace must exist.
+    /// Adds these logins to the project's Secret. The namespace must exist.
     pub(crate) async fn store(
         &self,
         client: &Client,
@@ -123,16 +111,41 @@ impl Logins {
             writeln!(stdout(), "secret/{} has your login for {names}", key.name)?;
         }
 
-        let found = objects::find(client, &Key::new(&key.namespace, "default")).await?;
-        let metadata = ObjectMeta::named(&key.namespace, "default");
-        let mut account = found.unwrap_or(ServiceAccount { metadata, ..ServiceAccount::default() });
-        let reference = LocalObjectReference { name: key.name.clone(), ..Default::default() };
-        if !account.image_pull_secrets.contains(&reference) {
-            account.image_pull_secrets.push(reference);
-            save(client, &account).await?;
-        }
-        Ok(())
+        add_to_default_account(client, key).await
     }
+}
+
+/// Returns the login that the nodes need for an image, if any.
+async fn find_login(
+    engine: &Engine,
+    connection: &Connection,
+    project: &str,
+    image: &str,
+    repository: &str,
+) -> Result<Option<AuthConfig>> {
+    // The engine of a machine that is no node has nothing of this application.
+    if connection.node.is_some()
+        && let Some(stored) = engine.stored_logins(project).await?.get(repository)
+    {
+        // The parser's message may quote the password.
+        let login = serde_json::from_str(&stored.value).ok();
+        return login.context("the stored one is damaged").map(Some);
+    }
+    let Some(login) = logins::own(repository).await else { return Ok(None) };
+    Ok(is_private(engine, connection, image).await?.then_some(login))
+}
+
+/// Adds a Secret to the `imagePullSecrets` of its namespace's default ServiceAccount.
+async fn add_to_default_account(client: &Client, key: &Key) -> Result<()> {
+    let found = objects::find(client, &Key::new(&key.namespace, "default")).await?;
+    let metadata = ObjectMeta::named(&key.namespace, "default");
+    let mut account = found.unwrap_or(ServiceAccount { metadata, ..ServiceAccount::default() });
+    let reference = LocalObjectReference { name: key.name.clone(), ..Default::default() };
+    if !account.image_pull_secrets.contains(&reference) {
+        account.image_pull_secrets.push(reference);
+        save(client, &account).await?;
+    }
+    Ok(())
 }
 
 /// Creates an object, or replaces the version that was read.
@@ -155,7 +168,8 @@ fn pulled_images(application: &Application) -> BTreeSet<String> {
     images
 }
 
-/// Reports whether nodes get an image neither from each other, nor from its registry without a login.
+/// Reports whether the nodes need a login for an image: they cannot copy it from each other, and its
+/// registry refuses an anonymous request.
 async fn is_private(engine: &Engine, connection: &Connection, image: &str) -> Result<bool> {
     if !image.contains('@') && is_made_on_a_node(connection, image).await {
         return Ok(false);

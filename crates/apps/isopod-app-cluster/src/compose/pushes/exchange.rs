@@ -28,7 +28,7 @@ pub(super) enum Progress {
 /// them, which is the base of the next three-way merge.
 #[derive(Default, Serialize, Deserialize)]
 struct Checkpoint {
-    /// That of the shared copy, or 0 before the first exchange.
+    /// The generation of the shared copy, or 0 before the first exchange.
     generation: u64,
     snapshot: Snapshot,
 }
@@ -47,6 +47,7 @@ struct Local {
     faults: Vec<String>,
 }
 
+/// Merges this server's changes into an application's shared copy, and then applies the result here.
 pub(super) async fn run(client: &Client, name: &str) -> Result<Progress> {
     ensure!(!name.is_empty() && normalize_name(name) == name, "invalid project name {name:?}");
     let path = default_data_directory().join("pushes").join(format!("{name}.json"));
@@ -115,7 +116,8 @@ async fn publish(client: &Client, local: &Local, shared: &mut Shared) -> Result<
         upload_files(client, local, shared, version).await?;
     }
     if !shared.is_stored() {
-        // A preview that is made again must be ahead of its namesake on a server that was away.
+        // A server that was away may still have a deleted preview of the same name. Starting at the
+        // present time puts the new copy ahead of the old preview's generation.
         shared.content.generation = Timestamp::now().seconds().unsigned_abs();
     }
     shared.content.generation = shared.content.generation.max(local.base.generation) + 1;
@@ -155,6 +157,7 @@ async fn fetch(client: &Client, local: Local, shared: Shared) -> Result<Progress
     let Some(last) = &pushes.last else { return Ok(Progress::Done) };
     let Some(source) = local.open_unchanged_source()? else { return Ok(Progress::Later) };
 
+    // If the version cannot be examined, the cost is only a needless download.
     let has_files = source.version(&last.version).exists();
     let archive = if has_files { None } else { shared.download(client).await? };
     let pushes = pushes.clone();
@@ -169,7 +172,7 @@ async fn fetch(client: &Client, local: Local, shared: Shared) -> Result<Progress
 }
 
 impl Local {
-    /// Waits until no other process of this machine makes an exchange.
+    /// Takes the lock that allows one exchange at a time on this machine, and reads the local state.
     fn open(name: String, path: PathBuf) -> Result<Self> {
         let directory = path.parent().unwrap_or(&path);
         state::create_directory(directory)?;
@@ -183,6 +186,7 @@ impl Local {
         Ok(Self { name, path, _lock: lock, sources, base, now, accounts, faults: Vec::new() })
     }
 
+    /// Keeps only the accounts that take part, and adds their access to `now`.
     fn read_accounts(mut self, shared: &Snapshot) -> Result<Self> {
         // Each refusal by sudo is logged, so only accounts that have a part in this are tried.
         self.accounts.retain(|account| {
@@ -199,6 +203,7 @@ impl Local {
         Ok(self)
     }
 
+    /// Gives the accounts the access of the shared copy, and saves the result as the next base.
     fn write_accounts(mut self, mut shared: Checkpoint) -> Result<Self> {
         for account in &self.accounts {
             let Some(mut access) = self.now.accounts.remove(&account.name) else { continue };
