@@ -28,7 +28,7 @@ pub struct Archive {
 }
 
 impl Archive {
-    /// Reads it from an engine's data root. The caller holds the application's lock.
+    /// Reads an application's history from an engine's data root. The caller holds the application's lock.
     pub fn read(data_root: &Path, name: &str) -> Result<Self, ArchiveError> {
         let store = store(data_root, name);
         let mut archive =
@@ -42,17 +42,23 @@ impl Archive {
         Ok(archive)
     }
 
-    /// Replaces an engine's history, and keeps its note of the place. The caller holds the lock.
+    /// Replaces an application's history on an engine. The `place` in that engine's record stays as
+    /// it is. The caller holds the application's lock.
     pub fn write(&self, data_root: &Path, name: &str) -> Result<(), ArchiveError> {
         let store = store(data_root, name);
-        // The record of an earlier stay must never name the new models, which reuse its numbers.
+        // The application may have run here before. Its old releases are dropped first, since the
+        // new models reuse their numbers, and a crash must not leave the two mixed.
         store.save(&Application { releases: Vec::new(), current: None, ..store.load()? })?;
 
         for (number, model) in &self.models {
             store.save_model(*number, model)?;
         }
-        // An ID becomes the name of a file.
-        for (id, source) in self.sources.iter().filter(|(id, _)| !id.contains('/')) {
+        for (id, source) in &self.sources {
+            // An ID becomes a file name, so a slash could lead out of the directory.
+            if id.contains('/') {
+                tracing::warn!(application = name, ?id, "skipping a source with an invalid ID");
+                continue;
+            }
             store.save_source(id, source)?;
         }
         store.save_outputs(&self.outputs)?;
@@ -60,8 +66,9 @@ impl Archive {
     }
 }
 
-/// Only a move sets the place without the application's lock, so the workers' lock of single writes
-/// is not needed here.
+/// Opens a store whose write lock is a file in the application's directory, and so is not the one
+/// that workers take. Their write lock guards the record against `SetPlace`, which only a move sends.
+/// The caller holds the application's lock, which keeps other moves out.
 fn store(data_root: &Path, name: &str) -> Store {
     Store::new(data_root, &data_root.join(DIRECTORY).join(name), name)
 }

@@ -30,9 +30,10 @@ pub(crate) struct Task {
     pub(crate) goal: Goal,
     /// The application's inventory after a success.
     pub(crate) inventory: Option<Inventory>,
-    /// Only an earlier isopod has written these, for its return.
+    /// The services that had containers. Only an earlier isopod wrote this, in place of a return plan.
     #[serde(default, skip_serializing)]
     pub(crate) present: Option<BTreeSet<String>>,
+    /// The services of `present` that had exited by themselves.
     #[serde(default, skip_serializing)]
     pub(crate) completed: BTreeSet<String>,
 }
@@ -47,7 +48,8 @@ pub(crate) struct Goal {
     /// The services that get new containers which are not started, with their numbers.
     #[serde(default)]
     pub(crate) idle: BTreeMap<String, u32>,
-    /// Whether it returns to an earlier release, and so runs no job and no `pre_start` hook.
+    /// Whether it returns to an earlier release, and so runs no job and no `pre_start` hook. Empty
+    /// `options.services` then select no service, so scaling and empty plans set this too.
     pub(crate) is_return: bool,
 }
 
@@ -69,7 +71,8 @@ struct Holds<'a> {
 pub(crate) struct Store {
     name: String,
     directory: PathBuf,
-    /// The lock of single writes. The application's lock cannot serve, since `SetPlace` lacks it.
+    /// The lock file that is held during each update of the record or the stops. `SetPlace` and
+    /// `NoteStop` write those without holding the application's lock.
     write_lock: PathBuf,
 }
 
@@ -118,18 +121,29 @@ impl Store {
         Ok(())
     }
 
-    /// Deletes the files that a record does not name. The next save tries again for those that
-    /// stay, and for a directory that cannot be listed.
+    /// Deletes the files that a record does not name. Failures are logged, and the next save tries
+    /// again.
     fn delete_unneeded(&self, application: &Application) {
         let kept = || application.releases.iter().filter(|release| release.is_kept);
         let mut needed = Vec::from_iter(kept().map(|release| self.model_path(release.number)));
         let services = kept().flat_map(|release| release.services.values());
         needed.extend(services.map(|service| self.source_path(&service.source_id)));
 
-        let listings = [MODELS, SOURCES].map(|name| list(&self.directory.join(name)));
-        let stale = listings.into_iter().flatten().flatten().filter(|path| !needed.contains(path));
-        let task = application.transaction.is_none().then(|| self.directory.join(TASK_FILE));
-        for path in stale.chain(task) {
+        let mut stale = Vec::new();
+        for directory in [MODELS, SOURCES].map(|name| self.directory.join(name)) {
+            match list(&directory) {
+                Ok(paths) => stale.extend(paths.into_iter().filter(|path| !needed.contains(path))),
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => {
+                    tracing::warn!(path = %directory.display(), %error, "cannot list old releases");
+                }
+            }
+        }
+        if application.transaction.is_none() {
+            stale.push(self.directory.join(TASK_FILE));
+        }
+
+        for path in stale {
             match std::fs::remove_file(&path) {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
                     tracing::warn!(path = %path.display(), %error, "cannot delete an old release");
@@ -154,6 +168,7 @@ impl Store {
         paths.sort_by_key(|path| !path.ends_with(RECORD_FILE));
 
         for path in paths {
+            // If the path cannot be examined, `remove_file` reports the cause.
             let removed = if path.is_dir() {
                 std::fs::remove_dir_all(&path)
             } else {
@@ -217,7 +232,7 @@ impl Store {
 
     /// Returns the runs of containers that a user has stopped.
     pub(crate) fn stops(&self) -> BTreeSet<String> {
-        // Without them a stopped service may pass for a job, which must not prevent a release.
+        // An unreadable file must not prevent a release. At worst, a stopped service passes for a job.
         match read::<Versioned<BTreeSet<String>>>(&self.directory.join(STOPS_FILE)) {
             Ok(file) => file.map(|file| file.content).unwrap_or_default(),
             Err(error) => {
@@ -249,15 +264,17 @@ impl Store {
     fn write(&self, path: &Path, document: &impl Serialize) -> Result<()> {
         let bytes = serde_json::to_vec(document).map_err(std::io::Error::other);
         let bytes = bytes.map_err(FileError::at("encode", path))?;
+        // A file that cannot be read is replaced.
         if std::fs::read(path).is_ok_and(|present| present == bytes) {
             return Ok(());
         }
 
         let parent = path.parent().unwrap_or(&self.directory);
+        // If the directory cannot be examined, its creation reports the cause.
         if !parent.exists() {
             let created = DirBuilder::new().recursive(true).mode(0o700).create(parent);
             created.map_err(FileError::at("create", parent))?;
-            // The application's directory, that of all applications, and the data root.
+            // Any of these may have a new entry: the application's directory, `apps`, the data root.
             self.directory.ancestors().take(3).try_for_each(files::sync_directory)?;
         }
         Ok(files::replace(path, &bytes, 0o600)?)

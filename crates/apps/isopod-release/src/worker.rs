@@ -19,7 +19,7 @@ use crate::lock::LockFiles;
 use crate::operations::Worker;
 use crate::store::Store;
 
-/// With the longest extension, a name must fit the 255 bytes of a file's.
+/// The longest application name. With an extension, it must fit the 255 bytes of a file name.
 const NAME_MAX: usize = 240;
 /// `EX_TEMPFAIL` of sysexits.h.
 const INTERRUPTED: i32 = 75;
@@ -43,18 +43,13 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
 }
 
 fn run(peer: &Peer, data_root: &Path, run_directory: &Path, name: &str) -> Result<()> {
-    if name.is_empty() || name.len() > NAME_MAX || isopod_compose::normalize_name(name) != name {
-        return Err(Error::Failed(format!(
-            "invalid application name {name:?}: expected at most {NAME_MAX} lower-case letters, \
-             digits, hyphens and underscores"
-        )));
-    }
+    check_name(name)?;
     let mut request = peer.receive()?;
     request.author.time = isopod_base::times::Timestamp::now().rfc3339();
     // Standard error is the engine's, so these lines are in its log.
     log::to_stderr(log::inherited_level(), false).follow_requests();
 
-    // The path of a socket ends at 107 bytes, which the run-time directory's may exceed.
+    // A socket's path is limited to 107 bytes, so the engine's socket is reached by a relative path.
     let failed = |error| Error::Failed(format!("start in {}: {error}", run_directory.display()));
     std::env::set_current_dir(run_directory).map_err(failed)?;
     let client = Client::new(Endpoint::Unix(PathBuf::from("engine.sock")), false, None);
@@ -79,13 +74,33 @@ fn run(peer: &Peer, data_root: &Path, run_directory: &Path, name: &str) -> Resul
         }
     }
 
-    // The cluster's part of the program has the code that copies volumes.
-    if is_recovery && data_root.join(DIRECTORY).join(name).join(MOVE_FILE).exists() {
+    // The code that resumes a move is in another part of the program, which replaces this process.
+    if is_recovery && has_open_move(data_root, name) {
         let mut mover = std::process::Command::new("/proc/self/exe");
         mover.arg0("isopod").args(["kube-project", "move-worker", "--"]).arg(data_root).arg(name);
         return Err(failed(mover.exec()));
     }
     served
+}
+
+fn check_name(name: &str) -> Result<()> {
+    if name.is_empty() || name.len() > NAME_MAX || isopod_compose::normalize_name(name) != name {
+        return Err(Error::Failed(format!(
+            "invalid application name {name:?}: expected at most {NAME_MAX} lower-case letters, \
+             digits, hyphens and underscores"
+        )));
+    }
+    Ok(())
+}
+
+/// Reports whether a move to another machine is unfinished. If its file cannot be examined, the move
+/// could not be resumed either, so the error is only logged.
+fn has_open_move(data_root: &Path, name: &str) -> bool {
+    let path = data_root.join(DIRECTORY).join(name).join(MOVE_FILE);
+    path.try_exists().unwrap_or_else(|error| {
+        tracing::warn!(path = %path.display(), %error, "cannot look for an interrupted move");
+        false
+    })
 }
 
 /// Names an operation. Its `Debug` form must not be logged, since that has the project's secrets.
