@@ -8,7 +8,7 @@ use isopod_compose::jobs::{Outcome, is_scheduled};
 use isopod_compose::{Project, UpOptions};
 use isopod_compose_executor::{Executor, Labeled, jobs, plan_up};
 
-use super::{Engine, PHASE_TIMEOUT, plan, running};
+use super::{Engine, PHASE_TIMEOUT, plan, services_to_run};
 use crate::error::Result;
 use crate::store::Goal;
 
@@ -89,14 +89,14 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Updates the scheduled services that [`Self::apply`] has left, once their runs have ended.
+    /// Updates the scheduled services that [`Self::apply`] has skipped, once their runs have ended.
     pub(crate) async fn update_schedules(
         &self,
         goal: &Goal,
         is_canceled: &dyn Fn() -> bool,
     ) -> Result<()> {
         let project = self.project(goal);
-        let scheduled = running(&project, goal).filter(|service| is_scheduled(service));
+        let scheduled = services_to_run(&project, goal).filter(|service| is_scheduled(service));
         let services = Vec::from_iter(scheduled.map(|service| service.name.clone()));
         if services.is_empty() {
             return Ok(());
@@ -162,23 +162,24 @@ impl Engine<'_> {
         }
 
         // Only the scheduler knows of a run whose container is slow to start.
-        let histories = jobs::list(self.client, self.name).await?.into_iter().flatten();
-        let begun =
-            histories.filter(|it| it.runs.iter().any(|run| run.outcome == Outcome::Running));
+        let histories = jobs::list(self.client, self.name).await?.unwrap_or_default();
+        let begun = histories
+            .into_iter()
+            .filter(|it| it.runs.iter().any(|run| run.outcome == Outcome::Running));
         let running = all.iter().filter(|container| container.state == "running");
         let running = running.map(|container| container.service().to_owned());
         Ok(running.chain(begun.map(|history| history.job.service)).collect())
     }
 }
 
-/// Runs work of an executor, and cancels that between two steps once `is_canceled` holds.
+/// Runs `work`, and stops its executor between two steps once `is_canceled` returns true.
 async fn cancelable(
     executor: &Executor<'_>,
     work: impl Future<Output = Result<()>>,
     is_canceled: &dyn Fn() -> bool,
 ) -> Result<()> {
     let watch = async {
-        // Each plan begins uncanceled, so once is not enough.
+        // The executor forgets a cancellation when it begins its next plan, so keep repeating it.
         loop {
             if is_canceled() {
                 executor.cancel();

@@ -11,7 +11,7 @@ use isopod_compose::{Node, Project, Service, labels};
 use isopod_compose_executor::{Labeled, routes};
 use isopod_docker_types::{ContainerSummary, Filters};
 
-use super::{Engine, running};
+use super::{Engine, services_to_run};
 use crate::error::{Error, Result};
 use crate::store::Goal;
 
@@ -37,7 +37,7 @@ impl Engine<'_> {
         self.check_space()?;
 
         let project = self.project(goal);
-        let services = Vec::from_iter(running(&project, goal));
+        let services = Vec::from_iter(services_to_run(&project, goal));
         for service in &services {
             check_binds(service, submission)?;
         }
@@ -53,15 +53,17 @@ impl Engine<'_> {
     /// Fails for a rootless engine without `loginctl enable-linger`, which systemd ends some seconds
     /// after its user's last session.
     async fn check_lingering(&self) -> Result<()> {
-        // This is only advice, so a machine whose cgroups cannot be read passes.
+        // The check protects no data, so it passes on a machine whose files cannot be examined.
         let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
         if !cgroups.contains("/user.slice/") {
             return Ok(());
         }
         let options = self.client.info().await?.security_options;
         let user = std::env::var("USER").unwrap_or_default();
-        let lingers = !user.is_empty() && Path::new("/var/lib/systemd/linger").join(&user).exists();
-        if lingers || !options.iter().any(|option| option == "name=rootless") {
+        let linger_file = Path::new("/var/lib/systemd/linger").join(&user);
+        let may_linger = !user.is_empty() && !matches!(linger_file.try_exists(), Ok(false));
+        let is_rootless = options.iter().any(|option| option == "name=rootless");
+        if may_linger || !is_rootless {
             return Ok(());
         }
 
@@ -73,7 +75,7 @@ impl Engine<'_> {
     }
 
     fn check_space(&self) -> Result<()> {
-        // A file system that cannot tell fails later, if it is full.
+        // A file system that reports no size passes. If it is full, a later write fails.
         let Ok(stats) = rustix::fs::statvfs(self.data_root) else { return Ok(()) };
         let free_bytes = stats.f_bavail.saturating_mul(stats.f_frsize);
         if free_bytes >= FREE_BYTES_MIN || stats.f_blocks == 0 {
@@ -88,6 +90,7 @@ impl Engine<'_> {
         )))
     }
 
+    /// Fails if a published port is taken by another service, container or program.
     async fn check_ports(&self, project: &Project, services: &[&Service]) -> Result<()> {
         // A job may have ended before the next service with its port starts.
         let serving = services.iter().filter(|service| !project.is_job(&service.name));
@@ -99,25 +102,9 @@ impl Engine<'_> {
 
         for (index, publication) in wanted.iter().enumerate() {
             let Publication { service, node, port, protocol, .. } = *publication;
-            let twin = wanted[..index].iter().find(|other| {
-                other.service != service
-                    && publication.meets(other.address, other.port, other.protocol)
-            });
-            let holder = containers.iter().find(|container| {
-                let mut ports = container.ports.iter();
-                ports.any(|port| {
-                    publication.meets(port.ip.parse().ok(), port.public_port, &port.kind)
-                })
-            });
-
-            let taker = match (twin, holder) {
-                (Some(twin), _) => format!("the service {}", twin.service),
-                (_, Some(holder)) if holder.label(labels::PROJECT) == project.name => continue,
-                (_, Some(holder)) => format!("the container {}", holder.name()),
-                _ if publication.is_bound() && !self.may_hold(&containers, publication).await? => {
-                    "another program on the server".to_owned()
-                }
-                _ => continue,
+            let Some(taker) = self.taker_of(publication, &wanted[..index], &containers).await?
+            else {
+                continue;
             };
             return Err(Error::Failed(format!(
                 "{}: services.{service}.ports: port {port}/{protocol} is already allocated to \
@@ -128,9 +115,40 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Reports whether a container of the application may have a port that its summary lacks: on
-    /// the host's network, or between two restarts.
-    async fn may_hold(
+    /// Describes the service, container or program that has a port, unless the port is free or the
+    /// application itself has it. `earlier` are the ports of this release that were checked before.
+    async fn taker_of(
+        &self,
+        publication: &Publication<'_>,
+        earlier: &[Publication<'_>],
+        containers: &[ContainerSummary],
+    ) -> Result<Option<String>> {
+        let twin = earlier.iter().find(|other| {
+            other.service != publication.service
+                && publication.collides_with(other.address, other.port, other.protocol)
+        });
+        if let Some(twin) = twin {
+            return Ok(Some(format!("the service {}", twin.service)));
+        }
+
+        let holder = containers.iter().find(|container| {
+            container.ports.iter().any(|port| {
+                publication.collides_with(port.ip.parse().ok(), port.public_port, &port.kind)
+            })
+        });
+        if let Some(holder) = holder {
+            let is_foreign = holder.label(labels::PROJECT) != self.name;
+            return Ok(is_foreign.then(|| format!("the container {}", holder.name())));
+        }
+
+        let is_taken =
+            publication.is_bound() && !self.may_hold_unlisted(containers, publication).await?;
+        Ok(is_taken.then(|| "another program on the server".to_owned()))
+    }
+
+    /// Reports whether a container of the application may hold a port that the list of containers
+    /// does not show. That happens on the host's network, and between two restarts.
+    async fn may_hold_unlisted(
         &self,
         containers: &[ContainerSummary],
         publication: &Publication<'_>,
@@ -150,7 +168,7 @@ impl Engine<'_> {
                     binding
                         .host_port
                         .parse()
-                        .is_ok_and(|port| publication.meets(address, port, protocol))
+                        .is_ok_and(|port| publication.collides_with(address, port, protocol))
                 });
                 if has_port {
                     return Ok(true);
@@ -161,12 +179,13 @@ impl Engine<'_> {
     }
 }
 
-/// The engine would create a directory in place of a file that only the client has.
+/// Fails if the server lacks the source of a bind mount, and must not create it. In place of a file
+/// that only the client has, the engine would create an empty directory.
 fn check_binds(service: &Service, submission: &Submission) -> Result<()> {
     for mount in service.items("volumes") {
         let text = |field: &str| mount.get(field).and_then(Node::as_str).unwrap_or_default();
         let source = Path::new(text("source"));
-        // A path that a rootless engine may not examine is left to the start.
+        // A path that cannot be examined passes here, and the container's start reports any fault.
         let is_missing = matches!(source.try_exists(), Ok(false));
         if text("type") != "bind" || mount.get("x-isopod-copy").is_some() || !is_missing {
             continue;
@@ -206,8 +225,8 @@ fn publications(service: &Service) -> impl Iterator<Item = Publication<'_>> {
 }
 
 impl Publication<'_> {
-    /// Reports whether it collides with another port of the host.
-    fn meets(&self, address: Option<IpAddr>, port: u16, protocol: &str) -> bool {
+    /// Reports whether it collides with another port of the host. No `address` means all addresses.
+    fn collides_with(&self, address: Option<IpAddr>, port: u16, protocol: &str) -> bool {
         let shares_address = match (self.address, address) {
             (Some(own), Some(other)) => {
                 own.is_ipv4() == other.is_ipv4()
@@ -222,11 +241,12 @@ impl Publication<'_> {
     /// Reports whether some program of this machine listens there.
     fn is_bound(&self) -> bool {
         let address = self.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
-        // A socket on [::] would also meet the IPv4 sockets, which the engine's does not.
+        // A socket on [::] would also collide with IPv4 sockets, unlike the engine's own socket.
         if address.is_ipv6() && address.is_unspecified() {
             return false;
         }
 
+        // Any other error, such as a privileged port, says nothing about a listener.
         let failure = match self.protocol {
             "tcp" => TcpListener::bind((address, self.port)).err(),
             "udp" => UdpSocket::bind((address, self.port)).err(),

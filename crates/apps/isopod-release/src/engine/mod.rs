@@ -21,9 +21,10 @@ use crate::client::{Peer, Progress};
 use crate::error::{Error, Result};
 use crate::store::Goal;
 
-/// The limit of a phase without `--wait-timeout`. The lock must come free in the end.
+/// The time limit of a phase without `--wait-timeout`, so that no release holds the lock forever.
 pub(crate) const PHASE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
+/// One application's view of the engine that runs it.
 pub(crate) struct Engine<'a> {
     pub(crate) client: &'a Client,
     /// The application's name.
@@ -46,7 +47,7 @@ impl<'a> Engine<'a> {
         let progress = self.quiet_progress(goal);
         let executor = self.executor(&project, goal, &progress);
 
-        for service in running(&project, goal) {
+        for service in services_to_run(&project, goal) {
             executor.provide(service).await?;
             let mut needed = goal.model.services[&service.name].needed_variables();
             if let Some(name) = needed.find(|name| !goal.model.variables.contains_key(name)) {
@@ -73,7 +74,8 @@ impl<'a> Engine<'a> {
         Ok(text)
     }
 
-    /// Reports whether a failure comes from the loss of the engine, and says nothing of the release.
+    /// Reports whether a failure comes from the loss of the engine. Such a failure is not the
+    /// release's fault.
     pub(crate) async fn was_lost(&self, error: &Error) -> bool {
         let mut cause = match error {
             Error::Client(error) => return is_transport(error),
@@ -96,6 +98,7 @@ impl<'a> Engine<'a> {
         let Error::Executor(executor::Error::Step { step, .. }) = error else { return text };
         let Step::Wait { containers, .. } = &**step else { return text };
 
+        // The executor's message names the container at fault. This only picks the log to show.
         let named = containers.iter().find(|name| text.contains(&format!("container {name} ")));
         // Without the log, the cause is still worth reporting.
         if let Some(name) = named.or(containers.first())
@@ -107,6 +110,7 @@ impl<'a> Engine<'a> {
         text
     }
 
+    /// Returns the plan that removes all containers of these services.
     async fn removals(&self, services: &BTreeSet<String>) -> Result<Plan> {
         if services.is_empty() {
             return Ok(Plan::default());
@@ -178,7 +182,8 @@ pub(crate) fn summarize(
     summaries.collect()
 }
 
-/// Returns the services of a goal. For `up`, but not for a return, naming none means all.
+/// Returns the services that a goal selects. If it names no service, `up` selects all, and a return
+/// to an earlier release selects none.
 fn selected<'p>(project: &'p Project, goal: &Goal) -> Vec<&'p Service> {
     if goal.is_return && goal.options.services.is_empty() {
         return Vec::new();
@@ -186,8 +191,8 @@ fn selected<'p>(project: &'p Project, goal: &Goal) -> Vec<&'p Service> {
     ordered(project, &goal.options.services, goal.options.no_deps)
 }
 
-/// Returns those of them that get a container.
-fn running<'p>(project: &'p Project, goal: &Goal) -> impl Iterator<Item = &'p Service> {
+/// Returns the selected services that get at least one container.
+fn services_to_run<'p>(project: &'p Project, goal: &Goal) -> impl Iterator<Item = &'p Service> {
     selected(project, goal).into_iter().filter(move |service| scale(goal, service) > 0)
 }
 
@@ -209,7 +214,7 @@ async fn plan(executor: &Executor<'_>, project: &Project, goal: &Goal) -> Result
         remove_orphans: options.remove_orphans,
         no_deps: options.no_deps,
         no_start: false,
-        // The service verifies the release, and knows what was broken before.
+        // `isopod-app-service` does the waiting, since it knows which services were broken before.
         wait: false,
         prepare: false,
     };

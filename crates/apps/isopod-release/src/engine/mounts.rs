@@ -1,4 +1,4 @@
-//! Lists the writable mounts that run and those of a goal, for the guard against empty data.
+//! Compares the mounts of the present containers with a goal's, so that no service loses its data.
 
 use std::path::{Path, PathBuf};
 
@@ -43,14 +43,14 @@ impl Engine<'_> {
         Ok(check_mounts(self.name, &running, &planned)?)
     }
 
-    /// Describes a mount of the compose file. Returns `None` if it is unknown whether that is empty.
+    /// Describes a mount of the compose file. Returns `None` if the mount needs no check, or if its
+    /// content cannot be seen from here.
     async fn planned_mount(
         &self,
         project: &Project,
         service: &Service,
         node: &Node,
     ) -> Result<Option<Mount>> {
-        let text = |node: &Node, field: &str| node.get(field)?.as_str().map(str::to_owned);
         // A copy holds the files that the client has sent, and no data.
         if node.get("x-isopod-copy").is_some() {
             return Ok(None);
@@ -58,33 +58,38 @@ impl Engine<'_> {
         // An anonymous volume passes from a container to its successor.
         let Some(source) = text(node, "source") else { return Ok(None) };
 
-        let (source, has_data) = match (text(node, "type").as_deref(), project.volumes.get(&source))
-        {
-            (Some("bind"), _) => {
-                let has_data = has_data(Path::new(&source));
-                (source, has_data)
-            }
+        let mount = |source: String, has_data: bool| Mount {
+            service: service.name.clone(),
+            target: text(node, "target").unwrap_or_default().into(),
+            source,
+            has_data,
+        };
+        match (text(node, "type").as_deref(), project.volumes.get(&source)) {
+            (Some("bind"), _) => Ok(Some(mount(source.clone(), has_data(Path::new(&source))))),
             (Some("volume"), Some(volume)) => {
                 let name = text(volume, "name").unwrap_or_default();
-                let existing = optional(self.client.volumes().inspect(&name).await)?;
-                // The files of a plugin's volume or a network share appear only once it is mounted.
-                let is_elsewhere = match &existing {
-                    Some(known) => known.driver != "local" || !known.options.is_empty(),
-                    None => {
-                        volume.get("driver_opts").is_some()
-                            || text(volume, "driver").is_some_and(|driver| driver != "local")
-                    }
-                };
-                if is_elsewhere {
-                    return Ok(None);
-                }
-                let has_data = existing.is_some_and(|it| has_data(Path::new(&it.mountpoint)));
-                (format!("the volume {name}"), has_data)
+                let content = self.volume_has_data(&name, volume).await?;
+                Ok(content.map(|has_data| mount(format!("the volume {name}"), has_data)))
             }
-            _ => return Ok(None),
-        };
-
-        let target = text(node, "target").unwrap_or_default().into();
-        Ok(Some(Mount { service: service.name.clone(), target, source, has_data }))
+            _ => Ok(None),
+        }
     }
+
+    /// Reports whether a named volume has data. Returns `None` for a plugin's volume or a network
+    /// share, whose files appear only once it is mounted.
+    async fn volume_has_data(&self, name: &str, definition: &Node) -> Result<Option<bool>> {
+        let Some(volume) = optional(self.client.volumes().inspect(name).await)? else {
+            let is_elsewhere = definition.get("driver_opts").is_some()
+                || text(definition, "driver").is_some_and(|driver| driver != "local");
+            return Ok(if is_elsewhere { None } else { Some(false) });
+        };
+        if volume.driver != "local" || !volume.options.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(has_data(Path::new(&volume.mountpoint))))
+    }
+}
+
+fn text(node: &Node, field: &str) -> Option<String> {
+    node.get(field)?.as_str().map(str::to_owned)
 }

@@ -27,14 +27,16 @@ pub(crate) struct Deployed {
     pub(crate) replicas: u32,
 }
 
-/// Reports whether a release explains all containers. A job's container says nothing, since no
-/// rollback replaces it. Containers that the release does not know are judged by the caller.
+/// Reports whether the containers have the definitions and images of a release.
+///
+/// Jobs are skipped, since no rollback replaces their containers. Services that the release lacks
+/// are skipped too, and left to the caller.
 pub(crate) fn describes(release: &Release, survey: &Survey) -> bool {
     survey.iter().all(|(name, deployed)| {
-        release.services.get(name).is_none_or(|known| {
-            known.is_job
-                || known.config_hash == deployed.config_hash && known.image_id == deployed.image_id
-        })
+        let Some(known) = release.services.get(name) else { return true };
+        let is_same =
+            known.config_hash == deployed.config_hash && known.image_id == deployed.image_id;
+        known.is_job || is_same
     })
 }
 
@@ -46,6 +48,7 @@ impl Engine<'_> {
         Ok(all)
     }
 
+    /// Counts each service's containers. The first container gives the definition and the image.
     pub(crate) async fn survey(&self) -> Result<Survey> {
         let mut survey = Survey::new();
         for container in self.members().await? {
@@ -84,6 +87,7 @@ impl Engine<'_> {
     }
 }
 
+/// Reports whether a container can write data to a mount that outlives the container.
 pub(super) fn is_writable_data(mount: &MountPoint) -> bool {
     let is_storage = match mount.kind.as_str() {
         "volume" => true,
