@@ -32,6 +32,8 @@ pub fn backup_warning(data_root: &Path) -> Option<String> {
         Ok(true) => Some(LATE.to_owned()),
         Ok(false) => None,
         Err(error) if error.kind() == ErrorKind::NotFound => {
+            // No backup of this engine has run yet. If its account cannot even examine the
+            // settings, a needless reminder is better than none.
             (!Path::new(SETTINGS).exists()).then(|| NOT_SET_UP.to_owned())
         }
         Err(error) => Some(format!("cannot read {}: {error}", path.display())),

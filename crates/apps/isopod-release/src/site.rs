@@ -1,4 +1,4 @@
-//! The engine and its files as a site of the application service.
+//! Implements the `Store` and `Runtime` traits of `isopod-app-service` for an engine and its files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -25,20 +25,22 @@ pub(crate) struct EngineSite<'a> {
     pub(crate) worker: &'a Worker<'a>,
     /// The work of the open transaction.
     pub(crate) task: Option<Task>,
-    has_changed_containers: bool,
+    /// Whether a step that changes containers has begun.
+    may_have_changed_containers: bool,
     created: Instant,
 }
 
 impl<'a> EngineSite<'a> {
     pub(crate) fn new(worker: &'a Worker<'a>) -> Self {
-        Self { worker, task: None, has_changed_containers: false, created: Instant::now() }
+        Self { worker, task: None, may_have_changed_containers: false, created: Instant::now() }
     }
 
     pub(crate) fn task(&self) -> Result<&Task> {
         self.task.as_ref().ok_or_else(|| Error::Failed("the release has no task".to_owned()))
     }
 
-    /// Tells the failure of a step from the loss of the engine.
+    /// Sorts a step's error. The loss of the engine becomes the outer error, which interrupts the
+    /// transaction. Any other becomes the inner error, which fails the release.
     async fn judge_step(&self, result: Result<()>) -> Result<StepResult> {
         let engine = &self.worker.engine;
         match result {
@@ -51,6 +53,7 @@ impl<'a> EngineSite<'a> {
         }
     }
 
+    /// Returns a function that reports whether the release under way has been canceled.
     fn cancellation(&self, application: &Application) -> impl Fn() -> bool {
         let request_id = application.releases.last().map(|release| release.request_id.clone());
         move || request_id.as_ref().is_some_and(|id| self.worker.locks.is_canceled(id))
@@ -74,8 +77,9 @@ impl Store for EngineSite<'_> {
 
     async fn save(&mut self, application: &Application) -> Result<()> {
         match self.worker.store.save(application) {
-            // A disk that fills up midway must not keep the application half replaced.
-            Err(error) if self.has_changed_containers && application.transaction.is_some() => {
+            // Stopping here, as on a full disk, would leave the application half replaced. The save
+            // that closes the transaction still reports its error.
+            Err(error) if self.may_have_changed_containers && application.transaction.is_some() => {
                 self.worker.peer.warn(isopod_base::chain(&error).to_string());
                 Ok(())
             }
@@ -112,7 +116,8 @@ impl Store for EngineSite<'_> {
         self.worker.store.save_source(id, source).map(|()| true)
     }
 
-    // The engine's API process writes the variables, since an earlier isopod's clients ask it to.
+    // Variables go through the engine's API, and not through `store`. Older clients change them
+    // there, so that process must stay their only writer.
     async fn variables(&self) -> Result<Variables> {
         let engine = &self.worker.engine;
         Ok(engine.client.apps().variables(engine.name).await?.unwrap_or_default())
@@ -202,7 +207,7 @@ impl Runtime for EngineSite<'_> {
         application: &Application,
         guidance: &Guidance,
     ) -> Result<StepResult> {
-        self.has_changed_containers = true;
+        self.may_have_changed_containers = true;
 
         let is_canceled = self.cancellation(application);
         let applied = self.worker.engine.apply(&self.task()?.goal, guidance, &is_canceled);
@@ -216,7 +221,7 @@ impl Runtime for EngineSite<'_> {
     }
 
     async fn remove(&mut self, services: &BTreeSet<String>) -> Result<StepResult> {
-        self.has_changed_containers = true;
+        self.may_have_changed_containers = true;
         self.judge_step(self.worker.engine.remove(&self.task()?.goal, services).await).await
     }
 
@@ -226,8 +231,9 @@ impl Runtime for EngineSite<'_> {
         plan: &Plan,
         guidance: &Guidance,
     ) -> Result<StepResult> {
-        self.has_changed_containers = true;
+        self.may_have_changed_containers = true;
         let reverted = match self.return_goal(fallback, plan) {
+            // A return cannot be canceled.
             Ok(goal) => self.worker.engine.apply(&goal, guidance, &|| false).await,
             Err(error) => Err(error),
         };
@@ -256,7 +262,7 @@ impl Runtime for EngineSite<'_> {
 
     fn commit(&self, application: &mut Application) {
         if let Some(inventory) = self.task.as_ref().and_then(|task| task.inventory.as_ref()) {
-            // A path that a release drops keeps its location, for the one that brings it back.
+            // A path that this release drops keeps its location, in case a later release mounts it.
             let mut data = application.inventory.data_paths();
             data.extend(inventory.data_paths());
             application.inventory = isopod_app::Inventory { data, ..inventory.clone() };

@@ -18,8 +18,10 @@ use crate::error::Result;
 use crate::site::EngineSite;
 
 impl Worker<'_> {
-    /// Returns the record, whose current release describes the containers as far as they can be
-    /// described, and their state. `hints` is the project as the client has it. Only models are saved.
+    /// Returns the record, brought up to date with the containers, and a survey of the containers.
+    ///
+    /// `hints` is the project as the client has it. The models of adopted releases are saved here,
+    /// but the caller must save the record.
     pub(super) async fn adopt(
         &self,
         author: &Author,
@@ -42,7 +44,7 @@ impl Worker<'_> {
             self.adopt_containers(&mut application, current, &survey, author, hints).await?;
         }
 
-        // Scaling is no release, so the current one follows the containers.
+        // A client can scale a service without a release, so take the counts from the containers.
         let current = application.current;
         for release in application.releases.iter_mut().filter(|it| Some(it.number) == current) {
             for (name, summary) in &mut release.services {
@@ -52,7 +54,7 @@ impl Worker<'_> {
         Ok((application, survey))
     }
 
-    /// Like [`Self::adopt`], before a change: the containers have had their time, and are judged.
+    /// Like [`Self::adopt`], but also judges the containers' health, as the baseline of a change.
     pub(super) async fn assess(
         &self,
         author: &Author,
@@ -72,7 +74,7 @@ impl Worker<'_> {
         let Some(current) = application.current_release() else { return Ok(()) };
         let number = current.number;
         let mut services = current.services.clone();
-        // The release before it has described the services that have not changed since.
+        // Without a deployment, unchanged services take their descriptions from the previous release.
         let before = application.releases.iter().rfind(|it| it.number < number && it.is_kept);
         let preferred = if deployments.is_empty() { before.map(|it| it.number) } else { None };
 
@@ -98,6 +100,7 @@ impl Worker<'_> {
         Ok(())
     }
 
+    /// Adds the containers' definitions to the history as a release, unless `current` has them.
     async fn adopt_containers(
         &self,
         application: &mut Application,
@@ -152,7 +155,8 @@ impl Worker<'_> {
 /// Returns the definitions of the services that have containers.
 ///
 /// They come from the `known` release or the client's `hints` if the hash matches, and otherwise from
-/// the containers' annotations. Those lack the order of the fields, on which the hash depends.
+/// the containers' annotations. Annotations come last, since they lack the order of the fields, on
+/// which the hash depends.
 fn model_of_containers(survey: &Survey, known: &Model, hints: &Model, annotated: &Model) -> Model {
     let base = if hints.services.is_empty() { annotated } else { hints };
     let mut model = Model { services: BTreeMap::new(), ..base.clone() };
@@ -179,14 +183,16 @@ pub(crate) fn add_missing_variables(model: &mut Model, source: &Model) {
     }
 }
 
-/// Adds the files, data and domains of a release whose outcome is open.
+/// Adds the files, data and domains of a `new` release to an inventory, and removes nothing, since
+/// the release may still fail.
 pub(super) fn widen(inventory: &mut Inventory, new: &Inventory) {
     let Inventory { directory, is_remote, files, volumes, binds, domains, data: _ } = new.clone();
+    // A path that has a location already keeps it.
     let mut data = new.data_paths();
     data.extend(inventory.data_paths());
     inventory.data = data;
 
-    // The directory stays that of the release which runs: if this one fails, the data is still there.
+    // The running release's directory stays, since the data is still there if the new release fails.
     if inventory.directory.as_os_str().is_empty() {
         inventory.directory = directory;
         inventory.is_remote = is_remote;

@@ -31,7 +31,8 @@ impl Worker<'_> {
         let output = match self.run_child(&["save", &application.name]).await {
             Ok(output) => output,
             Err(Failure { cause, .. }) => {
-                // A bind mount that was never used must not make later backups incomplete.
+                // Undo the save. The record would otherwise list bind mounts that were never
+                // created, and later backups would report them as missing.
                 let undone = match earlier {
                     Some(record) => self.store.save(&record),
                     None => self.store.forget(),
@@ -75,6 +76,7 @@ impl Worker<'_> {
             return Ok(restored);
         }
 
+        // A worker that resumes the transaction must not restore the data again.
         let mut task = task.clone();
         task.goal.options.restore_from = None;
         self.store.save_task(&task)?;
@@ -93,7 +95,7 @@ impl Worker<'_> {
         command.arg0("isopod").args(["backup", "for-release"]).args(words);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(failed)?;
-        // The child ends when this closes, so it never outlives the application's lock.
+        // The child ends when its standard input closes, so it never outlives the application's lock.
         let _lifeline = child.stdin.take();
 
         let mut failure = Failure::default();

@@ -27,6 +27,7 @@ use crate::lock::{LockFiles, POLL_INTERVAL};
 use crate::site::EngineSite;
 use crate::store::{Goal, Store};
 
+/// The state with which one operation on one application runs.
 pub(crate) struct Worker<'a> {
     pub(crate) engine: Engine<'a>,
     pub(crate) store: Store,
@@ -83,7 +84,8 @@ impl Worker<'_> {
         }
     }
 
-    /// Warns only a user on another machine, since a developer's own engine needs no backups.
+    /// Warns of missing or late backups. Only a user on another machine is warned, since
+    /// a developer's own engine needs no backups.
     fn remind_of_backups(&self, author: &Author) {
         let here = format!("@{}", rustix::system::uname().nodename().to_string_lossy());
         let is_remote = author.name.contains('@') && !author.name.ends_with(&here);
@@ -102,7 +104,7 @@ impl Worker<'_> {
         Ok(lock)
     }
 
-    /// Like [`Self::lock`], but fails if the holder has moved the application meanwhile. Its data
+    /// Like [`Self::lock`], but fails if the application was moved away during the wait. Its data
     /// on this engine is then out of date.
     async fn lock_in_place(&self, author: &Author) -> Result<File> {
         let before = self.store.load()?.place;
@@ -229,7 +231,8 @@ impl Worker<'_> {
 
     async fn review(&self, author: &Author, request_id: &str, elapsed: Duration) -> Result<()> {
         let site = EngineSite::new(self);
-        // The first review takes no lock, so that one which finds nothing blocks no command.
+        // A first pass runs without the lock, so that a healthy release blocks no command. Only if
+        // it finds a failure is the review repeated under the lock.
         if !service::review(&site, &mut self.store.load()?, request_id, elapsed).await? {
             return Ok(());
         }
@@ -251,6 +254,7 @@ impl Worker<'_> {
         let earlier = self.store.stops();
         let mut stops = BTreeSet::new();
         for (service, instances) in self.engine.observe(&earlier).await? {
+            // Earlier stops are kept only for runs that still exist.
             let runs = instances.into_iter().map(|instance| instance.run);
             stops.extend(runs.filter(|run| services.contains(&service) || earlier.contains(run)));
         }
@@ -269,6 +273,7 @@ impl Worker<'_> {
         Ok(())
     }
 
+    /// Brings the record up to date with containers that the client has changed itself.
     async fn record(&self, author: &Author, submission: Option<Submission>) -> Result<()> {
         let hints = submission.as_ref().map(model_of).transpose()?.unwrap_or_default();
         let (mut application, _) = self.adopt(author, &hints).await?;
@@ -285,6 +290,7 @@ impl Worker<'_> {
         Ok(())
     }
 
+    /// Records that the application is down, unless containers are left.
     async fn down(&self, has_deleted_volumes: bool) -> Result<()> {
         let Some(mut application) = self.store.find()? else { return Ok(()) };
         if !self.engine.survey().await?.is_empty() {
@@ -293,7 +299,9 @@ impl Worker<'_> {
 
         let unused = history::expire_all(&mut application);
         let has_data = application.inventory.binds.iter().any(may_hold_data);
-        if has_deleted_volumes && !has_data && application.place == Place::Engine {
+        // The record is needed for as long as it locates data, or an application that has moved.
+        let is_gone = has_deleted_volumes && !has_data && application.place == Place::Engine;
+        if is_gone {
             self.store.forget()?;
         } else {
             self.store.save(&application)?;
@@ -302,7 +310,8 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// A copy that stays costs only space, so a failure does not fail the operation.
+    /// Deletes volumes with copies of project files. A leftover costs only space, so a failure is
+    /// only a warning.
     pub(crate) async fn remove_copies(&self, names: BTreeSet<String>) {
         if let Err(error) = remove_copies(self.engine.client, names).await {
             self.peer.warn(format!("cannot remove old files: {}", isopod_base::chain(&error)));
@@ -310,8 +319,8 @@ impl Worker<'_> {
     }
 }
 
-/// Reports whether a bind mount may have data, whose location only the record knows. A rootless
-/// engine may not examine every path.
+/// Reports whether a bind mount may have data, whose location only the record knows. A path that
+/// cannot be examined, as by a rootless engine, counts as having data.
 fn may_hold_data(bind: &Bind) -> bool {
     bind.is_writable && !matches!(bind.source.try_exists(), Ok(false))
 }

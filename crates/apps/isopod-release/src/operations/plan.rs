@@ -62,7 +62,7 @@ impl Worker<'_> {
         let mut goal = self.return_to(target, is_selected, options)?;
         goal.options.restore_from = restore_from;
 
-        // Scaling is no release, so a rollback leaves the present numbers.
+        // A rollback restores definitions, and keeps the present numbers of replicas.
         for (name, count) in &mut goal.options.scale {
             *count = survey.get(name).map_or(*count, |deployed| deployed.replicas);
         }
@@ -77,7 +77,7 @@ impl Worker<'_> {
                 self.revise(&mut goal.model, revision, name).await?;
             }
         }
-        // Restored data has the passwords of its release.
+        // With `--data`, the old secrets match the restored data, and need no warning.
         if goal.options.restore_from.is_none() {
             self.warn_about_old_secrets(application, &goal, target.number);
         }
@@ -87,6 +87,7 @@ impl Worker<'_> {
     /// Returns the goal of `compose scale`: the release that runs, with other numbers of replicas.
     pub(super) fn scale_goal(&self, application: &Application, options: Options) -> Result<Goal> {
         let current = application.current_release().filter(|release| release.is_kept);
+        // If no release runs, every named service is unknown.
         let is_known = |name: &&String| current.is_some_and(|it| it.services.contains_key(*name));
         if let Some(name) = options.scale.keys().find(|name| !is_known(name)) {
             return Err(Error::Failed(format!("the release that runs has no service {name}")));
@@ -103,7 +104,7 @@ impl Worker<'_> {
         Ok(goal)
     }
 
-    /// Translates a change of variables.
+    /// Returns the proposal for a change of variables: release `current`, with `revisions` applied.
     pub(crate) async fn translate(
         &self,
         application: &Application,
@@ -182,8 +183,9 @@ impl Worker<'_> {
         Ok(images.inspect(image).await?.id)
     }
 
+    /// Warns if a rollback to release `number` gives services other secrets than they have now.
     fn warn_about_old_secrets(&self, application: &Application, goal: &Goal, number: u64) {
-        // A rollback must also lead away from a release whose model is damaged.
+        // A damaged model costs only the warning, since it must not prevent a rollback.
         let Some(Ok(present)) = application.current.map(|current| self.store.model(current)) else {
             return;
         };
@@ -210,7 +212,7 @@ impl Worker<'_> {
         flags: Options,
     ) -> Result<Goal> {
         let mut model = self.store.model(release.number)?;
-        // Services that the release does not know are none of its business.
+        // Services that were added after this release must not be reported as orphans.
         model.variables.insert(IGNORE_ORPHANS.to_owned(), "true".to_owned());
 
         let services = release.services.iter().filter(|(name, it)| !it.is_job && is_selected(name));
@@ -268,6 +270,7 @@ impl Worker<'_> {
         model.services.retain(|name, _| replicas.contains_key(name));
         let mut services = summarize(&application.name, &goal.model, replicas);
 
+        // Copies the definitions of the services for which `stays` holds from an earlier release.
         let mut inherit = |release: &Release, stays: &dyn Fn(&String) -> bool| -> Result<()> {
             let earlier = self.store.model(release.number)?;
             for (name, summary) in release.services.iter().filter(|(name, _)| stays(name)) {
@@ -282,18 +285,9 @@ impl Worker<'_> {
 
         // The services that the command leaves alone keep their definitions.
         if let Some(current) = application.current_release().filter(|it| it.is_kept) {
-            let Options { no_recreate, remove_orphans, .. } = goal.options;
-            inherit(current, &|name| {
-                let is_orphan = !goal.model.services.contains_key(name);
-                let is_removed = goal.removed.contains(name) || (remove_orphans && is_orphan);
-                // Scaling keeps a service that has no containers too.
-                let is_scaling = goal.is_return && no_recreate;
-                let exists = survey.contains_key(name) || is_scaling;
-                let is_redefined = !no_recreate && replicas.contains_key(name);
-                exists && !is_removed && !is_redefined
-            })?;
+            inherit(current, &|name| is_left_alone(name, goal, survey, replicas))?;
         }
-        // A whole rollback equals its target, though it runs none of its jobs.
+        // A rollback of all services also takes its target's job definitions, without running them.
         if let Origin::Rollback(number) = origin
             && let Some(target) = application.release(number)
             && target.services.iter().all(|(name, it)| it.is_job || replicas.contains_key(name))
@@ -302,6 +296,23 @@ impl Worker<'_> {
         }
         Ok((model, services))
     }
+}
+
+/// Reports whether a service of the current release outlasts a goal with its definition unchanged.
+fn is_left_alone(
+    name: &str,
+    goal: &Goal,
+    survey: &Survey,
+    replicas: &BTreeMap<String, u32>,
+) -> bool {
+    let Options { no_recreate, remove_orphans, .. } = goal.options;
+    let is_orphan = !goal.model.services.contains_key(name);
+    let is_removed = goal.removed.contains(name) || (remove_orphans && is_orphan);
+    // Only `scale_goal` sets both flags. Scaling also keeps a service that has no containers.
+    let is_scaling = goal.is_return && no_recreate;
+    let exists = survey.contains_key(name) || is_scaling;
+    let is_redefined = !no_recreate && replicas.contains_key(name);
+    exists && !is_removed && !is_redefined
 }
 
 /// Returns the goal that carries out one of the service's plans with the definitions of `model`.

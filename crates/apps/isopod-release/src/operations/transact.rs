@@ -33,7 +33,8 @@ impl Worker<'_> {
         }
     }
 
-    /// Finishes the transaction of a worker that has died. Its failure is not the caller's.
+    /// Finishes the transaction of a worker that has died. If that fails, the caller's own
+    /// operation goes on after a warning, unless the engine was lost.
     pub(super) async fn recover(&self) -> Result<()> {
         // The operations that need the record report its damage, and `down` works without it.
         let Ok(Some(mut application)) = self.store.find() else { return Ok(()) };
