@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// The state of the release that is under way, which is the last of the history.
+/// The state of the release that is under way, which is the last entry of the history.
+///
+/// After a failure, the transaction brings back its fallback release. That step is called the return.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transaction {
     /// The step to do next.
@@ -27,7 +29,7 @@ pub struct Transaction {
 /// The services that a runtime brings to a release. It leaves all others as they are.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The services whose instances go first.
+    /// The services whose instances are removed before any other change.
     pub removed: BTreeSet<String>,
     /// The services that get the release's definitions.
     pub services: BTreeMap<String, ServicePlan>,
@@ -38,7 +40,7 @@ pub struct Plan {
 pub struct ServicePlan {
     /// The change to its instances.
     pub action: Action,
-    /// Their number.
+    /// The number of its instances.
     pub replicas: u32,
 }
 
@@ -106,7 +108,8 @@ pub struct ServiceBaseline {
     pub writes_data: bool,
     /// Whether its containers had ended by themselves with 0, as those of a job do.
     pub has_completed: bool,
-    /// The run of each of its containers, by ID. It tells apart those that the release starts.
+    /// The [run](crate::verdict::Instance::run) of each of its containers, by container ID. A
+    /// container with another run was started during the release.
     pub runs: BTreeMap<String, String>,
 }
 

@@ -48,7 +48,7 @@ pub enum Operation {
     Rollback {
         /// Its number. The default is the last good one.
         to: Option<u64>,
-        /// `services` names those that return, or is empty for all.
+        /// The flags. `services` names the services to roll back, or is empty for all.
         options: Options,
         /// The values of secrets, for a release that was adopted without them.
         variables: BTreeMap<String, String>,
@@ -66,7 +66,7 @@ pub enum Operation {
     ReadSources,
     /// Answers with the output of the release with this number. Since version 3.
     ReadOutput(u64),
-    /// Looks whether a release still works, and marks it if not. Only the engine itself sends it.
+    /// Checks that a release still works, and records a late failure. Only the engine sends this.
     Review {
         /// The ID of the release's request.
         request_id: String,
@@ -129,7 +129,7 @@ pub struct VariableUpdate {
 }
 
 impl VariableUpdate {
-    /// Reports whether the running services get it at once.
+    /// Reports whether the running services get the changes at once.
     #[must_use]
     pub fn is_released(&self) -> bool {
         !self.is_deferred && !self.changes.is_for_previews
@@ -164,7 +164,7 @@ pub struct Options {
     pub wait_timeout_s: Option<u64>,
     /// `--timeout`
     pub stop_timeout_s: Option<i64>,
-    /// `up --backup`. It is left out unless it is set, which a server without it then refuses.
+    /// `up --backup`. It is sent only if set, since an older server refuses the unknown field.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub backup: bool,
     /// The ID of the backup to which `rollback --data` returns.
@@ -188,6 +188,6 @@ pub enum Message {
     Output(String),
     /// The last line of an operation that has succeeded.
     Done,
-    /// The last line of one that has failed, with the cause.
+    /// The last line of an operation that has failed, with the cause.
     Failed(String),
 }

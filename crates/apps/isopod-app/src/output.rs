@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::Release;
 
-/// Together these keep the document below the 1 MiB of a Secret.
+// Together, these limits keep the serialized `Outputs` below the 1 MiB of a Kubernetes Secret.
 const RELEASES_MAX: usize = 10;
 const TEXT_BYTES_MAX: usize = 32 << 10;
 
@@ -33,7 +33,8 @@ impl Outputs {
         self.0.iter().find(is_own).map(|output| output.text.as_str())
     }
 
-    /// Keeps the output of a release. That of a later `up` which changes nothing does not replace it.
+    /// Stores the output of a release, unless it has one. A later `up` that changes nothing
+    /// therefore leaves the original output in place.
     pub fn add(&mut self, release: &Release, Transcript(text): Transcript) {
         if self.of(release).is_none() {
             self.0.push(Output { number: release.number, time: release.author.time.clone(), text });

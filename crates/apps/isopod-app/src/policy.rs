@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 pub enum ServiceKind {
     /// It has a domain or a published port, so any exit is a failure.
     Server,
-    /// It may run for good. If it ends with 0, it turns out to be a job.
+    /// It may run indefinitely. If it exits with code 0, it counts as a job.
     #[default]
     Worker,
-    /// It must end with 0.
+    /// It must exit with code 0.
     Job,
     /// It runs on a schedule, and no run decides a release.
     Schedule,
@@ -24,12 +24,13 @@ pub enum ServiceKind {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnFailure {
-    /// They return, unless they still run on data that their predecessors have given up.
+    /// They are rolled back, unless they still run and have taken over writable data from the
+    /// containers that they replaced.
     #[default]
     SpareData,
-    /// They return in any case: `update_config.failure_action: rollback`.
+    /// They are always rolled back: `update_config.failure_action: rollback`.
     Return,
-    /// They stay in any case: `update_config.failure_action: pause`.
+    /// They are always left running: `update_config.failure_action: pause`.
     Stay,
 }
 
@@ -55,7 +56,7 @@ pub struct Policy {
     pub uses_host_network: bool,
 }
 
-/// The time for which each sign of trouble means "not ready yet", and not "has failed".
+/// The time for which each sign of trouble in a service means "not ready yet", and not "has failed".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Patience {
     /// Its health check has no result yet, or it is a job that still runs.
@@ -64,7 +65,7 @@ pub struct Patience {
     pub unhealthy: Duration,
     /// It keeps restarting.
     pub crashing: Duration,
-    /// The restarts that it gets even if they take longer than that.
+    /// The number of restarts from which `crashing` applies. With fewer, `starting` applies.
     pub restarts: u32,
     /// It has no health check, and does not run or does not answer its routes.
     pub silent: Duration,

@@ -29,8 +29,8 @@ pub struct Application {
     pub version: u32,
     /// The project's name.
     pub name: String,
-    /// A random ID, by which backups tell it from others of its name. Its next release gives one to
-    /// a record that lacks it.
+    /// A random ID, by which backups tell apart applications of the same name. It is empty in an
+    /// older record, until the next release.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub id: String,
     /// The place where it runs.
@@ -43,8 +43,8 @@ pub struct Application {
     pub current: Option<u64>,
     /// The release that is under way.
     pub transaction: Option<Transaction>,
-    /// The runs that the last verification has seen working after several restarts, as when a
-    /// program waits for its database by exiting. They are in no restart loop.
+    /// The container runs that the last verification saw working after several restarts, as when a
+    /// program exits until its database is up. These runs do not count as restart loops.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub recovered_runs: BTreeSet<String>,
 }
@@ -84,7 +84,7 @@ pub struct Inventory {
     pub binds: BTreeSet<Bind>,
     /// The domains.
     pub domains: BTreeSet<String>,
-    /// The location that each relative writable path has got. See [`Self::data_paths`].
+    /// The location on the server of each relative writable path. See [`Self::data_paths`].
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub data: DataPaths,
 }
@@ -137,10 +137,11 @@ pub struct Release {
     /// The commit of its code, if that came from Git.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub commit: Option<Commit>,
-    /// The request that has brought its code, if that is not its own, as after `env set`.
+    /// The ID of the earlier request whose code it reuses, as after `env set`. Empty if its own
+    /// request brought the code.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub deployment_id: String,
-    /// Whether it has failed and was left running. The releases before it may not fit the data.
+    /// Whether it has failed and was left running. Earlier releases may then not fit the data.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_stayed: bool,
     /// The fault that it has shown soon after it was found good, in one line.

@@ -27,7 +27,7 @@ pub struct Variables {
     pub version: u32,
     /// Its own, by name.
     pub own: BTreeMap<String, Variable>,
-    /// Those that all its previews have instead.
+    /// The variables that its previews inherit, in place of `own`.
     pub previews: BTreeMap<String, Variable>,
     /// Its registry logins, which its previews have too.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -39,7 +39,7 @@ pub struct Variables {
 pub struct Variable {
     /// The value, which may be a secret.
     pub value: String,
-    /// A random ID that changes with the value. Unlike a hash, it tells nothing about that.
+    /// A random ID that changes with the value. Unlike a hash, it reveals nothing about the value.
     pub revision: String,
     /// The time of the change, in RFC 3339.
     pub time: String,
@@ -74,7 +74,7 @@ pub fn parent_of(name: &str) -> Option<&str> {
 }
 
 impl Variables {
-    /// Returns those that a deployment gets: its own, over those that a preview has `inherited`.
+    /// Returns the variables that a deployment gets. Its own override a preview's `inherited` ones.
     #[must_use]
     pub fn effective(&self, mut inherited: StoredVariables) -> StoredVariables {
         inherited.extend(self.own.clone());
@@ -117,7 +117,7 @@ pub fn conceal_values(text: &str, stored: &StoredVariables) -> String {
     const DISTINCT_BYTES_MIN: usize = 6;
     let is_delimiter = |c: char| c.is_whitespace() || "\"'=:@,[]".contains(c);
 
-    // A value that contains another would not be found after that one's replacement.
+    // Longer values are tried first, so that a value which begins with another is concealed whole.
     let mut values = Vec::from_iter(stored.iter().filter(|(_, it)| !it.value.is_empty()));
     values.sort_by_key(|(_, variable)| std::cmp::Reverse(variable.value.len()));
 

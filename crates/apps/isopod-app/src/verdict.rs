@@ -1,6 +1,6 @@
 //! The one judgement of a container or pod: it works, it is not ready yet, or it has failed.
 //!
-//! A release, its later reviews and `isopod status` all ask it. They differ only in their patience.
+//! A release, its later reviews and `isopod status` all use this module. They differ only in their patience.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,11 +9,13 @@ use crate::{Patience, ServiceKind};
 
 /// The time that an instance without a health check must have run to count as working.
 pub const SETTLE_TIME: Duration = Duration::from_secs(3);
-/// The same after a restart. The engine resets its restart delay after this time.
+/// Like [`SETTLE_TIME`], for an instance that has restarted. The engine resets its restart delay
+/// after this time.
 pub const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// The restarts after which an instance may count as crashing.
 pub const CRASH_LOOP_RESTARTS: u32 = 3;
-/// The time that it must then run to count as out of its loop, if no release has watched it.
+/// The time that an instance with [`CRASH_LOOP_RESTARTS`] must run to count as recovered, unless a
+/// release has seen it working.
 const LOOP_END_TIME: Duration = Duration::from_secs(60);
 
 /// The instances of an application, by service.
@@ -48,7 +50,7 @@ pub enum State {
     Pending,
     /// It cannot start, for this reason.
     Blocked(String),
-    /// The same, and waiting cannot change that.
+    /// It cannot start, for a reason that waiting does not remove.
     Invalid(String),
     /// It has run for this long.
     Running(Duration),
@@ -76,7 +78,9 @@ pub enum Check {
     Failing(String),
 }
 
-/// The state of a service at one instant. The worst of its instances counts, which is the last here.
+/// The state of an instance or a service at one instant.
+///
+/// The variants are ordered from best to worst, and a service has the worst state of its instances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
     /// It has exited by itself with code 0.
@@ -91,7 +95,7 @@ pub enum Health {
     Crashing,
 }
 
-/// The judgement of an instance after some time. The worst counts, which is the last here.
+/// The judgement of an instance after some time. The variants are ordered from best to worst.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Judgement {
     /// It has ended as a job does.
@@ -149,15 +153,16 @@ impl Instance {
             && matches!(self.state, State::Running(age) if age < LOOP_END_TIME)
     }
 
-    /// Judges it outside a release, where trouble gets no patience, and returns its problem.
-    /// `recovered_runs` are those of [`Application`](crate::Application).
+    /// Returns the instance's problem, if it has one. This is the judgement outside a release, so
+    /// there is no grace period. `recovered_runs` comes from the [`Application`](crate::Application).
     #[must_use]
     pub fn fault(&self, kind: ServiceKind, recovered_runs: &BTreeSet<String>) -> Option<String> {
         if self.may_be_looping() && !recovered_runs.contains(&self.run) {
             return Some("keeps restarting".to_owned());
         }
 
-        // Nobody waits for it, so it may take its time to start or to end, or have been stopped.
+        // Without patience, `judge` also fails an instance that is starting, a job that still runs,
+        // and an instance that a user has stopped. Outside a release, none of these is a fault.
         let is_in_trouble = match self.state {
             State::Running(_) => {
                 matches!(self.check, Check::Failing(_)) && kind != ServiceKind::Job
