@@ -35,10 +35,11 @@ impl Repository {
         Self { path: account.home.join(format!("{name}.git")), account: account.clone() }
     }
 
-    /// Creates an application's repository with its hook, unless that exists.
+    /// Creates an application's repository with its hook, or returns the existing one.
     pub fn create(account: &Account, name: &str) -> Result<Self> {
         check_name(name)?;
-        // Git tries `NAME` before `NAME.git`.
+        // Git resolves a push to `NAME` before it tries `NAME.git`. A path that cannot be examined
+        // is no rival, since Git could not open it either.
         let rival = account.home.join(name);
         ensure!(
             !rival.join(".git").exists() && !rival.join("HEAD").exists(),
@@ -50,7 +51,7 @@ impl Repository {
         if Self::find(account, name)?.is_none() {
             repository.initialize(name)?;
         }
-        // An earlier isopod's repositories lack this.
+        // Existing repositories get this setting too, since an earlier isopod did not write it.
         repository.git(&["config", "receive.advertisePushOptions", "true"])?;
         Ok(repository)
     }
@@ -62,8 +63,8 @@ impl Repository {
         self.git(&["init", "--quiet", "--bare", "--shared=0600"])?;
         // A hook that is missing or elsewhere would accept pushes and deploy none.
         self.git(&["config", "core.hooksPath", "hooks"])?;
-        // Git applies these after the hook, and would refuse a push that has been released already.
-        // `--shared` turns the first one on.
+        // Git checks these settings after the hook has run, and would refuse a push that has been
+        // released already. `--shared` turns `denyNonFastForwards` on.
         self.git(&["config", "receive.denyNonFastForwards", "false"])?;
         self.git(&["config", "receive.denyDeletes", "false"])?;
         self.git(&["config", "receive.denyDeleteCurrent", "ignore"])?;

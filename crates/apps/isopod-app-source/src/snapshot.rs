@@ -12,7 +12,8 @@ use crate::source::Pushes;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Snapshot {
-    /// By the name of the account. One that a server cannot read is missing, and so changes nothing.
+    /// The keys and settings, by account name. A server leaves out an account that it cannot read,
+    /// and the merge then keeps that account as it is.
     pub accounts: BTreeMap<String, Access>,
     /// The deployments.
     pub pushes: Pushes,
@@ -21,26 +22,31 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Takes over the changes that have led a server from `base` to `now`.
+    /// Merges a server's changes into this shared snapshot. `base` is the server's state at its last
+    /// exchange, and `now` is its present state.
     pub fn merge(&mut self, base: &Self, now: &Self) {
         self.merge_accounts(base, now);
         self.merge_pushes(&base.pushes, &now.pushes);
     }
 
     fn merge_accounts(&mut self, base: &Self, now: &Self) {
-        for (name, now) in &now.accounts {
-            let is_first = !base.accounts.contains_key(name);
-            let base = base.accounts.get(name).cloned().unwrap_or_default();
+        for (name, present) in &now.accounts {
+            let is_first_exchange = !base.accounts.contains_key(name);
+            let earlier = base.accounts.get(name).cloned().unwrap_or_default();
             let shared = self.accounts.entry(name.clone()).or_default();
-            let removed = &base.keys - &now.keys;
-            let added = &now.keys - if is_first { &self.revoked } else { &base.keys };
+
+            // At its first exchange, a server may still have keys that were revoked elsewhere. Later,
+            // a new key was added on purpose, which also lifts its revocation.
+            let not_new = if is_first_exchange { &self.revoked } else { &earlier.keys };
+            let added = &present.keys - not_new;
+            let removed = &earlier.keys - &present.keys;
             shared.keys = &(&shared.keys - &removed) | &added;
             self.revoked = &(&self.revoked - &added) | &removed;
 
-            if let Some(settings) = &now.settings {
+            if let Some(settings) = &present.settings {
                 merge_map(
                     shared.settings.get_or_insert_default(),
-                    &base.settings.unwrap_or_default(),
+                    &earlier.settings.unwrap_or_default(),
                     settings,
                 );
             }
@@ -56,7 +62,8 @@ impl Snapshot {
         let shared = &mut self.pushes;
         merge_map(&mut shared.releases, &base.releases, &now.releases);
 
-        // Of two servers that have both changed, as before their first exchange, the later one wins.
+        // Clocks are compared only if another server has also deployed since `base`, as can happen
+        // before the first exchange. The later deployment then wins.
         let is_unchallenged = shared.time_s == base.time_s;
         if now != base && (is_unchallenged || now.time_s >= shared.time_s) {
             shared.last.clone_from(&now.last);
@@ -68,6 +75,7 @@ impl Snapshot {
     }
 }
 
+/// Applies to `shared` the removals, additions and changes that lead from `base` to `now`.
 fn merge_map<T: Clone + PartialEq>(
     shared: &mut BTreeMap<String, T>,
     base: &BTreeMap<String, T>,

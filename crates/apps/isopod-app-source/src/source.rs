@@ -49,7 +49,7 @@ pub struct Deployment {
     pub words: Vec<String>,
     /// The branch, if this is a preview.
     pub preview: Option<String>,
-    /// The commit, if Git has brought it.
+    /// The commit, if the files came by `git push`.
     #[serde(default)]
     pub commit: Option<Commit>,
 }
@@ -76,13 +76,14 @@ pub struct Tip {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Pushes {
-    /// The deployment of each kept release, by the ID of its request. Numbers begin again after `down`.
+    /// The deployment of each kept release, by the ID of its request. A release's number is no
+    /// usable key, since numbers begin again after `down`.
     pub releases: BTreeMap<String, Deployment>,
-    /// The last one that has succeeded.
+    /// The last successful deployment.
     pub last: Option<Deployment>,
-    /// The time of that, in seconds since 1970.
+    /// The time of the last successful deployment, in seconds since 1970.
     pub time_s: u64,
-    /// The last one that Git has brought.
+    /// The last commit that `git push` has released.
     pub tip: Option<Tip>,
 }
 
@@ -98,7 +99,7 @@ struct State {
 }
 
 impl Pushes {
-    /// Returns the time since the last deployment. One in the future counts as now.
+    /// Returns the time since the last deployment, or zero if its time lies in the future.
     #[must_use]
     pub fn idle_time(&self) -> Duration {
         Duration::from_secs(seconds_of(SystemTime::now()).saturating_sub(self.time_s))
@@ -118,7 +119,7 @@ impl State {
             .with_context(|| format!("{} is damaged", path.display()))?;
         ensure!(state.version <= FORMAT, "{} was written by a newer isopod", path.display());
 
-        // An earlier isopod has noted no time.
+        // An earlier isopod did not record the time, so the file's modification time stands in.
         if state.pushes.time_s == 0 && state.pushes.last.is_some() {
             state.pushes.time_s = seconds_of(path.metadata()?.modified()?);
         }
@@ -127,20 +128,20 @@ impl State {
 }
 
 impl Sources {
-    /// Returns those of this process's account.
+    /// Returns the sources of this process's account.
     pub fn own() -> Result<Self> {
         let data =
             user_places::data_directory().context("a pushed project needs a home directory")?;
         Ok(Self(data.join(SOURCES)))
     }
 
-    /// Returns those of root, and so of every account that deploys through `sudo`.
+    /// Returns root's sources, which every account that deploys through `sudo` shares.
     pub fn of_root(accounts: &[Account]) -> Result<Self> {
         let root = accounts.iter().find(|it| it.is_root()).context("root has no home directory")?;
         Ok(Self(root.home.join(".local/share").join(SOURCES)))
     }
 
-    /// Creates their directory, which only the account can read, and returns it.
+    /// Creates the directory of the sources, which only the account can read, and returns it.
     pub fn directory(&self) -> Result<PathBuf> {
         create_private(&self.0).map(|()| self.0.clone())
     }
@@ -161,7 +162,7 @@ impl Sources {
         }
     }
 
-    /// Like [`Self::open`], for a project that was pushed.
+    /// Like [`Self::open`], but returns `None` for a project that was never pushed.
     pub fn open_existing(&self, name: &str) -> Result<Option<Source>> {
         if self.has(name)? { self.open(name).map(Some) } else { Ok(None) }
     }
@@ -198,6 +199,7 @@ impl Sources {
         };
         let mut names = Vec::new();
         for entry in entries {
+            // A name that is not UTF-8 is no project's.
             names.extend(entry?.file_name().into_string());
         }
         // One project that cannot be examined must not hold up the pushes of all others.
@@ -221,6 +223,8 @@ impl Sources {
             Some(last) => home.join("versions").join(last.version),
             None => home.join("tree").join(name),
         };
+        // The caller only looks for a compose file there, so a directory that cannot be examined is
+        // of no more use than a missing one.
         Ok(directory.is_dir().then_some(directory))
     }
 
@@ -241,7 +245,8 @@ fn create_private(path: &Path) -> Result<()> {
 }
 
 impl Source {
-    /// Returns the tree. A lone Dockerfile's service has its name.
+    /// Returns the directory that `up` reads. It is named after the project, since the service of a
+    /// lone Dockerfile takes the name of its directory.
     pub fn tree(&self) -> PathBuf {
         self.home.join("tree").join(&self.name)
     }
@@ -249,6 +254,7 @@ impl Source {
     /// Keeps a version, and returns its ID.
     pub fn add(&self, version: Version) -> Result<String> {
         let id = tree::identify(&tree::manifest(&version.directory())?);
+        // If the path cannot be examined, the rename fails and reports the cause.
         if !self.version(&id).exists() {
             // The files must be on the disk before the rename, or a power cut could leave them empty.
             rustix::fs::syncfs(File::open(&self.home)?)?;
@@ -257,14 +263,14 @@ impl Source {
         Ok(id)
     }
 
-    /// Gives the tree a version. Returns the one that it had.
+    /// Puts the files of a version into the tree. Returns the ID of the version that was there.
     pub fn check_out(&self, id: &str) -> Result<Option<String>> {
         let mut state = self.state()?;
         let former = state.in_tree.clone();
         let manifests = former.iter().map(|id| tree::manifest(&self.version(id)));
         let earlier = manifests.collect::<Result<Vec<_>>>()?;
 
-        // A version that is refused must not count as one of the tree's.
+        // Planning may refuse the version, so it comes before the version is added to `in_tree`.
         fs::create_dir_all(self.tree())?;
         let change = tree::plan(&self.tree(), &earlier, &self.version(id))?;
 
@@ -304,8 +310,8 @@ impl Source {
         Ok(self.state()?.pushes)
     }
 
-    /// Takes another machine's deployments, with the `archive` of the last one. The tree may hold data,
-    /// and changes only with a deployment here.
+    /// Stores another machine's deployments. `archive` has the files of the last deployment. The tree
+    /// is left alone, since it may hold data: only a deployment on this machine changes it.
     pub fn adopt(&self, pushes: Pushes, archive: Option<&[u8]>) -> Result<()> {
         if let (Some(archive), Some(last)) = (archive, &pushes.last) {
             let id = self.add(Version::unpack(&self.sources, archive)?)?;
@@ -329,7 +335,9 @@ impl Source {
         self.save(&State { last_push: Some(push), ..state })
     }
 
-    /// Deletes the versions that nothing needs. One that stays costs only space.
+    /// Deletes the versions that neither the tree nor a recorded deployment needs.
+    ///
+    /// Errors are ignored: a leftover version costs only space, and the next call tries again.
     pub fn prune(&self) {
         let Ok(State { in_tree, pushes: Pushes { releases, last, .. }, .. }) = self.state() else {
             return;
@@ -337,12 +345,13 @@ impl Source {
         let deployed = releases.into_values().chain(last).map(|deployment| deployment.version);
         let needed = Vec::from_iter(deployed.chain(in_tree).map(|id| self.version(&id)));
 
-        for entry in self.home.join("versions").read_dir().into_iter().flatten().flatten() {
-            // A version that is half deleted must not keep its name. The next call tries again.
-            let doomed = self.home.join("doomed");
-            if entry.path().is_dir() && !needed.contains(&entry.path()) {
+        let Ok(entries) = self.home.join("versions").read_dir() else { return };
+        let doomed = self.home.join("doomed");
+        for path in entries.flatten().map(|entry| entry.path()) {
+            if path.is_dir() && !needed.contains(&path) {
                 fs::remove_dir_all(&doomed).ok();
-                fs::rename(entry.path(), &doomed).and_then(|()| fs::remove_dir_all(&doomed)).ok();
+                // The rename comes first, so that a half-deleted version never passes for a whole one.
+                fs::rename(&path, &doomed).and_then(|()| fs::remove_dir_all(&doomed)).ok();
             }
         }
     }
