@@ -210,8 +210,10 @@ fn recover(site: &Site, flags: &Parsed) -> Result<()> {
     crate::show::print(site)
 }
 
-/// A recovery file in the making. Its draft is on the disk before a repository gets the password,
-/// and the file itself changes only once the server has accepted the settings.
+/// A recovery file that is written in two steps, so that no password is lost.
+///
+/// A draft is on the disk before a repository gets the password. The draft replaces the file only
+/// once the server has accepted the settings.
 struct RecoveryFile {
     path: PathBuf,
     draft: PathBuf,
@@ -222,7 +224,8 @@ impl RecoveryFile {
         Self { path: path.as_ref().to_owned(), draft: path.as_ref().with_added_extension("new") }
     }
 
-    /// Writes the draft. A missing password becomes that of an interrupted run, or else a new one.
+    /// Writes the draft. If `access` has no password, it gets the password in the draft of an
+    /// interrupted run, or else a new one.
     fn prepare(&self, access: &mut Access) -> Result<()> {
         if access.password.is_empty() {
             let interrupted = document::read::<Access>(&self.draft)?;

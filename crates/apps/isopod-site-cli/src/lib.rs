@@ -24,6 +24,7 @@ use isopod_command::{Command, Group, Program, Request};
 pub use forward::forward;
 use server::Site;
 
+/// A subcommand of `isopod site`.
 type Action = Command<Site, Result<()>>;
 
 const GROUPS: &[Group] = &[
@@ -62,15 +63,17 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
     result.map_or_else(|error| fail(&error), |()| 0)
 }
 
-/// Returns the arguments after the first, if all are text.
+/// Returns the arguments after the first, if all are valid UTF-8.
 fn words(arguments: &[OsString]) -> Option<Vec<String>> {
     arguments.iter().skip(1).map(|word| word.to_str().map(str::to_owned)).collect()
 }
 
+/// Prints a line to standard output, without control characters.
 fn say(line: impl AsRef<str>) -> Result<()> {
     Ok(writeln!(stdout(), "{}", sanitize(line.as_ref()))?)
 }
 
+/// Prints an error, and returns the exit code for it.
 fn fail(error: &anyhow::Error) -> i32 {
     // If standard error is closed, only the exit code is left.
     writeln!(stderr(), "isopod: {}", isopod_base::chain(error.as_ref())).ok();

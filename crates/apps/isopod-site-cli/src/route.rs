@@ -12,7 +12,7 @@ const LOCAL_FLAGS: [&str; 8] = [
     "--webhook-file",
 ];
 
-/// The commands that the engine's proxy and the cluster's both have, or the cluster's alone.
+/// The subcommands of `proxy` that a cluster's proxy understands. The engine's has some of them too.
 pub(crate) const INGRESS_COMMANDS: [&str; 7] =
     ["ca", "certificate", "list", "logs", "ls", "maintenance", "renew"];
 
@@ -22,10 +22,12 @@ pub(crate) struct Route {
     pub(crate) host: String,
     /// The command, without `--host` and `--install`.
     pub(crate) words: Vec<String>,
+    /// Whether `--install` was given.
     pub(crate) installs: bool,
     pub(crate) way: Way,
 }
 
+/// The place where a command runs, and how it reaches the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
     /// It only prints its help.
@@ -36,16 +38,23 @@ pub(crate) enum Way {
     Proxy,
     /// It runs on the server, which chooses the engine and the privileges as it does for `up`.
     Account,
-    /// The same, but on a server with only Docker it runs here, as a client of that.
+    /// Like `Account`, but if the server has only Docker, it runs here as Docker's client.
     Report,
-    /// The same, with its port forwarded.
+    /// Like `Report`, with its port forwarded.
     Dashboard,
     /// It runs on the server, as root.
     Root,
 }
 
+/// The places from which a command takes its server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HostFrom {
+    Flag,
+    FlagOrEnvironment,
+}
+
 /// Returns the route of the words after `isopod`, or `None` if they take their usual course.
-/// `default_host` is asked only for a command that follows the choice of an engine.
+/// `default_host` is called only for a command that may take its server from the environment.
 pub(crate) fn route(
     line: &[String],
     default_host: impl FnOnce() -> Option<String>,
@@ -55,30 +64,14 @@ pub(crate) fn route(
     let flags = ..flags_end(&words);
     let installs = words.extract_if(flags, |word| word == "--install").count() > 0;
 
-    let is_local = has_flag(&words, &LOCAL_FLAGS);
-    // An upgrade that ran on the server would end with that server's reboot.
-    let may_reboot = has_flag(&words, &["--os-image", "--rollback"]);
-    let (way, follows_engine) = match Vec::from_iter(words.iter().map(String::as_str))[..] {
-        ["status" | "explain", ..] if !is_local => (Way::Report, true),
-        ["dashboard", ..] if !is_local => (Way::Dashboard, true),
-
-        ["proxy", command, ..] => (Way::Proxy, INGRESS_COMMANDS.contains(&command)),
-        ["env", ..] if installs => (Way::OwnFlag, false),
-        ["site", ..] => (Way::OwnFlag, true),
-        // A variable that was set for docker must not send a restore to another machine.
-        ["backup" | "deploy" | "restore", ..] => (Way::Account, false),
-        ["cluster", "add" | "drain" | "replace" | "proxy", ..] => (Way::OwnFlag, false),
-        ["cluster", "upgrade", ..] if may_reboot && !installs => (Way::OwnFlag, false),
-        ["cluster" | "uninstall", ..] => (Way::Root, false),
-        _ => return Ok(None),
-    };
+    let Some((way, host_from)) = classify(&words, installs) else { return Ok(None) };
     let is_named = !hosts.is_empty();
-    if !is_named && follows_engine {
+    if !is_named && host_from == HostFrom::FlagOrEnvironment {
         hosts.extend(default_host());
     }
 
-    // These two are routed for any `--host`, and not only for a machine's: `proxy` has no such flag
-    // of its own, and `site` would miss one that stands before it.
+    // `proxy` and `site` are routed for any `--host`, and not only for a machine's: `proxy` has no
+    // such flag of its own, and `site` would miss a flag that stands before the word `site`.
     let takes_any = is_named && (way == Way::Proxy || words[0] == "site");
     let Some(host) = hosts.iter().find(|host| takes_any || names_machine(host)) else {
         return Ok(None);
@@ -92,7 +85,34 @@ pub(crate) fn route(
     Ok(Some(Route { host: host.clone(), words, installs, way }))
 }
 
-/// Returns whether an address is that of a machine. One with a socket names only an engine.
+/// Returns how a command reaches a server, or `None` for a command that is never routed.
+fn classify(words: &[String], installs: bool) -> Option<(Way, HostFrom)> {
+    use HostFrom::{Flag, FlagOrEnvironment};
+
+    let is_local = has_flag(words, &LOCAL_FLAGS);
+    // An upgrade that ran on the server would end with that server's reboot.
+    let may_reboot = has_flag(words, &["--os-image", "--rollback"]);
+    let words = Vec::from_iter(words.iter().map(String::as_str));
+    Some(match words[..] {
+        ["status" | "explain", ..] if !is_local => (Way::Report, FlagOrEnvironment),
+        ["dashboard", ..] if !is_local => (Way::Dashboard, FlagOrEnvironment),
+
+        ["proxy", command, ..] if INGRESS_COMMANDS.contains(&command) => {
+            (Way::Proxy, FlagOrEnvironment)
+        }
+        ["proxy", _, ..] => (Way::Proxy, Flag),
+        ["env", ..] if installs => (Way::OwnFlag, Flag),
+        ["site", ..] => (Way::OwnFlag, FlagOrEnvironment),
+        // A variable that was set for docker must not send a restore to another machine.
+        ["backup" | "deploy" | "restore", ..] => (Way::Account, Flag),
+        ["cluster", "add" | "drain" | "replace" | "proxy", ..] => (Way::OwnFlag, Flag),
+        ["cluster", "upgrade", ..] if may_reboot && !installs => (Way::OwnFlag, Flag),
+        ["cluster" | "uninstall", ..] => (Way::Root, Flag),
+        _ => return None,
+    })
+}
+
+/// Returns whether an address names a machine. An address with a socket's path names only an engine.
 pub(crate) fn names_machine(host: &str) -> bool {
     host.strip_prefix("ssh://").is_some_and(|rest| !rest.trim_end_matches('/').contains('/'))
 }

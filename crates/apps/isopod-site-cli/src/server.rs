@@ -43,13 +43,12 @@ pub(crate) enum Session {
 }
 
 impl Site {
-    /// [`crate::forward`] has acted on `--install` if there is a host.
+    /// Returns the site that `--host` or the environment names, or else this machine.
     pub(crate) fn from_flags(flags: &Parsed) -> Result<Self> {
+        // `forward` removes `--install` if a server is named, so here the flag has no server.
         ensure!(!flags.on("install"), "--install requires --host ssh://USER@HOST");
-        let other_engine = || {
-            crate::forward::default_host()
-                .filter(|it| !it.starts_with("unix:") && !it.starts_with('/'))
-        };
+        let is_local_socket = |host: &str| host.starts_with("unix:") || host.starts_with('/');
+        let other_engine = || crate::forward::default_host().filter(|host| !is_local_socket(host));
         let Some(host) = flags.get("host").map(str::to_owned).or_else(other_engine) else {
             return Ok(Self::Local);
         };
@@ -59,6 +58,7 @@ impl Site {
         Ok(Self::Remote(server))
     }
 
+    /// Makes a call, and offers to install isopod on a server that lacks it.
     pub(crate) fn call<T: DeserializeOwned>(&self, call: Call) -> Result<T> {
         let Self::Remote(server) = self else { return calls::call_here(call) };
 
@@ -96,8 +96,10 @@ impl Server {
         calls::exchange(self.as_root(Session::Pipes, program, &[calls::PART.to_owned()])?, call)
     }
 
-    /// Asks whether a cluster serves the domains. An account without root and an older isopod
-    /// cannot answer, and reach only the engine, whose client also reports a failed login.
+    /// Asks whether a cluster serves the domains.
+    ///
+    /// No reply counts as "no". Without root, or with an older isopod, only the engine can be reached
+    /// anyway. If the login itself has failed, the engine's client reports that next.
     pub(crate) fn uses_ingress(&self) -> Result<bool> {
         let mut ssh = self.as_root(Session::Pipes, "isopod", &[calls::PART.to_owned()])?;
         ssh.stderr(Stdio::null());
@@ -116,6 +118,7 @@ impl Server {
         Ok(is_reached && !String::from_utf8_lossy(&output.stdout).contains(COMMANDS_MARK))
     }
 
+    /// Returns the `ssh` command that runs a program as root, through `sudo -n` if necessary.
     pub(crate) fn as_root(
         &self,
         session: Session,
@@ -129,7 +132,10 @@ impl Server {
         self.ssh(session, &start, words)
     }
 
-    /// Without `SSH_TTY`, the server's isopod takes the command for a remote client's, and uses sudo.
+    /// Returns the `ssh` command that runs isopod as the login account.
+    ///
+    /// `SSH_TTY` is unset, so that the server's isopod treats the command as a remote client's, and
+    /// uses sudo where it needs to.
     pub(crate) fn as_account(&self, session: Session, words: &[String]) -> Result<Command> {
         let name = assignment(REMOTE_NAME, &self.0.to_string());
         self.ssh(
@@ -139,6 +145,7 @@ impl Server {
         )
     }
 
+    /// Returns the `ssh` command that runs the shell code `start` with `words` as its arguments.
     fn ssh(&self, session: Session, start: &str, words: &[String]) -> Result<Command> {
         let mut script = format!("command -v isopod >/dev/null || exit {NO_ISOPOD}; ");
         let forwarding;
@@ -166,6 +173,8 @@ impl Server {
         if machine.has_isopod { Ok(()) } else { self.install(&machine) }
     }
 
+    /// Asks the user whether to install isopod, and does so. Fails if the user declines, or if the
+    /// server has isopod, in which case the command was not found for another reason.
     pub(crate) fn offer_installation(&self, machine: &Machine) -> Result<()> {
         let host = &self.0;
         ensure!(!machine.has_isopod, "the command on {host} has failed; it may need sudo there");

@@ -16,15 +16,15 @@ use crate::server::{SSH_FAILURE, Server};
 const FILE_NAME: &str = ".isopod-servers";
 const SERVERS_MAX: usize = 10;
 
-/// The servers on which a command means the same.
+/// The servers of the file to which a command may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scope {
-    /// Any server of a cluster. On any but the first it gets this flag, which keeps it from acting
-    /// on an engine that has never had the application.
+    /// Any server of a cluster. Except on the first server, the command gets this flag, which keeps
+    /// it from acting on an engine that has never had the application.
     Site(Option<&'static str>),
-    /// Only the first: it acts on a machine's own files.
+    /// Only the first server, since the command acts on a machine's own files.
     Machine,
-    /// None: it may replace a machine's data, and is as often run on that machine itself.
+    /// No server. The command may replace a machine's data, and is often meant for the local machine.
     Unclear,
 }
 
@@ -72,6 +72,8 @@ fn scope(words: &[String]) -> Option<Scope> {
 
 /// Reports whether a person or a script has run this command in a project, and named no engine.
 fn is_users_command() -> bool {
+    // A path that cannot be examined equals no other. The parent's program is such a path if it runs
+    // under another account, as `sudo` does.
     let identity = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
     let is_same = |one: &str, other: &Path| {
         identity(one.as_ref()).is_some_and(|one| Some(one) == identity(other))
@@ -81,7 +83,8 @@ fn is_users_command() -> bool {
     let parent = format!("/proc/{}/exe", std::os::unix::process::parent_id());
     let is_internal = is_same("/proc/self/exe", parent.as_ref());
     // A command that arrives over SSH starts in the home directory, and must not be sent on. `sudo`
-    // changes $HOME, so `.ssh` also marks a home directory.
+    // changes $HOME, so `.ssh` also marks a home directory. The caller has just examined a file in
+    // this directory, so `is_dir` does not fail for lack of permission to search it.
     let is_home =
         std::env::home_dir().is_some_and(|home| is_same(".", &home)) || Path::new(".ssh").is_dir();
     let names_engine = ["ISOPOD_HOST", "ISOPOD_ENGINE_FLAGS", REMOTE_NAME].into_iter().any(is_set);
@@ -101,10 +104,13 @@ fn find_doubt(words: &[String], scope: Scope) -> Option<String> {
         return Some(format!("${name} is set too"));
     }
 
-    // Anybody can leave a file in a shared directory.
+    // Anybody can leave a file in a shared directory, so the file must belong to the directory's
+    // owner or to this process's account. An owner that cannot be read matches nobody.
     let owner = |path: &str| std::fs::symlink_metadata(path).map(|it| it.uid()).ok();
-    if owner(FILE_NAME) != owner(".") && owner(FILE_NAME) != owner("/proc/self/") {
-        return Some("another account owns that".to_owned());
+    let is_trusted = owner(FILE_NAME)
+        .is_some_and(|uid| Some(uid) == owner(".") || Some(uid) == owner("/proc/self/"));
+    if !is_trusted {
+        return Some("another account owns that file".to_owned());
     }
 
     find_outside_path(words).map(|path| format!("{path} lies outside it"))
@@ -115,8 +121,11 @@ fn find_outside_path(words: &[String]) -> Option<String> {
     let mut operands = words.to_vec();
     let files = take_values(&mut operands, "--file", "-f");
     let directories = take_values(&mut operands, "--project-directory", "--project-directory");
+    // An operand counts as a project directory if a compose file can be found in it.
     operands.retain(|word| FILE_NAMES.iter().any(|name| Path::new(word).join(name).is_file()));
-    // A path that does not exist is left to the command. Any other must be known to lie here.
+
+    // A path that cannot be resolved is left to the command, which cannot open it either. If the
+    // working directory cannot be resolved, every other path counts as outside.
     let here = Path::new(".").canonicalize();
     let is_here = |path: &Path| here.as_ref().is_ok_and(|here| path.starts_with(here));
     let is_outside = |path: &String| Path::new(path).canonicalize().is_ok_and(|it| !is_here(&it));
@@ -165,6 +174,7 @@ fn choose(servers: &[Server], scope: Scope) -> Result<(&Server, Option<&'static 
     )
 }
 
+/// Reports whether an SSH login to a server succeeds.
 fn answers(server: &Server) -> Result<bool> {
     let mut ssh = server.0.ssh_command(&["-T"], "true")?;
     let status =

@@ -82,6 +82,7 @@ impl Staged {
         Ok(Self { server, program })
     }
 
+    /// Runs the upgrade there, and returns the names of the cluster's other machines.
     fn call(&self, request: Upgrade) -> Result<Vec<String>> {
         self.server
             .call(&self.program, &Call::Upgrade(request))
