@@ -1,4 +1,7 @@
-//! A visitor's request to one node. DNS may point elsewhere, and the certificate may be a private CA's.
+//! Sends an HTTP request to the proxy of one node, as a visitor would.
+//!
+//! The node is addressed directly, because DNS may point elsewhere. Its certificate is not
+//! verified, because a private CA may have issued it.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -23,7 +26,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The result of a request.
 pub(super) enum Visit {
     Status(u16),
-    /// The proxy took the request, and sent no status in time.
+    /// The TLS connection was made, but no valid status line arrived in time.
     NoAnswer,
     /// There was no TLS connection to the proxy.
     NoEntry(anyhow::Error),
@@ -39,11 +42,18 @@ pub(super) async fn get(address: &str, host: &str, path: &str) -> Visit {
 
     match timeout(isopod_proxy::PROBE_TIMEOUT, exchange(stream, host, path)).await {
         Ok(Ok(visit)) => visit,
-        Ok(Err(_)) | Err(_) => Visit::NoAnswer,
+        Ok(Err(error)) => {
+            tracing::debug!(address, host, "the proxy has sent no status: {error:#}");
+            Visit::NoAnswer
+        }
+        Err(_elapsed) => Visit::NoAnswer,
     }
 }
 
-/// Sends a release's probe to the proxy at `address`. Fails if that cannot be reached.
+/// Sends a release's probe to the proxy at `address`.
+///
+/// The outer error means that the proxy cannot be reached, which says nothing about the release.
+/// The inner result is the outcome of the probe.
 pub(super) async fn probe(
     address: &str,
     host: &str,
@@ -72,7 +82,8 @@ pub(super) async fn probe(
     }
 }
 
-/// Tells a proxy that cannot be reached at all from one that fails after a redirect.
+/// Runs a probe. The first connection is made beforehand, so that its failure is the outer error.
+/// A later connection, which follows a redirect, fails as a [`Fault`] of the probe.
 async fn run<S, F>(
     probe: &Probe,
     follows_redirects: bool,
@@ -96,6 +107,7 @@ async fn connect(address: &str, host: &str) -> Result<TlsStream<TcpStream>> {
     Ok(connector.connect(ServerName::try_from(host.to_owned())?, socket).await?)
 }
 
+/// Sends a GET request, and reads the response only as far as its status code.
 async fn exchange(mut stream: TlsStream<TcpStream>, host: &str, path: &str) -> Result<Visit> {
     let head = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
     stream.write_all(head.as_bytes()).await?;
