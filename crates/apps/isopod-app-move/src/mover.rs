@@ -25,7 +25,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Returns that of a move which has not begun.
+    /// Returns the progress of a move that has not begun.
     pub fn new(kind: Kind) -> Self {
         Self { phase: Phase::first(kind), failure: None, obstacle: None, notes: BTreeSet::new() }
     }
@@ -63,7 +63,9 @@ pub trait Sides {
     fn save(&mut self) -> impl Future<Output = Result<()>>;
 }
 
-/// Takes a move to its end. It fails only if the record cannot be saved, which must then be read again.
+/// Takes a move to its end.
+///
+/// Fails only if the record cannot be saved. The caller must then read the stored record again.
 pub async fn run(sides: &mut impl Sides) -> Result<()> {
     while !sides.progress().phase.is_final() {
         let pause = advance(sides).await?;
@@ -97,6 +99,7 @@ pub(crate) async fn advance(sides: &mut impl Sides) -> Result<Duration> {
     Ok(pause)
 }
 
+/// Records a failed step, which is either undone or retried. Returns the pause before the next.
 fn note_failure(sides: &mut impl Sides, phase: Phase, error: &Error) -> Duration {
     let cause = format!("{error:#}");
     tracing::warn!(subject = sides.subject(), ?phase, "a step of the move has failed: {cause}");

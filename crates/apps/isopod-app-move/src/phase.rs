@@ -45,9 +45,9 @@ pub enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// No server has taken it yet, so the client may still withdraw it.
+    /// No server has taken the move yet, so the client may still withdraw it.
     Requested,
-    /// Looks for everything that would make it fail, and changes nothing.
+    /// Looks for everything that would make the move fail, and changes nothing.
     Checking,
     /// The target creates empty volumes.
     Preparing,
@@ -55,7 +55,7 @@ pub enum Phase {
     Copying,
     /// The volume objects are deleted.
     Detaching,
-    /// The source stops. A lost one leaves the cluster.
+    /// The source stops. A lost node is removed from the cluster instead.
     Stopping,
     /// The target gets the rest, and both sides are compared.
     Finishing,
@@ -71,7 +71,8 @@ pub enum Phase {
     Inspecting,
     /// The failed target stops.
     Withdrawing,
-    /// The target may have acknowledged writes before it failed, or damaged its data.
+    /// Both sides are compared, because the target may have acknowledged writes before it failed,
+    /// or damaged its data.
     Comparing,
     /// The source gets those writes.
     CopyingBack,
@@ -121,10 +122,11 @@ impl Phase {
         }
     }
 
-    /// Returns the phase that undoes this one. A step without one is tried until it succeeds.
+    /// Returns the phase that begins to undo this step, or `None` if the step is retried until it
+    /// succeeds.
     pub fn after_failure(self, kind: Kind) -> Option<Self> {
         match (self, kind) {
-            // The directories may still be ones that the target had before.
+            // `Discarding` is skipped: it could delete directories that the target had before the move.
             (Self::Preparing, _) => Some(Self::Failed),
             (Self::Requested | Self::Checking | Self::Copying, _) => Some(Self::Discarding),
             (Self::Stopping | Self::Finishing, Kind::Move) => Some(Self::Restarting),
@@ -216,11 +218,12 @@ mod tests {
 
         let mut histories =
             explore(phase.after_success(Kind::Move), world.step(phase, true), faults);
+        if faults == 0 {
+            return histories;
+        }
+
         // A kill leaves the phase as it is, even if the step was complete.
-        for next in [phase, phase.after_failure(Kind::Move).unwrap_or(phase)]
-            .into_iter()
-            .filter(|_| faults > 0)
-        {
+        for next in [phase, phase.after_failure(Kind::Move).unwrap_or(phase)] {
             for is_whole in [false, true] {
                 histories += explore(next, world.step(phase, is_whole), faults - 1);
             }

@@ -1,7 +1,8 @@
 //! The directories of a node that hold a project's `./data`. Each gets the same path on the target.
 //!
-//! They have no volume object that could be taken away, so the fence is a taint of the source. The
-//! switch is that the project's services are tied to the target.
+//! These directories have no volume object whose deletion would keep pods from mounting them. So a
+//! taint on the source node keeps pods away during the final copy, which is the *fence*. Afterwards
+//! the project's services are pinned to the target node.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -26,17 +27,18 @@ const WORKLOAD_LABEL: &str = "isopod.io/workload";
 /// A project's directories on the source. They move together.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ProjectPaths {
-    /// Its namespace.
+    /// The project's namespace.
     pub namespace: String,
-    /// The value of its label.
+    /// The value of the label `isopod.io/project`.
     pub project: String,
     /// The source's `kubernetes.io/hostname`.
     pub hostname: String,
-    /// The services that mount them, by the names of their objects.
+    /// The services that mount the directories, by the names of their objects.
     pub workloads: BTreeSet<String>,
-    /// Those that are Jobs and run. The switch deletes them, and must know them after a kill.
+    /// The workloads that are running Jobs. Pinning the project to the target deletes them, so
+    /// their names are stored for an attempt after a kill.
     pub running_jobs: BTreeSet<String>,
-    /// None lies within another.
+    /// The directories, none of which lies within another.
     pub directories: Vec<Directory>,
 }
 
@@ -45,7 +47,7 @@ pub struct ProjectPaths {
 pub struct Directory {
     /// Its path on both nodes.
     pub path: PathBuf,
-    /// The ID of the backup that fills it. Without one, a replacement is empty.
+    /// The ID of the backup to restore if the source is lost. Without one, the directory starts empty.
     pub backup: Option<String>,
     /// The size of its files in that backup.
     pub backup_bytes: u64,
@@ -65,19 +67,20 @@ impl ProjectPaths {
 }
 
 impl Directory {
-    /// Describes one that has yet to be copied.
+    /// Describes a directory that has yet to be copied.
     pub fn new(path: PathBuf) -> Self {
         Self { path, backup: None, backup_bytes: 0, copy: None }
     }
 }
 
-/// Decides which directories need a copy, and changes none. `source` is absent if it is lost.
+/// Decides which directories need a copy, and changes none. `source` is `None` for a lost node.
 pub(super) async fn prepare(source: Option<&Client>, transfer: &mut Transfer) -> Result<()> {
     let time_s = isopod_base::times::Timestamp::now().seconds();
     for Directory { path, copy, .. } in transfer.paths.iter_mut().flat_map(|it| &mut it.directories)
     {
         let refusal = || Error::Refused(format!("{} is no directory", path.display()));
         let is_here = exists(path)?;
+        // `exists` has just reported any IO error, and a new one only refuses the move.
         ensure!(!is_here || path.is_dir(), refusal());
         if let Some(source) = source {
             if !pipe::exists(source, path).await? {
@@ -143,13 +146,17 @@ pub(super) async fn discard(transfer: &Transfer) -> Result<()> {
     Ok(())
 }
 
-/// Keeps [`discard`] from ever deleting the copies, also if a restored snapshot brings an earlier
-/// phase back. Returns a line for each directory that was in the way.
+/// Keeps [`discard`] from ever deleting the copies, even if a restored snapshot brings an earlier
+/// phase back. Returns a note for each directory that the target already had at such a path.
+///
+/// `discard` deletes a copy only while the directory that was set aside for it exists. So that
+/// directory is removed here if it is empty, and renamed otherwise.
 pub(super) fn mark_given(transfer: &Transfer) -> Result<Vec<String>> {
     let mut notes = Vec::new();
     for (_, pair) in copied(transfer) {
         let kept = beside(&pair.destination, "before", transfer);
-        if pair.drop_empty_aside().is_some() && !exists(&kept)? {
+        let has_older_data = pair.drop_empty_aside().is_some();
+        if has_older_data && !exists(&kept)? {
             pair::rename(&pair.aside(), &kept)?;
         }
         if exists(&kept)? {
@@ -196,10 +203,12 @@ pub(super) async fn set_fence(client: &Client, transfer: &Transfer, fence: Fence
     Ok(())
 }
 
+/// Returns the directories that need a copy, each with its place on the target.
 fn copied(transfer: &Transfer) -> impl Iterator<Item = (&Directory, &Pair)> {
     transfer.directories().filter_map(|it| Some((it, it.copy.as_ref()?)))
 }
 
+/// Returns the sibling `PATH.PURPOSE-ID` of a path, with the ID of the transfer.
 fn beside(path: &Path, purpose: &str, transfer: &Transfer) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(format!(".{purpose}-{}", transfer.id));
