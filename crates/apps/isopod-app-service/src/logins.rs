@@ -1,7 +1,8 @@
 //! An application's registry logins, with which a push, a colleague and `env set` pull its images.
 //!
-//! They are stored with its variables, and so follow those. A login counts for one repository only:
-//! a limited key must not reach the registry's other images with it.
+//! The logins are stored with the application's variables, and so go wherever the variables go. A
+//! login applies to one repository only, so that a limited key cannot use it to pull the
+//! registry's other images.
 
 use std::time::Duration;
 
@@ -18,6 +19,8 @@ use isopod_registry::{AuthConfig, Credentials, DockerConfig, Reference};
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The JSON of `X-Registry-Auth` without credentials.
 const ANONYMOUS: &str = "{}";
+/// The number of hexadecimal digits in the revision of a stored login.
+const REVISION_LENGTH: usize = 16;
 
 /// The result of [`pull`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +74,8 @@ pub async fn remember(engine: &Client, project: &Project) -> Result<Vec<String>,
         let Some(repository) = repository_of(&image) else { continue };
         let Some(login) = own(&repository).await else { continue };
         let value = serde_json::to_string(&login).expect("plain data");
-        if new.get(&repository).or(known.get(&repository)).is_some_and(|it| it.value == value) {
+        let present = new.get(&repository).or(known.get(&repository));
+        if present.is_some_and(|it| it.value == value) {
             continue;
         }
 
@@ -79,7 +83,7 @@ pub async fn remember(engine: &Client, project: &Project) -> Result<Vec<String>,
         let is_public = is_readable(engine, &image, ANONYMOUS).await;
         if !is_public && is_readable(engine, &image, &value).await {
             let time = Timestamp::now().rfc3339();
-            let revision = isopod_base::id::full()[..16].to_owned();
+            let revision = isopod_base::id::full()[..REVISION_LENGTH].to_owned();
             new.insert(repository, Variable { value, revision, time, is_password: false });
         }
     }
@@ -96,7 +100,10 @@ pub fn repository_of(image: &str) -> Option<String> {
     (!repository.starts_with("docker.io/library/")).then_some(repository)
 }
 
-/// Returns the user's login for a repository. If that cannot be read, the user's pull says why.
+/// Returns the user's login for a repository.
+///
+/// A Docker configuration or a credential helper that fails counts as no login. A public image
+/// needs none, and the user's own pull of a private image reports the same error.
 pub async fn own(repository: &str) -> Option<AuthConfig> {
     let (registry, _) = repository.split_once('/')?;
     let credentials = DockerConfig::load_default().ok()?.credentials(registry).await.ok()??;
@@ -111,9 +118,22 @@ pub async fn own(repository: &str) -> Option<AuthConfig> {
     })
 }
 
+/// Reports whether the registry confirms that `login` can read an image.
+///
+/// A failure or a timeout counts as a refusal, because the release must go on without the registry.
+/// At worst a working login is stored for a public image, or a new login is not stored until the
+/// next `up`. A stored login is never replaced by one that was not confirmed.
 async fn is_readable(engine: &Client, image: &str, login: &str) -> bool {
     let path = format!("/distribution/{}/json", image_path(image));
     let headers = [("X-Registry-Auth", URL_SAFE.encode(login))];
     let request = engine.stream(Method::GET, &path, &headers, Payload::Empty);
-    matches!(tokio::time::timeout(REGISTRY_TIMEOUT, request).await, Ok(Ok(_)))
+
+    let cause = match tokio::time::timeout(REGISTRY_TIMEOUT, request).await {
+        Ok(Ok(_)) => return true,
+        Ok(Err(error)) => error.to_string(),
+        Err(elapsed) => elapsed.to_string(),
+    };
+    let is_anonymous = login == ANONYMOUS;
+    tracing::debug!(image, is_anonymous, "cannot read the image in its registry: {cause}");
+    false
 }
