@@ -88,7 +88,11 @@ pub async fn plan_rollback<'a, R: Runtime>(
         match Revision::new(source, services.clone(), &variables, is_confined) {
             Ok(revision) if revision.changed.is_empty() => {}
             Ok(revision) => plan.revisions.push(revision),
-            Err(_) => warn_of_earlier(site, &services, "the present ones need a deployment"),
+            Err(error) => {
+                // The error's source is left out, because it may quote a password.
+                tracing::info!(?services, "cannot keep the present passwords: {error}");
+                warn_of_earlier(site, &services, "the present ones need a deployment");
+            }
         }
     }
     Ok(plan)
@@ -100,7 +104,8 @@ fn warn_of_earlier<R: Runtime>(site: &R, services: &BTreeSet<String>, reason: &s
     site.report(Event::Warning(&format!("the release gives {names} its own passwords: {reason}")));
 }
 
-/// Returns the values that passwords had in a release. One that was stored only later stays.
+/// Returns the changes that give the passwords their values in `sources`. A password that none of
+/// the sources has keeps its present value.
 fn earlier_passwords(
     sources: &[(Source, BTreeSet<String>)],
     passwords: &StoredVariables,
@@ -117,6 +122,8 @@ fn earlier_passwords(
     changes
 }
 
+/// Returns the release to go back to. Unless the request names one, releases that differ from the
+/// current release only in passwords are skipped, because a return to them would change nothing.
 async fn choose_target<'a, S: Store>(
     store: &S,
     application: &'a Application,
@@ -166,14 +173,15 @@ async fn differs_beyond<S: Store>(
         return Ok(true);
     }
 
-    for ((name, one), other) in one.services.iter().zip(other.services.values()) {
-        if one.is_same(other) || !is_selected(name, named) {
+    // Both maps have the same keys, so their entries pair up.
+    for ((name, service), counterpart) in one.services.iter().zip(other.services.values()) {
+        if service.is_same(counterpart) || !is_selected(name, named) {
             continue;
         }
-        let source = without_passwords(&one.source_id).await?;
+        let source = without_passwords(&service.source_id).await?;
         let has_same_source =
-            source.is_some() && source == without_passwords(&other.source_id).await?;
-        if !has_same_source || one.image_id != other.image_id {
+            source.is_some() && source == without_passwords(&counterpart.source_id).await?;
+        if !has_same_source || service.image_id != counterpart.image_id {
             return Ok(true);
         }
     }
