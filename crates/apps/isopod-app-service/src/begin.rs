@@ -22,12 +22,14 @@ use crate::variables::{effective_variables, settle_variables};
 
 /// The time for a route to answer before a release. A hotfix must not wait for a site that hangs.
 const BASELINE_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The number of hexadecimal digits in the ID of a stored source.
+const SOURCE_ID_LENGTH: usize = 16;
 
 /// A release that is ready to begin.
 pub struct Proposal<Model, Work> {
     /// Its entry in the history, with all services that it has.
     pub release: Release,
-    /// Their definitions.
+    /// The definitions of those services.
     pub model: Model,
     /// The runtime's instructions.
     pub work: Work,
@@ -54,9 +56,9 @@ pub struct Requester {
 pub struct Deployment {
     /// The project.
     pub project: Project,
-    /// Its inputs, unless an earlier isopod has sent it.
+    /// The files and variables from which it was loaded. An older client does not send them.
     pub source: Option<Source>,
-    /// The names of those services.
+    /// The services of the release that this project defines.
     pub services: BTreeSet<String>,
 }
 
@@ -118,12 +120,13 @@ pub async fn begin<R: Runtime>(
         check_variables(site, application, &deployments).await?;
     }
 
-    // A release without a project of its own has the code of an earlier one.
-    let has_own_project = !deployments.is_empty() && variables.is_none();
+    // A change of variables has deployments too, but they only reload the stored sources.
+    let has_new_code = !deployments.is_empty() && variables.is_none();
+    // Without new code, a release inherits the deployment ID and the commit of an earlier release.
     let base = match release.origin {
         Origin::Rollback(number) => application.release(number),
-        _ if !has_own_project => application.current_release(),
-        _ => None,
+        _ if has_new_code => None,
+        _ => application.current_release(),
     };
     if let Some(base) = base {
         base.deployment().clone_into(&mut release.deployment_id);
@@ -168,7 +171,8 @@ fn choose_fallback(application: &Application, findings: &Findings) -> Option<u64
     history::fallback(application, &findings.healths())
 }
 
-/// Fails if a project was loaded before another command changed the variables. It would undo that.
+/// Fails if another command has changed the variables since a project was loaded. Releasing that
+/// project would bring the old values back.
 async fn check_variables<S: Store>(
     store: &S,
     application: &Application,
@@ -190,8 +194,11 @@ fn has_same_values(one: &StoredVariables, other: &StoredVariables) -> bool {
     one.eq(other)
 }
 
-/// Gives each service its policy and its source: those of its deployment, or else those that the
-/// same definition has in the `preferred` release or in the latest that has it.
+/// Fills in the policy and the source ID of each service.
+///
+/// A service that one of `deployments` defines gets them from there. Any other service inherits
+/// them from a kept release that has the same definition. The `preferred` release is searched
+/// first, then the current release, then all others from the newest.
 ///
 /// # Errors
 /// The site was lost.
@@ -202,13 +209,13 @@ pub async fn describe<S: Store>(
     services: &mut BTreeMap<String, ServiceSummary>,
     deployments: Vec<Deployment>,
 ) -> Result<(), S::Error> {
-    let first = [preferred, application.current].into_iter().flatten();
-    let first = first.filter_map(|number| application.release(number));
-    let earlier =
-        Vec::from_iter(first.chain(application.releases.iter().rev()).filter(|it| it.is_kept));
+    let favored_numbers = [preferred, application.current].into_iter().flatten();
+    let favored = favored_numbers.filter_map(|number| application.release(number));
+    let newest_first = application.releases.iter().rev();
+    let earlier = Vec::from_iter(favored.chain(newest_first).filter(|it| it.is_kept));
     for (name, summary) in services.iter_mut() {
-        let mut same = earlier.iter().filter_map(|release| release.services.get(name));
-        if let Some(known) = same.find(|known| known.is_same(summary)) {
+        let mut namesakes = earlier.iter().filter_map(|release| release.services.get(name));
+        if let Some(known) = namesakes.find(|known| known.is_same(summary)) {
             summary.policy.clone_from(&known.policy);
             summary.source_id.clone_from(&known.source_id);
         }
@@ -230,7 +237,8 @@ pub async fn describe<S: Store>(
     Ok(())
 }
 
-/// Stores a source unless the current release has it, and returns its ID.
+/// Stores a source unless the current release has it. Returns its ID, or `None` if the store
+/// cannot keep it.
 ///
 /// The ID is random. A hash in the record would let its readers test guesses at a password.
 async fn keep_source<S: Store>(
@@ -246,7 +254,7 @@ async fn keep_source<S: Store>(
         }
     }
 
-    let id = isopod_base::id::full()[..16].to_owned();
+    let id = isopod_base::id::full()[..SOURCE_ID_LENGTH].to_owned();
     let is_stored = store.add_source(&id, source).await?;
     Ok(is_stored.then_some(id))
 }

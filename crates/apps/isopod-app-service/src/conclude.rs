@@ -25,10 +25,13 @@ pub const CANCELED: &str = "the release was canceled";
 struct Failure {
     cause: String,
     /// Whether a return would repair none of the services that have failed.
-    is_for_good: bool,
+    is_return_futile: bool,
 }
 
 /// Runs the record's transaction to its end. Returns `None` if none is open.
+///
+/// Unless `is_verified` is set, the release succeeds once it is applied, without a wait for its
+/// services to work.
 ///
 /// # Errors
 /// The site was lost. The transaction then stays open.
@@ -118,7 +121,7 @@ async fn apply<R: Runtime>(
     application: &Application,
     is_verified: bool,
 ) -> Result<Result<(), Failure>, R::Error> {
-    let (release, open) = parts(application);
+    let (release, open) = open_transaction(application);
     let baseline = baseline_of(release, open);
     let mut guidance = guidance::<R>(release, open, &baseline);
     if guidance.is_resumed && open.baseline.is_some() {
@@ -136,12 +139,12 @@ async fn verify<R: Runtime>(
     site: &mut R,
     application: &mut Application,
 ) -> Result<Result<(), Failure>, R::Error> {
-    let (release, open) = parts(application);
+    let (release, open) = open_transaction(application);
     let baseline = baseline_of(release, open);
     let mut services = with_scrutiny(&baseline, &[Scrutiny::Required, Scrutiny::Attempted]);
     if open.baseline.is_none() {
-        // An earlier isopod did not record which services it meant to start, so only those count
-        // that it has started.
+        // An earlier isopod did not record which services it meant to start, so only the services
+        // that have been started are verified.
         let healths = healths(&site.observe().await?);
         services.retain(|name| healths.get(name).is_some_and(|it| *it != Health::Stopped));
     }
@@ -152,7 +155,9 @@ async fn verify<R: Runtime>(
     let observation = match watch.run(site).await? {
         Outcome::Works(observation) => observation,
         Outcome::Failed(cause) => return Ok(Err(cause.into())),
-        Outcome::FailedForGood(cause) => return Ok(Err(Failure { cause, is_for_good: true })),
+        Outcome::FailedBeyondReturn(cause) => {
+            return Ok(Err(Failure { cause, is_return_futile: true }));
+        }
         Outcome::Canceled => return Ok(Err(CANCELED.to_owned().into())),
     };
 
@@ -161,6 +166,8 @@ async fn verify<R: Runtime>(
             format!("service {name} was failing before this release, and does not count in it");
         site.report(Event::Warning(&text));
     }
+
+    // These runs have passed despite earlier restarts, so later checks must not call them a crash loop.
     let verified = watched.iter().filter_map(|name| observation.get(name)).flatten();
     let recovered = verified.filter(|instance| instance.may_be_looping());
     application.recovered_runs = recovered.map(|instance| instance.run.clone()).collect();
@@ -181,7 +188,7 @@ async fn remains<R: Runtime>(
     failure: &Failure,
     conclusion: &mut Conclusion,
 ) -> Result<Remains, R::Error> {
-    let (release, open) = parts(application);
+    let (release, open) = open_transaction(application);
     // A user who cancels a release wants all of it to return.
     let may_stay = open.fallback.is_some() && !site.is_canceled(&release.request_id).await;
     let baseline = match &open.baseline {
@@ -189,37 +196,42 @@ async fn remains<R: Runtime>(
         _ => return Ok(Remains::Services(BTreeSet::new())),
     };
 
-    // An instance that is about to crash at its start is not worth sparing. One that has waited for
-    // its database by restarting may have just begun to migrate.
-    let holders = baseline.services.iter().filter(|(_, it)| it.is_changed && it.writes_data);
-    let holders = BTreeSet::from_iter(holders.map(|(name, _)| name.clone()));
+    // Instances that write data are judged only once they have settled. An instance that is about
+    // to crash is not worth sparing, but one that has just restarted may have begun to migrate.
+    let holders = changed_data_holders(baseline);
     let fallback = open.fallback.and_then(|number| application.release(number));
     let mut renamed = fallback.map(|it| baseline::renamed_holders(release, it)).unwrap_or_default();
     let observation = observe_settled(site, &(&renamed | &holders)).await?;
     conclusion.spared = baseline::spared(release, baseline, &observation);
 
-    // The earlier release knows such a service only by its former name, so no part of it would work.
+    // The fallback knows a renamed service only by its former name. While that service stays, no
+    // part of the fallback would work, so the whole release is left running.
     renamed.retain(|name| observation.get(name).into_iter().flatten().any(Instance::runs_steadily));
     conclusion.spared.extend(renamed.iter().cloned());
-    if failure.is_for_good || !renamed.is_empty() {
+    if failure.is_return_futile || !renamed.is_empty() {
         return Ok(Remains::Whole);
     }
 
     let staying =
         &conclusion.spared | &baseline::attempted_repairs(release, baseline, &observation);
+    // An added service may be a returning one under a new name, and both must not run on one volume.
     if may_rename(application) {
         return Ok(Remains::Services(staying));
     }
-    Ok(Remains::Services(baseline::with_added_dependencies(
-        release,
-        baseline,
-        &observation,
-        staying,
-    )))
+    let needed = baseline::with_added_dependencies(release, baseline, &observation, staying);
+    Ok(Remains::Services(needed))
 }
 
+/// Returns the services that the release changes and that write data.
+fn changed_data_holders(baseline: &Baseline) -> BTreeSet<String> {
+    let holders = baseline.services.iter().filter(|(_, it)| it.is_changed && it.writes_data);
+    holders.map(|(name, _)| name.clone()).collect()
+}
+
+/// Reports whether the open release may have renamed a service. Without a fallback to compare it
+/// with, that cannot be ruled out.
 fn may_rename(application: &Application) -> bool {
-    let (release, open) = parts(application);
+    let (release, open) = open_transaction(application);
     let fallback = open.fallback.and_then(|number| application.release(number));
     fallback.is_none_or(|fallback| baseline::may_rename(release, fallback))
 }
@@ -242,11 +254,12 @@ async fn observe_settled<R: Runtime>(
 }
 
 /// Returns to the fallback, apart from the services that turn out to need the failed release.
+/// The text is the cause of a failure, and empty after a success.
 async fn undo<R: Runtime>(
     site: &mut R,
     application: &mut Application,
 ) -> Result<(Return, String), R::Error> {
-    let (failed, open) = parts(application);
+    let (failed, open) = open_transaction(application);
     if let Some(to) = open.fallback {
         site.report(Event::Returning { from: failed.number, to });
     }
@@ -264,7 +277,8 @@ async fn undo<R: Runtime>(
         open.spared.extend(reinstated);
     }
     site.save(application).await?;
-    // This returns whatever has not come up again, and verifies the other services.
+    // The second pass reverts the reinstated services that did not come up, and verifies all
+    // services that are not spared.
     revert(site, application).await
 }
 
@@ -273,7 +287,7 @@ async fn revert<R: Runtime>(
     site: &mut R,
     application: &Application,
 ) -> Result<(Return, String), R::Error> {
-    let (failed, open) = parts(application);
+    let (failed, open) = open_transaction(application);
     let Some(fallback) = open.fallback.and_then(|number| application.release(number)) else {
         return Ok((Return::Incomplete, "its record is gone".to_owned()));
     };
@@ -288,7 +302,7 @@ async fn revert<R: Runtime>(
     };
     let plan = return_plan(&*site, application, fallback, open);
 
-    // These go first: a renamed service has the ports and volumes of its former self.
+    // Added services are removed first: a renamed service has the ports and volumes of its former self.
     let removal = site.remove(&plan.removed).await?;
     if removal.is_err() {
         guidance.finished = plan::rivals_of_removed(&plan, failed, fallback);
@@ -303,11 +317,12 @@ async fn revert<R: Runtime>(
             format!("service {name} was failing before this release, and is not checked again");
         site.report(Event::Warning(&text));
     }
-    let patience = baseline::patience(fallback, &baseline, true, R::LIMITS);
+    let has_fallback = true;
+    let patience = baseline::patience(fallback, &baseline, has_fallback, R::LIMITS);
     let watch = Watch { release: fallback, baseline: &baseline, patience, services, is_new: false };
     Ok(match watch.run(site).await? {
         Outcome::Works(_) => (Return::Works, String::new()),
-        Outcome::Failed(cause) | Outcome::FailedForGood(cause) => (Return::Broken, cause),
+        Outcome::Failed(cause) | Outcome::FailedBeyondReturn(cause) => (Return::Broken, cause),
         Outcome::Canceled => (Return::Broken, CANCELED.to_owned()),
     })
 }
@@ -358,7 +373,7 @@ fn keep_spared_definitions<R: Runtime>(
     site: &mut R,
     application: &Application,
 ) -> Result<(), R::Error> {
-    let (failed, open) = parts(application);
+    let (failed, open) = open_transaction(application);
     let Some(fallback) = open.fallback else { return Ok(()) };
     if open.spared.is_empty() {
         return Ok(());
@@ -368,6 +383,7 @@ fn keep_spared_definitions<R: Runtime>(
     site.set_model(failed.number, mixed)
 }
 
+/// Returns the runtime's guidance for applying `release` in the open transaction.
 fn guidance<R: Runtime>(release: &Release, open: &Transaction, baseline: &Baseline) -> Guidance {
     let has_fallback = open.fallback.is_some();
     let patience = baseline::patience_while_applying(release, baseline, has_fallback, R::LIMITS);
@@ -387,7 +403,8 @@ fn guidance<R: Runtime>(release: &Release, open: &Transaction, baseline: &Baseli
     }
 }
 
-/// Returns the transaction's baseline. In one that an earlier isopod has begun, all services are new.
+/// Returns the transaction's baseline. An earlier isopod stored none, and then every service counts
+/// as changed.
 fn baseline_of(release: &Release, open: &Transaction) -> Baseline {
     open.baseline.clone().unwrap_or_else(|| {
         let new = ServiceBaseline { is_changed: true, ..ServiceBaseline::default() };
@@ -402,7 +419,7 @@ fn with_scrutiny(baseline: &Baseline, kinds: &[Scrutiny]) -> BTreeSet<String> {
 }
 
 /// Returns the release that is under way, and its journal.
-fn parts(application: &Application) -> (&Release, &Transaction) {
+fn open_transaction(application: &Application) -> (&Release, &Transaction) {
     let both = application.releases.last().zip(application.transaction.as_ref());
     both.expect("a phase is performed only while its transaction is open")
 }
@@ -416,7 +433,7 @@ pub fn without_checks(cause: &str) -> &str {
 
 impl From<String> for Failure {
     fn from(cause: String) -> Self {
-        Self { cause, is_for_good: false }
+        Self { cause, is_return_futile: false }
     }
 }
 

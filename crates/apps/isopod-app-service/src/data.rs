@@ -13,7 +13,7 @@ pub const UNCHANGED_CODE: i32 = 4;
 const ATTEMPTS_MAX: u32 = 3;
 const CAUSE_BYTES_MAX: usize = 16 << 10;
 
-/// A failure of that process.
+/// A failure of `isopod backup for-release`.
 #[derive(Debug, Default)]
 pub struct Failure {
     /// Its error message.
@@ -23,8 +23,8 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Takes a line of the process's standard error, and returns it if it is progress. The error
-    /// comes last, and may have several lines.
+    /// Takes a line of the process's standard error. A line of progress is returned. The error
+    /// message, from the first line that starts with `isopod: ` onwards, goes into `cause`.
     pub fn take_line<'a>(&mut self, line: &'a str) -> Option<&'a str> {
         if self.cause.is_empty() {
             let Some(start) = line.strip_prefix("isopod: ") else { return Some(line) };
@@ -35,7 +35,7 @@ impl Failure {
         None
     }
 
-    /// Completes it with the exit code, which a process that was killed lacks.
+    /// Completes the failure with the process's exit code, which is `None` if it was killed.
     #[must_use]
     pub fn with_code(mut self, code: Option<i32>) -> Self {
         if self.cause.is_empty() {
@@ -47,8 +47,8 @@ impl Failure {
 
 /// Restores the data of the open transaction through `attempt`, which leaves the services stopped.
 ///
-/// After a success the caller takes the backup out of the transaction's work: once services run on
-/// the data, it must never be restored again. A failure closes the transaction, and is returned as
+/// After a success the caller must remove the backup from the transaction's work. Once services run
+/// on the data, a second restore would undo their writes. A failure closes the transaction, and is returned as
 /// the text for the user.
 ///
 /// # Errors
@@ -71,7 +71,7 @@ pub async fn restore<S: Store>(
         match attempt().await? {
             Ok(()) => {
                 tracing::info!(backup = backup_id, "restored the application's data");
-                return finish(store, application).await.map(Ok);
+                return complete_restore(store, application).await.map(Ok);
             }
             Err(Failure { cause, may_have_changed: false }) if is_first => {
                 application.transaction = None;
@@ -97,7 +97,10 @@ pub async fn restore<S: Store>(
 }
 
 /// Stores the passwords that belong to the restored data, whether or not its release then works.
-async fn finish<S: Store>(store: &mut S, application: &mut Application) -> Result<(), S::Error> {
+async fn complete_restore<S: Store>(
+    store: &mut S,
+    application: &mut Application,
+) -> Result<(), S::Error> {
     let request_id = application.releases.last().map(|release| &release.request_id);
     if let Some(pending) = store.pending().await?.filter(|it| Some(&it.request_id) == request_id) {
         store.change_variables(&pending.changes).await?;

@@ -17,7 +17,7 @@ pub async fn finish<R: Runtime>(
     application: &mut Application,
 ) -> Result<StepResult, R::Error> {
     if application.transaction.is_none() {
-        // Its driver may have died between the end of the release and storing its variables.
+        // The previous command may have died between the end of its release and storing the variables.
         return settle_variables(site, application).await.map(Ok);
     }
     let span = tracing::info_span!("release", release = last_number(application));

@@ -13,10 +13,11 @@ use crate::conclude::without_checks;
 use crate::faults::{ANSWER_TIMEOUT, probe_within};
 use crate::site::{Probe, Runtime};
 
-/// Marks the release of a request in `application` if a service that it has changed has failed in
-/// the time `elapsed` since its commit. Returns whether it has, and the record is then to be saved.
+/// Sets `late_failure` on the release of a request if a service that the release has changed has
+/// failed in the time `elapsed` since the commit.
 ///
-/// It changes nothing on the site, so a first look needs no lock.
+/// Returns whether the release was marked, in which case the caller must save `application`.
+/// Nothing changes on the site, so the caller needs the lock only to save a mark.
 ///
 /// # Errors
 /// The site was lost.
@@ -55,6 +56,7 @@ pub async fn review<R: Runtime>(
         }
     }
 
+    // Only the last release is ever reviewed.
     let (Some(late_failure), Some(release)) = (late_failure, application.releases.last_mut())
     else {
         return Ok(false);
@@ -85,6 +87,7 @@ async fn route_fault<R: Runtime>(
     })
 }
 
+/// Returns the problem of an instance. A restart within the time `elapsed` may count as one.
 fn fault(
     instance: &Instance,
     kind: ServiceKind,

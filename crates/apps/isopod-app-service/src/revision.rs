@@ -30,8 +30,8 @@ const HARMLESS_FIELDS: [&str; 15] = [
     "x-isopod.basic_auth",
     "x-isopod.domain",
 ];
-/// The same for secrets and configs.
-const HARMLESS_GRANT_FIELDS: [&str; 2] = ["content", "x-isopod-revision"];
+/// The fields of a secret or a config that such a variable may change.
+const HARMLESS_SECRET_FIELDS: [&str; 2] = ["content", "x-isopod-revision"];
 
 /// One source of the current release, loaded with its own variables and with the new ones.
 #[non_exhaustive]
@@ -44,11 +44,13 @@ pub struct Revision {
     pub after: Project,
     /// The services of the release that this source defines.
     pub services: BTreeSet<String>,
-    /// Those of them whose containers differ.
+    /// The subset of `services` whose containers differ between `before` and `after`.
     pub changed: BTreeSet<String>,
 }
 
 impl Revision {
+    /// Loads `source` with its stored variables and with `variables`, and compares the `services`.
+    /// If `is_confined`, a change outside the harmless fields is refused.
     pub(crate) fn new(
         mut source: Source,
         services: BTreeSet<String>,
@@ -68,12 +70,12 @@ impl Revision {
             let (Some(old), Some(new)) = (before.service(name), after.service(name)) else {
                 return Err(Error::NoSource { service: name.clone() });
             };
-            let differs = |ignored: &[&str], ignored_in_grants: &[&str]| {
-                let old = Definition::of(&before, old, ignored, ignored_in_grants);
-                old != Definition::of(&after, new, ignored, ignored_in_grants)
+            let differs = |ignored: &[&str], ignored_in_secrets: &[&str]| {
+                let old = Definition::of(&before, old, ignored, ignored_in_secrets);
+                old != Definition::of(&after, new, ignored, ignored_in_secrets)
             };
 
-            if is_confined && differs(&HARMLESS_FIELDS, &HARMLESS_GRANT_FIELDS) {
+            if is_confined && differs(&HARMLESS_FIELDS, &HARMLESS_SECRET_FIELDS) {
                 let what = format!("alters more of {name} than a limited key or a preview may");
                 return Err(Error::NeedsDeployment(what));
             }
@@ -84,7 +86,7 @@ impl Revision {
         Ok(Self { source, before, after, services, changed })
     }
 
-    /// Returns it as the origin of its services in a new release.
+    /// Returns the revised project as the origin of its services in a new release.
     pub(crate) fn into_deployment(self) -> Deployment {
         Deployment { project: self.after, source: Some(self.source), services: self.services }
     }
@@ -104,7 +106,8 @@ impl Revision {
         image(&self.after).filter(|new| Some(new) != image(&self.before).as_ref())
     }
 
-    /// Returns its part of the [`Changes`](isopod_transaction::plan::Changes).
+    /// Returns each changed service with its new number of replicas, if that differs, as entries of
+    /// [`Changes`](isopod_transaction::plan::Changes).
     pub(crate) fn changes(&self) -> impl Iterator<Item = (String, Option<u32>)> {
         self.changed.iter().map(|name| (name.clone(), self.new_scale(name)))
     }
@@ -136,26 +139,27 @@ impl Revision {
         own.node = merge(&old.node, &new.node, &own.node).ok_or_else(needs_file)?;
 
         let Self { before, after, .. } = self;
-        for (section, old, all, own) in [
+        for (section, old_resources, new_resources, own_resources) in [
             ("networks", &before.networks, &after.networks, &mut running.networks),
             ("volumes", &before.volumes, &after.volumes, &mut running.volumes),
             ("secrets", &before.secrets, &after.secrets, &mut running.secrets),
             ("configs", &before.configs, &after.configs, &mut running.configs),
         ] {
-            for (key, resource) in all.iter().filter(|(key, _)| new.uses(section, key)) {
-                let merged = match (old.get(key), own.get(key)) {
+            for (key, resource) in new_resources.iter().filter(|(key, _)| new.uses(section, key)) {
+                let merged = match (old_resources.get(key), own_resources.get(key)) {
                     (Some(old), Some(own)) => merge(old, resource, own).ok_or_else(needs_file)?,
                     _ if resource.get("file").is_some() => return Err(needs_file()),
                     _ => resource.clone(),
                 };
-                own.insert(key.clone(), merged);
+                own_resources.insert(key.clone(), merged);
             }
         }
         Ok(())
     }
 }
 
-/// All that decides about a service's containers, for comparing.
+/// A service with the networks, volumes, secrets and configs that it uses. Equal definitions give
+/// equal containers.
 #[derive(PartialEq)]
 struct Definition {
     service: Node,
@@ -163,13 +167,14 @@ struct Definition {
 }
 
 impl Definition {
-    fn of(project: &Project, service: &Service, ignored: &[&str], in_grants: &[&str]) -> Self {
+    /// Leaves out the fields `ignored` of the service, and `in_secrets` of its secrets and configs.
+    fn of(project: &Project, service: &Service, ignored: &[&str], in_secrets: &[&str]) -> Self {
         let mut resources = BTreeMap::new();
         for (section, all, ignored) in [
             ("networks", &project.networks, &[][..]),
             ("volumes", &project.volumes, &[]),
-            ("secrets", &project.secrets, in_grants),
-            ("configs", &project.configs, in_grants),
+            ("secrets", &project.secrets, in_secrets),
+            ("configs", &project.configs, in_secrets),
         ] {
             for (key, node) in all.iter().filter(|(key, _)| service.uses(section, key)) {
                 resources.insert((section, key.clone()), without(node, ignored));
@@ -189,7 +194,13 @@ fn without(node: &Node, paths: &[&str]) -> Node {
     node
 }
 
-/// Makes the change from `old` to `new` to `own`. Returns `None` if it would alter a copy's path.
+/// A three-way merge: applies the difference between `old` and `new` to `own`.
+///
+/// `old` and `new` are one node loaded with the old and the new variables. `own` is that node as
+/// the runtime has stored it, with the fields that the client has added, which are kept.
+///
+/// Returns `None` if the change would point a copied file at another path or lose its copy. The
+/// server lacks the client's files, so it cannot make another copy.
 fn merge(old: &Node, new: &Node, own: &Node) -> Option<Node> {
     if old == new {
         return Some(own.clone());
@@ -213,6 +224,7 @@ fn merge(old: &Node, new: &Node, own: &Node) -> Option<Node> {
             merged.extend(own_fields.iter().filter(|(key, _)| is_added(key)).cloned());
             Kind::Map(merged)
         }
+        // Items have no keys, so they can be matched only by position.
         (Kind::List(olds), Kind::List(news), Kind::List(owns))
             if olds.len() == news.len() && olds.len() == owns.len() =>
         {
@@ -221,6 +233,7 @@ fn merge(old: &Node, new: &Node, own: &Node) -> Option<Node> {
                 triples.map(|((old, new), own)| merge(old, new, own)).collect::<Option<_>>()?,
             )
         }
+        // Anything else is replaced as a whole, which would drop the copies that its items name.
         _ if own.items().iter().any(|item| item.get(COPY_FIELD).is_some()) => return None,
         _ => new.kind.clone(),
     };

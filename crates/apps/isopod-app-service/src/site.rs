@@ -20,7 +20,8 @@ use crate::conclusion::Conclusion;
 use crate::error::Error;
 use crate::revision::Revision;
 
-/// The documents of an application. Whatever is stored before the record is durable with it.
+/// The documents of an application. Once [`Store::save`] returns, the record is durable, and so is
+/// every document that was stored before it.
 #[allow(async_fn_in_trait, reason = "an operation runs on one thread")]
 pub trait Store {
     /// The loss of the site, or a refusal.
@@ -54,7 +55,7 @@ pub trait Store {
     /// Returns the application's variables.
     async fn variables(&self) -> Result<Variables, Self::Error>;
 
-    /// Returns the variables that a preview gets from its application, and none for any other.
+    /// Returns the variables that a preview gets from its application, or none if this is no preview.
     async fn inherited_variables(&self) -> Result<StoredVariables, Self::Error>;
 
     /// Changes the application's variables durably.
@@ -63,7 +64,7 @@ pub trait Store {
     /// Returns the changes that wait for the outcome of their release.
     async fn pending(&self) -> Result<Option<PendingVariables>, Self::Error>;
 
-    /// Stores or deletes those durably.
+    /// Stores the pending changes durably, or deletes them if `pending` is `None`.
     async fn set_pending(&mut self, pending: Option<PendingVariables>) -> Result<(), Self::Error>;
 }
 
@@ -74,14 +75,15 @@ pub trait Runtime: Store {
     const INSTANCE: &'static str;
     /// The limits that follow from its health checks.
     const LIMITS: RuntimeLimits;
-    /// Whether only an instance that has ended by itself shows an exit with 0. On an engine, so may
-    /// one that a shutdown has stopped.
+    /// Whether exit code 0 proves that an instance has ended by itself. On an engine it does not:
+    /// a container that a shutdown has stopped may show that code too.
     const TELLS_EXIT_FROM_STOP: bool;
 
     /// Returns the application's instances.
     async fn observe(&self) -> Result<Observation, Self::Error>;
 
-    /// Returns the number of replicas of each service that has one. A stopped one has those that a start gives it.
+    /// Returns the number of replicas of each service, where it is known. For a stopped service,
+    /// this is the number that a start would give it.
     async fn replicas(&self) -> Result<BTreeMap<String, u32>, Self::Error>;
 
     /// Sends a request through each route of a service, as a visitor would.
@@ -100,7 +102,7 @@ pub trait Runtime: Store {
         application: &mut Application,
     ) -> Result<StepResult, Self::Error>;
 
-    /// Brings the services to the last release. It waits only as far as their order requires.
+    /// Brings the services to the last release. Waits only for services that others depend on.
     async fn apply(
         &mut self,
         application: &Application,
@@ -157,7 +159,7 @@ pub trait Runtime: Store {
 /// container's output.
 pub type StepResult = Result<(), String>;
 
-/// The service's part in applying a release, or in returning from one.
+/// This crate's instructions to a runtime that applies a release, or returns from one.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Guidance {
@@ -165,7 +167,7 @@ pub struct Guidance {
     pub is_resumed: bool,
     /// Whether a failure is followed by a return.
     pub is_undone_on_failure: bool,
-    /// Whether every step is done that does not need a failed one, as in a return.
+    /// Whether a failed step stops only the steps that depend on it, as in a return.
     pub outlasts_failures: bool,
     /// The limit for all waits together.
     pub timeout: Option<Duration>,
@@ -175,7 +177,8 @@ pub struct Guidance {
     pub policies: BTreeMap<String, Policy>,
     /// The services to leave as they are, such as the jobs that an earlier attempt has finished.
     pub finished: BTreeSet<String>,
-    /// The services that were broken before. Nothing waits for them, unless a dependent needs that.
+    /// The services that were broken before the release. They are awaited only for the sake of a
+    /// service that depends on them.
     pub broken: BTreeSet<String>,
 }
 
@@ -190,7 +193,7 @@ pub enum Probe {
     Unknown(String),
 }
 
-/// Progress.
+/// A report of progress for the user.
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'a> {
     /// An instance is not ready yet.
@@ -199,9 +202,9 @@ pub enum Event<'a> {
     Ready(&'a Instance),
     /// The release has failed, and returns.
     Returning {
-        /// Its number.
+        /// The number of the failed release.
         from: u64,
-        /// That of the fallback.
+        /// The number of the fallback.
         to: u64,
     },
     /// A line about the operation.

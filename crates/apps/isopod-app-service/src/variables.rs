@@ -17,7 +17,8 @@ use crate::error::Error;
 use crate::revision::Revision;
 use crate::site::{Event, Runtime, Store};
 
-/// A client's project, for the services whose source the server lacks. An earlier isopod stored none.
+/// A client's project, which stands in for a source that the server lacks. An earlier isopod did
+/// not store sources.
 #[derive(Default)]
 pub struct StandIn {
     /// Its files.
@@ -102,19 +103,21 @@ async fn changes_to_make<S: Store>(
 
     let requested = with_stored(update, stored);
     let Some(pending) = store.pending().await? else {
-        return Ok(real_changes(&application.name, &requested, stored)?);
+        check_removals(&application.name, &requested, stored)?;
+        return Ok(real_changes(requested, stored));
     };
 
     // A release that was left running has values that are not stored, so even a request that equals
-    // the stored state is a change. Only the removal of a name that neither has is refused.
-    let mut others = requested.clone();
-    others.values.retain(|name, _| !pending.changes.values.contains_key(name));
-    real_changes(&application.name, &others, stored)?;
+    // the stored state is a change. Only the removal of a name that is neither stored nor pending
+    // is refused.
+    let mut not_pending = requested.clone();
+    not_pending.values.retain(|name, _| !pending.changes.values.contains_key(name));
+    check_removals(&application.name, &not_pending, stored)?;
     Ok(requested)
 }
 
 /// Fails if the release that runs may have a value for a variable from its files or its shell. A
-/// random one would lock the application out of its database.
+/// generated value in its place would lock the application out of its database.
 async fn check_unused<S: Store>(
     store: &S,
     application: &Application,
@@ -135,7 +138,8 @@ async fn check_unused<S: Store>(
     Ok(())
 }
 
-/// Stores changes, and keeps those that still wait for a release from undoing them later.
+/// Stores changes at once. Pending changes to the same names are dropped, so that they cannot
+/// overwrite the new values when their release succeeds.
 async fn store_now<S: Store>(store: &mut S, changes: &VariableChanges) -> Result<(), S::Error> {
     if let Some(mut pending) = store.pending().await?
         && !changes.is_for_previews
@@ -161,24 +165,25 @@ fn with_stored(update: &VariableUpdate, stored: &StoredVariables) -> VariableCha
     changes
 }
 
-/// Leaves out the variables that are stored already.
-fn real_changes(
+/// Fails if the changes remove a variable that is not stored.
+fn check_removals(
     application: &str,
     changes: &VariableChanges,
     stored: &StoredVariables,
-) -> Result<VariableChanges, Error> {
-    let mut real = VariableChanges { values: BTreeMap::new(), ..changes.clone() };
+) -> Result<(), Error> {
     for (name, value) in &changes.values {
-        match (value, stored.get(name)) {
-            (None, None) => {
-                let (application, name) = (application.to_owned(), name.clone());
-                return Err(Error::UnknownVariable { application, name });
-            }
-            (Some(new), Some(old)) if new == old => {}
-            _ => drop(real.values.insert(name.clone(), value.clone())),
+        if value.is_none() && !stored.contains_key(name) {
+            let (application, name) = (application.to_owned(), name.clone());
+            return Err(Error::UnknownVariable { application, name });
         }
     }
-    Ok(real)
+    Ok(())
+}
+
+/// Leaves out the changes that would set a variable to what is stored already.
+fn real_changes(mut changes: VariableChanges, stored: &StoredVariables) -> VariableChanges {
+    changes.values.retain(|name, value| value.as_ref() != stored.get(name));
+    changes
 }
 
 /// Returns the sources of a release, each with the services that it defines. There are several
@@ -202,6 +207,7 @@ async fn sources_of<S: Store>(
         }
     }
 
+    // The client's project may stand in only if it defines those services exactly as they run.
     let StandIn { source, hashes } = stand_in.unwrap_or_default();
     let differs = |name: &&String| hashes.get(*name) != Some(&release.services[*name].config_hash);
     if let Some(service) = lacking.iter().find(differs) {
@@ -213,7 +219,7 @@ async fn sources_of<S: Store>(
     Ok(sources)
 }
 
-/// Stores or drops the changes that wait for a release, as the record says that it has ended.
+/// Stores the pending changes if their release has succeeded, and drops them if it no longer can.
 ///
 /// # Errors
 /// The site was lost.
@@ -229,8 +235,9 @@ pub async fn settle_variables<S: Store>(
         Some(release) if matches!(release.outcome, Outcome::Good | Outcome::Unchecked) => {
             store.change_variables(&pending.changes).await?;
         }
+        // The release is still under way.
         Some(release) if is_last(release) && application.transaction.is_some() => return Ok(()),
-        // It runs with the new values, and may only have been slow.
+        // The release has failed but was left running with the new values, and may only be slow.
         Some(release) if is_last(release) && release.has_stayed => return Ok(()),
         _ => tracing::info!("dropping the variables of a release that has not succeeded"),
     }
@@ -242,7 +249,7 @@ pub(crate) async fn effective_variables<S: Store>(store: &S) -> Result<StoredVar
     Ok(store.variables().await?.effective(store.inherited_variables().await?))
 }
 
-/// Returns a source. A release that an earlier isopod has made has an empty ID.
+/// Returns a source, if it is stored. In a release of an earlier isopod, the source ID is empty.
 pub(crate) async fn find_source<S: Store>(store: &S, id: &str) -> Result<Option<Source>, S::Error> {
     if id.is_empty() { Ok(None) } else { store.source(id).await }
 }

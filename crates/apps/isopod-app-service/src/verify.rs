@@ -13,10 +13,10 @@ use crate::site::{Event, Probe, Runtime};
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval grows to this during a long wait, which leaves the processors to the services.
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
-/// The wait after which its cause is printed. The first health checks of a program often fail.
+/// The time after which the reason for a wait is printed. The first health checks of a program often fail.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(20);
 /// The time for the proxy to open its port, and to get a certificate from the private CA.
-const ENTRANCE_PATIENCE: Duration = Duration::from_secs(5);
+const PROXY_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The services to watch, and the terms.
 pub(crate) struct Watch<'a> {
@@ -36,7 +36,7 @@ pub(crate) enum Outcome {
     /// A service has failed.
     Failed(String),
     /// Only services that a return would not repair have failed, and all others work.
-    FailedForGood(String),
+    FailedBeyondReturn(String),
     Canceled,
 }
 
@@ -44,7 +44,7 @@ pub(crate) enum Outcome {
 #[derive(Default)]
 struct Progress {
     /// The causes of the failures that no return would repair, by service.
-    lost: BTreeMap<String, String>,
+    beyond_return: BTreeMap<String, String>,
     /// The services whose routes need no further request.
     probed: BTreeSet<String>,
     /// The time of the first request.
@@ -81,7 +81,7 @@ impl Watch<'_> {
             let observation = site.observe().await?;
             let mut round =
                 self.judge_states(site, &observation, site.now() - began, &mut progress);
-            // A crash is the better explanation, also for a front that answers 502 because of it.
+            // A crash is the better explanation, also for a frontend that answers 502 because of it.
             if round.failures.is_empty() && !round.is_waiting {
                 round = self.judge_routes(site, &observation, &mut progress).await?;
             }
@@ -93,22 +93,23 @@ impl Watch<'_> {
                 if !self.would_stay(service, &observation) {
                     return Ok(Outcome::Failed(cause));
                 }
-                // The others may yet fail too, and for them a return is worth it.
-                progress.lost.insert(service.clone(), cause);
+                // The watch goes on: another service may still fail, and a return would repair that one.
+                progress.beyond_return.insert(service.clone(), cause);
             }
 
             if !round.is_waiting && !has_failures {
-                return Ok(match progress.lost.pop_first() {
-                    Some((_, cause)) => Outcome::FailedForGood(cause),
+                return Ok(match progress.beyond_return.pop_first() {
+                    Some((_, cause)) => Outcome::FailedBeyondReturn(cause),
                     None => Outcome::Works(observation),
                 });
             }
             let waited = site.now() - began;
-            site.sleep((waited / 5).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX)).await;
+            site.sleep(poll_interval(waited)).await;
         }
     }
 
-    /// Reports whether a return would leave a failed service as it is.
+    /// Reports whether a return would leave a failed service as it is: either the service was
+    /// broken before the release, or it is spared because of its data.
     fn would_stay(&self, service: &str, observation: &Observation) -> bool {
         let services = &self.baseline.services;
         let was_broken = services.get(service).is_some_and(|it| it.scrutiny == Scrutiny::Attempted);
@@ -126,13 +127,15 @@ impl Watch<'_> {
         observation: &'a Observation,
         progress: &Progress,
     ) -> Vec<(&'a String, &'a ServiceSummary, &'a [Instance])> {
-        let is_watched =
-            |name: &String| self.services.contains(name) && !progress.lost.contains_key(name);
+        let is_watched = |name: &String| {
+            self.services.contains(name) && !progress.beyond_return.contains_key(name)
+        };
         let services = self.release.services.iter().filter(|(name, _)| is_watched(name));
         let instances = |name| observation.get(name).map_or(&[][..], Vec::as_slice);
         services.map(|(name, summary)| (name, summary, instances(name))).collect()
     }
 
+    /// Judges the state and the health check of each watched instance.
     fn judge_states<'a, R: Runtime>(
         &'a self,
         site: &R,
@@ -172,6 +175,7 @@ impl Watch<'_> {
         round
     }
 
+    /// Probes the routes of each watched service that has not answered yet.
     async fn judge_routes<'a, R: Runtime>(
         &'a self,
         site: &R,
@@ -192,7 +196,7 @@ impl Watch<'_> {
 
             match probe? {
                 Probe::Answers => drop(progress.probed.insert(service.clone())),
-                Probe::Unknown(reason) if waited > ENTRANCE_PATIENCE => {
+                Probe::Unknown(reason) if waited > PROXY_PATIENCE => {
                     site.report(Event::Warning(&reason));
                     progress.probed.insert(service.clone());
                 }
@@ -239,6 +243,12 @@ impl Progress {
     }
 }
 
+/// Returns the pause before the next round, which grows with the time already waited.
+fn poll_interval(waited: Duration) -> Duration {
+    (waited / 5).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX)
+}
+
+/// Returns the cause of a failure for the user. It may hold a container's output.
 async fn describe<R: Runtime>(site: &R, failure: &Failure<'_>) -> String {
     let Failure { service, instance, problem } = failure;
     let Some(instance) = instance else { return problem.clone() };

@@ -1,50 +1,45 @@
-//! Gives a service its new definition again if it ran with that, and does not work after the return.
+//! Puts a service back on the failed release if the return to the fallback has broken it.
 //!
-//! This is the fate of a program that migrates another service's database at its start: it has no
-//! volume by which to spare it, and its earlier version refuses the new tables. Without any return,
-//! as under Docker Compose, it would serve.
+//! Take a web service that migrates the database of another service when it starts. The web service
+//! has no volume, so the return does not spare it, and its old version then refuses the new tables.
+//! Under Docker Compose, which never returns, the new version would have kept serving.
 
 use std::collections::BTreeSet;
 
-use isopod_app::{Application, Baseline, OnFailure};
+use isopod_app::{Application, Baseline, OnFailure, Release};
 use isopod_transaction::baseline;
 use isopod_transaction::verdict::{Health, Instance, Observation, State};
 
-use super::{baseline_of, guidance, parts};
+use super::{baseline_of, guidance, open_transaction};
 use crate::site::{Event, Guidance, Probe, Runtime};
 use crate::verify::{Outcome, Watch};
 
-/// Starts those services again, and returns the ones that the return must now leave alone.
-/// `attempt` is the state before the return. Returns `None` if nothing was touched.
+/// Applies the failed release again to the services that the return has broken.
+///
+/// `attempt` is the observation from before the return. Returns the services that must now stay on
+/// the failed release, or `None` if nothing was touched.
 pub(super) async fn reinstate<R: Runtime>(
     site: &mut R,
     application: &Application,
     attempt: &Observation,
 ) -> Result<Option<BTreeSet<String>>, R::Error> {
-    let (failed, open) = parts(application);
+    let (failed, open) = open_transaction(application);
     // The user's --wait-timeout may have cut the migration short.
     let baseline = Baseline { timeout_s: None, ..baseline_of(failed, open) };
     let returned = site.observe().await?;
 
-    let mut victims = BTreeSet::new();
-    for (name, service) in &failed.services {
-        let may_stay = !service.is_job && service.policy.on_failure != OnFailure::Return;
-        let has_run = only_in(attempt, &returned, name).any(is_running);
-        if may_stay && has_run && is_broken(site, name, &returned).await? {
-            victims.insert(name.clone());
-        }
-    }
-    if victims.is_empty() || site.is_canceled(&failed.request_id).await {
+    let casualties = broken_by_return(&*site, failed, attempt, &returned).await?;
+    if casualties.is_empty() || site.is_canceled(&failed.request_id).await {
         return Ok(None);
     }
 
-    for name in &victims {
+    for name in &casualties {
         let number = failed.number;
         let text =
             format!("service {name} fails after its return, and gets release {number} again");
         site.report(Event::Warning(&text));
     }
-    let needed = baseline::with_added_dependencies(failed, &baseline, attempt, victims.clone());
+    let needed = baseline::with_added_dependencies(failed, &baseline, attempt, casualties.clone());
     let others = failed.services.keys().filter(|name| !needed.contains(*name));
     let guidance =
         Guidance { finished: others.cloned().collect(), ..guidance::<R>(failed, open, &baseline) };
@@ -54,9 +49,10 @@ pub(super) async fn reinstate<R: Runtime>(
     }
 
     let mut staying = BTreeSet::new();
-    for name in victims {
+    for name in casualties {
         let services = BTreeSet::from([name.clone()]);
-        let patience = baseline::patience(failed, &baseline, true, R::LIMITS);
+        let has_fallback = true;
+        let patience = baseline::patience(failed, &baseline, has_fallback, R::LIMITS);
         let watch =
             Watch { release: failed, baseline: &baseline, patience, services, is_new: false };
         let works = matches!(watch.run(site).await?, Outcome::Works(_));
@@ -67,6 +63,25 @@ pub(super) async fn reinstate<R: Runtime>(
         }
     }
     Ok(Some(baseline::with_added_dependencies(failed, &baseline, attempt, staying)))
+}
+
+/// Returns the services that ran on the `failed` release and are broken since the return, except
+/// for jobs and for services whose policy demands a return.
+async fn broken_by_return<R: Runtime>(
+    site: &R,
+    failed: &Release,
+    attempt: &Observation,
+    returned: &Observation,
+) -> Result<BTreeSet<String>, R::Error> {
+    let mut broken = BTreeSet::new();
+    for (name, service) in &failed.services {
+        let may_stay = !service.is_job && service.policy.on_failure != OnFailure::Return;
+        let has_run = only_in(attempt, returned, name).any(is_running);
+        if may_stay && has_run && is_broken(site, name, returned).await? {
+            broken.insert(name.clone());
+        }
+    }
+    Ok(broken)
 }
 
 /// Returns a service's up-to-date instances that are in `observation` but not in `other`.

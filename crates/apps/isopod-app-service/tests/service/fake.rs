@@ -24,7 +24,15 @@ pub(crate) const GLACIAL_START: Duration = Duration::from_secs(300);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Definition {
     pub(crate) image: String,
-    /// Its behaviour: `ok`, `crash`, `exit`, `slow`, `glacial`, `stuck`, `mute` or `retrying`.
+    /// Its behaviour, which the compose file sets through the variable `MODE`:
+    ///
+    /// - `ok`: healthy at once.
+    /// - `crash`: keeps restarting. As a job, it exits with 1.
+    /// - `exit`: exits with 1, and is not restarted.
+    /// - `slow`, `glacial`: healthy after [`SLOW_START`] or [`GLACIAL_START`].
+    /// - `stuck`: runs, and never becomes healthy.
+    /// - `mute`: healthy, but its route answers 502.
+    /// - `retrying`: healthy after five restarts.
     pub(crate) mode: String,
     pub(crate) greeting: String,
     pub(crate) has_data: bool,
@@ -123,13 +131,14 @@ pub(crate) fn propose(
 }
 
 impl Fake {
+    /// Counts down `steps_left`, and loses the site once if that is zero.
     fn step(&self) -> Result<(), Fault> {
         let Some(left) = self.steps_left.get() else { return Ok(()) };
         self.steps_left.set(left.checked_sub(1));
         if left == 0 { Err(Fault::Lost) } else { Ok(()) }
     }
 
-    /// Has an effect. The site may be lost before it, or before its answer.
+    /// Makes a change. The site may be lost just before it, or just after it.
     fn effect(&mut self, change: impl FnOnce(&mut Self)) -> Result<(), Fault> {
         self.step()?;
         change(self);

@@ -15,6 +15,7 @@ const SERVERS: [&str; 2] = ["db", "web"];
 /// A phase that is lost three times is given up, so two losses must do no harm.
 const LOSSES_MAX: u64 = 2;
 
+/// A linear congruential generator, so that a seed always gives the same history.
 struct Random(u64);
 
 impl Random {
@@ -73,6 +74,7 @@ fn run_with_losses(fake: &mut Fake, command: &Command, random: &mut Random) -> O
     }
 }
 
+/// Asserts that no release is open, and that the record describes the containers that run.
 fn check_record(fake: &Fake, context: &str) {
     let record = &fake.record;
     assert_eq!(record.transaction, None, "{context}");
@@ -91,6 +93,7 @@ fn check_record(fake: &Fake, context: &str) {
     }
 }
 
+/// Reports whether a command brings no fault, so that its release must be committed.
 fn is_sound(command: &Command, fake: &Fake) -> bool {
     match command {
         Command::Up(Version { migrate, web, db, .. }) => {
@@ -114,7 +117,8 @@ fn every_history_keeps_the_promises() {
                 fake.containers.get_mut("web").unwrap().is_sabotaged = true;
             }
             let command = random.command(index, &mut db);
-            // A value that a broken site has already changes nothing, and is rightly stored.
+            // If `web` already runs in this bad mode, setting it needs no release. The value is then
+            // rightly stored, which the assertion on `WEB_MODE` below would take for a fault.
             let mode = &fake.containers["web"].definition.mode;
             if matches!(&command, Command::Set("WEB_MODE", value) if value == mode) {
                 continue;
