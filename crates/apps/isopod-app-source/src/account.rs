@@ -18,7 +18,7 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 /// An account of this machine.
 #[derive(Clone, Debug)]
 pub struct Account {
-    /// Its name. That of [`Account::own`] is empty.
+    /// The login name, which is empty for [`Account::own`].
     pub name: String,
     pub(crate) home: PathBuf,
     uid: u32,
@@ -37,6 +37,9 @@ impl Account {
     }
 
     /// Returns the accounts of `/etc/passwd` that have a shell and a home directory.
+    ///
+    /// A home that cannot be examined, as on a lost NFS server, counts as missing. Its files could
+    /// not be read or changed either, and one such account must not block all others.
     pub fn all() -> Result<Vec<Self>> {
         let text = read_text(Path::new("/etc/passwd"))?.unwrap_or_default();
         Ok(text.lines().filter_map(Self::parse).filter(|it| it.home.is_dir()).collect())
@@ -53,7 +56,7 @@ impl Account {
             gid: gid.parse().ok()?,
         };
 
-        // Root has the sources of all who use sudo, even if it cannot log in.
+        // Root counts even without a shell, because it keeps the sources of all who deploy with sudo.
         let has_shell = !["/nologin", "/false", "/sync"].iter().any(|end| shell.ends_with(end));
         (account.home.is_absolute() && (has_shell || account.is_root())).then_some(account)
     }
@@ -65,6 +68,8 @@ impl Account {
     /// Reports whether it is root, or runs isopod as root without a password. Only then may root act
     /// on its files: any other account could gain privileges through a symbolic link, or through an
     /// account of the same name on another server.
+    ///
+    /// If the trial with sudo cannot be run, the answer is `false`, which grants nothing.
     #[must_use]
     pub fn is_administrator(&self) -> bool {
         if self.is_root() {

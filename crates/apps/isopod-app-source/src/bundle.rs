@@ -68,6 +68,7 @@ impl Bundle {
             if account.name != name {
                 notes.push(format!("the keys and the repository of {name} now belong to {user}"));
             }
+            // Several accounts may fall to `user`, so their access is merged and not overwritten.
             let accounts = [(account.name.clone(), access)].into();
             wanted.merge(&Snapshot::default(), &Snapshot { accounts, ..Snapshot::default() });
         }
@@ -89,8 +90,8 @@ impl Bundle {
 
 /// Gives an account the `wanted` access to an application, and returns a note if that has failed.
 ///
-/// Without any, the keys from the application's last time on this machine are removed, since they
-/// may have been revoked meanwhile.
+/// If `wanted` is `None`, any keys from the application's last time on this machine are removed,
+/// since they may have been revoked meanwhile.
 fn install_access(
     account: &Account,
     application: &str,
@@ -116,6 +117,8 @@ fn has_earlier_access(account: &Account, application: &str) -> Result<bool> {
     match Access::applications(account) {
         Ok(all) => Ok(all.contains(application) && account.is_administrator()),
         Err(error) if account.home.is_dir() && account.is_administrator() => Err(error),
+        // A home that has gone holds no keys, and root never changes the files of an account that
+        // is no administrator, so there is nothing to report.
         Err(_) => Ok(false),
     }
 }

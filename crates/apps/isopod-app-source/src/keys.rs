@@ -111,7 +111,8 @@ impl AuthorizedKeys {
         Ok(Self(text.lines().map(String::from).collect()))
     }
 
-    /// Changes the file, one command at a time.
+    /// Reads the file, calls `change`, and writes the file if it differs. A lock keeps concurrent
+    /// commands from overwriting each other's changes.
     pub fn edit<T>(account: &Account, change: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         // The file is replaced, so the lock is on the home directory. NFS cannot lock a directory,
         // and there the edit goes on without a lock.
@@ -171,7 +172,7 @@ impl AuthorizedKeys {
         self.set(key, &self.other_applications(key, application))
     }
 
-    /// Adds one application to those of a key, unless that has full access.
+    /// Adds one application to those of a key, unless the key has full access to the account.
     pub(crate) fn grant(&mut self, key: &PublicKey, application: &str) -> Result<()> {
         if self.has_full_access(key) {
             return Ok(());
@@ -189,7 +190,8 @@ impl AuthorizedKeys {
 
 fn path(account: &Account) -> PathBuf {
     let path = account.home.join(FILE);
-    // It may be a link to a shared file, which must stay one.
+    // The file may be a symbolic link to a shared file, and a write must not replace the link.
+    // If the path cannot be resolved, the file is missing, or reading it reports the same error.
     path.canonicalize().unwrap_or(path)
 }
 

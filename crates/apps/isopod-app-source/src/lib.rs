@@ -1,8 +1,8 @@
 //! All that a server keeps for `git push` and `up -`: the pushed files, the repositories and the
 //! limited SSH keys. They are files of accounts, since sshd and Git read them.
 //!
-//! A [`Bundle`] takes an application's to another machine, and a [`Snapshot`] keeps them alike on the
-//! servers of a cluster. The crate's items are plumbing between isopod's crates.
+//! A [`Bundle`] takes the files of one application to another machine, and a [`Snapshot`] keeps them
+//! alike on the servers of a cluster. The crate's items are plumbing between isopod's crates.
 //!
 //! ```
 //! assert!(isopod_app_source::check_name("shop").is_ok());
