@@ -11,7 +11,7 @@ use isopod_command::{Flag, Parsed, boolean, list, text, typed};
 use isopod_restic::{Access, Error, Location, Lock, Repository, Retention};
 use serde::Deserialize;
 
-use crate::output::note;
+use crate::output::{note, warn};
 use crate::remote::Starter;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -154,7 +154,7 @@ impl Settings {
     pub(crate) fn load(flags: &Parsed) -> Result<Self> {
         let default = config_directory().join("backup.yaml");
         let path = flags.get("config").map_or(default.as_path(), Path::new);
-        let file = if flags.given("config") || path.exists() {
+        let file = if flags.given("config") || exists_or_warn(path) {
             read_file(path).with_context(|| format!("cannot read {}", path.display()))?
         } else {
             File::default()
@@ -313,10 +313,7 @@ impl Settings {
     pub(crate) fn lock_to_read(&self, repository: &Repository) -> Result<Option<Lock>> {
         match self.lock(repository, Access::Shared) {
             Err(error @ Error::Storage { action: "write", .. }) => {
-                crate::output::warn(format!(
-                    "reading without a lock: {}",
-                    isopod_base::chain(&error)
-                ));
+                warn(format!("reading without a lock: {}", isopod_base::chain(&error)));
                 Ok(None)
             }
             lock => Ok(Some(lock?)),
@@ -338,6 +335,15 @@ fn merge_retention(flags: &Parsed, file: &File) -> Retention {
     retention.monthly = count("keep-monthly", file.keep_monthly);
     retention.yearly = count("keep-yearly", file.keep_yearly);
     retention
+}
+
+/// Returns whether the default file exists. An inaccessible directory gives only a warning, because
+/// the flags alone may be enough.
+fn exists_or_warn(path: &Path) -> bool {
+    path.try_exists().unwrap_or_else(|error| {
+        warn(format!("ignoring {}: {error}", path.display()));
+        false
+    })
 }
 
 fn read_file(path: &Path) -> Result<File> {

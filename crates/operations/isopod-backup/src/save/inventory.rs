@@ -1,6 +1,7 @@
 //! The list of everything on this machine that a backup saves, leaves out or cannot reach.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::Metadata;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -468,7 +469,20 @@ impl Inventory {
 
 /// Returns whether the source of a bind mount is a file or a directory that outlasts a reboot.
 pub(super) fn holds_data(source: &Path) -> bool {
-    !is_system_path(source) && (source.is_dir() || source.is_file())
+    !is_system_path(source)
+        && metadata_or_warn(source).is_some_and(|it| it.is_dir() || it.is_file())
+}
+
+/// Returns the metadata of a path that may need saving, and warns if it cannot be examined.
+pub(super) fn metadata_or_warn(path: &Path) -> Option<Metadata> {
+    match path.metadata() {
+        Ok(metadata) => Some(metadata),
+        Err(it) if matches!(it.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => None,
+        Err(error) => {
+            warn(format!("cannot examine {}, so it is not saved: {error}", path.display()));
+            None
+        }
+    }
 }
 
 /// Reads a label that is `true` unless it says `false`.

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use isopod_client::api::apps::{self, Application, Place};
 use isopod_docker_types::ContainerInspect;
 
-use super::inventory::{Inventory, holds_data};
+use super::inventory::{Inventory, holds_data, metadata_or_warn};
 use super::pushed::PushedSource;
 use crate::engine::{
     CONFIG_FILES_LABEL, Engine, PROJECT_LABEL, WORKING_DIR_LABEL, name_of, resolved,
@@ -144,9 +144,10 @@ impl Inventory {
             warn(format!("cannot look for .env files in {}: {error}", directory.display()));
             Vec::new()
         });
-        for path in entries.into_iter().filter(|path| path.is_file()) {
+        for path in entries {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if name.ends_with(".env") || name.starts_with(".env.") {
+            let has_env_name = name.ends_with(".env") || name.starts_with(".env.");
+            if has_env_name && metadata_or_warn(&path).is_some_and(|it| it.is_file()) {
                 self.add_existing_path(&path, project);
             }
         }

@@ -7,7 +7,7 @@ use isopod_kube_client::{Query, Resource};
 use isopod_restic::Repository;
 use serde::{Deserialize, Serialize};
 
-use super::pod_binds;
+use super::pod_binds::{self, DeclaredBind};
 use crate::catalog::Backup;
 use crate::cluster::{self, Cluster, PersistentVolume, Pod};
 use crate::engine::Engine;
@@ -144,11 +144,20 @@ pub(super) fn invocation(
     words.extend(settings.exclude_files.iter().map(|pattern| format!("--exclude-files={pattern}")));
 
     let cluster_id = cluster::identity(&places::cluster_directory(settings, engine)?);
-    // A server that does not answer is a gap of this machine's own backup.
-    let server = Cluster::of_server(settings, engine).ok().flatten();
-    let binds = server.and_then(|it| pod_binds::declared(&it).ok()).unwrap_or_default();
+    let binds = declared_binds(settings, engine).unwrap_or_else(|error| {
+        warn(format!("the other machines may miss bind mounts that no pod uses now: {error:#}"));
+        Vec::new()
+    });
     let verifies_own = settings.verifies_own;
     Ok(Invocation { words, cluster_id, binds, verifies_own, ..Invocation::default() })
+}
+
+/// Returns the bind mounts of the cluster's applications, if this machine is one of its servers.
+fn declared_binds(settings: &Settings, engine: &Engine) -> Result<Vec<DeclaredBind>> {
+    match Cluster::of_server(settings, engine)? {
+        Some(server) => pod_binds::declared(&server),
+        None => Ok(Vec::new()),
+    }
 }
 
 /// Returns the namespaces with data on other nodes, if this is a server that backs those up. Even
