@@ -26,6 +26,9 @@ const FOLDERS: [(&str, &str, u32); 2] =
 /// The file beside the saved release that holds the checksum of the program that replaced it.
 const SUCCESSOR: &str = "successor";
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(90);
+/// A problem's key is `PART/FAULT`. The fault is empty if the part has failed as a whole.
+const ENGINE_DOWN_KEY: &str = "engine/";
+const DISK_KEY_PREFIX: &str = "disk/";
 
 /// A request to change the installed release.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -36,7 +39,7 @@ pub struct Upgrade {
     pub is_dry_run: bool,
     /// Whether an older version may replace a newer one.
     pub allows_downgrade: bool,
-    /// Whether this is a further machine of a cluster, whose program another server has replaced.
+    /// Whether the cluster's upgrade, begun on another server, has replaced this machine's program.
     pub is_follower: bool,
 }
 
@@ -53,11 +56,15 @@ pub(crate) fn run(request: Upgrade) -> Result<Vec<String>> {
     // Every user must be able to run the programs, whatever the login's own mask.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     let result = change_release(request);
-    // A leftover only takes space until the next upgrade.
+    // A stage that cannot be removed only takes space until the next upgrade.
     fs::remove_dir_all(stage()?).ok();
 
-    if result.is_ok() && !request.is_dry_run {
-        warn_without_agent()?;
+    // The release has changed by now, so a failure of this check must not fail the request.
+    if result.is_ok()
+        && !request.is_dry_run
+        && let Err(error) = warn_without_agent()
+    {
+        note(format!("warning: cannot tell whether this release runs the site's agent: {error:#}"));
     }
     result
 }
@@ -67,6 +74,7 @@ fn change_release(request: Upgrade) -> Result<Vec<String>> {
         ServiceManager::detect() != Some(ServiceManager::HostOs),
         "the container host OS is upgraded as a whole: see `isopod cluster upgrade --os-image` and `isopod host update`"
     );
+    // A program that cannot be examined is refused too, before anything changes.
     ensure!(
         Path::new(PROGRAM).is_file(),
         "isopod is not installed as {PROGRAM}; upgrade it as you have installed it"
@@ -96,7 +104,7 @@ fn change_release(request: Upgrade) -> Result<Vec<String>> {
     Ok(others)
 }
 
-/// The cluster replaces the program on all its machines, one at a time.
+/// Runs `isopod cluster upgrade`, which replaces the program on all machines, one at a time.
 fn upgrade_cluster(request: Upgrade) -> Result<()> {
     let kubeconfig = isopod_kube_client::default_data_directory().join("kubeconfig");
     let mut command = Command::new(stage()?.join("bin/isopod"));
@@ -148,6 +156,7 @@ fn change_single_server(request: Upgrade) -> Result<()> {
         return Ok(());
     }
 
+    // Unless the engine is known to run the installed program, the upgrade is repeated.
     if check_engine().is_ok() && is_installed(&stage()?)? {
         note("The server has this release already");
         return Ok(());
@@ -163,6 +172,7 @@ fn change_single_server(request: Upgrade) -> Result<()> {
     result.context("the upgrade has failed, and was taken back")
 }
 
+/// Activates the saved release, or the staged one again if the saved one does not start.
 fn roll_back() -> Result<()> {
     // The old engine may refuse data that the new one has written.
     if let Err(error) = activate(&previous()) {
@@ -183,8 +193,10 @@ fn activate(release: &Path) -> Result<()> {
     if ServiceManager::detect().is_some() {
         execute(Command::new("sh").arg(stage()?.join("postinst")).args(["configure", "upgrade"]))?;
     }
-    // That restarts only a service, and not an engine that was started on first use.
-    if block_on(engine(false).version()).is_ok() && check_engine().is_err() {
+    // `postinst` restarts only a service, and not an engine that was started on first use. If an
+    // error here skips the shutdown, the final check still fails.
+    let is_engine_up = block_on(engine(false).version()).is_ok();
+    if is_engine_up && check_engine().is_err() {
         execute(Command::new(PROGRAM).args(["system", "shutdown"]))?;
     }
     // The installed program must start the engine, and not this staged one.
@@ -208,15 +220,15 @@ fn check_engine() -> Result<()> {
 /// Waits until the machine has no problem that it did not have before.
 fn await_health(known: &[Problem]) -> Result<()> {
     // An engine that was down has hidden the other problems, so none can be called new.
-    if known.iter().any(|problem| problem.key == "engine/") {
+    if known.iter().any(|problem| problem.key == ENGINE_DOWN_KEY) {
         return Ok(());
     }
 
     let began = Instant::now();
     loop {
         let mut problems = Findings::of_machine()?.problems();
-        // The two copies of a release may take a disk past its mark.
-        problems.retain(|problem| !problem.key.starts_with("disk/"));
+        // The two copies of a release may push a disk past its warning threshold.
+        problems.retain(|problem| !problem.key.starts_with(DISK_KEY_PREFIX));
         problems.retain(|problem| known.iter().all(|it| it.key != problem.key));
         let Some(problem) = problems.first() else { return Ok(()) };
         ensure!(began.elapsed() < HEALTH_TIMEOUT, "{}", problem.line);
@@ -224,7 +236,8 @@ fn await_health(known: &[Problem]) -> Result<()> {
     }
 }
 
-/// Asks the program, since an upgrade may be the cure for an engine that does not start.
+/// Returns the version of the installed program, which is the third word of its `--version`.
+/// The engine is not asked, since an upgrade may be the cure for an engine that does not start.
 fn installed_version() -> Result<String> {
     let output = Command::new(PROGRAM).arg("--version").output()?;
     let line = String::from_utf8_lossy(&output.stdout);
@@ -232,7 +245,7 @@ fn installed_version() -> Result<String> {
     Ok(version.with_context(|| format!("{PROGRAM} prints no version"))?.to_owned())
 }
 
-/// Returns the release that this program is a part of.
+/// Returns the directory of the staged release, whose `bin/isopod` this program is.
 fn stage() -> Result<PathBuf> {
     let program = std::env::current_exe()?;
     let release =
@@ -240,6 +253,7 @@ fn stage() -> Result<PathBuf> {
     Ok(release.context("only a staged program installs itself")?.to_owned())
 }
 
+/// Warns if the site has a record, but the installed release is too old to act on it.
 fn warn_without_agent() -> Result<()> {
     let has_agent = Command::new(PROGRAM).args(["site", "--help"]).output()?.status.success();
     if !has_agent && store::local()?.is_some() {
@@ -250,6 +264,7 @@ fn warn_without_agent() -> Result<()> {
     Ok(())
 }
 
+/// Returns the directory of the release that the last upgrade has replaced.
 fn previous() -> PathBuf {
     Path::new(STATE_DIRECTORY).join("previous")
 }
@@ -318,7 +333,7 @@ fn copy(from: &Path, to: &Path, mode: u32) -> Result<()> {
     Ok(files::replace(to, &bytes, mode)?)
 }
 
-/// Runs a step. Its output is relayed, so that it goes on when the client's connection breaks.
+/// Runs a step. Its output is relayed, so that the step goes on when the client's connection breaks.
 fn execute(command: &mut Command) -> Result<()> {
     let (output, writer) = std::io::pipe()?;
     command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
@@ -327,6 +342,7 @@ fn execute(command: &mut Command) -> Result<()> {
     command.stdout(Stdio::null()).stderr(Stdio::null());
 
     // A line that is not UTF-8 must not close the pipe, since SIGPIPE would end the step halfway.
+    // A read error only ends the relay: the exit status says whether the step has succeeded.
     for line in BufReader::new(output).split(b'\n').map_while(Result::ok) {
         note(String::from_utf8_lossy(&line).trim_end_matches('\r'));
     }
