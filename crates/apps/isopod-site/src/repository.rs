@@ -1,13 +1,14 @@
 //! Work on the repository. The storage's clients read their credentials from the environment, so
-//! each piece of it runs in a process of its own.
+//! each operation runs in a process of its own.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use isopod_restic::{Error, Repository};
 use serde::{Deserialize, Serialize};
 
@@ -20,11 +21,11 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The access to a repository that a test requires.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub enum Need {
-    /// It opens.
+    /// The repository can be opened.
     Read,
-    /// It takes a file too.
+    /// A file can be written to the repository too.
     Write,
-    /// The same, and it is created if it is missing.
+    /// Like `Write`, but a missing repository is created.
     Create,
 }
 
@@ -50,8 +51,13 @@ pub(crate) fn test(access: &Access, need: Need) -> Result<()> {
 pub(crate) fn test_here(access: Access, need: Need) -> Result<()> {
     let location = access.location()?;
     let (sender, result) = std::sync::mpsc::channel();
+    // Sending fails only after the timeout, which has been reported by then.
     std::thread::spawn(move || sender.send(open(&access, need)).ok());
-    result.recv_timeout(TEST_TIMEOUT).ok().with_context(|| format!("{location} does not answer"))?
+    match result.recv_timeout(TEST_TIMEOUT) {
+        Ok(outcome) => outcome,
+        Err(RecvTimeoutError::Timeout) => bail!("{location} does not answer"),
+        Err(RecvTimeoutError::Disconnected) => bail!("the test of {location} has crashed"),
+    }
 }
 
 fn open(access: &Access, need: Need) -> Result<()> {
@@ -71,7 +77,8 @@ fn open(access: &Access, need: Need) -> Result<()> {
         return Ok(());
     }
 
-    // A lock is a file in the repository. Another machine's prune is no fault.
+    // Taking a lock writes a file to the repository. A lock that another machine holds, as during
+    // a prune, is no failure.
     match repository.lock(isopod_restic::Access::Shared) {
         Ok(_) | Err(Error::Locked(_)) => Ok(()),
         Err(error) => Err(error.into()),

@@ -1,4 +1,4 @@
-//! Starts this machine's scheduled backups, and tests its way to the repository.
+//! Starts this machine's scheduled backups, and tests its access to the repository.
 
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -17,24 +17,24 @@ const RETEST_PAUSE: Duration = Duration::from_secs(5 * 60);
 #[derive(Default)]
 pub(super) struct Runner {
     pub(super) start: Start,
-    /// The backup, which records its own outcome and goes on if the agent ends.
+    /// The running backup. It records its own outcome, and goes on if the agent ends.
     backup: Option<Child>,
+    /// The last test of the repository, and the time at which it ended.
     test: Option<(RepositoryTest, Instant)>,
 }
 
 impl Runner {
+    /// Starts a backup if one is due, and records the attempt in `progress`.
     pub(super) fn tick(&mut self, backups: &Backups, progress: &mut Progress) -> Result<()> {
         self.test_repository(backups);
-        let has_ended = self.backup.as_mut().is_some_and(|it| !matches!(it.try_wait(), Ok(None)));
-        if has_ended {
-            self.backup = None;
-        }
+        self.reap_backup();
 
         let Some(timetable) = backups.timetable()? else {
             *progress = Progress::default();
             return Ok(());
         };
-        // A backup that cannot even start uses up no attempt, so its failure stays in sight.
+        // `progress` changes only after the start has succeeded. A failed start thus uses up no
+        // attempt, and is reported again at each tick.
         let mut next = progress.clone();
         let is_due = !self.is_running()
             && next.take_turn(&timetable, self.start, crate::now_s(), monitor::last_backup_s());
@@ -53,7 +53,20 @@ impl Runner {
         self.test.as_ref().map(|(test, _)| test)
     }
 
-    /// Tests each revision until it passes, so that a machine that joins need not wait for the night.
+    /// Forgets the backup's process once it has ended.
+    fn reap_backup(&mut self) {
+        let Some(backup) = &mut self.backup else { return };
+        match backup.try_wait() {
+            Ok(None) => return,
+            Ok(Some(_)) => {}
+            // Keeping a process that cannot be awaited would block all later backups.
+            Err(error) => tracing::warn!(%error, "cannot wait for the scheduled backup"),
+        }
+        self.backup = None;
+    }
+
+    /// Tests each revision of the settings until it passes. A machine that joins thus reports a
+    /// lack of access at once, and not at its first scheduled backup.
     fn test_repository(&mut self, backups: &Backups) {
         let is_settled = self.test.as_ref().is_some_and(|(test, time)| {
             test.revision == backups.revision
@@ -90,7 +103,7 @@ pub(crate) fn rival_note() -> Option<String> {
     let is_timer_active = || {
         let mut systemctl = Command::new("systemctl");
         systemctl.args(["is-active", "--quiet", "isopod-backup.timer"]).stderr(Stdio::null());
-        // In doubt, two backups are better than none.
+        // If systemctl fails, the timer counts as inactive: two backups are better than none.
         systemctl.status().is_ok_and(|status| status.success())
     };
 
