@@ -14,11 +14,13 @@ use crate::now_s;
 use crate::report::{self, Report};
 
 const SECRET: &str = "isopod-site-alerts";
-/// Two rounds, less the time by which they vary.
+/// The least time between health pings. It is just under two rounds of 30 s, so that every second
+/// round pings although rounds vary in length.
 const HEALTH_PING_PAUSE_S: i64 = 50;
 /// The time that the announcer may take for a round, besides its pauses.
 const ROUND_ALLOWANCE: Duration = Duration::from_secs(30);
-/// A receiver that refuses one alert may take the next, but one that is down must not hold up the round.
+/// The number of failed alerts after which a channel is skipped for the round. A receiver that
+/// refuses an alert may accept the next, but a receiver that is down must not hold up the round.
 const FAILURES_MAX: usize = 2;
 
 type Channels = BTreeMap<String, Channel>;
@@ -33,7 +35,7 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Sends the alerts that are due, and returns the failures. Those stay due.
+    /// Sends the alerts that are due, and returns the failures. An undelivered alert stays due.
     pub(crate) fn announce(
         &mut self,
         channels: &Channels,
@@ -44,6 +46,7 @@ impl Outbox {
 
         let mut failures = Vec::new();
         for (name, channel) in channels {
+            // A running `isopod status --webhook` sends the same alerts to its URL.
             if !channel.takes_alerts() || monitor::has_watcher(&channel.url) {
                 continue;
             }
@@ -97,7 +100,7 @@ fn due_ping(kind: &Kind, reports: &[Report], last_s: i64, now_s: i64) -> Option<
         }
         Kind::BackupPing => {
             let times = reports.iter().map(|report| report.good_backup_s);
-            let are_all_new = times.clone().all(|time_s| time_s > Some(last_s));
+            let are_all_new = times.clone().all(|time_s| time_s.is_some_and(|it| it > last_s));
             if are_all_new { times.max().flatten() } else { None }
         }
         Kind::Webhook { .. } | Kind::Email { .. } => None,
@@ -109,7 +112,7 @@ fn due_ping(kind: &Kind, reports: &[Report], last_s: i64, now_s: i64) -> Option<
 #[serde(default)]
 struct Shared {
     announcer: String,
-    /// It changes with each round, so that the other servers see that the announcer lives.
+    /// A counter of rounds, by which the other servers see that the announcer is alive.
     round: u64,
     outbox: Outbox,
 }
@@ -138,12 +141,9 @@ impl Announcer {
             return Ok(Vec::new());
         }
 
-        let silent = others.iter().filter(|(_, report)| report.is_none());
-        let silent =
-            silent.map(|(name, _)| Problem::new(name, format!("{name}: {}", report::SILENT)));
-        let findings = Findings::of_cluster().with_site(silent.collect());
+        let findings = Findings::of_cluster().with_site(silent_servers(&others));
 
-        // Of two servers that have come this far, only one can write.
+        // The write is a compare-and-swap, so only one of the competing servers gets the lease.
         stored.content.announcer = name;
         stored.content.round += 1;
         match cluster.write(SECRET, &mut stored) {
@@ -151,6 +151,8 @@ impl Announcer {
             written => written?,
         }
 
+        // A silent server gets an empty report, which has no backup and so prevents the backup ping.
+        // Its silence is among the findings, and those prevent the health ping.
         own.problems.extend(findings.problems());
         let reports =
             Vec::from_iter(others.into_values().map(Option::unwrap_or_default).chain([own]));
@@ -169,6 +171,12 @@ impl Announcer {
         self.seen.take_if(|(seen, _)| *seen != round);
         self.seen.get_or_insert_with(|| (round, Instant::now())).1.elapsed()
     }
+}
+
+/// Returns a problem for each server that has no current report.
+fn silent_servers(reports: &BTreeMap<String, Option<Report>>) -> Vec<Problem> {
+    let silent = reports.iter().filter(|(_, report)| report.is_none());
+    silent.map(|(name, _)| Problem::new(name, format!("{name}: {}", report::SILENT))).collect()
 }
 
 #[cfg(test)]

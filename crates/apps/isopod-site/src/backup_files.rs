@@ -1,5 +1,6 @@
-//! Writes the record's backups into `backup.yaml` and `backup.env`, which every backup and restore
-//! reads, also those of an older release. A machine's own keys and variables stay.
+//! Writes the record's backup settings into `backup.yaml` and `backup.env`. Every backup and restore
+//! reads those files, even in an older release. The machine's own keys and variables, which are
+//! those that the record does not set, are kept.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,9 +14,10 @@ use crate::record::{Access, Backups, is_credential};
 
 const SETTINGS: &str = "backup.yaml";
 const VARIABLES: &str = "backup.env";
-/// The hand-written file, with its comments.
+/// A copy of the hand-written `backup.yaml`, with its comments.
 const ORIGINAL: &str = "backup.yaml.before-site";
-/// The machine's own keys. A backup leaves out `backup.*`, but saves this.
+/// A copy of the machine's own keys of `backup.yaml`. Backups leave out `backup.*`, so this copy is
+/// what brings the keys back in a restore.
 const OWN_KEYS: &str = "site-own-backup.yaml";
 const REMOTE_KEY: &str = "remote";
 const HEADER: &str =
@@ -50,13 +52,15 @@ pub(crate) fn apply(directory: &Path, backups: &Backups) -> Result<()> {
     write_text(&directory.join(OWN_KEYS), &render(&own))
 }
 
-/// Writes only files that no backup holds, so that a restore finds nothing in its way. After
-/// that restore, it also brings back the lost machine's own keys.
+/// Writes the repository's address and credentials for a restore. It touches only files that no
+/// backup holds, so that the restore meets no conflict. Called again after the restore, it also puts
+/// the lost machine's own keys back into `backup.yaml`.
 pub(crate) fn apply_access(directory: &Path, access: &Access) -> Result<()> {
     write(directory, access, &Keys::new(), read_keys(&directory.join(OWN_KEYS))?).map(drop)
 }
 
-/// Returns the keys that are not the site's.
+/// Writes the password file, `backup.env` and `backup.yaml`, and returns the machine's own keys.
+/// Those are the keys of `own` and of the present `backup.yaml` that the site does not set.
 fn write(directory: &Path, access: &Access, options: &Keys, mut own: Keys) -> Result<Keys> {
     // Each repository has its own file, so a change of the repository loses no password.
     let address = Digest::sha256(access.location()?.to_string().as_bytes());
@@ -78,6 +82,7 @@ fn write(directory: &Path, access: &Access, options: &Keys, mut own: Keys) -> Re
     Ok(own)
 }
 
+/// Replaces the site's part of `backup.env`, which follows the user's lines.
 fn write_variables(path: &Path, variables: &BTreeMap<String, String>) -> Result<()> {
     let old = read_text(path)?.unwrap_or_default();
     if variables.is_empty() && !old.contains(VARIABLES_MARK) {
@@ -85,7 +90,8 @@ fn write_variables(path: &Path, variables: &BTreeMap<String, String>) -> Result<
     }
 
     let own = old.split(VARIABLES_MARK).next().unwrap_or_default();
-    // An adopted line must go, or the site could never remove that credential.
+    // The user's line for a variable that the site sets is dropped. Otherwise the site could never
+    // remove that credential.
     let is_adopted = |line: &str| {
         line.split_once('=').is_some_and(|(name, _)| variables.contains_key(name.trim()))
     };
@@ -113,6 +119,7 @@ pub(crate) fn adopt(directory: &Path) -> Result<Option<Backups>> {
 
     variables.retain(|name, _| is_credential(name));
     keys.retain(|key, _| key.starts_with("keep-") || key.ends_with("-age"));
+    // A missing password stays empty here. `Access::location` refuses it before any use.
     let access = Access { repository, password: password.unwrap_or_default(), variables };
     Ok(Some(Backups { options: keys, ..Backups::new(access) }))
 }
@@ -125,12 +132,12 @@ pub(crate) fn remotes(directory: &Path) -> Result<Vec<String>> {
     Ok(list.unwrap_or_default())
 }
 
-/// Replaces that list.
+/// Replaces the list of other machines that this one backs up.
 pub(crate) fn set_remotes(directory: &Path, backups: &Backups, list: &[String]) -> Result<()> {
     let mut options = backups.options.clone();
     options.insert(REMOTE_KEY.to_owned(), list.into());
     write(directory, &backups.access, &options, Keys::new())?;
-    // The record lacks the key, so from here on it is one of the machine's own.
+    // The record lacks the key, so this second write saves it among the machine's own keys.
     apply(directory, backups)
 }
 
@@ -156,7 +163,7 @@ fn read_keys(path: &Path) -> Result<Keys> {
     Ok(keys.with_context(|| format!("cannot read {}", path.display()))?.unwrap_or_default())
 }
 
-/// A value in JSON is valid YAML, whatever its text.
+/// Returns the keys as YAML. Values are written as JSON, which is valid YAML whatever their text.
 fn render(keys: &Keys) -> String {
     keys.iter().map(|(key, value)| format!("{key}: {value}\n")).collect()
 }

@@ -1,7 +1,8 @@
 //! Keeps one agent running on a machine whose site has a record.
 //!
-//! The engine starts it, so it needs no unit. It outlives that engine to report its failure, and
-//! makes way for the agent of the next one, which may be another release.
+//! The engine starts the agent, so the agent needs no systemd unit. The agent outlives the engine in
+//! order to report the engine's failure. It ends when the next engine, which may be of another
+//! release, starts a new agent.
 
 use std::fs::{File, TryLockError};
 use std::os::unix::process::CommandExt;
@@ -27,6 +28,7 @@ pub fn launch_agent(exec_root: &Path) {
     }
 }
 
+/// Runs an agent whenever the site has a record, and restarts it when it ends.
 fn supervise() {
     loop {
         match store::exists() {
@@ -51,7 +53,10 @@ pub(crate) struct Tenure {
 }
 
 impl Tenure {
-    /// Asks the present agent to end, and waits for that, or until a newer one asks the same.
+    /// Replaces the token, which asks the present agent to end, and waits for its lock.
+    ///
+    /// If a newer agent replaces the token meanwhile, this returns without the lock, and
+    /// [`Self::lasts`] is false from the start.
     pub(crate) fn claim() -> Result<Self> {
         let tenure = Self { lock: store::lock_file("agent")?, token: isopod_base::id::full() };
         document::write_text(&token_path(), &tenure.token)?;
@@ -69,6 +74,8 @@ impl Tenure {
         }
     }
 
+    /// Returns whether this is still the newest agent. An unreadable token ends the tenure too: it
+    /// may be that of a successor, and a running engine starts a new agent anyway.
     pub(crate) fn lasts(&self) -> bool {
         std::fs::read_to_string(token_path()).is_ok_and(|token| token == self.token)
     }
@@ -78,11 +85,14 @@ fn token_path() -> PathBuf {
     Path::new(RUN_DIRECTORY).join("newest-agent")
 }
 
+/// Returns whether an agent holds its lock. An error counts as "no", which hides no failure: the
+/// callers then report a problem.
 pub(crate) fn is_agent_running() -> bool {
     let lock = File::open(Path::new(RUN_DIRECTORY).join("agent.lock"));
     lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
+/// Waits until the engine has started an agent.
 pub(crate) fn await_agent() -> Result<()> {
     let began = Instant::now();
     while !is_agent_running() {

@@ -1,5 +1,5 @@
 //! Brings a lost server back. The restored record may name an older address or credential than the
-//! recovery file, so a journal holds the file's until the record has taken them.
+//! recovery file. So a journal keeps the values of the recovery file until the record has them.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -25,6 +25,7 @@ fn path() -> PathBuf {
     Path::new(STATE_DIRECTORY).join("recovery.json")
 }
 
+/// Runs `isopod restore` with the `arguments`, and waits for the agent of the restored site.
 pub(crate) fn recover(access: Access, arguments: &[String]) -> Result<()> {
     let directory = Path::new(CONFIG_DIRECTORY);
     if let Some(own) = backup_files::adopt(directory)? {
@@ -36,7 +37,7 @@ pub(crate) fn recover(access: Access, arguments: &[String]) -> Result<()> {
     repository::test(&access, Need::Read)?;
     block_on(engine(true).version())?;
 
-    // The agent starts as soon as the record is restored, and the journal holds its backups until the
+    // The agent starts as soon as the record is restored, and the journal suspends backups until the
     // restore has ended. A site that is set up gets no journal: if this command was a mistake, the
     // restore refuses it, and the site's backups must go on.
     if store::local()?.is_none() {
@@ -45,6 +46,7 @@ pub(crate) fn recover(access: Access, arguments: &[String]) -> Result<()> {
     backup_files::apply_access(directory, &access)?;
     let mut restore = repository::command("restore", &access)?;
     let status = restore.args(arguments).stdin(Stdio::null()).stdout(std::io::stderr()).status()?;
+    // This second call merges in the lost machine's own keys, which the restore has brought back.
     backup_files::apply_access(directory, &access)?;
 
     ensure!(
@@ -57,8 +59,8 @@ pub(crate) fn recover(access: Access, arguments: &[String]) -> Result<()> {
     launcher::await_agent()
 }
 
-/// Gives the record the recovery file's access, if a recovery has been made. It fails while the
-/// machine is half restored, when no backup may start.
+/// Copies the journal's address and credentials to the record, if there is a journal. It fails
+/// while the machine is half restored, when no backup may start.
 pub(crate) fn conclude(cluster: Option<&Cluster>) -> Result<()> {
     let Some(Journal { access, is_restored }) = document::read(&path())? else { return Ok(()) };
     ensure!(
@@ -74,8 +76,10 @@ pub(crate) fn conclude(cluster: Option<&Cluster>) -> Result<()> {
     })?;
 
     // A restored cluster has a record of its own, which can be changed only once it runs.
+    // The journal stays until then.
     let has_server = isopod_kube_client::default_data_directory().join("server").try_exists()?;
-    if cluster.is_some() || !has_server {
+    let awaits_cluster = has_server && cluster.is_none();
+    if !awaits_cluster {
         discard()?;
     }
     Ok(())

@@ -14,6 +14,7 @@ use crate::{RUN_DIRECTORY, document, launcher, now_s, store};
 pub(crate) const SILENT: &str = "it does not report; it may be down, or run an older isopod";
 /// A report that has not changed is written again after this time.
 const REFRESH_S: i64 = 2 * 60;
+/// The age beyond which a report is ignored, and its server counts as silent.
 const AGE_MAX_S: i64 = 10 * 60;
 const PROBLEMS_MAX: usize = 100;
 
@@ -23,7 +24,7 @@ const PROBLEMS_MAX: usize = 100;
 pub(crate) struct Report {
     pub(crate) time_s: i64,
     pub(crate) problems: Vec<Problem>,
-    /// The time of the last backup, if that is complete and has passed its trial.
+    /// The time of the last backup, if that is complete and has passed its trial restore.
     pub(crate) good_backup_s: Option<i64>,
     pub(crate) repository_test: Option<RepositoryTest>,
     /// Whether its backups include other machines.
@@ -65,6 +66,7 @@ pub(crate) fn of_other_servers(cluster: &Cluster) -> Result<BTreeMap<String, Opt
     servers.map(|server| read(cluster, &server).map(|report| (server, report))).collect()
 }
 
+/// Stores this server's report, unless a recent one says the same.
 pub(crate) fn publish(cluster: &Cluster, mut report: Report) -> Result<()> {
     let name = secret(&cluster.own_name()?);
     let Stored { content: old, revision } = cluster.read::<Report>(&name)?.unwrap_or_default();
@@ -84,10 +86,14 @@ pub fn status_part() -> Option<SitePart> {
     }
 
     let mut part = SitePart::default();
-    let examined = store::local().transpose()?.and_then(|record| {
-        describe(&record, &mut part);
-        examine(&mut part)
-    });
+    let examined = match store::local() {
+        Ok(None) => return None,
+        Ok(Some(record)) => {
+            describe(&record, &mut part);
+            examine(&mut part)
+        }
+        Err(error) => Err(error),
+    };
     if let Err(error) = examined {
         part.problems.push(Problem::new("", format!("{error:#}")));
     }
@@ -105,6 +111,7 @@ fn describe(record: &Record, part: &mut SitePart) {
     }
 }
 
+/// Adds the problems of this machine's agent, and those that the other servers report.
 fn examine(part: &mut SitePart) -> Result<()> {
     if launcher::is_agent_running() {
         part.problems = document::read::<Troubles>(&troubles_path())?.unwrap_or_default().problems;

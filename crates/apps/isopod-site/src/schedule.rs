@@ -6,14 +6,15 @@ use serde::{Deserialize, Serialize};
 const HOUR_S: i64 = 60 * 60;
 const ATTEMPTS_MAX: u8 = 3;
 const RETRY_PAUSE_S: i64 = 15 * 60;
-/// Enough times to see the weekend of a schedule that is hourly on working days.
+/// The number of scheduled times that are searched for the longest pause. It is enough to reach
+/// the weekend of a schedule that is hourly on working days.
 const TIMES_SAMPLED: usize = 200;
 
 /// A machine's progress through the schedule.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Progress {
-    /// The latest time that has come, or at first the moment of the set-up.
+    /// The latest scheduled time that has passed. Until the first one, it is the time of the set-up.
     slot_s: Option<i64>,
     attempts_left: u8,
     next_attempt_s: i64,
@@ -24,13 +25,27 @@ pub(crate) struct Progress {
 pub(crate) enum Start {
     #[default]
     OnTime,
-    /// Another server has a list `remote`, and gets the time to back this machine up with itself.
+    /// Another server backs up other machines over SSH. This machine may be among them, so it waits.
     AfterOthers,
 }
 
+impl Start {
+    /// Returns the delay of the first attempt. `next_s` is the following scheduled time.
+    fn delay_s(self, now_s: i64, next_s: Option<i64>) -> i64 {
+        match (self, next_s) {
+            (Self::OnTime, _) => 0,
+            // The next scheduled time restarts the delay, so the attempt must come before it.
+            (Self::AfterOthers, Some(next_s)) => RETRY_PAUSE_S.min((next_s - now_s) / 2),
+            (Self::AfterOthers, None) => RETRY_PAUSE_S,
+        }
+    }
+}
+
 impl Progress {
-    /// Returns whether a backup is to start now, and counts it. Any complete backup since the
-    /// scheduled time will do, whoever has made it. Times that were missed get one backup in all.
+    /// Returns whether a backup is to start now, and if so counts the attempt.
+    ///
+    /// Any complete backup since the scheduled time makes another one needless, whoever has made it.
+    /// Several scheduled times that were missed get a single backup.
     pub(crate) fn take_turn(
         &mut self,
         timetable: &Timetable,
@@ -38,20 +53,20 @@ impl Progress {
         now_s: i64,
         last_backup_s: Option<i64>,
     ) -> bool {
-        // A clock that was far ahead must not end the backups. A small step back repeats none.
+        // A time far in the future stems from a wrong clock, and is ignored so that backups go on.
+        // A time slightly ahead is kept, so that a small step back of the clock repeats no backup.
         let is_believable = |time_s: &i64| *time_s <= now_s + HOUR_S;
         let since_s = self.slot_s.filter(is_believable).unwrap_or(now_s);
         self.slot_s = Some(since_s);
         if let (Some(slot_s), next_s) = timetable.around(since_s, now_s.max(since_s)) {
-            let half_way_s = next_s.map_or(i64::MAX, |next_s| (next_s - now_s) / 2);
-            let delay_s = if start == Start::OnTime { 0 } else { RETRY_PAUSE_S.min(half_way_s) };
             *self = Self {
                 slot_s: Some(slot_s),
                 attempts_left: ATTEMPTS_MAX,
-                next_attempt_s: now_s + delay_s,
+                next_attempt_s: now_s + start.delay_s(now_s, next_s),
             };
         }
 
+        // `slot_s` is set by now, so the lack of a backup compares as less.
         let is_served = last_backup_s.filter(is_believable) >= self.slot_s;
         if is_served || self.attempts_left == 0 || now_s < self.next_attempt_s {
             return false;

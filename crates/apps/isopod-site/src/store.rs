@@ -1,5 +1,5 @@
-//! Reads and changes the record. One server keeps it in a file. In a cluster the API has it, and
-//! the file is each server's copy, which backups save and which serves while the API is down.
+//! Reads and changes the record. A single server keeps it in a file. In a cluster it is a Secret,
+//! and the file is each server's copy, which is backed up and is used while the API is down.
 
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;
@@ -26,12 +26,12 @@ pub(crate) fn exists() -> Result<bool> {
     Ok(cluster.read::<Record>(SECRET)?.is_some())
 }
 
-/// Returns this machine's file.
+/// Returns the record in this machine's file.
 pub(crate) fn local() -> Result<Option<Record>> {
     document::read(&path())
 }
 
-/// Returns the record. A new cluster begins with that of its first server.
+/// Returns the record. While a cluster has none, this machine's file stands in for it.
 pub(crate) fn read(cluster: Option<&Cluster>) -> Result<Stored<Record>> {
     match cluster.map(|cluster| cluster.read(SECRET)).transpose()?.flatten() {
         Some(stored) => Ok(stored),
@@ -52,23 +52,12 @@ pub(crate) fn update(
         stored.content.id = isopod_base::id::full();
     }
 
-    let is_in_cluster = stored.revision.is_some() && stored.content == before;
-    if !is_in_cluster && let Some(cluster) = cluster {
+    let is_secret_current = stored.revision.is_some() && stored.content == before;
+    if !is_secret_current && let Some(cluster) = cluster {
         cluster.write(SECRET, &mut stored)?;
     }
 
-    // A copy that cannot be read is repaired from the cluster's.
-    if let Ok(Some(former)) = local()
-        && former.id != stored.content.id
-    {
-        let aside = path().with_added_extension("before-cluster");
-        document::write(&aside, &former)?;
-        tracing::warn!(
-            "the cluster's settings replace this server's, which are now in {}",
-            aside.display()
-        );
-    }
-    document::write(&path(), &stored.content)?;
+    write_local(&stored.content)?;
 
     // Only a change of the backups on this machine overwrites a hand-written file that disagrees.
     // Otherwise the agent reports the disagreement, and starts no backup while it lasts.
@@ -82,6 +71,22 @@ pub(crate) fn update(
     Ok(stored.content)
 }
 
+/// Replaces this machine's file. If that holds the record of another site, it is saved first.
+fn write_local(record: &Record) -> Result<()> {
+    // A copy that cannot be read is repaired from the cluster's.
+    if let Ok(Some(former)) = local()
+        && former.id != record.id
+    {
+        let aside = path().with_added_extension("before-cluster");
+        document::write(&aside, &former)?;
+        tracing::warn!(
+            "the cluster's settings replace this server's, which are now in {}",
+            aside.display()
+        );
+    }
+    document::write(&path(), record)
+}
+
 /// Waits for one of this machine's locks, which lasts as long as the file is open.
 pub(crate) fn lock(name: &str) -> Result<File> {
     let file = lock_file(name)?;
@@ -89,6 +94,7 @@ pub(crate) fn lock(name: &str) -> Result<File> {
     Ok(file)
 }
 
+/// Opens the file of a lock, without locking it.
 pub(crate) fn lock_file(name: &str) -> Result<File> {
     let path = Path::new(RUN_DIRECTORY).join(format!("{name}.lock"));
     let mut options = File::options();

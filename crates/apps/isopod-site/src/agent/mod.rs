@@ -1,5 +1,5 @@
-//! The process that acts on the record: it copies it to this machine, starts the scheduled
-//! backups, and sends alerts. No failure of one of these stops the others.
+//! The site's agent: the process that copies the record to this machine, starts the scheduled
+//! backups, and sends alerts. A failure of one of these tasks does not stop the others.
 
 mod backups;
 
@@ -38,7 +38,7 @@ struct State {
     outbox: Outbox,
 }
 
-/// The things that can fail apart from each other.
+/// The steps that can fail independently. A step's name, in lower case, is the key of its alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Announcements,
@@ -111,6 +111,7 @@ impl Agent {
         // The machine may join a cluster at any time, and its credentials are renewed.
         let cluster = self.check(Step::Credentials, Cluster::of_this_machine()).flatten();
         let cluster = cluster.as_ref();
+        // Any failure here may hide an unfinished restore, which must not be backed up.
         let is_half_restored = self.check(Step::Recovery, recovery::conclude(cluster)).is_none();
         if let Some(record) = self.check(Step::Record, read_record(cluster)) {
             if !is_half_restored {
@@ -136,16 +137,20 @@ impl Agent {
         self.check(Step::Troubles, report::write_troubles(self.troubles()));
     }
 
-    /// Returns a pause in which a problem is seen twice within the shortest hold.
+    /// Returns the pause between rounds. It is at most half of each channel's `hold_s`, so that a
+    /// problem is seen twice within that time.
     fn round_pause(&self) -> Duration {
         let holds = self.record.channels.values().map(|it| Duration::from_secs(it.hold_s.into()));
         holds.fold(ROUND_PAUSE_MAX, |pause, hold| pause.min(hold / 2))
     }
 
-    /// Examines the machine, and tells the channels and the other servers.
+    /// Examines the machine, and reports to the channels and the other servers.
     fn round(&mut self, cluster: Option<&Cluster>) {
         let channels = self.record.channels.clone();
-        self.failures.retain(|step, _| *step != Step::Announcements || !channels.is_empty());
+        if channels.is_empty() {
+            // This step does not run without channels, so no success would clear its failure.
+            self.failures.remove(&Step::Announcements);
+        }
         if channels.is_empty() && cluster.is_none() {
             self.undelivered.clear();
             return;
@@ -153,7 +158,7 @@ impl Agent {
 
         let Some(findings) = self.check(Step::Examination, Findings::of_machine()) else { return };
         let findings = findings.with_site(self.troubles());
-        // A backup that still runs may yet fail its trial.
+        // A backup that still runs may yet fail its trial restore.
         let is_good = findings.has_good_backup() && !self.runner.is_running();
         let remotes = self.check(Step::OwnKeys, backup_files::remotes(Path::new(CONFIG_DIRECTORY)));
         let report = Report {
@@ -167,7 +172,8 @@ impl Agent {
 
         match cluster {
             Some(cluster) => self.cluster_round(cluster, &channels, report),
-            // Unreadable credentials do not make this a single server, and a ping speaks for all.
+            // With unreadable credentials this may still be a server of a cluster. A ping vouches
+            // for all servers, so none is sent.
             None if self.failures.contains_key(&Step::Credentials) => {}
             None => self.undelivered.extend(self.state.outbox.ping(&channels, &[report])),
         }
@@ -180,7 +186,7 @@ impl Agent {
         channels: &BTreeMap<String, Channel>,
         report: Report,
     ) {
-        // An API that is down is one problem, which has been noted.
+        // If the API is down, `Step::Record` reports that. The steps below would only repeat it.
         if self.failures.contains_key(&Step::Record) {
             return;
         }
@@ -201,6 +207,7 @@ impl Agent {
         }
     }
 
+    /// Returns the agent's own problems: failed steps, the repository's test, and channels.
     fn troubles(&self) -> Vec<Problem> {
         let failures = self
             .failures
@@ -212,7 +219,8 @@ impl Agent {
         failures.chain(repository).chain(self.undelivered.iter().cloned()).collect()
     }
 
-    /// Notes the outcome of a step. A lasting failure is logged once.
+    /// Records the outcome of a step for [`Self::troubles`], and returns its value if it has
+    /// succeeded. A lasting failure is logged once.
     fn check<T>(&mut self, step: Step, result: Result<T>) -> Option<T> {
         let has_failed_before = self.failures.remove(&step).is_some();
         if let Err(error) = &result {
