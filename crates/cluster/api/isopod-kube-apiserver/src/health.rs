@@ -24,13 +24,22 @@ pub(crate) struct Health {
 impl Health {
     /// Returns the name and the result of each check of an endpoint.
     async fn run(&self, endpoint: &str) -> Vec<(&'static str, bool)> {
-        let store = tokio::time::timeout(STORE_TIMEOUT, self.storage.sync()).await;
-        let mut checks = vec![("ping", true), ("etcd", matches!(store, Ok(Ok(()))))];
+        let mut checks = vec![("ping", true), ("etcd", self.is_store_healthy().await)];
         if endpoint == "readyz" {
             checks.push(("shutdown", !self.shutdown.has_begun()));
         }
 
         checks
+    }
+
+    /// Logs the cause of a failure, because the endpoints are public and withhold it.
+    async fn is_store_healthy(&self) -> bool {
+        match tokio::time::timeout(STORE_TIMEOUT, self.storage.sync()).await {
+            Ok(Ok(())) => return true,
+            Ok(Err(error)) => tracing::warn!(%error, "the store's health check failed"),
+            Err(_) => tracing::warn!("the store's health check timed out"),
+        }
+        false
     }
 
     /// Serves `/metrics/slis`: the checks of `/readyz`, as gauges.
@@ -83,9 +92,20 @@ pub(crate) fn version() -> Response {
     };
     let minor = isopod_kube_kinds::release::minor();
     let [minor, previous] = [minor, minor - 1].map(|number| number.to_string());
-    let version = json!({"major": "1", "minor": minor, "emulationMajor": "1", "emulationMinor": minor,
-        "minCompatibilityMajor": "1", "minCompatibilityMinor": previous, "gitVersion": KUBERNETES_VERSION,
-        "gitCommit": "", "gitTreeState": "", "buildDate": "", "goVersion": "", "compiler": "rustc",
-        "platform": format!("linux/{architecture}")});
+    let version = json!({
+        "major": "1",
+        "minor": minor,
+        "emulationMajor": "1",
+        "emulationMinor": minor,
+        "minCompatibilityMajor": "1",
+        "minCompatibilityMinor": previous,
+        "gitVersion": KUBERNETES_VERSION,
+        "gitCommit": "",
+        "gitTreeState": "",
+        "buildDate": "",
+        "goVersion": "",
+        "compiler": "rustc",
+        "platform": format!("linux/{architecture}"),
+    });
     respond_json(200, &version)
 }

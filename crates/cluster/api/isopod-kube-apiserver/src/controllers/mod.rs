@@ -46,6 +46,7 @@ impl Controllers {
             if error.code != 500 || attempts == BOOTSTRAP_ATTEMPTS {
                 return Err(error);
             }
+            tracing::warn!(%error, attempts, "the bootstrap failed; trying again");
             attempts += 1;
         }
         self.definitions.definitions.refresh();

@@ -70,7 +70,10 @@ impl Policies {
             let request = admission_request(&self.converter, &matched.target, write, object).await;
             let outcome = match request {
                 Ok(request) => self.apply_binding(&matched, write.call, &request, &mut audit).await,
-                Err(_) if matched.policy.ignores_failures() => Ok(()),
+                Err(_) if matched.policy.ignores_failures() => {
+                    log_ignored_error(&matched.policy);
+                    Ok(())
+                }
                 Err(error) => Err(error),
             };
             verdict = verdict.and(outcome);
@@ -94,27 +97,12 @@ impl Policies {
             Err(cause) => return Failure::from_error(policy, &cause).map_or(Ok(()), deny),
         };
 
-        let actions = &binding.validation_actions;
         let mut denied = None;
         for parameter in &parameters {
             let evaluation = self.evaluate_policy(policy, parameter, call, request, audit);
             for failure in evaluation.failures {
-                if actions.contains(&ValidationAction::Audit) {
-                    audit.failures.push(json!({
-                        "message": failure.message,
-                        "policy": policy.name,
-                        "binding": binding.name,
-                        "expressionIndex": failure.index,
-                        "validationActions": actions,
-                    }));
-                }
-                if actions.contains(&ValidationAction::Warn) {
-                    call.warnings.add(format!(
-                        "Validation failed for {KIND} '{}' with binding '{}': {}",
-                        policy.name, binding.name, failure.message
-                    ));
-                }
-                if actions.contains(&ValidationAction::Deny) {
+                report_failure(matched, call, &failure, audit);
+                if binding.validation_actions.contains(&ValidationAction::Deny) {
                     denied.get_or_insert(failure);
                 }
             }
@@ -189,10 +177,39 @@ impl AuditRecord {
 }
 
 impl Failure {
-    /// Returns the failure for an error, unless the policy ignores those.
+    /// Returns the failure for an error, unless the policy's `failurePolicy` is `Ignore`.
     fn from_error(policy: &Policy, cause: &dyn Display) -> Option<Self> {
-        let failure = || Self { index: 0, message: cause.to_string(), reason: Reason::Invalid };
-        (!policy.ignores_failures()).then(failure)
+        if policy.ignores_failures() {
+            log_ignored_error(policy);
+            return None;
+        }
+        Some(Self { index: 0, message: cause.to_string(), reason: Reason::Invalid })
+    }
+}
+
+/// Logs an error under `failurePolicy: Ignore`, without its cause, which may quote a Secret.
+fn log_ignored_error(policy: &Policy) {
+    tracing::debug!(policy = policy.name, "ignoring a failed validating admission policy");
+}
+
+/// Carries out a binding's actions `Audit` and `Warn` for a failure.
+fn report_failure(matched: &Match, call: &Call, failure: &Failure, audit: &mut AuditRecord) {
+    let Match { policy, binding, .. } = matched;
+    let actions = &binding.validation_actions;
+    if actions.contains(&ValidationAction::Audit) {
+        audit.failures.push(json!({
+            "message": failure.message,
+            "policy": policy.name,
+            "binding": binding.name,
+            "expressionIndex": failure.index,
+            "validationActions": actions,
+        }));
+    }
+    if actions.contains(&ValidationAction::Warn) {
+        call.warnings.add(format!(
+            "Validation failed for {KIND} '{}' with binding '{}': {}",
+            policy.name, binding.name, failure.message
+        ));
     }
 }
 
