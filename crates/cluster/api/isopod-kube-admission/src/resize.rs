@@ -82,7 +82,9 @@ pub(crate) fn check_node(request: &Request<'_>, object: &Candidate<'_>) -> Verdi
     require(shortages.is_empty(), || format!("{TOO_LARGE}: {}", shortages.join("; ")))
 }
 
-/// Returns the type of a refusal by [`check_node`]. [`Refusal`] is closed, and has no field for it.
+/// Returns the Status cause type for the message of a refusal by [`check_node`].
+///
+/// The message is matched because [`Refusal`] is a public, exhaustive enum with no field for a type.
 pub(crate) fn cause_type(cause: &str) -> Option<&'static str> {
     let types = [(NOT_LINUX, "UnsupportedPlatform"), (TOO_LARGE, "NodeCapacity")];
     types.into_iter().find_map(|(start, name)| cause.starts_with(start).then_some(name))

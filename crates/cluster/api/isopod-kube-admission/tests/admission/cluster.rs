@@ -116,14 +116,22 @@ impl Cluster {
             return Ok(object);
         }
         self.objects.extend(quotas);
-        match self.objects.get_mut(&address.key(address.name)) {
-            Some(namespace) if object.is_null() && resource.kind == "Namespace" => {
-                namespace["status"]["phase"] = "Terminating".into();
-            }
-            _ if object.is_null() => drop(self.objects.remove(&address.key(address.name))),
-            _ => drop(self.objects.insert(address.key(object.name()), object.clone())),
+        if operation == Operation::Delete {
+            self.delete(address);
+        } else {
+            self.objects.insert(address.key(object.name()), object.clone());
         }
         Ok(object)
+    }
+
+    /// Removes an object. A Namespace only begins to terminate, as on a real server.
+    fn delete(&mut self, address: &Address<'_>) {
+        let key = address.key(address.name);
+        if address.resource.kind != "Namespace" {
+            self.objects.remove(&key);
+        } else if let Some(namespace) = self.objects.get_mut(&key) {
+            namespace["status"]["phase"] = "Terminating".into();
+        }
     }
 
     /// Runs every plugin, and returns the namespace's quotas with the write charged to them.
