@@ -55,7 +55,7 @@ impl Admission {
         let write = Write { call, operation, old };
         let builtin = |object: &mut Value| {
             let verdict = self.chain.mutate(&scope.request(operation, old), object);
-            verdict.map_err(|refusal| report(call, object, refusal))
+            verdict.map_err(|refusal| refusal_error(call, object, refusal))
         };
 
         builtin(object)?;
@@ -95,10 +95,10 @@ impl Admission {
         self.check_field_permissions(write, object)?;
 
         let verdict = self.chain.validate(&scope.request(operation, old), object);
-        verdict.map_err(|refusal| report(call, object, refusal))?;
+        verdict.map_err(|refusal| refusal_error(call, object, refusal))?;
         if let Some(node) = call.user.addons_node() {
             isopod_kube_admission::restrict_addons(&scope.request(operation, old), node, object)
-                .map_err(|refusal| report(call, object, refusal))?;
+                .map_err(|refusal| refusal_error(call, object, refusal))?;
         }
         self.limit_events(call, operation, object)?;
 
@@ -121,14 +121,14 @@ impl Admission {
         if errors.is_empty() {
             return Ok(());
         }
-        Err(report(write.call, object, Refusal::Invalid(errors)))
+        Err(refusal_error(write.call, object, Refusal::Invalid(errors)))
     }
 
     fn limit_events(&self, call: &Call, operation: Operation, event: &Value) -> Result<()> {
         let is_event = call.served.builtin.is_some_and(|resource| resource.kind == "Event");
         // A namespace's deletion and a cleanup must not starve behind a flood.
-        let is_free = call.dry_run || operation == Operation::Delete;
-        if !is_event || is_free || !self.chain.runs("EventRateLimit") {
+        let is_exempt = call.dry_run || operation == Operation::Delete;
+        if !is_event || is_exempt || !self.chain.runs("EventRateLimit") {
             return Ok(());
         }
 
@@ -149,8 +149,8 @@ impl Admission {
         self.admit(call, Operation::Connect, &options, None).await
     }
 
-    /// Charges a write to its namespace's quotas. Each is compared and swapped, so that concurrent
-    /// writes cannot exceed it; none is charged unless all had room at first.
+    /// Charges a write to its namespace's quotas. All quotas are checked before any is charged.
+    /// Each charge is a compare-and-swap, so that concurrent writes cannot exceed a quota.
     async fn charge_quotas(&self, write: Write<'_>, object: &Value) -> Result<()> {
         let call = write.call;
         if call.namespace.is_empty() || !self.chain.runs("ResourceQuota") {
@@ -161,7 +161,7 @@ impl Admission {
         let charge = |quota: &mut Value| {
             let request = scope.request(write.operation, write.old);
             charge_quota(&request, &call.served.collection, object, quota)
-                .map_err(|refusal| report(call, object, refusal))
+                .map_err(|refusal| refusal_error(call, object, refusal))
         };
 
         let mut charged = Vec::new();
@@ -175,8 +175,10 @@ impl Admission {
 
         for quota in charged {
             match self.store.edit(&quota, charge).await {
-                Err(error) if error.reason != "NotFound" => return Err(error),
-                _ => {}
+                Ok(_) => {}
+                // A quota that was deleted since the check limits nothing.
+                Err(error) if error.reason == "NotFound" => {}
+                Err(error) => return Err(error),
             }
         }
         Ok(())
@@ -191,13 +193,15 @@ fn connection_options(call: &Call, info: &RequestInfo) -> Value {
 
     match call.subresource.as_str() {
         "proxy" => {
-            // `/api/v1[/namespaces/NAMESPACE]/RESOURCE/NAME/proxy` comes first.
+            // The proxied path follows `/api/v1[/namespaces/NAMESPACE]/RESOURCE/NAME/proxy`. The
+            // count includes the empty segment before the first slash.
             let own_segments = if call.served.namespaced { 8 } else { 6 };
             if let Some(rest) = info.path.splitn(own_segments + 1, '/').nth(own_segments) {
                 options["path"] = format!("/{rest}").into();
             }
         }
         "portforward" => {
+            // A port that is not a number can be left out, because the node refuses the request.
             let lists = query.all("ports").into_iter().flat_map(|list| list.split(','));
             let ports: Vec<i32> = lists.filter_map(|port| port.parse().ok()).collect();
             if !ports.is_empty() {
@@ -217,7 +221,8 @@ fn connection_options(call: &Call, info: &RequestInfo) -> Value {
     }
 
     if call.subresource == "exec" {
-        options["command"] = json!(Some(query.all("command")).filter(|words| !words.is_empty()));
+        let words = query.all("command");
+        options["command"] = if words.is_empty() { Value::Null } else { json!(words) };
     }
     options
 }
@@ -303,24 +308,26 @@ pub(crate) fn subject_name<'a>(call: &'a Call, object: &'a Value) -> &'a str {
     names.into_iter().find(|name| !name.is_empty()).unwrap_or("Unknown")
 }
 
-fn report(call: &Call, object: &Value, refusal: Refusal) -> ApiError {
+/// Converts a plugin's refusal to the error that the client gets.
+fn refusal_error(call: &Call, object: &Value, refusal: Refusal) -> ApiError {
     let served = &call.served;
     let name = subject_name(call, object);
-    let mut error = ApiError::forbidden(&served.group, &served.plural, name, &refusal.to_string());
-    match refusal {
-        Refusal::Forbidden(_) => {
-            if let Some(reason) = refusal.cause_type() {
-                error.details["causes"] = json!([{"reason": reason}]);
-            }
-        }
-        Refusal::NotFound(resource, name) => error = ApiError::not_found("", resource, &name),
+    let cause = match &refusal {
+        Refusal::NotFound(resource, missing) => return ApiError::not_found("", resource, missing),
         Refusal::Invalid(errors) => {
-            error = ApiError::invalid(&served.group, &served.kind, name, &errors)
+            return ApiError::invalid(&served.group, &served.kind, name, errors);
         }
-        Refusal::Terminating(namespace) => {
-            error.details["causes"] = json!([{"reason": "NamespaceTerminating", "field": "metadata.namespace",
-                "message": format!("namespace {namespace} is being terminated")}]);
-        }
+        Refusal::Forbidden(_) => refusal.cause_type().map(|reason| json!({"reason": reason})),
+        Refusal::Terminating(namespace) => Some(json!({
+            "reason": "NamespaceTerminating",
+            "field": "metadata.namespace",
+            "message": format!("namespace {namespace} is being terminated"),
+        })),
+    };
+
+    let mut error = ApiError::forbidden(&served.group, &served.plural, name, &refusal.to_string());
+    if let Some(cause) = cause {
+        error.details["causes"] = json!([cause]);
     }
     error
 }

@@ -49,6 +49,7 @@ impl Audit {
         peer: IpAddr,
     ) -> Option<Trail> {
         let decision = self.policy.decide(user, &info.attributes())?;
+        // The client controls this header, so entries that are not addresses are left out.
         let forwarded = header(&parts.headers, "x-forwarded-for")
             .split(',')
             .filter_map(|ip| ip.trim().parse().ok());
@@ -89,7 +90,10 @@ impl Trail {
         }
     }
 
+    /// Records a request's body, and takes the object's name from it if the URL has none.
     pub(crate) fn set_request(&mut self, input: &Input) {
+        // Patches have media types that `parse` refuses, but they are JSON or YAML. A body that is
+        // neither is left out of the event, and the request's handler decides about it.
         let body = input.parse().or_else(|_| input.parse_yaml()).unwrap_or_default();
         if let (Some(name), Some(reference)) =
             (body["metadata"].get("name"), self.event.get_mut("objectRef"))
@@ -108,9 +112,12 @@ impl Trail {
         }
         self.event["responseStatus"] = json!({"metadata": {}, "code": head.status.as_u16()});
         self.event["annotations"] = json!(notes.annotations());
-        if body.size_hint().exact().is_none() {
+
+        let is_stream = body.size_hint().exact().is_none();
+        if is_stream {
             self.write(AuditStage::ResponseStarted);
             let body = body.map_frame(move |frame| {
+                // The body owns the trail, so the last event is written when the body is dropped.
                 let _until_the_end = &self;
                 frame
             });
@@ -124,19 +131,24 @@ impl Trail {
                 return Response::from_parts(head, broken.boxed_unsync());
             }
         };
-        let is_failure = head.status.as_u16() >= 400;
-        if is_failure || self.decision.level == AuditLevel::RequestResponse {
-            let input = Input {
-                media_type: header(&head.headers, "content-type").into(),
-                bytes: bytes.clone(),
-            };
-            let object = input.parse().unwrap_or_default();
-            if is_failure {
-                self.set_failure(&object);
-            }
-            self.set_object("responseObject", AuditLevel::RequestResponse, object);
-        }
+        self.set_response(&head, &bytes);
         Response::from_parts(head, complete_body(bytes))
+    }
+
+    /// Records a complete response's body, as far as the audit level asks for it.
+    fn set_response(&mut self, head: &http::response::Parts, bytes: &bytes::Bytes) {
+        let is_failure = head.status.as_u16() >= 400;
+        if !is_failure && self.decision.level != AuditLevel::RequestResponse {
+            return;
+        }
+
+        // A body that is not an API object, such as plain text, is left out of the event.
+        let media_type = header(&head.headers, "content-type").into();
+        let object = Input { media_type, bytes: bytes.clone() }.parse().unwrap_or_default();
+        if is_failure {
+            self.set_failure(&object);
+        }
+        self.set_object("responseObject", AuditLevel::RequestResponse, object);
     }
 
     /// Copies the explanation from the Status of a failed request.
@@ -148,6 +160,7 @@ impl Trail {
         }
     }
 
+    /// Records the body of a resource request or its response, if the policy asks for `level`.
     fn set_object(&mut self, field: &str, level: AuditLevel, mut object: Value) {
         if self.decision.level < level || object.is_null() || self.event["objectRef"].is_null() {
             return;

@@ -115,14 +115,14 @@ impl Call {
         info: &RequestInfo,
         user_agent: &str,
     ) -> Result<Self> {
-        let options = match info.verb {
+        let options_kind = match info.verb {
             "create" => "CreateOptions",
             "update" => "UpdateOptions",
             "patch" => "PatchOptions",
             _ => "DeleteOptions",
         };
 
-        let refuse = |error| Err(ApiError::invalid_option(options, error));
+        let refuse = |error| Err(ApiError::invalid_option(options_kind, error));
         let validation = match info.query.get("fieldValidation") {
             "Ignore" => FieldValidation::Ignore,
             "" | "Warn" => FieldValidation::Warn,
@@ -137,14 +137,9 @@ impl Call {
         if dry_run.iter().any(|stage| *stage != "All") {
             return refuse(FieldPath::new("dryRun").not_supported(dry_run, &["All"]));
         }
+
         let manager = match info.query.get("fieldManager") {
-            "" => user_agent
-                .split('/')
-                .next()
-                .unwrap_or_default()
-                .chars()
-                .take(MANAGER_LENGTH_MAX)
-                .collect(),
+            "" => default_manager(user_agent),
             name if name.len() <= MANAGER_LENGTH_MAX => name.to_owned(),
             _ => return refuse(FieldPath::new("fieldManager").too_long(MANAGER_LENGTH_MAX)),
         };
@@ -157,7 +152,7 @@ impl Call {
             options: sent.into_iter().collect(),
             subresource: info.subresource.clone(),
             dry_run: !dry_run.is_empty(),
-            manager: if manager.is_empty() { "unknown".into() } else { manager },
+            manager,
             validation,
             ..Self::internal(served, &info.namespace, &info.name)
         })
@@ -196,5 +191,13 @@ impl Call {
 
     pub(crate) fn conflict(&self, cause: &str) -> ApiError {
         ApiError::conflict(&self.served.group, &self.served.plural, &self.name, cause)
+    }
+}
+
+/// Returns the field manager of a client that names none: the product in its `User-Agent`.
+fn default_manager(user_agent: &str) -> String {
+    match user_agent.split('/').next().unwrap_or_default() {
+        "" => "unknown".into(),
+        product => product.chars().take(MANAGER_LENGTH_MAX).collect(),
     }
 }

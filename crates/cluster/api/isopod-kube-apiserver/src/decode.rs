@@ -42,22 +42,28 @@ impl Input {
 
     /// Describes the first repeated key of a YAML body, in the words of Go's parser.
     pub(crate) fn duplicate_yaml_key(&self) -> Option<String> {
-        let text =
-            std::str::from_utf8(&self.bytes).ok().filter(|_| self.media_type.ends_with("yaml"))?;
+        if !self.media_type.ends_with("yaml") {
+            return None;
+        }
+        // `parse_yaml` refuses a body that is not UTF-8.
+        let text = std::str::from_utf8(&self.bytes).ok()?;
+        // `duplicate_fields` reports the repeated keys of JSON, under any media type.
         if serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok() {
             return None;
         }
+
         let strict = isopod_yaml::Options { allow_duplicate_keys: false, ..yaml_options() };
         let error = isopod_yaml::parse_with(text, &strict).err()?;
 
+        // The parser names the repeated key only in its message.
         let key = error.message().strip_prefix("duplicate key ");
         let key = key.and_then(|rest| rest.rsplit_once(", first defined"));
-        Some(match key.zip(error.position()) {
-            Some(((key, _), position)) => format!(
+        Some(match (key, error.position()) {
+            (Some((key, _)), Some(position)) => format!(
                 "yaml: unmarshal errors:\n  line {}: key {key} already set in map",
                 position.line
             ),
-            None => format!("yaml: {error}"),
+            _ => format!("yaml: {error}"),
         })
     }
 
@@ -108,7 +114,8 @@ impl Call {
         Ok(object)
     }
 
-    /// Decodes a body that is not stored, such as an Eviction. Admission sees its sender's fields.
+    /// Decodes a body that is not stored, such as an Eviction, and fills in its `managedFields` for
+    /// admission to see.
     pub(crate) fn decode_request(&self, input: &Input) -> Result<Value> {
         let mut object = self.decode(input)?;
         if let Some(message) = self.message() {
@@ -225,7 +232,7 @@ impl Call {
     /// Returns the object that field ownership of a new one starts from.
     pub(crate) fn empty_object(&self) -> Value {
         let mut object = json!({"apiVersion": self.served.api_version, "kind": self.served.kind});
-        // An object without fields has none of the wrong type.
+        // Only a field of the wrong type makes this fail, and the object has no such field.
         self.normalize(&mut object).ok();
         object
     }
@@ -256,13 +263,11 @@ impl Call {
         Ok(())
     }
 
-    /// Checks a normalized object's name and namespace against the URL, and fills in the latter.
+    /// Checks a normalized object's name and namespace against the URL. Fills in a missing namespace.
     pub(crate) fn check_identity(&self, object: &mut Value) -> Result<()> {
         let name = metadata_text(object, "name");
-        if !self.name.is_empty()
-            && name != self.name
-            && !(name.is_empty() && self.subresource == "token")
-        {
+        let is_unnamed_token_request = name.is_empty() && self.subresource == "token";
+        if !self.name.is_empty() && name != self.name && !is_unnamed_token_request {
             return Err(ApiError::bad_request(format!(
                 "the name of the object ({name}) does not match the name on the URL ({})",
                 self.name

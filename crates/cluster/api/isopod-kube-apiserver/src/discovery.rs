@@ -1,5 +1,6 @@
 //! Discovery: the legacy documents for each group and version, and the aggregated one.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -23,7 +24,9 @@ struct Group<'a> {
 }
 
 enum Version<'a> {
+    /// The resources that this server has in the version. The list is never empty.
     Local(Vec<&'a Served>),
+    /// A version that an extension server provides.
     Remote(&'a Extension),
 }
 
@@ -73,20 +76,29 @@ impl Discovery {
 
         let document = match path {
             [_] if wants_aggregated(header(headers, "accept")) => {
-                let list = json!({"kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2",
-                    "metadata": {}, "items": groups.iter().map(aggregated).collect::<Value>()});
+                let list = json!({
+                    "kind": "APIGroupDiscoveryList",
+                    "apiVersion": "apidiscovery.k8s.io/v2",
+                    "metadata": {},
+                    "items": groups.iter().map(aggregated_group).collect::<Value>(),
+                });
                 return Ok(respond_cached(AGGREGATED, list.to_string(), headers));
             }
-            ["api"] => {
-                json!({"kind": "APIVersions", "versions": ["v1"],
-                    "serverAddressByClientCIDRs": [{"clientCIDR": "0.0.0.0/0", "serverAddress": self.address.to_string()}]})
-            }
-            ["apis"] => {
-                json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups.iter().map(legacy).collect::<Value>()})
-            }
+            ["api"] => json!({
+                "kind": "APIVersions",
+                "versions": ["v1"],
+                "serverAddressByClientCIDRs": [
+                    {"clientCIDR": "0.0.0.0/0", "serverAddress": self.address.to_string()},
+                ],
+            }),
+            ["apis"] => json!({
+                "kind": "APIGroupList",
+                "apiVersion": "v1",
+                "groups": groups.iter().map(api_group).collect::<Value>(),
+            }),
             ["api", version] => resources("", version)?,
             ["apis", name] => {
-                let mut document = legacy(group(name)?);
+                let mut document = api_group(group(name)?);
                 document["kind"] = "APIGroup".into();
                 document["apiVersion"] = "v1".into();
                 document
@@ -114,7 +126,7 @@ impl Discovery {
             "/statusz",
             "/version",
         ];
-        let mut paths: std::collections::BTreeSet<String> = fixed.map(String::from).into();
+        let mut paths: BTreeSet<String> = fixed.map(String::from).into();
         paths
             .extend(self.registry.all().iter().map(|served| format!("/{}", served.version_path())));
         respond_json(200, &json!({"paths": paths}))
@@ -144,6 +156,7 @@ fn wants_aggregated(accept: &str) -> bool {
     })
 }
 
+/// Sorts resources into groups and versions, in the order of their first appearance.
 fn groups<'a>(resources: impl Iterator<Item = &'a Served>) -> Vec<Group<'a>> {
     let mut groups: Vec<Group<'a>> = Vec::new();
     for served in resources {
@@ -156,6 +169,7 @@ fn groups<'a>(resources: impl Iterator<Item = &'a Served>) -> Vec<Group<'a>> {
     groups
 }
 
+/// Returns a group's versions, after adding the group if it is new.
 fn versions_of<'a, 'b>(groups: &'b mut Vec<Group<'a>>, name: &'a str) -> &'b mut Vec<Version<'a>> {
     let index = groups.iter().position(|group| group.name == name).unwrap_or_else(|| {
         groups.push(Group { name, versions: Vec::new() });
@@ -177,7 +191,8 @@ fn add_extensions<'a>(groups: &mut Vec<Group<'a>>, extensions: &'a [Extension]) 
     }
 }
 
-fn legacy(group: &Group<'_>) -> Value {
+/// Returns a group's APIGroup, for legacy discovery.
+fn api_group(group: &Group<'_>) -> Value {
     let version = |own: &Version<'_>| {
         let group_version = format!("{}/{}", group.name, own.name());
         json!({"groupVersion": group_version, "version": own.name()})
@@ -186,16 +201,29 @@ fn legacy(group: &Group<'_>) -> Value {
     json!({"name": group.name, "preferredVersion": versions[0], "versions": versions})
 }
 
+/// Returns the APIResourceList of one version's resources, for legacy discovery.
 fn resource_list(resources: &[&Served]) -> Value {
     let mut entries = Vec::new();
     for served in resources {
-        let entry = json!({"name": served.plural, "singularName": served.singular,
-            "namespaced": served.namespaced, "kind": served.kind, "verbs": served.verbs});
+        let entry = json!({
+            "name": served.plural,
+            "singularName": served.singular,
+            "namespaced": served.namespaced,
+            "kind": served.kind,
+            "verbs": served.verbs,
+        });
         entries.push(with_aliases(entry, served));
+
         for subresource in &served.subresources {
             let (api_version, kind) = served.body_kind(subresource.name);
-            let mut entry = json!({"name": format!("{}/{}", served.plural, subresource.name), "singularName": "",
-                "namespaced": served.namespaced, "kind": kind, "verbs": subresource.verbs});
+            let mut entry = json!({
+                "name": format!("{}/{}", served.plural, subresource.name),
+                "singularName": "",
+                "namespaced": served.namespaced,
+                "kind": kind,
+                "verbs": subresource.verbs,
+            });
+            // A body of another group, such as autoscaling's Scale, names that group.
             if api_version != served.api_version
                 && let Some((group, version)) = api_version.split_once('/')
             {
@@ -205,26 +233,21 @@ fn resource_list(resources: &[&Served]) -> Value {
             entries.push(entry);
         }
     }
-    json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": resources[0].api_version, "resources": entries})
+
+    json!({
+        "kind": "APIResourceList",
+        "apiVersion": "v1",
+        "groupVersion": resources[0].api_version,
+        "resources": entries,
+    })
 }
 
-fn aggregated(group: &Group<'_>) -> Value {
-    let resource = |served: &&Served| {
-        let mut entry = json!({"resource": served.plural, "responseKind": group_version_kind(served, ""),
-            "scope": if served.namespaced { "Namespaced" } else { "Cluster" },
-            "singularResource": served.singular, "verbs": served.verbs});
-        if !served.subresources.is_empty() {
-            entry["subresources"] = (served.subresources.iter())
-                .map(|s| json!({"subresource": s.name, "responseKind": group_version_kind(served, s.name), "verbs": s.verbs}))
-                .collect();
-        }
-        with_aliases(entry, served)
-    };
-
+/// Returns a group's APIGroupDiscovery.
+fn aggregated_group(group: &Group<'_>) -> Value {
     let versions = group.versions.iter().map(|version| {
         let (is_current, resources): (bool, Value) = match version {
-            Version::Local(all) => (true, all.iter().map(resource).collect()),
-            Version::Remote(extension) => (extension.is_available, aggregated_resources(extension)),
+            Version::Local(all) => (true, all.iter().copied().map(aggregated_resource).collect()),
+            Version::Remote(extension) => (extension.is_available, extension_resources(extension)),
         };
         let freshness = if is_current { "Current" } else { "Stale" };
         json!({"version": version.name(), "freshness": freshness, "resources": resources})
@@ -233,8 +256,30 @@ fn aggregated(group: &Group<'_>) -> Value {
     json!({"metadata": metadata, "versions": versions.collect::<Value>()})
 }
 
+/// Returns a local resource's APIResourceDiscovery.
+fn aggregated_resource(served: &Served) -> Value {
+    let mut entry = json!({
+        "resource": served.plural,
+        "responseKind": group_version_kind(served, ""),
+        "scope": if served.namespaced { "Namespaced" } else { "Cluster" },
+        "singularResource": served.singular,
+        "verbs": served.verbs,
+    });
+    if !served.subresources.is_empty() {
+        let subresources = served.subresources.iter().map(|subresource| {
+            json!({
+                "subresource": subresource.name,
+                "responseKind": group_version_kind(served, subresource.name),
+                "verbs": subresource.verbs,
+            })
+        });
+        entry["subresources"] = subresources.collect();
+    }
+    with_aliases(entry, served)
+}
+
 /// Converts an extension server's APIResourceList to the aggregated form.
-fn aggregated_resources(extension: &Extension) -> Value {
+fn extension_resources(extension: &Extension) -> Value {
     let entries = items(&extension.resources["resources"]);
     let kind = |entry: &Value| {
         json!({"group": entry["group"].as_str().unwrap_or(&extension.group),

@@ -18,7 +18,7 @@ use crate::registry::Served;
 use crate::request::RequestInfo;
 use crate::{ApiError, Result};
 
-/// A response's body. Only one that another server sends can fail, which breaks the client's stream.
+/// A response's body. Only a proxied body can fail, and its failure breaks the client's stream.
 pub(crate) type Body = UnsyncBoxBody<Bytes, hyper::Error>;
 pub(crate) type Response = http::Response<Body>;
 
@@ -102,8 +102,9 @@ pub(crate) struct Encoder {
     is_direct: bool,
 }
 
+/// A watch event that was encoded once for several watchers.
 struct SharedFrame {
-    /// It keeps the object's address from being used again.
+    /// Identifies the object by its address, which the `Weak` keeps from being used again.
     object: Weak<Object>,
     kind: &'static str,
     bytes: Bytes,
@@ -148,19 +149,24 @@ impl Encoder {
     }
 
     /// Responds with a value that is not a stored object, such as a Status or a Scale.
+    ///
+    /// A value that cannot be encoded in the negotiated format is sent as JSON. The `Content-Type`
+    /// says so, and every client reads JSON.
     pub(crate) fn value(&self, code: u16, value: &Value) -> Response {
-        match self.format {
-            Format::Json => None,
-            Format::Yaml => {
-                isopod_yaml::to_string(value).ok().map(|text| respond(code, YAML, text))
-            }
-            Format::Protobuf => {
-                protobuf::encode(value).map(|body| respond(code, protobuf::MEDIA_TYPE, body))
-            }
+        if self.format == Format::Yaml
+            && let Ok(text) = isopod_yaml::to_string(value)
+        {
+            return respond(code, YAML, text);
         }
-        .unwrap_or_else(|| respond_json(code, value))
+        if self.format == Format::Protobuf
+            && let Some(body) = protobuf::encode(value)
+        {
+            return respond(code, protobuf::MEDIA_TYPE, body);
+        }
+        respond_json(code, value)
     }
 
+    /// Responds with a stored object.
     pub(crate) fn object(&self, code: u16, object: &Object) -> Response {
         match self.format {
             Format::Json if self.is_direct => {
@@ -255,8 +261,9 @@ impl Encoder {
         }
     }
 
-    /// Returns an event's frame, if it is the stored JSON, as for most watchers. A change wakes
-    /// them together, so each thread keeps the last frame that it made.
+    /// Returns an event's frame if this watcher gets the stored JSON unchanged, as most do.
+    ///
+    /// A change wakes all its watchers together, so each thread caches its last frame for reuse.
     pub(crate) fn shared_event(&self, kind: &'static str, object: &Arc<Object>) -> Option<Bytes> {
         thread_local!(static LAST: RefCell<Option<SharedFrame>> = const { RefCell::new(None) });
         if !self.is_direct || self.format != Format::Json {
@@ -279,7 +286,8 @@ impl Encoder {
         let object = match self.view {
             View::Object => object,
             View::Table => {
-                // A Table has no annotations, so the one that ends the initial events needs a row.
+                // An annotation marks the bookmark that ends the initial events. A Table has no
+                // annotations, so that bookmark is sent as a row.
                 let version = &metadata["resourceVersion"];
                 let revision = version.as_str().and_then(|text| text.parse().ok()).unwrap_or(0);
                 let has_row = metadata.get("annotations").is_some();
@@ -295,6 +303,8 @@ impl Encoder {
     pub(crate) fn frame(&self, out: &mut Vec<u8>, kind: &str, value: &Value) {
         match self.format {
             Format::Protobuf => {
+                // Every built-in kind can be encoded. The value is a Status or a bookmark, and only
+                // built-in resources negotiate protobuf.
                 protobuf_frame(out, kind, &protobuf::encode(value).unwrap_or_default())
             }
             _ => json_frame(out, kind, value.to_string().as_bytes()),

@@ -133,6 +133,7 @@ impl Metrics {
         }
     }
 
+    /// Counts an answered request, and records its duration.
     pub(crate) fn record_request(
         &self,
         registry: &Registry,
@@ -140,50 +141,32 @@ impl Metrics {
         code: u16,
         duration: Duration,
     ) {
-        let verb = match info.verb {
-            "create" => "POST".into(),
-            "update" => "PUT".into(),
-            verb => verb.to_uppercase(),
-        };
+        let verb = verb_label(info.verb);
+        let code_text = code.to_string();
 
         // Only served resources become labels, so that clients cannot create series at will.
         let served = registry.find(&info.group, &info.version, &info.resource);
         let is_known = served.is_some_and(|served| {
             info.subresource.is_empty() || served.subresource(&info.subresource).is_some()
         });
-        let scope = if !info.name.is_empty() || info.verb == "create" {
-            "resource"
-        } else if info.namespace.is_empty() {
-            "cluster"
-        } else {
-            "namespace"
-        };
-
+        let scope = scope_label(info);
         let dry_run = if info.query.get("dryRun").is_empty() { "" } else { "All" };
         let [group, resource, scope, subresource, version] =
             [&info.group, &info.resource, scope, &info.subresource, &info.version]
                 .map(|label| if is_known { label } else { "" });
-        let labels = [
-            "apiserver",
-            dry_run,
-            group,
-            resource,
-            scope,
-            subresource,
-            &verb,
-            version,
-            &code.to_string(),
-        ];
-        self.count(&REQUESTS, &labels);
-        // The histograms have the same labels, without the code.
-        self.observe(&REQUEST_DURATION, &labels[..labels.len() - 1], duration);
 
-        let code_text = code.to_string();
+        let counter_labels =
+            ["apiserver", dry_run, group, resource, scope, subresource, &verb, version, &code_text];
+        self.count(&REQUESTS, &counter_labels);
+        // The histograms have the same labels, without the code.
+        self.observe(&REQUEST_DURATION, &counter_labels[..counter_labels.len() - 1], duration);
+
+        // The remaining families have no `dry_run`.
         let labels = ["apiserver", group, resource, scope, subresource, &verb, version, &code_text];
-        if info.verb != "watch" && !crate::connect::handles(subresource) {
+        let is_long_running = info.verb == "watch" || crate::connect::handles(subresource);
+        if !is_long_running {
             self.observe(&SLI_DURATION, &labels[..labels.len() - 1], duration);
         }
-
         if matches!(code, 429 | 504) {
             self.count(&TERMINATIONS, &labels);
         }
@@ -225,5 +208,25 @@ impl Metrics {
         );
         text.process();
         respond(200, CONTENT_TYPE, text.finish())
+    }
+}
+
+/// Returns upstream's label for a verb, which is the HTTP method for a create and an update.
+fn verb_label(verb: &str) -> String {
+    match verb {
+        "create" => "POST".into(),
+        "update" => "PUT".into(),
+        other => other.to_uppercase(),
+    }
+}
+
+/// Returns whether a request is for one object, a namespace or the whole cluster, as a label.
+fn scope_label(info: &RequestInfo) -> &'static str {
+    if !info.name.is_empty() || info.verb == "create" {
+        "resource"
+    } else if info.namespace.is_empty() {
+        "cluster"
+    } else {
+        "namespace"
     }
 }

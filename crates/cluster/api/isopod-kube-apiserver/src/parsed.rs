@@ -8,8 +8,8 @@ use isopod_kube_storage::Object;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// A part of an object that cannot be understood. Validation refuses those, so it came from
-/// another release or was written past the server.
+/// A part of an object that cannot be understood. Validation refuses such an object, so
+/// another release stored it, or it was written directly to the store.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Malformed(pub(crate) String);

@@ -51,6 +51,7 @@ struct Exchange {
 }
 
 impl Exchange {
+    /// Reads the body, and records it in the audit trail.
     async fn input(&mut self) -> Result<Input> {
         let media_type =
             header(&self.parts.headers, "content-type").split(';').next().unwrap_or_default();
@@ -64,7 +65,7 @@ impl Exchange {
         Ok(input)
     }
 
-    /// The body stays out of the audit log, because it may hold credentials.
+    /// Reads a request for an added route. Its body may hold credentials, so it is not audited.
     async fn route_request(&mut self, user: User) -> Result<RouteRequest> {
         Ok(RouteRequest {
             method: self.parts.method.clone(),
@@ -79,7 +80,7 @@ impl Exchange {
 
 /// Returns the time for an answer to begin. The parameter `timeout` can only shorten it.
 fn time_limit(info: &RequestInfo) -> Result<Duration> {
-    // On streams and on the added routes, the parameter is for whoever answers.
+    // Streams and the added routes leave the parameter to their own handlers.
     let is_stream = info.verb == "watch"
         || matches!(&*info.subresource, "attach" | "exec" | "log" | "portforward" | "proxy");
     let asked = info.query.get("timeout");
@@ -172,7 +173,9 @@ impl Pipeline {
     ) -> Result<Response> {
         let user = self.identify(exchange, certificate).await;
         if let Some(routes) = self.added_routes.open_for(&exchange.info.path) {
+            // These routes check their callers themselves, so failed authentication is no refusal.
             let user = user.unwrap_or_else(|_| User::anonymous());
+            // All anonymous callers have one name. The address keeps them in separate lanes.
             let lane = format!("{}@{}", user.name, exchange.peer);
             let _seat = self.flow_control.seat(&lane, &exchange.info).await?;
             return self
@@ -239,6 +242,7 @@ impl Pipeline {
     ) -> Result<User> {
         let Exchange { parts, info, peer, trail, .. } = exchange;
         let mut caller = self.authenticator.authenticate(certificate, &parts.headers, info).await;
+        // Another server may have just stored the token, or the object that it is bound to.
         if caller.is_err()
             && parts.headers.contains_key(AUTHORIZATION)
             && self.objects.catch_up().await
@@ -270,6 +274,7 @@ impl Pipeline {
         let Exchange { info, parts, warnings, .. } = &*exchange;
         let find = || self.objects.registry.find(&info.group, &info.version, &info.resource);
         let mut served = find();
+        // Another server may have just stored the CustomResourceDefinition.
         if served.is_none() && self.objects.catch_up().await {
             self.definitions.refresh();
             served = find();
@@ -313,6 +318,8 @@ fn check_route(served: &Served, info: &RequestInfo, method: &http::Method) -> Re
     };
 
     let reads_collection = matches!(info.verb, "list" | "watch");
+    // Only a list or a watch can span all namespaces. Without its namespace, a named object has no
+    // route (404), while a collection has one that lacks the verb (405).
     let lacks_namespace = served.namespaced && info.namespace.is_empty() && !reads_collection;
     let has_wrong_scope = if served.namespaced {
         lacks_namespace && !info.name.is_empty()
@@ -328,7 +335,7 @@ fn check_route(served: &Served, info: &RequestInfo, method: &http::Method) -> Re
         "update" | "patch" => info.name.is_empty(),
         _ => false,
     };
-    // OPTIONS has no verb, so only a rule for all verbs has authorized it.
+    // OPTIONS maps to no API verb, so it is not in `verbs`. Only a rule for all verbs authorizes it.
     let is_preflight = info.subresource == "proxy" && *method == http::Method::OPTIONS;
     let is_served = verbs.contains(&info.verb) || is_preflight;
     if !is_served || is_misaddressed || lacks_namespace {
@@ -392,6 +399,7 @@ async fn discard(body: Incoming) -> bool {
     tokio::time::timeout(DISCARD_TIMEOUT, rest).await.unwrap_or(false)
 }
 
+/// Returns a `Warning` header. Control characters are removed, since a header cannot hold them.
 fn warning_header(text: &str) -> Option<HeaderValue> {
     let text: String = text.chars().filter(|c| !c.is_control()).take(WARNING_LENGTH_MAX).collect();
     HeaderValue::from_bytes(

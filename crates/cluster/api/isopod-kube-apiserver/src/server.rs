@@ -138,7 +138,10 @@ impl Server {
         self.epochs.certificate_mark(node)
     }
 
-    /// Returns whether the epoch with this mark had begun when a node's request was authenticated.
+    /// Returns whether a node's request was authenticated in the epoch that `mark` identifies.
+    ///
+    /// A node's epoch changes whenever its Node is deleted. `mark` is a result of
+    /// [`Self::node_certificate_mark`].
     #[doc(hidden)]
     pub fn was_checked_in_epoch(&self, user: &User, mark: Option<&str>) -> bool {
         self.epochs.was_checked_in_epoch(user, mark)

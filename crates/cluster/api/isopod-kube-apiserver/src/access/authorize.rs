@@ -55,7 +55,7 @@ impl Authorizer {
         Ok(reason)
     }
 
-    /// Asks the authorizers.
+    /// Allows an action if any authorizer does. Node is asked before RBAC.
     pub(crate) fn decide(&self, user: &User, action: &Attributes<'_>) -> Decision {
         let allowed = user.is_privileged() || self.allows_all;
         let mut decision = Decision { allowed, reason: String::new() };
@@ -65,19 +65,23 @@ impl Authorizer {
         {
             decision = NodeAuthorizer::new(&self.objects, node).authorize(action);
         }
+
+        // In every mode, a node's add-ons may read the Secrets that they need to serve Ingresses.
         if let Some(node) = user.addons_node() {
             decision.allowed |= isopod_kube_auth::reads_ingress_secret(&self.objects, node, action);
         }
         if decision.allowed || !self.uses_rbac {
             return decision;
         }
+
         match Rbac::new(&self.objects, user).authorize(action) {
+            // RBAC refuses without a reason, so the node authorizer's reason is kept.
             Decision { allowed: false, reason } if reason.is_empty() => decision,
             other => other,
         }
     }
 
-    /// Returns the status of an access review's spec.
+    /// Decides whether `user` may do what an access review asks about, and returns its `status`.
     pub(crate) fn answer_access(&self, user: &User, spec: &SubjectAccessReviewSpec) -> Value {
         if self.epochs.is_deleted_node(user) {
             return json!({"allowed": false, "reason": "the node was deleted"});
@@ -101,7 +105,7 @@ impl Authorizer {
         json!({"allowed": decision.allowed, "reason": decision.reason})
     }
 
-    /// Answers a question of CEL's `authorizer`, which is about `requester` unless it names a user.
+    /// Answers a check by CEL's `authorizer`: for the user in `review`, or else for `requester`.
     pub(crate) fn check_access(&self, requester: &User, review: &Value) -> Value {
         let spec = match SubjectAccessReviewSpec::from_json(review) {
             Ok(spec) => spec,
@@ -111,6 +115,7 @@ impl Authorizer {
             return self.answer_access(requester, &spec);
         }
 
+        // A service account also has the groups that follow from its name.
         let named = User::authenticated(spec.user.as_str(), []);
         let account =
             named.account().map(|(namespace, name)| User::service_account(namespace, name));

@@ -16,7 +16,8 @@ use crate::{ApiError, Result};
 
 const GROUP: &str = "authentication.k8s.io";
 const NODE_NAME: &str = "authentication.kubernetes.io/node-name";
-/// The number of groups, or of extra values, from which a permission for the name `*` covers them.
+/// With at least this many groups or extra values, one check for the name `*` is tried before a
+/// check for each.
 const WILDCARD_COUNT_MIN: usize = 4;
 
 /// An impersonation that is allowed.
@@ -26,9 +27,10 @@ pub(crate) struct Impersonation {
     pub(crate) constraint: Option<String>,
 }
 
-/// A mode of constrained impersonation, and the object that stands for the identity in it.
+/// A mode of constrained impersonation.
 struct Mode<'a> {
     name: &'static str,
+    /// The user, service account or node on which the caller needs `impersonate:MODE`.
     identity: Attributes<'a>,
 }
 
@@ -50,6 +52,8 @@ impl Authorizer {
             }
         }
 
+        // No constrained mode allows the request, so the unconstrained verb must. If the caller
+        // lacks that verb for the identity too, the refusal of the narrowest mode is reported.
         let base = Attributes { verb: "impersonate", ..Attributes::default() };
         let identity = match target.account() {
             Some((namespace, name)) => {
@@ -64,6 +68,7 @@ impl Authorizer {
         Ok(Impersonation { user: with_implied_groups(target), constraint: None })
     }
 
+    /// Checks every permission that one constrained mode requires.
     fn impersonate_in(
         &self,
         mode: &Mode<'_>,
@@ -211,6 +216,8 @@ fn is_domain_prefixed_path(key: &str) -> bool {
     names::dns_subdomain(domain).is_empty() && !path.is_empty() && path.chars().all(is_allowed)
 }
 
+/// Adds the groups that authentication would have given the user. A service account gets its own
+/// groups only if the headers name none.
 fn with_implied_groups(user: User) -> User {
     let implied = match user.account() {
         Some((namespace, name)) if user.groups.is_empty() => User::service_account(namespace, name),

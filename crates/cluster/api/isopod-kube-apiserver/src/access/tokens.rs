@@ -20,6 +20,8 @@ use crate::objects::Objects;
 use crate::{ApiError, Config, Hardening, Result};
 
 const LIFETIME_DEFAULT_S: i64 = 3600;
+const LIFETIME_MIN_S: i64 = 600;
+const LIFETIME_MAX_S: i64 = 1 << 32;
 /// The lifetime in the volume that admission adds to a pod. It marks the token as extensible.
 const LIFETIME_PROJECTED_S: i64 = 3607;
 const LIFETIME_EXTENDED_S: i64 = 365 * 24 * 3600;
@@ -91,14 +93,7 @@ impl TokenIssuer {
             self.objects.storage.get(&call.key()).ok_or_else(|| call.not_found())?.parse();
         self.admission.mutate(call, Operation::Create, request, None).await?;
         refuse_attestations(call, &request["spec"])?;
-        let asked_s = lifetime_s(call, &request["spec"])?;
-
-        let lifetime_s = asked_s.min(self.longest_lifetime_s);
-        if lifetime_s < asked_s {
-            call.warnings.add(format!(
-                "requested expiration of {asked_s} seconds shortened to {lifetime_s} seconds"
-            ));
-        }
+        let lifetime_s = self.granted_lifetime_s(call, &request["spec"])?;
 
         let mut audiences = strings(&request["spec"]["audiences"]);
         if audiences.is_empty() {
@@ -112,16 +107,8 @@ impl TokenIssuer {
         self.admission.admit(call, Operation::Create, request, None).await?;
         let bound = self.bound_objects(call, &request["spec"]["boundObjectRef"])?;
 
-        // Older clients read their pod's token only once, so it outlasts the expiry that the node
-        // is given and renews it by. It still ends with its pod.
-        let is_extended = self.extends_pod_tokens
-            && lifetime_s == LIFETIME_PROJECTED_S
-            && request["spec"]["boundObjectRef"]["kind"] == "Pod"
-            && audiences.iter().all(|audience| *audience == self.issuer.name);
         let issued_s = call.now_s;
-        let extended_s = LIFETIME_EXTENDED_S.min(self.longest_lifetime_s);
-        let expires_s = issued_s + if is_extended { extended_s } else { lifetime_s };
-
+        let expires_s = issued_s + self.signed_lifetime_s(lifetime_s, &request["spec"], &audiences);
         let grant = Grant {
             id: &id,
             account: &account,
@@ -137,6 +124,33 @@ impl TokenIssuer {
             .ok_or_else(|| ApiError::internal("failed to sign the token"))?;
         request["spec"]["expirationSeconds"] = lifetime_s.into();
         Ok(json!({"token": token, "expirationTimestamp": format_time(issued_s + lifetime_s)}))
+    }
+
+    /// Returns the requested lifetime, shortened to the server's limit with a warning.
+    fn granted_lifetime_s(&self, call: &Call, spec: &Value) -> Result<i64> {
+        let asked_s = requested_lifetime_s(call, spec)?;
+        let lifetime_s = asked_s.min(self.longest_lifetime_s);
+        if lifetime_s < asked_s {
+            call.warnings.add(format!(
+                "requested expiration of {asked_s} seconds shortened to {lifetime_s} seconds"
+            ));
+        }
+        Ok(lifetime_s)
+    }
+
+    /// Returns the lifetime to sign into a token, which can exceed the one that the response states.
+    ///
+    /// Older clients read their pod's token only once, so that token is extended. The node still
+    /// renews it by the stated expiry, and it still becomes invalid when its pod is deleted.
+    fn signed_lifetime_s(&self, granted_s: i64, spec: &Value, audiences: &[String]) -> i64 {
+        let is_default_pod_token = granted_s == LIFETIME_PROJECTED_S
+            && spec["boundObjectRef"]["kind"] == "Pod"
+            && audiences.iter().all(|audience| *audience == self.issuer.name);
+        if self.extends_pod_tokens && is_default_pod_token {
+            LIFETIME_EXTENDED_S.min(self.longest_lifetime_s)
+        } else {
+            granted_s
+        }
     }
 
     /// Returns the object that a token is bound to, and for a scheduled pod its node.
@@ -201,12 +215,14 @@ fn refuse_attestations(call: &Call, spec: &Value) -> Result<()> {
     Err(ApiError::invalid("authentication.k8s.io", "TokenRequest", &call.name, &[error]))
 }
 
-fn lifetime_s(call: &Call, spec: &Value) -> Result<i64> {
+fn requested_lifetime_s(call: &Call, spec: &Value) -> Result<i64> {
     let seconds = spec["expirationSeconds"].as_i64().unwrap_or(LIFETIME_DEFAULT_S);
-    let detail = match seconds {
-        ..600 => "may not specify a duration less than 10 minutes",
-        0x1_0000_0001.. => "may not specify a duration larger than 2^32 seconds",
-        _ => return Ok(seconds),
+    let detail = if seconds < LIFETIME_MIN_S {
+        "may not specify a duration less than 10 minutes"
+    } else if seconds > LIFETIME_MAX_S {
+        "may not specify a duration larger than 2^32 seconds"
+    } else {
+        return Ok(seconds);
     };
     let error = FieldPath::new("spec.expirationSeconds").invalid(seconds, detail);
     Err(ApiError::invalid("authentication.k8s.io", "TokenRequest", &call.name, &[error]))

@@ -62,6 +62,7 @@ impl Maintenance {
         for event in &expired {
             let key = events.key(event.namespace(), event.name());
             match storage.delete(Write::new(&key, event.revision, "system:apiserver")).await {
+                // A conflict means that the Event was written again, or deleted by another server.
                 Ok(_) | Err(StorageError::Conflict) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -91,8 +92,10 @@ impl Compactor {
         }
     }
 
-    /// Compacts the embedded store when its superseded versions outgrow the memory budget. An
-    /// external one keeps them on its disk, and they are all the history that it has.
+    /// Compacts the embedded store when its superseded versions outgrow the memory budget.
+    ///
+    /// An external store is left alone: its old versions take none of this server's memory, and
+    /// they are its only history.
     async fn keep_budget(&self, shutdown: &Shutdown) {
         let backend = self.storage.backend();
         if self.interval.is_zero() || !backend.shares_memory() {
@@ -105,10 +108,12 @@ impl Compactor {
             if target > compacted {
                 match backend.compact(target).await {
                     Ok(()) | Err(StorageError::Compacted) => compacted = target,
-                    // The periodic compaction warns of a failure that lasts.
+                    // `Self::compact` warns if the failure lasts until its next round.
                     Err(error) => tracing::debug!(%error, target, "compaction failed"),
                 }
             }
+
+            // The next round compacts to this target, once `COMPACTION_DELAY` has passed.
             target = self.storage.compaction_target();
             self.storage.limit_log();
         }

@@ -1,8 +1,8 @@
 //! The list of a cluster's servers, and the endpoints of the Service `kubernetes`.
 //!
-//! Each server has a Lease in `kube-system`. A server that sees another's Lease stand still clears
-//! its holder. The endpoints follow from the stored Leases alone, so all servers agree on them
-//! whatever their clocks say.
+//! Each server has a Lease in `kube-system`. A server that sees no renewal of another server's
+//! Lease for its whole duration clears the holder. The endpoints follow from the stored Leases
+//! alone, so all servers agree on them whatever their clocks say.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -97,18 +97,8 @@ impl ServerList {
         let mut seen = Observations::new();
         let mut renewed = Instant::now();
         while shutdown.pause(POLL_INTERVAL).await {
-            let leases = self.server_leases();
-            let is_due = match leases.iter().find(|lease| lease.name() == lease_name(name)) {
-                // This server is probably being removed, and must not undo that.
-                None => renewed.elapsed() >= LEASE_DURATION,
-                Some(own) if holder(own) != name => true,
-                // A sole server has nobody to prove its life to, and so stays idle.
-                Some(_) => {
-                    has_other_holder(&leases, name) && renewed.elapsed() >= renew_interval(&leases)
-                }
-            };
             let mut result = Ok(());
-            if is_due {
+            if self.is_renewal_due(name, renewed.elapsed()) {
                 result = self.renew_lease(name).await;
                 if result.is_ok() {
                     renewed = Instant::now();
@@ -119,10 +109,25 @@ impl ServerList {
                 Err(_) if shutdown.has_begun() => {}
                 Err(error) => {
                     tracing::warn!(%error, "cannot update the list of servers");
-                    // The others probably could not renew either, so their time starts again.
+                    // The other servers probably could not renew either, so their Leases get a
+                    // whole duration again.
                     seen.clear();
                 }
             }
+        }
+    }
+
+    /// Returns whether this server must write its Lease, which it last did `elapsed` ago.
+    fn is_renewal_due(&self, name: &str, elapsed: Duration) -> bool {
+        let leases = self.server_leases();
+        match leases.iter().find(|lease| lease.name() == lease_name(name)) {
+            // A deleted Lease probably means that this server is being removed from the cluster.
+            // Creating it again at once would undo that.
+            None => elapsed >= LEASE_DURATION,
+            // Another server has expired the Lease.
+            Some(own) if holder(own) != name => true,
+            // Only another running server could expire the Lease, so a sole server stays idle.
+            Some(_) => has_other_holder(&leases, name) && elapsed >= renew_interval(&leases),
         }
     }
 
@@ -136,15 +141,28 @@ impl ServerList {
         let now = Timestamp::now();
         let now = format_micro_time(now.seconds(), now.nanos().rem_euclid(1_000_000_000) as u32);
         let address = self.address;
-        let mut lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
-            "metadata": {"name": lease_name(name), "namespace": NAMESPACE,
-                // A label's value is shorter than a host name may be.
-                "labels": {NAME_LABEL: format!("{name:.63}").trim_end_matches(['.', '-'])},
-                "annotations": {URL_ANNOTATION: format!("https://{address}"),
+        // A label's value has at most 63 characters, and a host name can be longer.
+        let label = format!("{name:.63}");
+        let mut lease = json!({
+            "apiVersion": "coordination.k8s.io/v1",
+            "kind": "Lease",
+            "metadata": {
+                "name": lease_name(name),
+                "namespace": NAMESPACE,
+                "labels": {NAME_LABEL: label.trim_end_matches(['.', '-'])},
+                "annotations": {
+                    URL_ANNOTATION: format!("https://{address}"),
                     MINOR_ANNOTATION: isopod_kube_kinds::release::minor().to_string(),
-                    "isopod.io/version": isopod_base::version::current()}},
-            "spec": {"holderIdentity": name, "leaseDurationSeconds": LEASE_DURATION.as_secs(),
-                "renewTime": now}});
+                    "isopod.io/version": isopod_base::version::current(),
+                },
+            },
+            "spec": {
+                "holderIdentity": name,
+                "leaseDurationSeconds": LEASE_DURATION.as_secs(),
+                "renewTime": now,
+            },
+        });
+
         let call = self.objects.call_for(&lease);
         if let Some(stored) = self.objects.storage.get(&call.key()) {
             lease["metadata"]["resourceVersion"] = stored.revision.to_string().into();
@@ -152,8 +170,10 @@ impl ServerList {
 
         call.canonicalize(&mut lease).map_err(ApiError::internal)?;
         match self.writer.update(&call, &Change::Replace(lease)).await {
-            Err(error) if error.code != 409 => Err(error),
-            _ => Ok(()),
+            Ok(_) => Ok(()),
+            // The Lease has just changed. If another server cleared its holder, the next poll renews it.
+            Err(error) if error.code == 409 => Ok(()),
+            Err(error) => Err(error),
         }
     }
 
@@ -184,6 +204,7 @@ impl ServerList {
             .put(Write::new(&key, stored.revision, "system:apiserver"), &lease)
             .await
         {
+            // A conflict means that the Lease has since been renewed, cleared or deleted.
             Ok(_) | Err(StorageError::Conflict) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -198,6 +219,7 @@ impl ServerList {
         self.urls.send_if_modified(|known| std::mem::replace(known, urls.clone()) != urls);
 
         let live = leases.iter().filter(|lease| !holder(lease).is_empty());
+        // `renew_lease` always writes this form. A URL in any other form gives no endpoint.
         let live = live.filter_map(|lease| url(lease).strip_prefix("https://")?.parse().ok());
         let addresses = match self.name {
             Some(_) => live.collect(),
@@ -206,6 +228,7 @@ impl ServerList {
 
         for mut object in endpoints(addresses) {
             let call = self.objects.call_for(&object);
+            // An object that cannot be canonicalized counts as changed, so its write is tried below.
             let is_current = call.canonicalize(&mut object).is_ok()
                 && self.objects.storage.get(&call.key()).is_some_and(|stored| {
                     let fields = ["subsets", "endpoints", "ports"];

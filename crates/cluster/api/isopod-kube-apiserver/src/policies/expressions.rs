@@ -105,22 +105,29 @@ pub(crate) fn meets_conditions(
     conditions_hold(&mut evaluator(request, &check_access), conditions)
 }
 
-fn evaluator<'a>(request: &'a Value, authorizer: &'a dyn Fn(&Value) -> Value) -> Evaluator<'a> {
+/// Returns an evaluator with the variables that policies and webhooks have in common.
+fn evaluator<'a>(request: &'a Value, check_access: &'a dyn Fn(&Value) -> Value) -> Evaluator<'a> {
     let mut evaluator = Evaluator::new();
     for (name, value) in
         [("request", request), ("object", &request["object"]), ("oldObject", &request["oldObject"])]
     {
         evaluator.bind(name, Cel::from_json(value, &Value::Null));
     }
-    let resource = json!({"group": request["resource"]["group"], "resource": request["resource"]["resource"],
-        "subresource": request["subResource"], "namespace": request["namespace"], "name": request["name"]});
+
+    let resource = json!({
+        "group": request["resource"]["group"],
+        "resource": request["resource"]["resource"],
+        "subresource": request["subResource"],
+        "namespace": request["namespace"],
+        "name": request["name"],
+    });
     evaluator.bind("authorizer", Cel::authorizer(Value::Null));
     evaluator.bind("authorizer.requestResource", Cel::authorizer(resource));
-    evaluator.set_authorizer(authorizer);
+    evaluator.set_authorizer(check_access);
     evaluator
 }
 
-/// A false condition outweighs one that fails.
+/// Returns whether all conditions hold. An error is returned only if no condition is false.
 pub(super) fn conditions_hold<'a>(
     evaluator: &mut Evaluator<'a>,
     conditions: &'a [MatchCondition],

@@ -24,7 +24,8 @@ pub(super) enum MutationError {
     /// The result of a merge is not of the object's type.
     #[error("{0}")]
     Unconvertible(String),
-    /// The same for a JSON patch, which Kubernetes refuses under any `failurePolicy`.
+    /// The result of a JSON patch is not of the object's type. Kubernetes then refuses the write
+    /// under any `failurePolicy`.
     #[error("{0}")]
     Undecodable(String),
 }

@@ -76,7 +76,8 @@ struct Declarations<'a> {
 }
 
 impl Declarations<'_> {
-    /// Checks an expression that is not a mutation's. Other rules report an empty one.
+    /// Checks an expression that is not a mutation's. An empty expression passes, because the
+    /// validation of required fields reports it.
     fn check(
         &self,
         path: &FieldPath,
@@ -90,7 +91,7 @@ impl Declarations<'_> {
         Some(path.invalid(source, self.fault(Program::compile, source, expected)?))
     }
 
-    /// Returns the reason to refuse an expression.
+    /// Returns the reason to refuse an expression. `expected` is the CEL type of its result, if fixed.
     fn fault(&self, compile: Compiler, source: &str, expected: Option<&str>) -> Option<String> {
         let variables = self.variables.into_iter().flatten();
         let defined = variables.filter(|own| !own.expression.source.is_empty());
@@ -102,18 +103,24 @@ impl Declarations<'_> {
             _ => Some((name, &Value::Null)),
         });
 
-        let program = match compile(source, &Vec::from_iter(declared)) {
-            Ok(program) => program,
-            Err(error) => return Some(error.to_string()),
-        };
-        let expected = expected?;
-        let is_list = !program.may_return("boolean") && program.may_return("array");
-        let found = match program.literal_type() {
-            None if is_list && !expected.starts_with("list") => "list(dyn)".into(),
-            known => known?,
-        };
-        (found != expected).then(|| format!("must evaluate to {expected} but got {found}"))
+        match compile(source, &Vec::from_iter(declared)) {
+            Ok(program) => expected.and_then(|expected| type_mismatch(&program, expected)),
+            Err(error) => Some(error.to_string()),
+        }
     }
+}
+
+/// Returns the reason to refuse a program whose result is known not to have the expected CEL type.
+/// A type that is known only at evaluation passes.
+fn type_mismatch(program: &Program, expected: &str) -> Option<String> {
+    // A program of unknown type may return anything, so excluding one other type identifies a list.
+    let is_list = !program.may_return("boolean") && program.may_return("array");
+    let found = match program.literal_type() {
+        Some(known) => known,
+        None if is_list && !expected.starts_with("list") => "list(dyn)".into(),
+        None => return None,
+    };
+    (found != expected).then(|| format!("must evaluate to {expected} but got {found}"))
 }
 
 /// Checks the expressions of a policy's spec or of a webhook.
@@ -137,6 +144,7 @@ fn check_logic(logic: &Logic, path: &FieldPath) -> Vec<FieldError> {
     }
     for (index, variable) in variables.iter().enumerate() {
         let path = place("variables", index, "expression");
+        // A variable can refer only to those before it.
         errors.extend(with(Some(&variables[..index])).check(&path, &variable.expression, None));
     }
 
