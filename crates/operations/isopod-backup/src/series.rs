@@ -26,7 +26,7 @@ pub(crate) struct Site {
 #[derive(Debug)]
 pub(crate) struct Choice<'a, S> {
     pub(crate) backup: &'a Backup<S>,
-    /// Whether it is another machine's, which nobody has named.
+    /// Whether the backup is another machine's, and the user has not asked for that machine.
     pub(crate) is_guess: bool,
 }
 
@@ -35,7 +35,8 @@ impl Site {
         Ok(Self::with_engine(Some(engine.info()?.id)))
     }
 
-    /// Starts no engine: reading a backup must work on a machine that has none.
+    /// Starts no engine: reading a backup must work on a machine that has none. If neither a running
+    /// engine nor the data root gives an ID, no series is this engine's, and a choice may be a guess.
     pub(crate) fn without_starting(settings: &Settings) -> Self {
         let running = Engine::attach(settings).and_then(|engine| engine.info()).map(|info| info.id);
         let stored = || std::fs::read_to_string(state::data_root().join("engine-id")).ok();
@@ -73,6 +74,8 @@ impl Site {
         Ok(choice)
     }
 
+    /// Chooses among the newest backups of all series: this machine's, or else its predecessor's.
+    /// Failing both, it guesses the only series, or the only series with this host name.
     fn own_or_only<'a, S>(&self, all: &[&'a Backup<S>]) -> Result<Choice<'a, S>> {
         for engine_id in [&self.engine_id, &self.predecessor].into_iter().flatten() {
             // A renamed machine has a series under each name, and so do the clones of one disk.
@@ -86,7 +89,7 @@ impl Site {
         let namesakes =
             Vec::from_iter(all.iter().copied().filter(|it| it.machine.host == self.host));
         match (all, &namesakes[..]) {
-            (&[backup], _) | (_, &[backup]) => Ok(Choice { backup, is_guess: true }),
+            (&[only], _) | (_, &[only]) => Ok(Choice { backup: only, is_guess: true }),
             _ => bail!("this machine has no backup of its own; {}", choices(all)),
         }
     }
@@ -111,8 +114,8 @@ fn named<'a, S>(all: &[&'a Backup<S>], name: &str) -> Result<&'a Backup<S>> {
     let is_one_engine = matching.iter().all(|it| it.machine.engine_id == newest.machine.engine_id);
     ensure!(is_one_engine, "several machines are called {name}; {}", choices(&matching));
 
-    // A node keeps its name when its host is renamed, but its backups go on under the new one. They
-    // are not chosen, since the clones of one disk look the same.
+    // A node keeps its name when its host is renamed, but its backups go on under the new host
+    // name. Those are only suggested, since a clone of the disk would have the same engine ID.
     let latest = all.iter().rfind(|it| it.machine.engine_id == newest.machine.engine_id);
     if let Some(latest) = latest.filter(|it| it.machine != newest.machine) {
         let host = sanitize(&latest.machine.host);
@@ -145,7 +148,7 @@ fn refuse_incomplete<S>(backups: &[Backup<S>], newest: &Backup<S>) -> Result<()>
     bail!("the newest backup is incomplete; name it, {id}{}", other.unwrap_or_default());
 }
 
-/// Fails for a guess. Call it if the machine has data of its own, which that might replace.
+/// Fails if the choice is a guess. Call it if the machine has data that a wrong guess would replace.
 pub(crate) fn refuse_guess<S>(backups: &[Backup<S>], choice: &Choice<'_, S>) -> Result<()> {
     ensure!(
         !choice.is_guess,

@@ -1,4 +1,8 @@
 //! This machine's record of its backups, in `DATA-ROOT/backup`. `isopod status` reads it.
+//!
+//! The directory has two locks. A backup or restore command holds the *command lock* for as long as
+//! it runs. The *turn* is the right to pause containers, replace data or run a trial restore. A
+//! command gives up its turn while it waits for a release, which may need the turn for its own backup.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -18,6 +22,8 @@ use crate::settings::variable;
 
 const VERSION: u32 = 1;
 const PREDECESSOR_FILE: &str = "restored-from";
+const COMMAND_LOCK_FILE: &str = "command";
+const TURN_LOCK_FILE: &str = "lock";
 const RESTORE_MARK: &str = "restoring";
 /// The part that stands for a whole backup.
 pub(crate) const EVERYTHING: &str = "everything";
@@ -31,9 +37,9 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The state directory, locked against other backups and restores on this machine.
 pub(crate) struct State {
     directory: PathBuf,
-    /// The lock of the machine's backups and restores. A release's own does without it.
+    /// The command lock. A backup or restore that is part of a release takes only the turn.
     _lock: Option<File>,
-    /// The lock of whoever pauses containers or replaces data now.
+    /// The locked file that gives this process the turn.
     turn: File,
 }
 
@@ -89,7 +95,7 @@ pub(crate) fn data_root() -> PathBuf {
 
 /// Returns the engine ID of the lost machine that this one was restored from.
 pub(crate) fn predecessor() -> Option<String> {
-    // Without it a command only knows less, and asks.
+    // If the file cannot be read, the lost machine's backups count as any other machine's.
     fs::read_to_string(data_root().join("backup").join(PREDECESSOR_FILE)).ok()
 }
 
@@ -97,20 +103,21 @@ pub(crate) fn predecessor() -> Option<String> {
 /// made or restored a backup.
 pub(crate) fn lock_notes() -> Option<PathBuf> {
     let directory = data_root().join("backup");
+    // No notes could be written in a directory that cannot be examined.
     directory.is_dir().then(|| directory.join("repository-locks"))
 }
 
 impl State {
     /// Returns `None` while a backup or a restore runs.
     pub(crate) fn try_lock() -> Result<Option<Self>> {
-        let Some(lock) = Self::try_lock_file("command")? else { return Ok(None) };
+        let Some(lock) = Self::try_lock_file(COMMAND_LOCK_FILE)? else { return Ok(None) };
         Ok(Self::try_take_turn()?.map(|state| Self { _lock: Some(lock), ..state }))
     }
 
     /// Returns `None` while another process may pause containers, replace data or have a trial.
     pub(crate) fn try_take_turn() -> Result<Option<Self>> {
         let directory = data_root().join("backup");
-        Ok(Self::try_lock_file("lock")?.map(|turn| Self { directory, _lock: None, turn }))
+        Ok(Self::try_lock_file(TURN_LOCK_FILE)?.map(|turn| Self { directory, _lock: None, turn }))
     }
 
     fn try_lock_file(name: &str) -> Result<Option<File>> {
@@ -135,13 +142,14 @@ impl State {
         }
     }
 
-    /// Fails while a backup or a restore runs, and waits for a release's or a trial guard's turn.
+    /// Takes both locks. Fails while a backup or a restore runs, but waits if a release or a trial's
+    /// guard has the turn.
     pub(crate) fn lock() -> Result<Self> {
-        let lock = Self::try_lock_file("command")?.context(BUSY)?;
+        let lock = Self::try_lock_file(COMMAND_LOCK_FILE)?.context(BUSY)?;
         Ok(Self { _lock: Some(lock), ..Self::wait_for_turn(TURN_LIMIT)? })
     }
 
-    /// Waits for some time until a release may save or restore its application, whose lock it has.
+    /// Takes only the turn, and waits up to `limit` for it.
     pub(crate) fn wait_for_turn(limit: Duration) -> Result<Self> {
         let began = Instant::now();
         let mut is_announced = false;
@@ -158,8 +166,8 @@ impl State {
         Self::try_take_turn()?.context(BUSY)
     }
 
-    /// Lets releases have their turn while this waits for an application's lock. One that has the
-    /// lock may be waiting for its turn, and neither would ever go on.
+    /// Lets releases have their turn while `wait` waits for an application's lock. Otherwise a release
+    /// that holds that lock and waits for the turn would deadlock with this process.
     pub(crate) fn yield_to_releases<T>(&self, wait: impl FnOnce() -> T) -> Result<T> {
         self.turn.unlock().context("cannot unlock the backup's state")?;
         let outcome = wait();
@@ -276,6 +284,7 @@ impl State {
     /// A machine whose own disk is full can still be backed up, so a failure is only a warning.
     fn update(&self, change: impl FnOnce(&mut Status)) {
         let path = self.directory.join("status.json");
+        // The status is only informational, so a missing or damaged file is started afresh.
         let stored = fs::read(&path).ok().and_then(|json| serde_json::from_slice(&json).ok());
         let mut status: Status = stored.unwrap_or_default();
         change(&mut status);

@@ -1,6 +1,7 @@
 //! The engine's share of the inventory: containers, volumes, networks and images.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
 use isopod_docker_types::{ContainerInspect, Filters, Volume};
@@ -19,12 +20,30 @@ const BUILT_IN_NETWORKS: [&str; 4] = ["bridge", "host", "none", "docker_gwbridge
 
 impl Inventory {
     pub(super) fn add_engine(&mut self, engine: &Engine) -> Result<()> {
-        let client = &engine.client;
-        let all = Filters::default();
+        let transient_volumes = self.add_containers(engine)?;
 
+        for volume in engine.run(engine.client.volumes().list(&Filters::default()))? {
+            let is_wanted = self.is_in_scope(&volume.labels) || self.is_used(&volume);
+            if is_wanted && !transient_volumes.contains(&volume.name) {
+                self.add_volume(volume);
+            }
+        }
+
+        self.add_networks(engine)?;
+
+        // Docker's own engine has no such route.
+        let sockets = isopod_client::api::optional(engine.run(engine.client.get(SOCKETS)));
+        self.manifest.sockets = sockets.context("cannot list the sockets")?.unwrap_or_default();
+        Ok(())
+    }
+
+    /// Adds the containers. Returns the anonymous volumes of `run --rm` containers, which vanish
+    /// with them, apart from the volumes that a saved container mounts too.
+    fn add_containers(&mut self, engine: &Engine) -> Result<BTreeSet<String>> {
         let mut transient_volumes = BTreeSet::new();
-        for summary in engine.run(client.containers().list(true, &all))? {
+        for summary in engine.run(engine.client.containers().list(true, &Filters::default()))? {
             let Some(container) = engine.find_container(&summary.id)? else { continue };
+            // With `--volumes-from`, a volume that it does not name may be another container's.
             if container.host_config.auto_remove && container.host_config.volumes_from.is_empty() {
                 transient_volumes
                     .extend(unnamed_volumes(&container).map(|mount| mount.name.clone()));
@@ -34,18 +53,16 @@ impl Inventory {
             }
         }
         self.manifest.containers.sort_by(|one, other| one.name.cmp(&other.name));
+
         for mount in self.manifest.containers.iter().flat_map(|container| &container.mounts) {
             transient_volumes.remove(&mount.name);
         }
+        Ok(transient_volumes)
+    }
 
-        for volume in engine.run(client.volumes().list(&all))? {
-            let is_wanted = self.is_in_scope(&volume.labels) || self.is_used(&volume);
-            if is_wanted && !transient_volumes.contains(&volume.name) {
-                self.add_volume(volume);
-            }
-        }
-
-        let mut networks = engine.run(client.networks().list(&all))?;
+    /// Adds the user-defined local networks that are in scope, or that a saved container is on.
+    fn add_networks(&mut self, engine: &Engine) -> Result<()> {
+        let mut networks = engine.run(engine.client.networks().list(&Filters::default()))?;
         networks.retain(|it| it.scope != "swarm" && !BUILT_IN_NETWORKS.contains(&it.name.as_str()));
         networks.retain(|network| {
             let mut attached = self.manifest.containers.iter().map(|it| &it.network_settings);
@@ -53,10 +70,6 @@ impl Inventory {
                 || attached.any(|it| it.networks.contains_key(&network.name))
         });
         self.manifest.networks = networks;
-
-        // Docker's own engine has no such route.
-        let sockets = isopod_client::api::optional(engine.run(client.get(SOCKETS)));
-        self.manifest.sockets = sockets.context("cannot list the sockets")?.unwrap_or_default();
         Ok(())
     }
 
@@ -86,7 +99,7 @@ impl Inventory {
             }
             self.add_files_of(&container);
         }
-        // The cluster's objects bring a swarm's tasks back.
+        // These containers are temporary. A swarm's tasks come back with the cluster's objects.
         if is_one_off || is_task || container.host_config.auto_remove {
             return;
         }
@@ -136,14 +149,8 @@ impl Inventory {
             Storage::Directory(path) => {
                 let outcome = if is_left_out {
                     Outcome::Excluded
-                } else if volume.options.contains_key("size") && !is_mounted(&path) {
-                    self.add_gap(&name, "its disk is not mounted; see the engine's log");
-                    Outcome::Failed
-                } else if !path.is_dir() {
-                    self.add_gap(
-                        &name,
-                        format!("{} is no directory; is its disk mounted?", path.display()),
-                    );
+                } else if let Some(reason) = why_unavailable(&volume, &path) {
+                    self.add_gap(&name, reason);
                     Outcome::Failed
                 } else {
                     Outcome::Saved
@@ -212,4 +219,17 @@ impl Inventory {
         }));
         Ok(images)
     }
+}
+
+/// Returns why a volume's data is not at `path`, or `None` if it is there.
+fn why_unavailable(volume: &Volume, path: &Path) -> Option<String> {
+    let has_own_disk = volume.options.contains_key("size");
+    if has_own_disk && !is_mounted(path) {
+        return Some("its disk is not mounted; see the engine's log".to_owned());
+    }
+    // A path that cannot be examined is reported here too.
+    if !path.is_dir() {
+        return Some(format!("{} is no directory; is its disk mounted?", path.display()));
+    }
+    None
 }

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use isopod_restic::{Content, Part, Writer};
 
-use super::store::{Job, unreadable};
+use super::store::{Job, why_unreadable};
 use crate::manifest::{Image, Manifest};
 use crate::output::with_progress;
 
@@ -26,7 +26,7 @@ impl Job<'_> {
                     continue;
                 };
 
-                // One that nothing uses may have been deleted since the inventory.
+                // An image that nothing uses may have been deleted since the inventory.
                 if manifest.uses_image(&image.id) || self.engine.find_image(&image.id)?.is_some() {
                     manifest.gaps.push(format!("{name}: {reason}"));
                 }
@@ -41,7 +41,7 @@ impl Job<'_> {
             let engine = self.engine.clone();
             let wanted = image.clone();
             let content = Content::Immutable(Box::new(move || engine.save_image(&wanted)));
-            let failure = unreadable(writer.add(vec![Part::new(image.saved_path(), content)]))?;
+            let failure = why_unreadable(writer.add(vec![Part::new(image.saved_path(), content)]))?;
 
             // The engine writes the archive by the names, so it may hold another image.
             let mut names = Vec::new();

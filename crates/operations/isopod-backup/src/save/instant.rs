@@ -18,7 +18,7 @@ use isopod_restic::{Content, Part, Writer};
 use super::inventory::{DumpCommand, Inventory, matches};
 use super::locks::Locks;
 use super::releases::Releases;
-use super::store::{Job, unreadable};
+use super::store::{Job, why_unreadable};
 use super::units::{Scope, Unit};
 use super::writers::{self, Survey};
 use crate::manifest::{Data, Owner};
@@ -31,7 +31,7 @@ use crate::settings::Settings;
 const ATTEMPTS: u32 = 3;
 /// The number of times that the inventory is taken while releases keep outdating it.
 const MAX_INVENTORIES: u32 = 10;
-/// A round that reads or copies less is so short that little changes meanwhile.
+/// A round that reads or copies fewer bytes than this is so short that little changes meanwhile.
 const SETTLED_BYTES: u64 = 16 << 20;
 const MAX_CATCH_UPS: u32 = 3;
 /// The time for which a paused application waits for its other nodes to pause.
@@ -43,7 +43,8 @@ pub(super) struct UnitJob<'a> {
     pub(super) unit: &'a Unit,
     /// The unit's releases, as the inventory describes them.
     pub(super) releases: &'a Releases,
-    /// The number of inventories so far. With the last, a later release is a gap.
+    /// The number of inventories so far. At `MAX_INVENTORIES`, a further release is reported as a
+    /// gap, and the backup does not begin again.
     pub(super) inventory_count: u32,
     /// Present if other machines save their share of the unit at the same instant.
     pub(super) party: Option<&'a Party>,
@@ -125,26 +126,27 @@ impl UnitJob<'_> {
         Ok(Attempt::Saved(gaps))
     }
 
-    /// Returns whether this is a machine's share of a joint backup that another has started.
-    fn is_led(&self) -> bool {
+    /// Returns whether this is a share of a joint backup that another machine has started.
+    fn is_follower(&self) -> bool {
         self.party.is_some() && self.job.settings.is_relayed()
     }
 
     /// Waits for the other machines, if any, and returns `Vote::Object` if any machine has objected.
     fn meet(&self, vote: Vote) -> Result<Vote> {
-        // A machine that is absent has failed, which the starter makes a gap.
+        // An absent machine has failed. The machine that started the backup records that as a gap.
         self.party.map_or(Ok(vote), |party| Ok(Vote::object_if(party.meet(vote)?.has_objection)))
     }
 
-    /// Meets the server once it has the locks. Their holder may be a release that needs this node's data.
+    /// Waits until the server has the unit's locks. A release that holds them now may need to save
+    /// this node's data first, so releases may run on this node meanwhile.
     fn await_locks(&self, vote: Vote) -> Result<Vote> {
-        if self.is_led() && self.inventory.manifest.scope.is_none() {
+        if self.is_follower() && !self.inventory.is_for_release() {
             return self.job.state.yield_to_releases(|| self.meet(vote))?;
         }
         self.meet(vote)
     }
 
-    /// Waits until the other machines have paused too. Returns why they have not.
+    /// Waits until the other machines have paused too. Returns [`Reading::Alone`] if that fails.
     fn await_pauses(&self) -> Option<Reading> {
         let error = self.party?.meet_within(Vote::Proceed, MAX_PAUSE_SKEW).err()?;
         Some(Reading::Alone(format!("{error:#}")))
@@ -155,10 +157,10 @@ impl UnitJob<'_> {
         let mut doubts =
             Vec::from_iter(locks.acquire(self.job, self.unit, &self.inventory.manifest)?);
 
-        // Of several servers, the starter locks for all. A release has its lock already.
-        let is_locked = self.is_led() || self.inventory.manifest.scope.is_some();
-        if !is_locked && let Some(cluster) = self.inventory.server() {
-            doubts.extend(locks.acquire_on(cluster, self.job, self.unit)?);
+        // The server that started a joint backup locks for all. A release has its lock already.
+        let is_locked_by_other = self.is_follower() || self.inventory.is_for_release();
+        if !is_locked_by_other && let Some(cluster) = self.inventory.server() {
+            doubts.extend(locks.acquire_on_cluster(cluster, self.job, self.unit)?);
         }
         Ok(doubts)
     }
@@ -170,7 +172,9 @@ impl UnitJob<'_> {
     /// Takes the data out of the snapshot. It is stored first, so that the next reading builds on it.
     fn retract(&self, writer: &mut Writer<'_>) -> Result<()> {
         writer.go_online()?;
-        self.unit.data.iter().for_each(|index| writer.remove(&self.all()[*index].saved_path()));
+        for index in &self.unit.data {
+            writer.remove(&self.all_data()[*index].saved_path());
+        }
         Ok(())
     }
 
@@ -196,19 +200,19 @@ impl UnitJob<'_> {
         let name = command.dump.label();
         let step = format!("Saving {name}");
         let added = with_progress(self.job.repository, &step, || writer.add(vec![part]));
-        Ok(unreadable(added)?.map(|reason| format!("{name}: {reason}")))
+        Ok(why_unreadable(added)?.map(|reason| format!("{name}: {reason}")))
     }
 
     /// Reads the data live, so that the locks and the pause cover only the changes since then.
     /// Returns the number of bytes that it has read.
     fn preload(&self, writer: &mut Writer<'_>) -> Result<u64> {
         let data = &self.unit.data;
-        let is_locked = self.unit.projects().chain(self.unit.namespaces()).next().is_some();
+        let needs_lock = self.unit.projects().chain(self.unit.namespaces()).next().is_some();
         if data.is_empty() {
             return Ok(0);
         }
         // Without a lock and without writers, nobody waits for the one full reading.
-        if !is_locked && self.survey().writers(self.all(), data)?.is_empty() {
+        if !needs_lock && self.survey().writers(self.all_data(), data)?.is_empty() {
             return Ok(0);
         }
         self.measure("Reading", || writer.preload(self.parts(data)))
@@ -237,7 +241,8 @@ impl UnitJob<'_> {
         Ok(transferred.load(Ordering::Relaxed) - before)
     }
 
-    /// Adds the data to the snapshot, and leaves the writer offline.
+    /// Reads the data, and again if a new writer has disturbed that, unless the backup is joint.
+    /// `writer` may be left offline, and captured data joins the snapshot only when it goes online.
     fn store_data(&self, writer: &mut Writer<'_>) -> Result<Reading> {
         let mut reading = self.read(writer)?;
         for _ in 1..ATTEMPTS {
@@ -269,24 +274,28 @@ impl UnitJob<'_> {
         }
     }
 
+    /// Reads the unit's data once, with the containers that write to it paused.
     fn read(&self, writer: &mut Writer<'_>) -> Result<Reading> {
         let survey = self.survey();
-        if !survey.writers(self.all(), &self.unit.data)?.is_empty() {
+        if !survey.writers(self.all_data(), &self.unit.data)?.is_empty() {
             // This waits for uploads, during which a writer may start. So the list is taken again.
             writer.go_offline()?;
         }
 
         let began = Timestamp::now();
-        let writers = survey.writers(self.all(), &self.unit.data)?;
+        let writers = survey.writers(self.all_data(), &self.unit.data)?;
         if writers.is_empty() {
             let alone = self.await_pauses();
             self.add(writer, &self.unit.data)?;
-            return alone.map_or_else(|| self.judge(&self.unit.data, began..Timestamp::now()), Ok);
+            return match alone {
+                Some(reading) => Ok(reading),
+                None => self.judge(&self.unit.data, began..Timestamp::now()),
+            };
         }
 
         // The project's own files change only under its lock, so they need not prolong the pause.
         let is_idle = |index: &usize| {
-            matches!(self.all()[*index].owner, Owner::Host { .. })
+            matches!(self.all_data()[*index].owner, Owner::Host { .. })
                 && !writers.iter().any(|writer| writer.data.contains(index))
         };
         let (idle, busy): (BTreeSet<_>, _) = self.unit.data.iter().copied().partition(is_idle);
@@ -297,7 +306,7 @@ impl UnitJob<'_> {
             Capture::Paused(pause) => pause,
             Capture::Flawed(reading) => return Ok(reading),
         };
-        match self.judge_ended(&busy, pause)? {
+        match self.judge_by_starts(&busy, pause)? {
             Reading::Consistent => self.judge(&idle, began..Timestamp::now()),
             disturbed => Ok(disturbed),
         }
@@ -318,11 +327,12 @@ impl UnitJob<'_> {
         writer.go_offline()?;
         let journal = self.job.state.pause_journal();
         let paused_at = Timestamp::now();
+        // If the pause fails, the data is still captured, and reported as possibly inconsistent.
         let pause = Pause::begin(self.job.engine, &ids, &journal, self.job.settings.max_pause);
         let stopwatch = Instant::now();
         let alone = self.await_pauses();
         with_progress(self.job.repository, &step, || writer.capture(self.parts(data)))?;
-        let running = self.survey().writers(self.all(), data)?;
+        let running = self.survey().writers(self.all_data(), data)?;
         let resumed_at = Timestamp::now();
 
         let flaw = match pause {
@@ -350,14 +360,15 @@ impl UnitJob<'_> {
         if data.is_empty() {
             return Ok(Reading::Consistent);
         }
-        match self.survey().writers(self.all(), data)?.first() {
+        match self.survey().writers(self.all_data(), data)?.first() {
             Some(late) => Ok(Reading::Disturbed(format!("{} kept starting", late.name))),
-            None => self.judge_ended(data, time),
+            None => self.judge_by_starts(data, time),
         }
     }
 
-    fn judge_ended(&self, data: &BTreeSet<usize>, time: Range<Timestamp>) -> Result<Reading> {
-        Ok(match self.survey().ended_writer(self.all(), data, time)? {
+    /// Judges a reading by whether a writer was started during `time`, even if it has ended since.
+    fn judge_by_starts(&self, data: &BTreeSet<usize>, time: Range<Timestamp>) -> Result<Reading> {
+        Ok(match self.survey().writer_started_within(self.all_data(), data, time)? {
             Some(name) => Reading::Disturbed(format!("{name} kept running briefly")),
             None => Reading::Consistent,
         })
@@ -372,14 +383,15 @@ impl UnitJob<'_> {
     }
 
     fn parts(&self, data: &BTreeSet<usize>) -> Vec<Part> {
-        parts(self.job.settings, self.all(), data)
+        parts(self.job.settings, self.all_data(), data)
     }
 
     fn survey(&self) -> Survey<'_> {
         Survey::new(self.job.engine, self.inventory)
     }
 
-    fn all(&self) -> &[Data] {
+    /// Returns the data of all units, to which the indexes refer.
+    fn all_data(&self) -> &[Data] {
         &self.inventory.manifest.data
     }
 
@@ -394,7 +406,7 @@ impl UnitJob<'_> {
     }
 
     fn names_of(&self, data: &BTreeSet<usize>) -> String {
-        Vec::from_iter(data.iter().map(|index| self.all()[*index].name())).join(", ")
+        Vec::from_iter(data.iter().map(|index| self.all_data()[*index].name())).join(", ")
     }
 }
 

@@ -28,7 +28,8 @@ pub(super) const CONTAINER_KEY: &str = "isopod.io/backup-container";
 /// `false` keeps a container or a pod running while its volumes are read.
 pub(super) const PAUSE_KEY: &str = "isopod.io/backup-pause";
 
-/// The start of the names of kinds of objects. Only the export knows which there are.
+/// The prefix of an `--exclude` pattern for a kind of cluster object. Only the export of the objects
+/// knows the kinds, so the inventory cannot tell whether such a pattern matches anything.
 pub(super) const KIND_PREFIX: &str = "kind/";
 
 #[derive(Default)]
@@ -61,7 +62,7 @@ pub(super) struct Bind {
     /// The paths by which they name it.
     pub(super) names: BTreeSet<String>,
     pub(super) projects: BTreeSet<String>,
-    /// One of those that can write to it.
+    /// The name of one container, pod or service that can write to it.
     pub(super) writer: Option<String>,
 }
 
@@ -173,6 +174,11 @@ impl Inventory {
         self.cluster.as_ref().filter(|cluster| crate::cluster::is_server(&cluster.data_dir))
     }
 
+    /// Returns whether this is the backup of one application, which a release has asked for.
+    pub(super) fn is_for_release(&self) -> bool {
+        self.manifest.scope.is_some()
+    }
+
     /// Returns whether a namespace of the cluster is being saved.
     pub(super) fn covers(&self, namespace: &str) -> bool {
         self.manifest.only_namespace().is_none_or(|only| only == namespace)
@@ -246,8 +252,9 @@ impl Inventory {
         }
     }
 
+    /// Adds a path, unless it is absent or an empty directory.
     pub(super) fn add_existing_path(&mut self, path: &Path, project: Option<&str>) {
-        let is_empty = path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+        let is_empty = is_empty_directory(path);
         match path.canonicalize() {
             Ok(_) if is_empty => {}
             Ok(real) => {
@@ -259,7 +266,7 @@ impl Inventory {
         }
     }
 
-    /// Returns the paths in a directory. One that exists and cannot be listed is a gap.
+    /// Returns the paths in a directory. A directory that exists and cannot be listed is a gap.
     pub(super) fn entries_of(&mut self, directory: &Path) -> Vec<PathBuf> {
         crate::directories::list(directory).unwrap_or_else(|error| {
             self.add_unreadable(directory, &error);
@@ -336,6 +343,7 @@ impl Inventory {
 
     fn add_parents(&mut self, path: &Path) {
         for parent in path.ancestors().skip(1) {
+            // If a parent cannot be examined, neither can the path, which then becomes a gap.
             let Ok(metadata) = parent.metadata() else { continue };
             let ownership = Ownership {
                 uid: metadata.uid(),
@@ -354,8 +362,9 @@ impl Inventory {
         }
         self.manifest.data_roots.push(data_root.clone());
 
-        // Only the first is the engine's. In another, these are stale.
-        if self.manifest.data_roots.len() == 1 {
+        // The engine's data root is added first. In any other, `proxy` and `swarm` are stale.
+        let is_engines = self.manifest.data_roots.len() == 1;
+        if is_engines {
             self.add_existing_path(&data_root.join("proxy"), None);
             self.add_existing_path(&data_root.join("swarm"), None);
         }
@@ -364,7 +373,7 @@ impl Inventory {
         }
     }
 
-    /// Saves each of the host's paths once. One that lies in another is only listed as nested.
+    /// Saves each of the host's paths once. A path inside another is only listed as nested.
     fn merge_nested_paths(&mut self) {
         let mut paths: BTreeMap<PathBuf, BTreeSet<String>> = BTreeMap::new();
         for data in std::mem::take(&mut self.manifest.data) {
@@ -374,6 +383,8 @@ impl Inventory {
             }
         }
 
+        // A path that cannot be examined has no device, so it differs from its readable outer path
+        // and becomes a gap.
         let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
         let mut outermost: Option<PathBuf> = None;
         for (path, projects) in paths {
@@ -414,18 +425,20 @@ impl Inventory {
             let is_excluded = self.is_any_excluded(names.into_iter());
             let mut sockets = self.manifest.sockets.iter();
             let holds_socket = sockets.any(|it| resolved(&it.path).parent() == Some(&path));
-            let outcome = match writer {
-                _ if is_excluded => Outcome::Excluded,
-                Some(writer) if !holds_socket => {
-                    let reason =
-                        format!("{writer} can write to it, but it is not saved; pass --path");
-                    self.add_gap(&name, reason);
-                    Outcome::Failed
-                }
-                _ => continue,
+            let outcome = if is_excluded {
+                Outcome::Excluded
+            } else if let Some(writer) = writer
+                && !holds_socket
+            {
+                let reason = format!("{writer} can write to it, but it is not saved; pass --path");
+                self.add_gap(&name, reason);
+                Outcome::Failed
+            } else {
+                // The mount is read-only, or is the directory of one of the engine's sockets.
+                continue;
             };
 
-            let is_empty = path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+            let is_empty = is_empty_directory(&path);
             let owner = Owner::Host { projects: projects.into_iter().collect() };
             let data = Data::new(owner, name.into(), outcome);
             self.manifest.unsaved.push(Data { size_bytes: is_empty.then_some(0), ..data });
@@ -465,6 +478,11 @@ impl Inventory {
             warn(format!("--exclude {pattern} matches nothing on this machine"));
         }
     }
+}
+
+/// Returns whether a path is known to be an empty directory. An unreadable directory may hold data.
+fn is_empty_directory(path: &Path) -> bool {
+    path.read_dir().is_ok_and(|mut entries| entries.next().is_none())
 }
 
 /// Returns whether the source of a bind mount is a file or a directory that outlasts a reboot.

@@ -31,14 +31,18 @@ impl Locks {
             || unit.namespaces().any(|name| self.on_cluster.keys().any(|it| it.namespace == *name))
     }
 
-    /// Another namespace keeps its lock: in a joint backup it cannot go first, and awaits its turn.
+    /// Releases all locks on the engine, and those in the unit's namespaces.
+    ///
+    /// Another namespace may still be locked from an abandoned attempt. It stays locked until it is
+    /// saved, because a joint backup has a fixed order and cannot save it first.
     pub(super) fn release(&mut self, unit: &Unit) {
         self.on_engine.clear();
         self.on_cluster.retain(|key, _| unit.namespaces().all(|name| *name != key.namespace));
     }
 
-    /// Like [`Locks::acquire`], for the applications in the unit's namespaces.
-    pub(super) fn acquire_on(
+    /// Locks the applications in the unit's namespaces. Returns the reason if another command keeps
+    /// one of the locks for too long.
+    pub(super) fn acquire_on_cluster(
         &mut self,
         cluster: &Cluster,
         job: &Job<'_>,
@@ -58,7 +62,7 @@ impl Locks {
                     Ok(None) => {
                         return Ok(Some(format!("another command keeps the lock of {key}")));
                     }
-                    // The comparison of the releases still finds one that comes between.
+                    // Without the lock, comparing `Releases` still detects a concurrent release.
                     Err(error) => warn(format!("{error:#}")),
                 }
             }
@@ -66,15 +70,17 @@ impl Locks {
         Ok(None)
     }
 
-    /// Takes the locks that a unit still lacks. Returns the reason if one cannot be taken in time.
+    /// Locks the unit's projects on the engine. Returns the reason if another command keeps one of
+    /// the locks for too long.
     pub(super) fn acquire(
         &mut self,
         job: &Job<'_>,
         unit: &Unit,
         manifest: &Manifest,
     ) -> Result<Option<String>> {
-        // The release worker that asks for the backup of one project has its lock.
-        if manifest.scope.is_some() {
+        // Only a release asks for the backup of one project, and it holds that project's lock.
+        let is_for_release = manifest.scope.is_some();
+        if is_for_release {
             return Ok(None);
         }
 
@@ -93,7 +99,7 @@ impl Locks {
             // The holder may be `up --backup` or `rollback --data`, which waits for this backup.
             match job.state.yield_to_releases(wait)? {
                 Ok(Ok(lock)) => self.on_engine.extend(lock.map(|lock| (name.clone(), lock))),
-                // The comparison of the releases still finds one that comes between.
+                // Without the lock, comparing `Releases` still detects a concurrent release.
                 Ok(Err(error)) => warn(format!("cannot lock {name}: {error}")),
                 Err(_) => {
                     let time = go_duration(limit);

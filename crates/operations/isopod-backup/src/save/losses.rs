@@ -9,7 +9,8 @@ use crate::manifest::{Data, Dump, LastCopy, Loss, Manifest, Outcome, Owner};
 
 /// Data counts as back once it has this many tenths of its earlier size.
 const RECOVERED_TENTHS: u64 = 9;
-/// An edit may halve a smaller single file, such as `.env`. An SQLite database has this size at least.
+/// The size from which a single file is checked for shrinking. An ordinary edit may halve a smaller
+/// file such as `.env`, while an SQLite database has at least this size.
 const MIN_WATCHED_FILE_BYTES: u64 = 8192;
 /// The size of gzip's output without any input. That of zstd and bzip2 is smaller.
 const EMPTY_ARCHIVE_BYTES: u64 = 20;
@@ -60,7 +61,8 @@ fn watched(manifest: &Manifest) -> impl Iterator<Item = &Data> + Clone {
     manifest.data.iter().chain(manifest.nested.iter().filter(|data| data.size_bytes.is_some()))
 }
 
-/// Leaves out what comes and goes with every release, and would keep every backup.
+/// Returns whether losing this data is a reason to keep its backup. Data that comes and goes with
+/// every release does not count, or else retention could never delete a backup.
 fn is_precious(data: &Data, manifest: &Manifest) -> bool {
     let is_transient = match &data.owner {
         Owner::Volume { name } => {
@@ -83,14 +85,20 @@ fn is_precious(data: &Data, manifest: &Manifest) -> bool {
 
 fn loss_of(old: &Data, current: &Manifest) -> Option<Loss> {
     let Some(new) = find(current, &old.name()) else { return Some(Loss::Left) };
-    if new.outcome != Outcome::Saved {
-        return (new.outcome == Outcome::Failed).then_some(Loss::Left);
+    match new.outcome {
+        Outcome::Saved => {}
+        Outcome::Excluded => return None,
+        Outcome::Failed => return Some(Loss::Left),
     }
 
-    let (before, after) = old.size_bytes.zip(new.size_bytes)?;
-    let is_watched = before >= MIN_WATCHED_FILE_BYTES || !new.path.is_file();
-    let has_shrunk = new.name() == old.name() && after <= before / 2 && is_watched;
-    (has_shrunk || new.is_partial && !old.is_partial).then_some(Loss::Shrunk)
+    let (Some(before), Some(after)) = (old.size_bytes, new.size_bytes) else { return None };
+    // A path that cannot be examined does not count as a small file, so its copy is kept.
+    let is_small_file = before < MIN_WATCHED_FILE_BYTES && new.path.is_file();
+    // Otherwise `new` is a directory around the old path, and the sizes are not comparable.
+    let is_same_data = new.name() == old.name();
+    let has_halved = is_same_data && after <= before / 2 && !is_small_file;
+    let has_become_partial = new.is_partial && !old.is_partial;
+    (has_halved || has_become_partial).then_some(Loss::Shrunk)
 }
 
 /// A command such as `dump | gzip` succeeds although the dump fails, so only the size tells.
@@ -130,6 +138,7 @@ fn is_recovered(copy: &LastCopy, current: &Manifest) -> bool {
 /// Returns the data of a name, or the saved directory that now contains that path.
 fn find<'a>(manifest: &'a Manifest, name: &str) -> Option<&'a Data> {
     let path = std::path::Path::new(name);
+    // A path that cannot be examined counts as gone, so its last copy is kept.
     let contains = |data: &&Data| {
         matches!(data.owner, Owner::Host { .. }) && path.starts_with(&data.path) && path.exists()
     };

@@ -123,6 +123,7 @@ fn run_and_record(settings: impl Fn() -> Result<Settings>) -> Result<()> {
         return Ok(());
     }
 
+    // With `--verify-own`, this machine's share of the site's projects replaces the list.
     let projects = if settings.verifies_own { &[][..] } else { &settings.verify };
     let request = verify::Request { backup: Some(&id), from_host: None, projects };
     verify::run(&settings, &state, &request)
@@ -184,8 +185,10 @@ fn save_machine(
 
     let parent = backups.iter().rfind(|backup| backup.is_of(&machine)).map(|it| &it.snapshot);
     let mut reader = parent.map(|parent| repository.reader(parent)).transpose()?;
-    let previous = reader.as_mut().map(|reader| previous_backup(reader, &backups, &machine));
-    let previous = previous.transpose()?.flatten();
+    let previous = match &mut reader {
+        Some(reader) => previous_backup(reader, &backups, &machine)?,
+        None => None,
+    };
     let previous = previous.as_ref();
     let take = || {
         let mut inventory = Inventory::take(settings, engine, previous.map(|it| &it.manifest))?;
@@ -219,7 +222,8 @@ fn previous_backup(
         match Manifest::read(reader) {
             Ok(mut manifest) => {
                 for dump in manifest.dumps.iter_mut().filter(|dump| dump.size_bytes.is_none()) {
-                    // A dump that cannot be found is not worth keeping.
+                    // Older manifests lack the size. If the dump cannot be looked up either, the
+                    // backup has no usable copy of it for retention to keep.
                     dump.size_bytes = reader.entry(&dump.saved_path()).ok().map(|it| it.size_bytes);
                 }
                 return Ok(Some(Previous { id: backup.snapshot.original_id(), manifest }));
@@ -251,14 +255,14 @@ fn apply_retention(
     own: &str,
     relayed: &[String],
 ) -> Result<()> {
-    // A backup is pinned before a restore, whose own backup may be the next to expire.
+    // Users pin a backup before a restore. Retention might delete the backup that they will restore.
     if settings.pins || settings.retention == Retention::default() {
         return Ok(());
     }
     let backups = catalog::list(repository)?;
     let new = backups
         .iter()
-        .filter(|backup| backup.id == own || backup.is_relayed && relayed.contains(&backup.id));
+        .filter(|backup| backup.id == own || (backup.is_relayed && relayed.contains(&backup.id)));
     let origins = BTreeSet::from_iter(new.map(|backup| backup.origin()));
     let mut expired = catalog::expired(&backups, &origins, &settings.retention)?;
     // After the clock was set back, a new backup looks older than the others.
@@ -268,16 +272,18 @@ fn apply_retention(
     }
 
     note("Deleting old backups");
-    match settings.lock(repository, Access::Exclusive) {
+    let lock = match settings.lock(repository, Access::Exclusive) {
         Err(error @ Error::Locked(_)) => {
-            warn(format!("old backups stay until the next run: {error}"))
+            warn(format!("old backups stay until the next run: {error}"));
+            return Ok(());
         }
-        lock => match maintain::delete(repository, &lock?, &expired) {
-            Err(error) if matches!(error.downcast_ref(), Some(Error::AppendOnly(_))) => {
-                warn(format!("old backups stay: {error}; prune them on the server"));
-            }
-            deleted => deleted?,
-        },
+        locked => locked?,
+    };
+    match maintain::delete(repository, &lock, &expired) {
+        Err(error) if matches!(error.downcast_ref(), Some(Error::AppendOnly(_))) => {
+            warn(format!("old backups stay: {error}; prune them on the server"));
+            Ok(())
+        }
+        deleted => deleted,
     }
-    Ok(())
 }

@@ -31,7 +31,7 @@ pub(super) struct Elsewhere {
     pub(super) bind: Option<PathBuf>,
 }
 
-/// Records which recent backup has each claim of another node. One that none has is a gap.
+/// Records which recent backup has each claim of another node. A claim in no such backup is a gap.
 pub(super) fn account_for(
     inventory: &mut Inventory,
     settings: &Settings,
@@ -43,9 +43,12 @@ pub(super) fn account_for(
     let manifest = &mut inventory.manifest;
     manifest.gaps.extend(remotes.gaps.iter().cloned());
 
-    // A server that has started this backup answers for the nodes whose turn is yet to come.
+    // If a server of the same cluster has started this backup, that server checks the other nodes,
+    // some of which may not have been saved yet.
     let own_id = manifest.cluster.as_ref().and_then(|it| cluster::identity(&it.data_dir));
-    if own_id.is_some() && settings.starter.as_ref().is_some_and(|it| it.cluster_id == own_id) {
+    let is_started_by_own_cluster =
+        own_id.is_some() && settings.starter.as_ref().is_some_and(|it| it.cluster_id == own_id);
+    if is_started_by_own_cluster {
         manifest.distant.extend(missing.iter().filter_map(|item| item.record(None)));
         return Ok(());
     }
@@ -59,7 +62,7 @@ pub(super) fn account_for(
 
     let mut reader = None;
     // The namespaces with a claim that was saved at another instant than this backup.
-    let mut apart = BTreeSet::new();
+    let mut unsynchronized = BTreeSet::new();
     for backup in &backups {
         let destination = remotes.destination_of(backup).map(str::to_owned);
         if missing.is_empty() && destination.is_none() {
@@ -81,11 +84,12 @@ pub(super) fn account_for(
         let covered = Vec::from_iter(missing.extract_if(.., |item| item.is_covered_by(&other)));
         if !is_joint(manifest, &other) {
             let saved = covered.iter().filter(|item| item.is_saved_in(&other));
-            apart.extend(saved.filter_map(|item| namespace_of(&item.name)).map(str::to_owned));
+            unsynchronized
+                .extend(saved.filter_map(|item| namespace_of(&item.name)).map(str::to_owned));
         }
         record_companion(manifest, backup, &other, &covered, destination);
     }
-    warn_of_different_instants(manifest, &apart);
+    warn_of_different_instants(manifest, &unsynchronized);
 
     let max_age = settings.max_node_age;
     manifest.gaps.extend(missing.iter().map(|item| item.gap(is_for_release, max_age)));
@@ -167,19 +171,22 @@ fn is_spread(manifest: &Manifest, namespace: &str) -> bool {
 }
 
 impl Elsewhere {
+    /// Returns whether the backup with this manifest has saved or excluded the claim. A bind mount
+    /// or a dump is covered by any backup of its node, since a pod's name changes with each rollout.
     fn is_covered_by(&self, manifest: &Manifest) -> bool {
-        if self.volume_name.is_none() {
-            // Without a node in the cluster, nothing tells which machine has it.
-            if self.node.is_none() {
-                return false;
-            }
-            // A pod's name changes with each rollout, so any backup of its node counts.
-            return manifest.cluster.as_ref().is_some_and(|cluster| {
-                cluster.node == self.node
-                    && (cluster.node_uid.is_none() || cluster.node_uid == self.node_uid)
-            });
+        let is_claim = self.volume_name.is_some();
+        if is_claim {
+            return self.outcome_in(manifest).is_some_and(|outcome| outcome != Outcome::Failed);
         }
-        self.outcome_in(manifest).is_some_and(|outcome| outcome != Outcome::Failed)
+
+        // Without a node in the cluster, nothing tells which machine has the data.
+        if self.node.is_none() {
+            return false;
+        }
+        manifest.cluster.as_ref().is_some_and(|cluster| {
+            let may_be_same_uid = cluster.node_uid.is_none() || cluster.node_uid == self.node_uid;
+            cluster.node == self.node && may_be_same_uid
+        })
     }
 
     /// Returns the gap, if this is a bind mount that its node's backup lacks.

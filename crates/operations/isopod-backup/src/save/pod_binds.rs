@@ -24,6 +24,7 @@ pub(crate) struct DeclaredBind {
     pub(super) bind: PodBind,
     /// The host name of the node that it is tied to, if any.
     pub(super) hostname: Option<String>,
+    /// Whether a pod of the controller is scheduled to a node.
     pub(super) has_pod: bool,
 }
 
@@ -44,9 +45,8 @@ pub(super) fn declared(cluster: &Cluster) -> Result<Vec<DeclaredBind>> {
         };
         let has_pod = pods.iter().any(|pod| is_own(pod) && pod.pointer("/spec/nodeName").is_some());
 
-        for mount in
-            workloads::mounts([controller].into_iter())?.into_iter().filter(|it| it.holds_data())
-        {
+        let mounts = workloads::mounts([controller].into_iter())?;
+        for mount in mounts.into_iter().filter(|it| it.holds_data()) {
             let Storage::Host(source) = mount.storage else { continue };
             let project = controller.label(PROJECT_LABEL).unwrap_or_default().to_owned();
             let bind = PodBind {
@@ -104,10 +104,8 @@ impl Inventory {
     /// Adds those of [`Inventory::declared_binds`] that may be on this node, and that no pod shows.
     pub(super) fn add_idle_binds(&mut self, node: &Node) {
         for DeclaredBind { bind, hostname, has_pod } in self.declared_binds.clone() {
-            if !has_pod
-                && hostname.is_none_or(|it| it == node.hostname())
-                && self.covers(&bind.namespace)
-            {
+            let may_be_here = hostname.is_none_or(|it| it == node.hostname());
+            if !has_pod && may_be_here && self.covers(&bind.namespace) {
                 self.add_pod_bind(bind);
             }
         }
@@ -123,8 +121,8 @@ impl Inventory {
         }
 
         let Some(project) = pod.project() else { return };
-        for source in pod.spec.volumes.iter().flat_map(|it| &it.host_path).map(|it| it.path.clone())
-        {
+        for host_path in pod.spec.volumes.iter().flat_map(|it| &it.host_path) {
+            let source = host_path.path.clone();
             let is_writable = pod.spec.written_host_paths().any(|path| path == source);
             self.add_pod_bind(PodBind {
                 namespace: namespace.clone(),
@@ -139,7 +137,7 @@ impl Inventory {
         let real = resolved(&bind.source);
         if holds_data(&real) {
             if bind.is_writable {
-                // It may have no pod, so messages name the project as the writer.
+                // The application may have no pod, so messages name the project as the writer.
                 let project = Some(bind.project.as_str());
                 self.add_bind(&bind.source, BindUser { writer: project, project, directory: None });
                 self.pod_binds.insert(real);
@@ -153,7 +151,7 @@ impl Inventory {
 }
 
 /// Returns the real path of one of the data `locations`, unless a symbolic link leads it away from
-/// its project. Such a one is saved only with `--path`.
+/// its project. Such a location is saved only with `--path`.
 ///
 /// Take `/srv/shop/data` and `/srv/shop/data/logs`. A container that mounts the first can replace
 /// `logs` with a link to `/etc`, which a backup would then save and a restore replace. It cannot

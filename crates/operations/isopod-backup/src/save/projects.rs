@@ -117,9 +117,9 @@ impl Inventory {
         for data in previous.data.iter().chain(&previous.nested) {
             let Owner::Host { projects } = &data.owner else { continue };
             // A path that has become a link now leads to something that was never the project's.
-            if data.outcome != Outcome::Saved
-                || data.path.canonicalize().ok().as_ref() != Some(&data.path)
-            {
+            // A path that is gone or inaccessible is dropped, and `losses` then keeps its last copy.
+            let is_still_real = data.path.canonicalize().is_ok_and(|real| real == data.path);
+            if data.outcome != Outcome::Saved || !is_still_real {
                 continue;
             }
             for project in projects.iter().filter(|project| !known.contains(*project)) {
@@ -131,6 +131,7 @@ impl Inventory {
     }
 
     fn add_project_file(&mut self, file: &Path, project: Option<&str>) {
+        // An inaccessible file counts as missing, and the backup warns of missing files.
         if !file.exists() {
             self.missing_files.insert(file.to_owned(), project.map(str::to_owned));
         } else if holds_data(&resolved(file)) {
@@ -139,7 +140,8 @@ impl Inventory {
     }
 
     fn add_environment_files(&mut self, directory: &Path, project: Option<&str>) {
-        // This is no gap: the directory may have no such file, and the project's own are known by name.
+        // A failed listing is no gap: there may be no `.env` file, and the files that the project is
+        // known to read are added by name.
         let entries = crate::directories::list(directory).unwrap_or_else(|error| {
             warn(format!("cannot look for .env files in {}: {error}", directory.display()));
             Vec::new()
@@ -153,7 +155,8 @@ impl Inventory {
         }
     }
 
-    /// Saves a bind mount inside its project's directory. Another is only noted, for the gaps.
+    /// Saves a bind mount inside its project's directory. A mount outside it is only noted, and
+    /// becomes a gap later if it is writable and nothing else saves it.
     pub(super) fn add_bind(&mut self, source: &Path, user: BindUser<'_>) {
         let BindUser { writer, project, directory } = user;
         let real = resolved(source);

@@ -37,14 +37,14 @@ impl<'a> PushedSource<'a> {
         }
     }
 
-    /// Returns this account's source of an application. Root's is also that of those who use `sudo`.
+    /// Returns this account's source of an application. Pushes through `sudo` use root's source.
     fn named(name: &'a str) -> Option<Self> {
         Self::at(name, std::env::home_dir()?.join(DATA_HOME).join(SOURCES).join(name))
     }
 
     fn at(name: &'a str, directory: PathBuf) -> Option<Self> {
         let source = Self { name, directory };
-        // A state that cannot be looked at becomes a gap.
+        // If `state.json` cannot be examined, the source counts as present, and saving it makes a gap.
         source.state().try_exists().unwrap_or(true).then_some(source)
     }
 
@@ -63,8 +63,8 @@ impl<'a> PushedSource<'a> {
     }
 }
 
-/// Returns the accounts' home directories, if this is root. An account that pushes through `sudo`
-/// has its repository and keys at home, and the source in root's.
+/// Returns the home directories of all accounts for root, and otherwise only the caller's. An account
+/// that pushes through `sudo` has its repository and keys in its own home, and the source in root's.
 fn all_homes() -> io::Result<BTreeSet<PathBuf>> {
     if !rustix::process::geteuid().is_root() {
         return Ok(std::env::home_dir().into_iter().collect());
@@ -83,9 +83,10 @@ fn is_own_directory(path: &Path, home: &Path) -> bool {
     }
 }
 
-/// An account with a kubeconfig need not have root's rights, so it must not choose what root replaces.
+/// Warns of an application's sources in other accounts' homes. They are not saved: an account with a
+/// kubeconfig may be unprivileged, and must not choose the paths that root replaces in a restore.
 fn warn_of_other_sources(name: &str) {
-    // These sources are never saved, so without the accounts only a warning is lost.
+    // These sources are never saved, so an unreadable account list or home loses only a warning.
     for home in all_homes().unwrap_or_default() {
         let source =
             PushedSource { name, directory: home.join(DATA_HOME).join(SOURCES).join(name) };
@@ -145,12 +146,13 @@ impl Inventory {
             self.add_existing_path(path, Some(source.name));
         }
 
-        // A restore replaces a whole directory, so none that is saved may contain these.
+        // A restore replaces whole directories, so no saved directory may contain a bind mount that
+        // is excluded or is another file system.
         let tree = source.tree();
-        let mut apart =
+        let mut skipped =
             Vec::from_iter(self.binds.keys().filter(|it| it.starts_with(&tree)).cloned());
-        apart.retain(|bind| self.is_excluded(&bind.display().to_string()) || is_mounted(bind));
-        self.add_tree(&tree, &apart, source.name);
+        skipped.retain(|bind| self.is_excluded(&bind.display().to_string()) || is_mounted(bind));
+        self.add_tree(&tree, &skipped, source.name);
     }
 
     /// Notes an account's Git repository and deploy keys. An account that does not own the source
@@ -186,23 +188,26 @@ impl Inventory {
         }
     }
 
-    /// Adds a tree without the paths in `apart`. A directory above one of them is added entry by entry.
-    fn add_tree(&mut self, path: &Path, apart: &[PathBuf], project: &str) {
+    /// Adds a tree without the paths in `skipped`. A directory above one of them is added entry by entry.
+    fn add_tree(&mut self, path: &Path, skipped: &[PathBuf], project: &str) {
         if path.is_symlink() {
             // A pushed link may lead anywhere on the machine.
             self.add_links(path);
-        } else if !apart.iter().any(|other| other.starts_with(path)) {
+        } else if !skipped.iter().any(|other| other.starts_with(path)) {
             self.add_existing_path(path, Some(project));
-        } else if !apart.iter().any(|other| other == path) {
+        } else if !skipped.iter().any(|other| other == path) {
             match crate::directories::list(path) {
-                Ok(entries) => entries.iter().for_each(|it| self.add_tree(it, apart, project)),
+                Ok(entries) => entries.iter().for_each(|it| self.add_tree(it, skipped, project)),
                 Err(error) => self.add_gap(&path.display().to_string(), error),
             }
         }
     }
 }
 
-/// Returns the size of the files that can be read below a directory.
+/// Returns the size of the files below a directory.
+///
+/// What cannot be read counts as empty. The size only serves to notice shrunken data, so too small
+/// a result at worst keeps an older backup. Saving the directory reports unreadable files as gaps.
 pub(super) fn size_bytes(directory: &Path) -> u64 {
     let mut total = 0;
     let mut pending = vec![directory.to_owned()];

@@ -45,14 +45,15 @@ impl Releases {
         Ok((inventory, after))
     }
 
-    /// Only a server may read a cluster's records, and only it saves the objects that they describe.
+    /// Returns the present facts. Those of a cluster need `server`: only a server may read the
+    /// cluster's records, and only a server saves the objects that they describe.
     pub(super) fn observe(engine: &Engine, server: Option<&Cluster>) -> Result<Self> {
         let mut releases = Self::default();
         for container in engine.run(engine.client.containers().list(true, &Filters::default()))? {
             releases.add_container(&container);
         }
 
-        // The inventory makes a gap of records that cannot be listed.
+        // The error can be dropped here, because the inventory reports a failed listing as a gap.
         if let Ok(listing) = engine.run(engine.client.apps().list_readable()) {
             listing.records.iter().for_each(|application| releases.add_record(application));
         }
@@ -98,7 +99,9 @@ impl Releases {
 
         // A push changes the project's files before it takes the lock.
         if let Some(source) = PushedSource::of(application) {
-            self.add(scope, format!("source {:?}", std::fs::read_to_string(source.state()).ok()));
+            // An unreadable state is compared as `None`. Saving that file reports it as a gap.
+            let state = std::fs::read_to_string(source.state()).ok();
+            self.add(scope, format!("source {state:?}"));
         }
     }
 

@@ -102,7 +102,8 @@ pub(super) fn together<T>(
             party.leave();
             let mut remotes = Remotes::default();
             for (destination, thread) in threads {
-                remotes.add(destination, thread.join().expect("lending does not panic"));
+                let outcome = thread.join().expect("a remote backup's thread does not panic");
+                remotes.add(destination, outcome);
             }
             remotes
         };
@@ -131,6 +132,7 @@ pub(super) fn one_by_one(
     Ok(remotes)
 }
 
+/// Returns the `isopod backup COMMAND` that the other machines run.
 pub(super) fn invocation(
     settings: &Settings,
     engine: &Engine,
@@ -160,8 +162,8 @@ fn declared_binds(settings: &Settings, engine: &Engine) -> Result<Vec<DeclaredBi
     }
 }
 
-/// Returns the namespaces with data on other nodes, if this is a server that backs those up. Even
-/// one with all its data on one node needs the server, which locks it and saves its release.
+/// Returns the namespaces with data on other nodes, if this is a server that backs those up. Even a
+/// namespace with all its data on one node needs the server, which locks it and saves its release.
 fn distant_namespaces(settings: &Settings, engine: &Engine) -> Result<BTreeSet<String>> {
     let mut namespaces = BTreeSet::new();
     if settings.remotes.is_empty() {
@@ -179,8 +181,9 @@ fn distant_namespaces(settings: &Settings, engine: &Engine) -> Result<BTreeSet<S
     }
     for pod in cluster.list::<Pod>(&Resource::PODS, &all)? {
         let is_here = own.as_ref().is_some_and(|node| node.metadata.name == pod.spec.node_name);
-        let has_data = pod.metadata.annotations.contains_key(COMMAND_KEY)
-            || pod.project().is_some() && pod.spec.written_host_paths().next().is_some();
+        let writes_project_bind =
+            pod.project().is_some() && pod.spec.written_host_paths().next().is_some();
+        let has_data = pod.metadata.annotations.contains_key(COMMAND_KEY) || writes_project_bind;
         if has_data && !is_here {
             namespaces.insert(pod.metadata.namespace);
         }

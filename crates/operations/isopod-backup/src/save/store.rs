@@ -60,6 +60,7 @@ impl Job<'_> {
             }
         }
         self.record_outcomes(&writer, &mut manifest);
+        record_nested_sizes(&mut manifest);
         self.store_images(&mut writer, &mut manifest)?;
         self.record_losses(&mut manifest);
 
@@ -112,7 +113,7 @@ impl Job<'_> {
         let mut units = units::divide(manifest, &inventory.commands, writers);
         let joint_units = self.take_joint_units(&mut units);
 
-        // A unit that was saved for an earlier inventory stays, if this one says the same of it.
+        // A unit that was saved for an earlier inventory stays, if its paths and releases are unchanged.
         // Joint units are not in `units`, and so are always saved again: the machines meet for each
         // of them, and must all go through the same list.
         for earlier in std::mem::take(saved) {
@@ -226,15 +227,6 @@ impl Job<'_> {
             }
             manifest.gaps.extend(gaps.iter().map(|gap| format!("{name}: {gap}")));
         }
-
-        // The size of a pushed tree would hide the loss of a bind mount inside it.
-        let mut nested = std::mem::take(&mut manifest.nested);
-        for data in
-            nested.iter_mut().filter(|it| manifest.is_in_pushed_tree(it) && it.path.is_dir())
-        {
-            data.size_bytes = Some(pushed::size_bytes(&data.path));
-        }
-        manifest.nested = nested;
     }
 
     fn record_losses(&self, manifest: &mut Manifest) {
@@ -248,8 +240,21 @@ impl Job<'_> {
     }
 }
 
-/// Returns why parts cannot be read. A failure of the repository is an error.
-pub(super) fn unreadable(result: Result<(), Error>) -> Result<Option<String>> {
+/// Measures the bind mounts inside pushed trees, whose loss the size of the whole tree would hide.
+fn record_nested_sizes(manifest: &mut Manifest) {
+    let mut nested = std::mem::take(&mut manifest.nested);
+    for data in &mut nested {
+        // A path that cannot be examined gets no size. Saving its tree has reported it as a gap.
+        if manifest.is_in_pushed_tree(data) && data.path.is_dir() {
+            data.size_bytes = Some(pushed::size_bytes(&data.path));
+        }
+    }
+    manifest.nested = nested;
+}
+
+/// Takes the result of adding parts, and returns the reason if their source could not be read. A
+/// failure of the repository stays an error.
+pub(super) fn why_unreadable(result: Result<(), Error>) -> Result<Option<String>> {
     match result {
         Ok(()) => Ok(None),
         Err(error @ Error::File { .. }) => Ok(Some(isopod_base::chain(&error).to_string())),
@@ -257,6 +262,7 @@ pub(super) fn unreadable(result: Result<(), Error>) -> Result<Option<String>> {
     }
 }
 
+/// Returns whether a file system holds nothing to save. If `statfs` fails, it may hold data.
 fn is_volatile(mount_point: &Path) -> bool {
     rustix::fs::statfs(mount_point)
         .is_ok_and(|it| VOLATILE_FILE_SYSTEMS.contains(&it.f_type.into()))

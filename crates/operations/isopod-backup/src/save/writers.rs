@@ -49,9 +49,9 @@ impl<'a> Survey<'a> {
         Ok(writers)
     }
 
-    /// Returns the name of a writer that was started within `time`. If it has also ended by then,
-    /// [`Survey::writers`] finds it neither before nor after.
-    pub(super) fn ended_writer(
+    /// Returns the name of a writer that was started within `time`, whether or not it still runs.
+    /// [`Survey::writers`] misses a container that both starts and ends between two calls.
+    pub(super) fn writer_started_within(
         &self,
         data: &[Data],
         among: &BTreeSet<usize>,
@@ -68,6 +68,7 @@ impl<'a> Survey<'a> {
             }
 
             let Some(details) = self.engine.find_container(&container.id)? else { continue };
+            // A container without a valid start time has never been started.
             if Timestamp::parse(&details.state.started_at).is_ok_and(|it| time.contains(&it)) {
                 return Ok(Some(crate::engine::name_of(&details).to_owned()));
             }
@@ -129,6 +130,7 @@ impl<'a> Survey<'a> {
                 continue;
             }
             for id in crate::mounts::containers_using(&data[index].path) {
+                // The ID has 64 digits, and its short form stands in for the pod's unknown name.
                 let name = id[..12].to_owned();
                 let writer = Writer { id, name, data: [index].into(), scopes: BTreeSet::new() };
                 self.add_if_running(writer, &mut writers)?;
@@ -181,6 +183,7 @@ fn pod_writes(pod: &Pod, data: &Data) -> bool {
     };
     let uses = |volume: &PodVolume| match &volume.persistent_volume_claim {
         Some(source) => source.claim_name == claim.name && !source.read_only,
+        // Kubernetes names the claim of a generic ephemeral volume `POD-VOLUME`.
         None => {
             volume.ephemeral.is_some()
                 && claim.name == format!("{}-{}", pod.metadata.name, volume.name)
@@ -192,11 +195,15 @@ fn pod_writes(pod: &Pod, data: &Data) -> bool {
 /// Returns whether a mount can change the data with an index.
 pub(super) fn writes(mount: &MountPoint, all: &[Data], index: usize) -> bool {
     let path = &all[index].path;
-    // Two volumes can bind the same directory.
-    let overlaps = |other: &Data| {
-        matches!(&other.owner, Owner::Volume { name } if mount.kind == "volume" && *name == mount.name)
-            && (other.path.starts_with(path) || path.starts_with(&other.path))
+    let is_mounted_volume = |data: &Data| match &data.owner {
+        Owner::Volume { name } => mount.kind == "volume" && *name == mount.name,
+        _ => false,
     };
-    let is_around = matches!(all[index].owner, Owner::Host { .. }) && surrounds(mount, path);
-    mount.rw && (is_around || reaches(mount, path, None) || all.iter().any(overlaps))
+    // Two volumes can bind the same directory, so paths are compared, and not names.
+    let is_overlapping_volume = |other: &Data| {
+        is_mounted_volume(other) && (other.path.starts_with(path) || path.starts_with(&other.path))
+    };
+    let binds_parent = matches!(all[index].owner, Owner::Host { .. }) && surrounds(mount, path);
+    mount.rw
+        && (binds_parent || reaches(mount, path, None) || all.iter().any(is_overlapping_volume))
 }

@@ -20,8 +20,8 @@ pub(crate) struct Identity<'a> {
 }
 
 impl<'a> Identity<'a> {
-    /// A record that cannot be read gives no ID, since the restore may be its cure. Only this site's
-    /// own backups are chosen then.
+    /// Looks up an application's ID. An unreadable record is no error, since the restore may be meant
+    /// to repair it. There is no ID then, and only this site's own backups are chosen.
     pub(crate) fn of(settings: &Settings, engine: &Engine, name: &'a str) -> Result<Self> {
         let on_cluster = || {
             let all = Cluster::of_server(settings, engine).ok()??.applications("").ok()?;
@@ -73,6 +73,7 @@ impl Site {
         refuse_incomplete(backups, backup).map(|()| Choice { backup, is_guess: false })
     }
 
+    /// Returns the newest backup of the series that has the application. Fails if several have it.
     fn only_candidate<'a, S>(
         &self,
         backups: &'a [Backup<S>],
@@ -80,9 +81,10 @@ impl Site {
     ) -> Result<Option<&'a Backup<S>>> {
         let has_name = |it: &&Backup<S>| it.applications.contains_key(application.name);
         let newest = newest_of_each(backups);
+        // An error only says that this machine has no series of its own.
         let own = self.own_or_only(&newest).ok().filter(|it| !it.is_guess).map(|it| it.backup);
 
-        // A copy that was restored elsewhere has the same IDs, so this machine's word comes first.
+        // A copy that was restored elsewhere has the same IDs, so this machine's series comes first.
         let is_of_cluster =
             |it: &&Backup<S>| it.cluster_id.is_some() && it.cluster_id == application.cluster_id;
         let mut candidates = match own.filter(has_name) {
@@ -90,8 +92,10 @@ impl Site {
             None => newest.iter().copied().filter(is_of_cluster).filter(has_name).collect(),
         };
 
-        // The application may have its backups at the site from which it has moved.
-        if candidates.iter().all(|it| application.has_namesake_in(it)) {
+        // If there are no candidates, or only namesakes, the application may have moved here. Its
+        // backups are then those of its earlier site.
+        let is_absent_here = candidates.iter().all(|it| application.has_namesake_in(it));
+        if is_absent_here {
             candidates.extend(newest_of_each(backups.iter().filter(|it| application.is_in(it))));
         }
 

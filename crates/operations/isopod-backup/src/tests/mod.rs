@@ -91,6 +91,7 @@ impl World {
 
     /// Returns the repository's files below a directory, the smallest first.
     fn repository_files(&self, directory: &str) -> Vec<PathBuf> {
+        // Listing a file fails and gives no entries. Only `data` has subdirectories.
         let entries =
             |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
         let top = entries(self.path(REPOSITORY).join(directory));
@@ -131,7 +132,9 @@ impl Machine<'_> {
             .env("ISOPOD_EXEC_ROOT", own("exec"))
             .env("ISOPOD_HOST", format!("unix://{}", own("socket").display()))
             .stdin(Stdio::null());
-        if line.starts_with("backup") && line != "backup resume" || line.starts_with("restore") {
+        let needs_repository =
+            (line.starts_with("backup") && line != "backup resume") || line.starts_with("restore");
+        if needs_repository {
             command.args(["--config", "empty.yaml", "--repo", &self.repository]);
             command.env("RESTIC_PASSWORD", "test").env_remove("RESTIC_PASSWORD_FILE");
         }

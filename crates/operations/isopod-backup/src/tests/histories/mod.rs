@@ -219,6 +219,7 @@ impl<'a> History<'a> {
         for (id, Saved { entries, was_up, last_copy }) in saved {
             let RepositoryCopy { name, may_be_damaged } =
                 last_copy.unwrap_or_else(|| present.clone());
+            // The directory is absent if the previous restore has failed early.
             fs::remove_dir_all(world.path("site")).ok();
             let mut new = world.machine(&id[..8]);
             new.repository = name;
@@ -291,7 +292,8 @@ fn run(seed: u64, uses_restic: bool) -> Option<Tally> {
 
 #[test]
 fn complete_backups_restore() {
-    run(1, false).inspect(|tally| assert!(tally.whole + tally.damaged > 0));
+    let Some(tally) = run(1, false) else { return };
+    assert!(tally.whole + tally.damaged > 0);
 }
 
 #[test]

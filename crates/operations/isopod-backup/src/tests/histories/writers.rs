@@ -46,7 +46,7 @@ impl<'a> Shop<'a> {
     fn new(world: &'a World, random: &mut Random) -> Self {
         world.write("rootfs/bin/writer", WRITER);
         world.write(GATE, "");
-        let service_count = 2 + random.below(4) / 3;
+        let service_count = if is_one_in_four(random) { 3 } else { 2 };
         let store = |index| format!("{}data{index}", random.pick(&["", "", "./"]));
         let stores = (0..service_count).map(store).collect();
         let page_count = [1024, 4096][random.below(2)];
@@ -134,6 +134,10 @@ impl<'a> Shop<'a> {
     }
 }
 
+fn is_one_in_four(random: &mut Random) -> bool {
+    random.below(4) == 3
+}
+
 fn file_count(directory: &Path) -> usize {
     (1..).take_while(|number: &usize| directory.join(number.to_string()).exists()).count()
 }
@@ -147,9 +151,11 @@ pub(super) fn run(seed: u64) -> Option<usize> {
     eventually("the ring turns", || shop.row_count() > 3);
 
     let mut spans = Vec::new();
-    for _ in 0..=random.below(4) / 3 {
+    let backup_count = if is_one_in_four(&mut random) { 2 } else { 1 };
+    for _ in 0..backup_count {
         let before = shop.row_count();
-        shop.back_up(Some(random.below(4)).filter(|lines| *lines < 3));
+        let release_after = [Some(0), Some(1), Some(2), None][random.below(4)];
+        shop.back_up(release_after);
         spans.push(before..=shop.row_count());
     }
 
