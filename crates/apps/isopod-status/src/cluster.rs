@@ -37,7 +37,8 @@ fn default_directory() -> PathBuf {
     own.unwrap_or_else(|| "/var/lib".into()).join("isopod/cluster")
 }
 
-/// Returns whether `isopod kubectl` would find a cluster to ask.
+/// Returns whether `isopod kubectl` would find a cluster to ask. A file that this user cannot reach
+/// counts as absent, since `kubectl` could not read it either.
 pub(crate) fn has_kubeconfig() -> bool {
     std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty())
         || default_directory().join("kubeconfig").exists()
@@ -71,7 +72,10 @@ pub(crate) fn diagnose(
     Ok(Some(serde_json::from_str(&ask_within(&words, DIAGNOSIS_TIMEOUT)?)?))
 }
 
-/// Returns the certificate of that cluster's private CA, if it has one that the user may read.
+/// Returns the certificate of the private CA of the cluster that [`connection_words`] selects.
+///
+/// Any failure gives `None`. The CA may be absent or unreadable for this user, and without it a
+/// site's certificate merely stays untrusted.
 pub(crate) fn private_ca(flags: &Parsed) -> Option<String> {
     let connection = connection_words(flags)?;
 
@@ -82,7 +86,8 @@ pub(crate) fn private_ca(flags: &Parsed) -> Option<String> {
     ask(&words).ok()
 }
 
-/// Returns the flags that reach the cluster that is meant, or `None` if there is none.
+/// Returns the user's connection flags, plus the local server's kubeconfig if the user has none.
+/// Returns `None` if nothing names a cluster.
 pub(crate) fn connection_words(flags: &Parsed) -> Option<Vec<String>> {
     let given =
         CONNECTION_FLAGS.iter().filter_map(|name| Some(format!("--{name}={}", flags.get(name)?)));
@@ -109,7 +114,7 @@ pub(crate) fn full_report(all: &[Process]) -> Report {
     with_firewall(report(all), all)
 }
 
-/// Adds the fault that this server's ufw closes the ports of its Ingress.
+/// Adds a fault if this server's ufw blocks the ports of its Ingress.
 fn with_firewall(mut report: Report, all: &[Process]) -> Report {
     if report.state == State::Unknown {
         return report;
@@ -152,6 +157,7 @@ pub(crate) fn report(all: &[Process]) -> Report {
     let pods = count_pods(&flag);
 
     let summary = summarize(&status, &pods);
+    // If the count has failed, the field is null and the summary gives the cause.
     status["pods"] = json!(pods.ok());
     let mut advice = Vec::from_iter(items(&status["advice"]).iter().map(|it| text(it).to_owned()));
     if items(&status["servers"]).len() == 2 {
@@ -189,7 +195,8 @@ fn node_report(all: &[Process]) -> Report {
 /// Translates a problem of `cluster status`.
 fn own_fault(problem: &Value) -> Fault {
     let line = text(problem);
-    // The fault of replicated volumes stays the same one while their standby catches up.
+    // The line about replicated volumes reads "VOLUMES have one copy, …", and its end changes while
+    // the standby catches up. Only its start is the key, so that it remains a single fault.
     let key = line.split_once(" have one copy").map_or(line, |(volumes, _)| volumes);
     Fault::new(key, line.to_owned())
 }
@@ -238,20 +245,26 @@ fn in_time<T>(request: impl Future<Output = Result<T>>) -> Result<T> {
     })
 }
 
-/// Lets the judgement of releases decide whether an application's containers work. The diagnosis
-/// still names the cause, and reports the trouble around them, such as a lack of memory.
+/// Makes the diagnosis of a workload agree with the verdict by which releases are judged.
+///
+/// If the workload passes, the problems about its containers' exits are dropped. Others, such as a
+/// lack of memory, stay. If it fails, the verdict is added after the diagnosis's own problems.
 fn apply_verdict(problems: &mut Vec<Problem>, verdict: &WorkloadVerdict) {
     let WorkloadVerdict { namespace, subject, problem, .. } = verdict;
     let Some(problem) = problem else {
         let is_own = |it: &Problem| it.namespace == *namespace && it.subject == *subject;
-        let is_exit = |it: &Problem| {
-            it.problem.starts_with("container ") && it.problem.contains(" with code ")
-        };
-        return problems.retain(|it| !(is_own(it) && is_exit(it)));
+        problems.retain(|it| !(is_own(it) && is_container_exit(it)));
+        return;
     };
 
     let own = Cause::new(format!("it {problem}"), "").of(subject);
     problems.push(Problem { namespace: namespace.clone(), subject: subject.clone(), ..own });
+}
+
+/// Returns whether a problem reports a container's exit code. Problems have no type, so this relies
+/// on the wording in `isopod-kube-diagnosis`'s `container.rs`.
+fn is_container_exit(problem: &Problem) -> bool {
+    problem.problem.starts_with("container ") && problem.problem.contains(" with code ")
 }
 
 /// Returns a fault for each application whose last release has failed, or whose record is unreadable.
@@ -272,7 +285,8 @@ fn failed_releases(records: Vec<Result<Application, String>>) -> Vec<Fault> {
 /// Returns the flag that an advised command needs if the user's default is another kubeconfig.
 fn advised_flag(kubeconfig: &Path) -> String {
     let named = std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty());
-    if named.map_or_else(|| default_directory().join("kubeconfig"), PathBuf::from) == kubeconfig {
+    let default = named.map_or_else(|| default_directory().join("kubeconfig"), PathBuf::from);
+    if default == kubeconfig {
         return String::new();
     }
     format!(" --kubeconfig {}", isopod_diagnosis::quote(&kubeconfig.to_string_lossy()))
@@ -296,7 +310,8 @@ fn workload_faults(survey: &isopod_diagnosis::Report, flag: &str) -> Vec<Fault> 
 
 fn count_pods(flag: &str) -> Result<PodCount> {
     let active = "--field-selector=status.phase!=Succeeded,status.phase!=Failed";
-    // The column READY shows the last report of a lost node, and only the condition is corrected.
+    // For the pods of a lost node, the column READY keeps its last value. Only the condition Ready
+    // is updated, so that is what counts.
     let format = r#"--output=jsonpath={range .items[*]}{.status.conditions[?(@.type=="Ready")].status},{.metadata.deletionTimestamp}{"\n"}{end}"#;
     let lines = ask(&["kubectl", "get", "pods", "-A", format, active, flag])?;
 

@@ -22,11 +22,11 @@ pub type SiteProbe = fn() -> Option<SitePart>;
 /// The state of a site's schedules and of its other machines.
 #[derive(Debug, Default)]
 pub struct SitePart {
-    /// One line.
+    /// The line that `isopod status` shows for the part.
     pub summary: String,
     /// The things that need attention.
     pub problems: Vec<Problem>,
-    /// Further lines.
+    /// Lines of information that need no attention.
     pub notes: Vec<String>,
 }
 
@@ -125,6 +125,9 @@ pub fn has_backup_loop() -> bool {
 }
 
 /// Returns whether an `isopod status --webhook` of this machine is sending to a URL.
+///
+/// A lock that cannot be examined counts as free. The caller then sends the alerts itself, and a
+/// duplicate is better than none.
 pub fn has_watcher(url: &str) -> bool {
     let lock = File::open(alerts::ledger_path(url).with_extension("lock"));
     lock.is_ok_and(|lock| matches!(lock.try_lock(), Err(TryLockError::WouldBlock)))
