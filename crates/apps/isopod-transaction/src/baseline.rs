@@ -1,5 +1,8 @@
 //! Compares a release with what ran before it: which services count in its verdict, how long each
 //! may take, and which ones a return must leave alone.
+//!
+//! A *return* takes a failed release back to its *fallback*, an earlier release. A *bystander* is an
+//! unchanged service of a release that changes others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,13 +14,13 @@ use isopod_app::{
 
 use crate::verdict::{CRASH_LOOP_RESTARTS, Health, Instance, Observation, State, healths};
 
-/// The time for a service that gives no sign either way.
+/// The time for a service that shows neither success nor failure.
 const DEFAULT_PATIENCE: Duration = Duration::from_secs(60);
 /// The time to answer its routes for a service whose health check has passed.
 const PATIENCE_WHEN_HEALTHY: Duration = Duration::from_secs(10);
-/// The time to recover for a crashing service that may be waiting for another new one, and for one
-/// that has nothing to wait for.
+/// The time to recover for a crashing service that may be waiting for another new service.
 const CRASH_PATIENCE_IN_COMPANY: Duration = Duration::from_secs(20);
+/// The time to recover for a crashing service that has nothing to wait for.
 const CRASH_PATIENCE_ALONE: Duration = Duration::from_secs(5);
 
 /// The application as a command finds it.
@@ -29,7 +32,7 @@ pub struct Findings {
     pub replicas: BTreeMap<String, u32>,
     /// The services that run, and do not answer their routes.
     pub unreachable: BTreeSet<String>,
-    /// Those whose answer was not awaited. They may hang, or only be slow.
+    /// The services whose routes had not answered when the wait ended. They may hang, or only be slow.
     pub slow: BTreeSet<String>,
 }
 
@@ -40,9 +43,10 @@ pub struct RuntimeLimits {
     pub starting: Duration,
     /// See [`Patience::unhealthy`]. It is zero if the health check has its own retries.
     pub unhealthy: Duration,
-    /// The same while a release is applied, if the runtime cannot tell "starting" from "unhealthy".
+    /// The least time for which a service may be unhealthy while a release is applied. It matters
+    /// if the runtime cannot tell "starting" from "unhealthy".
     pub first_check: Duration,
-    /// The time for which a new service of a first release may keep restarting while that is applied.
+    /// The time for which a new service may keep restarting while a first release is applied.
     pub first_start: Duration,
     /// The times of a crashing instance's first restarts, if they are seconds apart.
     pub restart_times: &'static [Duration],
@@ -58,13 +62,13 @@ enum Trouble {
 }
 
 impl RuntimeLimits {
-    /// Returns the restarts that go with a time to recover.
+    /// Returns the number of restarts that a crashing service gets within the time `crashing`.
     fn restarts(&self, crashing: Duration) -> u32 {
         if self.restart_times.is_empty() {
             return CRASH_LOOP_RESTARTS;
         }
 
-        // What it waits for may have come up since its last try, so it gets one more.
+        // A dependency may have come up since the last restart, so a waiting service gets one more.
         let may_be_waiting = crashing > CRASH_PATIENCE_ALONE;
         let in_time: u32 = self.restart_times.iter().map(|it| u32::from(*it <= crashing)).sum();
         in_time + u32::from(may_be_waiting)
@@ -100,10 +104,12 @@ pub fn take(
     fallback: Option<u64>,
 ) -> Baseline {
     let healths = healths(&findings.observation);
-    let has = |release: &Release, name: &String| {
+    let has_same_definition = |release: &Release, name: &String| {
         release.services.get(name).is_some_and(|known| known.is_same(&services[name]))
     };
-    let is_changed = |name: &String| application.current_release().is_none_or(|it| !has(it, name));
+    let is_changed = |name: &String| {
+        application.current_release().is_none_or(|it| !has_same_definition(it, name))
+    };
     // An `up` that changes nothing only asks whether the application works, so it has no bystanders.
     let changes_something = services.keys().any(is_changed);
     // A return to any other release than the present one may well repair a broken service.
@@ -111,19 +117,23 @@ pub fn take(
 
     let mut baseline = Baseline::default();
     for (name, service) in services {
-        // The release is about other services.
         let is_bystander = !is_changed(name) && changes_something;
         let is_broken = match trouble(application, findings, name, service) {
             Trouble::Certain => true,
-            // A mere suspicion excuses a bystander, and costs no changed service its return.
+            // A suspicion is enough to excuse a bystander. A changed service still counts as
+            // working, so that its failure causes a return.
             Trouble::Suspected => is_bystander,
             Trouble::Absent => false,
         };
         let is_applied = applied.contains(name);
-        let has_worked =
-            || application.releases.iter().any(|it| it.outcome == Outcome::Good && has(it, name));
+        let has_worked = || {
+            application
+                .releases
+                .iter()
+                .any(|it| it.outcome == Outcome::Good && has_same_definition(it, name))
+        };
 
-        // A job that a canceled release has left running may never end.
+        // A running job does not count: a canceled release may have left it, and it may never end.
         let is_serving = healths.get(name) == Some(&Health::Ready) && !service.is_job;
 
         let scrutiny = match is_broken {
@@ -234,7 +244,7 @@ fn crash_patience(
     } else if !has_fallback || release.services.keys().any(may_wait_for) {
         CRASH_PATIENCE_IN_COMPANY
     } else {
-        // All that it could wait for is as it was, and the site is down meanwhile.
+        // No service that it could wait for has changed, and the site is down while it crashes.
         CRASH_PATIENCE_ALONE
     }
 }
@@ -250,7 +260,7 @@ fn may_migrate(release: &Release, baseline: &Baseline, name: &str) -> bool {
     let uses_database =
         release.services.get(name).is_some_and(|it| it.policy.dependencies.iter().any(is_database));
 
-    // One that has never worked may still be at the migration that an earlier release began.
+    // A service that was broken before may still be in a migration that an earlier release began.
     let is_first_start = before.is_changed || before.scrutiny == Scrutiny::Attempted;
     is_first_start && (before.writes_data || uses_database) && !is_job(name)
 }
@@ -281,7 +291,7 @@ pub fn patience_while_applying(
 
 /// Returns the services of a failed release that its return must leave alone.
 ///
-/// A new instance that runs on its predecessor's data may be migrating that. Killing it could
+/// A new instance that runs on its predecessor's data may be migrating that data. Killing it could
 /// damage the data, and the old image may refuse what the new one has written.
 #[must_use]
 pub fn spared(
@@ -339,8 +349,8 @@ fn is_replaced(before: &ServiceBaseline, instances: &[Instance]) -> bool {
     !instances.is_empty() && instances.iter().all(is_successor)
 }
 
-/// Reports whether a release drops a service or a dependency of its `fallback`. One that it adds may
-/// then be the same under another name, and the two must never run on one volume.
+/// Reports whether a release drops a service or a dependency of its `fallback`. An added service may
+/// then be the dropped one under another name, and the two must never run on one volume.
 #[must_use]
 pub fn may_rename(release: &Release, fallback: &Release) -> bool {
     let is_serving = |name: &&String| fallback.services.get(*name).is_some_and(|it| !it.is_job);
@@ -371,8 +381,8 @@ pub fn renamed_holders(release: &Release, fallback: &Release) -> BTreeSet<String
     services.filter(|(name, it)| is_successor(name, it)).map(|(name, _)| name.clone()).collect()
 }
 
-/// Extends services that stay on a failed release by the added ones that they may need. The return
-/// would remove those from under them. The caller has ruled out [`may_rename`].
+/// Returns the services `staying` on a failed release, together with the newly added services that
+/// they may need, which the return would otherwise remove. The caller has ruled out [`may_rename`].
 #[must_use]
 pub fn with_added_dependencies(
     release: &Release,
@@ -395,22 +405,30 @@ pub fn with_added_dependencies(
         }
     }
 
-    // Many files lack `depends_on`, so any that runs may be needed. But it may have taken over a
-    // port, a domain or a volume, which the service that returns must get back.
-    let mut returning = baseline.services.iter().filter(|(name, _)| !staying.contains(*name));
-    let returns_data = returning.any(|(_, it)| it.is_changed && it.writes_data);
-    let is_harmless =
-        |it: &Instance| matches!(it.state, State::Running(_)) && !(it.writes_data && returns_data);
-    let may_be_needed = |name: &&String| {
-        let policy = &release.services[*name].policy;
-        policy.kind == ServiceKind::Worker
-            && !policy.uses_host_network
-            && observation.get(*name).is_some_and(|all| all.iter().all(is_harmless))
-    };
+    // Many Compose files lack `depends_on`, so any added service that runs may be needed.
     if !staying.is_empty() {
-        staying.extend(release.services.keys().filter(is_added).filter(may_be_needed).cloned());
+        let mut returning = baseline.services.iter().filter(|(name, _)| !staying.contains(*name));
+        let returns_data = returning.any(|(_, it)| it.is_changed && it.writes_data);
+        let may_stay = |name: &&String| runs_harmlessly(release, observation, name, returns_data);
+        staying.extend(release.services.keys().filter(is_added).filter(may_stay).cloned());
     }
     staying
+}
+
+/// Reports whether a service runs, and cannot have taken over a port, a domain or a volume that a
+/// returning service must get back. `returns_data` says whether any returning service writes data.
+fn runs_harmlessly(
+    release: &Release,
+    observation: &Observation,
+    name: &str,
+    returns_data: bool,
+) -> bool {
+    let is_harmless =
+        |it: &Instance| matches!(it.state, State::Running(_)) && !(it.writes_data && returns_data);
+    let policy = &release.services[name].policy;
+    policy.kind == ServiceKind::Worker
+        && !policy.uses_host_network
+        && observation.get(name).is_some_and(|all| all.iter().all(is_harmless))
 }
 
 /// Returns the jobs that an interrupted attempt at a release has run to their end.
@@ -420,7 +438,8 @@ pub fn finished_jobs(
     baseline: &Baseline,
     observation: &Observation,
 ) -> BTreeSet<String> {
-    // A server that a shutdown has stopped may have exited with 0 too.
+    // Exit code 0 alone proves nothing, since a server that a shutdown has stopped may have it too.
+    // So the service must be a job in this release or the one before.
     let is_job = |name: &String| {
         let mut latest_first = application.releases.iter().rev().take(2);
         latest_first.any(|release| release.services.get(name).is_some_and(|it| it.is_job))

@@ -43,13 +43,14 @@ pub fn next_number(application: &Application) -> u64 {
     application.releases.last().map_or(1, |last| last.number + 1)
 }
 
-/// Makes the last release the current one, and returns its number. One that has changed nothing
+/// Makes the last release the current one, and returns its number. A release that changes nothing
 /// merges with its predecessor, so that repeating `up` does not push releases out of the history.
 pub(crate) fn commit(application: &mut Application) -> u64 {
     if let [.., before, last] = &mut application.releases[..]
         && application.current == Some(before.number)
         && before.outcome != Outcome::Failed
-        // Its jobs may have changed the data, and `rollback --data` needs its backup.
+        // A release with a backup stays apart: its jobs may have changed the data, and
+        // `rollback --data` needs that backup.
         && last.backup.is_none()
         && content(before, &[]) == content(last, &[])
     {
@@ -68,15 +69,16 @@ pub(crate) fn commit(application: &mut Application) -> u64 {
     number
 }
 
-/// Returns what tells releases apart, for the named services or all. Replicas do not count.
+/// Returns what tells releases apart: the name, configuration hash and image ID of each `named`
+/// service, or of all if `named` is empty. Replicas do not count.
 fn content<'a>(release: &'a Release, named: &[String]) -> Vec<[&'a str; 3]> {
     let services = release.services.iter();
     let selected = services.filter(|(name, _)| named.is_empty() || named.contains(name));
     selected.map(|(name, it)| [name.as_str(), &it.config_hash, &it.image_id]).collect()
 }
 
-/// Judges the current release by its containers, if nobody has waited for them, or if it was left
-/// running after it had taken too long.
+/// Updates the outcome of the current release from the health of its containers. This applies only
+/// to a release that nobody has waited for, or that has failed and was left running.
 pub fn judge_current(application: &mut Application, healths: &Healths) {
     let current = application.current;
     let Some(release) = application.releases.iter_mut().find(|it| Some(it.number) == current)
@@ -89,6 +91,7 @@ pub fn judge_current(application: &mut Application, healths: &Healths) {
 
     let crashing = serving(release, healths).find(|(_, health)| *health == Some(Health::Crashing));
     match crashing.map(|(name, _)| name.clone()) {
+        // It is marked as failed already, and keeps its first cause.
         Some(_) if release.has_stayed => {}
         Some(name) => {
             release.cause = format!("service {name} was found crashing or unhealthy");
@@ -125,6 +128,7 @@ fn serving<'a>(
     services.map(|(name, _)| (name, healths.get(name).copied()))
 }
 
+/// Reports whether the worst serving service is ready. One without containers counts as stopped.
 fn works(release: &Release, healths: &Healths) -> bool {
     let worst = serving(release, healths).map(|(_, it)| it.unwrap_or(Health::Stopped)).max();
     worst == Some(Health::Ready)
@@ -141,17 +145,25 @@ pub fn possibly_applied(application: &Application) -> &[Release] {
     &application.releases[last_good.unwrap_or(0)..]
 }
 
-/// Returns the release to go back to if the next one fails. Call it before that one begins.
+/// Returns the release to go back to if the next release fails. Call it before that release begins.
 pub fn fallback(application: &Application, healths: &Healths) -> Option<u64> {
     // An application that is down, or that others have replaced, has no state to return to.
     let current = application.current_release()?;
     let last_good = application.releases.iter().rfind(|release| is_usable(release));
 
+    // A failed release that was left running may have migrated the data, so no earlier release is
+    // started unless the user asks for it.
+    let was_left_running = current.has_stayed && current.is_kept;
+    if is_usable(current) || was_left_running {
+        return Some(current.number);
+    }
+    if let Some(release) = last_good {
+        return Some(release.number);
+    }
+
     // A first release that was only too slow for its `up` is better than none.
-    let recovered = Some(current).filter(|it| it.is_kept && works(it, healths));
-    // One that was left running may have migrated the data, so no earlier one starts unasked.
-    let present = Some(current).filter(|it| is_usable(it) || it.has_stayed && it.is_kept);
-    present.or(last_good).or(recovered).map(|it| it.number)
+    let has_recovered = current.is_kept && works(current, healths);
+    has_recovered.then_some(current.number)
 }
 
 /// Returns the release that `rollback` goes to, for the `named` services or all.
@@ -211,7 +223,8 @@ pub fn old_secrets_warning(number: u64, services: &[&str]) -> String {
     )
 }
 
-/// Gives up the releases that no rollback needs, and returns the copies of files that only they had.
+/// Marks the releases that no rollback needs as no longer kept, and shortens the history.
+/// Returns the copies of files that only those releases used.
 pub fn expire(application: &mut Application) -> BTreeSet<String> {
     let mut distinct = Vec::new();
     let mut kept = BTreeSet::from_iter(application.current);
@@ -230,6 +243,7 @@ pub fn expire(application: &mut Application) -> BTreeSet<String> {
     }
     unused.retain(|copy| !application.releases.iter().any(|it| it.copies.contains(copy)));
 
+    // The oldest entries go first, but a kept release is never dropped.
     let mut surplus = application.releases.len().saturating_sub(ENTRIES_MAX);
     application.releases.retain(|release| {
         let goes = surplus > 0 && !release.is_kept;
@@ -239,7 +253,7 @@ pub fn expire(application: &mut Application) -> BTreeSet<String> {
     unused
 }
 
-/// Gives up all releases of an application that was taken down, and returns their copies of files.
+/// Expires all releases of an application that was taken down, and returns their copies of files.
 pub fn expire_all(application: &mut Application) -> BTreeSet<String> {
     application.current = None;
     application.releases.iter_mut().for_each(|release| release.is_kept = false);

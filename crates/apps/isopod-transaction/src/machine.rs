@@ -16,24 +16,25 @@ use isopod_app::{Application, Baseline, Outcome, Phase, Release, Transaction};
 
 use crate::history;
 
-/// The number of times that a phase may begin. One that kills its machine must not do so for ever.
+/// The number of times that a phase may begin. The limit ends the retries of a phase that
+/// crashes its machine.
 const ATTEMPTS_MAX: u32 = 3;
 
 /// The next thing for a driver to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Performs the phase, and passes its result on.
+    /// Performs the phase, and reports its result to [`succeed`], [`fail`] or [`end_return`].
     Perform(Phase),
-    /// Passes a failure on without trying.
+    /// Reports the phase as failed without performing it, since its attempts are used up.
     GiveUp(Phase),
 }
 
-/// The part of a failed release that is not returned.
+/// The part of a failed release that is left running. The rest returns to the fallback release.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Remains {
     /// These services, which are usually none.
     Services(BTreeSet<String>),
-    /// All of it: a return would repair none of the services that have failed.
+    /// The whole release: a return would repair none of the services that have failed.
     Whole,
 }
 
@@ -81,7 +82,7 @@ pub fn begin(
 }
 
 /// Returns the part of a failure's text that may be stored or logged. Later lines are a container's
-/// output, which may hold secrets.
+/// output, which may hold secrets. The phrase that introduces that output is dropped with them.
 #[must_use]
 pub fn summary(cause: &str) -> &str {
     cause.lines().next().unwrap_or_default().trim_end_matches(". Its last output:")
@@ -98,6 +99,9 @@ pub fn start(application: &mut Application) -> Option<Next> {
 }
 
 /// Takes the success of `Apply` or `Verify`, and returns the verdict if the transaction has ended.
+///
+/// `is_verified` says whether this release is subject to verification. If it is not, `Verify` is
+/// skipped and the release is committed as unchecked.
 pub fn succeed(application: &mut Application, is_verified: bool) -> Option<Verdict> {
     let open = application.transaction.take()?;
     if open.phase == Phase::Apply && is_verified {

@@ -34,25 +34,25 @@ pub struct Before {
     applied: BTreeSet<String>,
 }
 
-/// The facts that an earlier isopod has journaled with its runtime's work, in place of a plan for the return.
+/// The facts from the journal of an older isopod, which stored no plan for the return.
 #[derive(Default)]
 pub struct EarlierJournal {
-    /// The services that had instances, if it has noted them.
+    /// The services that had instances, if the journal lists them.
     pub present: Option<BTreeSet<String>>,
-    /// Those of them that had ended by themselves.
+    /// The services that had ended by themselves.
     pub completed: BTreeSet<String>,
     /// The numbers of replicas, where the record does not have them.
     pub replicas: BTreeMap<String, u32>,
 }
 
 impl Before {
-    /// Describes it for a release that is about to start the `applied` services.
+    /// Captures the state before a release that is about to start the `applied` services.
     #[must_use]
     pub fn new(findings: &Findings, applied: BTreeSet<String>) -> Self {
         Self { services: presences(findings), replicas: findings.replicas.clone(), applied }
     }
 
-    /// Describes it from the journal of an earlier isopod.
+    /// Reconstructs the state from the journal of an older isopod.
     #[must_use]
     pub fn recall(
         fallback: &Release,
@@ -87,7 +87,7 @@ pub fn revision(current: &Release, findings: &Findings, changes: &Changes) -> Pl
         // The variable itself may scale it up from zero.
         Some(Presence::Empty) | None => present_count(name) == 0 && new_count(name) > 0,
     };
-    let is_out_of_reach =
+    let is_down =
         |name: &String| current.services.get(name).is_some_and(|it| !it.is_job) && !is_up(name);
 
     let mut plan = Plan::default();
@@ -95,7 +95,7 @@ pub fn revision(current: &Release, findings: &Findings, changes: &Changes) -> Pl
         let is_changed = changes.contains_key(name);
         // A job may write a variable into a file, so it runs again if it can reach its dependencies.
         let runs = match service.is_job {
-            true => is_changed && !service.policy.dependencies.iter().any(is_out_of_reach),
+            true => is_changed && !service.policy.dependencies.iter().any(is_down),
             false => is_up(name),
         };
         let action = match (runs, is_changed) {
@@ -109,7 +109,9 @@ pub fn revision(current: &Release, findings: &Findings, changes: &Changes) -> Pl
     plan
 }
 
-/// Plans the return from the last release to its `fallback`. No job runs, and a failed one stays for its log.
+/// Plans the return from the last release to its `fallback`.
+///
+/// No job is run again. A failed job is not removed either, so that its log can be read.
 #[must_use]
 pub fn way_back(application: &Application, fallback: &Release, before: &Before) -> Plan {
     let mut plan = Plan::default();
@@ -117,42 +119,57 @@ pub fn way_back(application: &Application, fallback: &Release, before: &Before) 
 
     let added = serving(attempt).filter(|name| !before.services.contains_key(*name));
     plan.removed.extend(added.cloned());
-    // An earlier return may have been incomplete, and a renamed database must not run beside its former self.
+    // An incomplete earlier return may have left a renamed service behind. A database must not run
+    // under both its names, so such a service is removed too.
     if let Some(current) = application.current_release().filter(|it| may_rename(it, fallback)) {
         let strays = history::added_since(current, fallback);
         plan.removed.extend(serving(current).filter(|name| strays.contains(*name)).cloned());
     }
 
     for name in serving(fallback) {
-        let wanted = &fallback.services[name];
-        let replicas = before.replicas.get(name).copied().unwrap_or(wanted.replicas);
-        let differs =
-            |release: &Release| release.services.get(name).is_none_or(|it| !it.is_same(wanted));
-        let may_differ = history::possibly_applied(application).iter().any(differs);
-        let is_rescaled = attempt.services.get(name).is_some_and(|it| it.replicas != replicas);
-
-        let lacks = |release: &Release| !release.services.contains_key(name);
-        // The attempt may have started it under another name.
-        let was_wanted = before.applied.contains(name) || lacks(attempt);
-
-        let action = match before.services.get(name) {
-            // It was removed by a failed release, and not by a user.
-            None if application.current_release().is_some_and(lacks) => Action::Run,
-            None | Some(Presence::Completed) => continue,
-            Some(Presence::Stopped) if was_wanted => Action::Run,
-            Some(Presence::Stopped) if may_differ => Action::Redefine,
-            Some(Presence::Stopped) => continue,
-            Some(Presence::Up | Presence::Empty) if may_differ || is_rescaled => Action::Run,
-            Some(Presence::Up | Presence::Empty) => Action::Keep,
-        };
-        plan.removed.remove(name);
-        plan.services.insert(name.clone(), ServicePlan { action, replicas });
+        if let Some(service) = service_return(application, attempt, fallback, before, name) {
+            plan.removed.remove(name);
+            plan.services.insert(name.clone(), service);
+        }
     }
     plan
 }
 
-/// Returns the services that must not return while one that the plan removes is still there. That
-/// may be the same database under another name.
+/// Plans the return of one service of `fallback` from the failed release `attempt`.
+/// Returns `None` if the service is left untouched.
+fn service_return(
+    application: &Application,
+    attempt: &Release,
+    fallback: &Release,
+    before: &Before,
+    name: &str,
+) -> Option<ServicePlan> {
+    let wanted = &fallback.services[name];
+    let replicas = before.replicas.get(name).copied().unwrap_or(wanted.replicas);
+    let differs =
+        |release: &Release| release.services.get(name).is_none_or(|it| !it.is_same(wanted));
+    let may_differ = history::possibly_applied(application).iter().any(differs);
+    let is_rescaled = attempt.services.get(name).is_some_and(|it| it.replicas != replicas);
+
+    let lacks = |release: &Release| !release.services.contains_key(name);
+    // An attempt that lacks the service may have started it under another name.
+    let was_wanted = before.applied.contains(name) || lacks(attempt);
+
+    let action = match before.services.get(name) {
+        // The service was removed by a failed release, and not by a user.
+        None if application.current_release().is_some_and(lacks) => Action::Run,
+        None | Some(Presence::Completed) => return None,
+        Some(Presence::Stopped) if was_wanted => Action::Run,
+        Some(Presence::Stopped) if may_differ => Action::Redefine,
+        Some(Presence::Stopped) => return None,
+        Some(Presence::Up | Presence::Empty) if may_differ || is_rescaled => Action::Run,
+        Some(Presence::Up | Presence::Empty) => Action::Keep,
+    };
+    Some(ServicePlan { action, replicas })
+}
+
+/// Returns the services that must not return until the removed services are gone. A removed
+/// service may be the same database under another name.
 #[must_use]
 pub fn rivals_of_removed(plan: &Plan, attempt: &Release, fallback: &Release) -> BTreeSet<String> {
     let removed = plan.removed.iter().filter_map(|name| attempt.services.get(name));
@@ -164,6 +181,7 @@ pub fn rivals_of_removed(plan: &Plan, attempt: &Release, fallback: &Release) -> 
     serving(fallback).filter(is_rival).cloned().collect()
 }
 
+/// Returns the names of the services that are no jobs.
 fn serving(release: &Release) -> impl Iterator<Item = &String> {
     release.services.iter().filter(|(_, it)| !it.is_job).map(|(name, _)| name)
 }
