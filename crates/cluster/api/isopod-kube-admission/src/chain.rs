@@ -16,7 +16,7 @@ struct Plugin {
 }
 
 impl Plugin {
-    /// Names the plugin in the log. The answer to the client does not.
+    /// Logs a refusal with the plugin's name, which the answer to the client lacks.
     fn log_refusal(&self, cause: &Refusal) {
         tracing::debug!(plugin = self.name, %cause, "an admission plugin refused the request");
     }
@@ -31,7 +31,8 @@ const fn plugin(name: &'static str) -> Plugin {
 const OPTIONAL: [&str; 4] =
     ["AlwaysPullImages", "DenyServiceExternalIPs", "EventRateLimit", "NodeRestriction"];
 
-/// The plugins, in upstream's order.
+/// The plugins, in upstream's order. `mutate` and `validate` name the phase in which a function
+/// runs, so a check that changes nothing can still be a `mutate`.
 const PLUGINS: &[Plugin] = &[
     Plugin { mutate: namespaces::check_lifecycle, ..plugin("NamespaceLifecycle") },
     Plugin { name: "LimitRanger", mutate: limit_ranger::mutate, validate: limit_ranger::validate },
@@ -91,6 +92,9 @@ pub struct Chain(Vec<&'static Plugin>);
 
 impl Chain {
     /// Returns the default plugins and the `enabled` ones, without the `disabled` ones.
+    ///
+    /// An unknown name is an error only in `enabled`: a plugin that does not exist here is as good
+    /// as disabled.
     pub fn new(enabled: &[String], disabled: &[String]) -> Result<Self, PluginError> {
         let exists = |name: &str| PLUGINS.iter().any(|plugin| plugin.name == name);
         if let Some(name) = enabled.iter().find(|name| !exists(name)) {
@@ -116,7 +120,7 @@ impl Chain {
             (plugin.mutate)(request, &mut draft).inspect_err(|cause| plugin.log_refusal(cause))?;
         }
 
-        // This writes the changes to a pod back.
+        // The plugins edit a decoded copy of a pod. This call writes their changes back to `object`.
         draft.json();
         Ok(())
     }
