@@ -10,11 +10,13 @@ const VERBS: [&str; 9] =
 pub(super) fn flow_schema(spec: &Cursor<'_>) {
     spec.get("matchingPrecedence").within(1.., "must be a positive value");
     spec.get("matchingPrecedence").within(..=10_000, "must not be greater than 10000");
-    if let Some(method) =
-        spec.find("distinguisherMethod").filter(|own| !METHODS.contains(&own.get("type").text()))
+
+    if let Some(method) = spec.find("distinguisherMethod")
+        && !METHODS.contains(&method.get("type").text())
     {
         method.report([method.path.child("type").not_supported(method.value.clone(), &METHODS)]);
     }
+
     let level = spec.get("priorityLevelConfiguration.name");
     level.need("must reference a priority level");
     level.name(names::dns_subdomain);
@@ -22,37 +24,46 @@ pub(super) fn flow_schema(spec: &Cursor<'_>) {
 }
 
 fn rule(rule: &Cursor<'_>) {
-    rule.get("subjects").need("subjects must contain at least one value");
-    rule.get("subjects")
-        .items()
-        .for_each(|subject| subject.get("kind").required_one_of("Group ServiceAccount User"));
-    if rule.set_fields(&["subjects"]).is_empty() {
+    let subjects = rule.get("subjects");
+    subjects.need("subjects must contain at least one value");
+    for subject in subjects.items() {
+        subject.get("kind").required_one_of("Group ServiceAccount User");
+    }
+
+    let has_only_subjects = rule.set_fields(&["subjects"]).is_empty();
+    if has_only_subjects {
         rule.missing("at least one of resourceRules and nonResourceRules has to be non-empty");
     }
-    for target in rule.get("resourceRules").items().chain(rule.get("nonResourceRules").items()) {
-        let verbs = target.get("verbs");
-        verbs.need("verbs must contain at least one value");
-        if verbs.items().any(|verb| verb.text() != "*" && !VERBS.contains(&verb.text())) {
-            verbs.report([verbs.path.not_supported(verbs.value.clone(), &VERBS)]);
-        }
-        for url in target
-            .get("nonResourceURLs")
-            .items()
-            .filter(|url| url.text() != "*" && !url.text().starts_with('/'))
-        {
+    for list in ["resourceRules", "nonResourceRules"] {
+        rule.get(list).items().for_each(|own| policy_rule(&own));
+    }
+}
+
+/// Checks a resource rule or a non-resource rule. Each of their lists may hold the wildcard `*`.
+fn policy_rule(rule: &Cursor<'_>) {
+    let verbs = rule.get("verbs");
+    verbs.need("verbs must contain at least one value");
+    if verbs.items().any(|verb| verb.text() != "*" && !VERBS.contains(&verb.text())) {
+        verbs.report([verbs.path.not_supported(verbs.value.clone(), &VERBS)]);
+    }
+
+    for url in rule.get("nonResourceURLs").items() {
+        if url.text() != "*" && !url.text().starts_with('/') {
             url.invalid("must start with slash");
         }
-        for namespace in target.get("namespaces").items().filter(|own| own.text() != "*") {
-            for message in names::dns_label(namespace.text()) {
-                namespace.invalid(&format!(
-                    "each member of this list must be '*' or a DNS-1123 label; {message}"
-                ));
-            }
+    }
+
+    for namespace in rule.get("namespaces").items().filter(|own| own.text() != "*") {
+        for message in names::dns_label(namespace.text()) {
+            namespace.invalid(&format!(
+                "each member of this list must be '*' or a DNS-1123 label; {message}"
+            ));
         }
     }
 }
 
-/// Checks a field that only one `type` of its parent may have, and returns it under that type.
+/// Returns the union member `name` if the `type` of `parent` is `kind`. With any other type, the
+/// member is reported as forbidden if it is set.
 fn member<'a>(parent: &Cursor<'a>, name: &str, kind: &str) -> Option<Cursor<'a>> {
     if parent.get("type").text() == kind {
         return Some(parent.get(name));
@@ -66,7 +77,8 @@ pub(super) fn priority_level(spec: &Cursor<'_>) {
     member(spec, "exempt", "Exempt");
     let is_limited = member(spec, "limited", "Limited").and_then(Cursor::required).is_some();
 
-    // Kubernetes' declarative rules also look into a `limited` that the type forbids.
+    // Kubernetes checks the union in `limitResponse` even where the type forbids `limited`. The
+    // rules after that apply only to the type `Limited`.
     let Some(limited) = spec.find("limited") else { return };
     let response = limited.get("limitResponse");
     response.require_all(&["type"]);

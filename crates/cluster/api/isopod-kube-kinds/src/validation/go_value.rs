@@ -1,7 +1,7 @@
 //! Shows a struct in a message as Kubernetes does.
 //!
-//! It validates internal types, which have no JSON tags. So a value has Go's field names, in Go's
-//! order, and omits nothing. Only the types of `meta.v1` keep their JSON form.
+//! Kubernetes validates its internal types, which have no JSON tags. So a value has Go's field
+//! names, in Go's order, and omits nothing. Only the types of `meta.v1` keep their JSON form.
 
 use isopod_kube_schema::{Field, Message, Shape, Type};
 use serde_json::Value;
@@ -25,7 +25,7 @@ const RENAMED: [(&str, &str, &str); 12] = [
     ("Volume", "storageos", "StorageOS"),
 ];
 
-/// Renders a value of a type in the table, such as `core.v1.SecurityContext`, or a list of them.
+/// Renders a value of a schema type, such as `core.v1.SecurityContext`, or a list of them.
 pub(super) fn render(type_name: &str, value: &Value) -> String {
     let text = Message::named(type_name)
         .map_or_else(|| value.to_string(), |message| structs(message, value));
@@ -33,6 +33,7 @@ pub(super) fn render(type_name: &str, value: &Value) -> String {
     text.replace('&', "\\u0026").replace('<', "\\u003c").replace('>', "\\u003e")
 }
 
+/// Renders one struct, a list of structs, or null.
 fn structs(message: &Message, value: &Value) -> String {
     match value {
         Value::Null => value.to_string(),

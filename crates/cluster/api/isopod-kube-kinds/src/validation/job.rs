@@ -7,6 +7,9 @@ use super::cursor::Cursor;
 use super::{indexed_job, pod, workloads};
 use crate::{LabelSelector, Schedule};
 
+/// A Job's name must be a label value, of 63 characters at most, and the controller appends 11.
+const CRON_JOB_NAME_MAX: usize = 52;
+
 fn job_spec(spec: &Cursor<'_>) {
     for name in [
         "parallelism",
@@ -24,6 +27,7 @@ fn job_spec(spec: &Cursor<'_>) {
         if has_failure_policy { "Failed" } else { "Failed TerminatingOrFailed" };
     spec.get("podReplacementPolicy").one_of(replacement_policies);
     spec.get("podFailurePolicy.rules").items().for_each(|rule| failure_rule(&rule, spec));
+
     if spec.get("maxFailedIndexes").is_set() {
         spec.get("backoffLimitPerIndex").need("when maxFailedIndexes is specified");
     }
@@ -31,6 +35,7 @@ fn job_spec(spec: &Cursor<'_>) {
         manager.domain_prefixed_path();
         manager.no_longer_than(63);
     }
+
     indexed_job::validate(spec);
     pod::template(&spec.get("template"));
     restart_policy(spec);
@@ -73,7 +78,9 @@ fn failure_rule(rule: &Cursor<'_>, spec: &Cursor<'_>) {
         pattern.get("type").check(crate::names::qualified_name);
         pattern.get("status").one_of("False True Unknown");
     }
+
     rule.get("action").required().inspect(|own| own.one_of("Count FailIndex FailJob Ignore"));
+
     if let Some(codes) = rule.find("onExitCodes") {
         codes.get("operator").required().inspect(|own| own.one_of("In NotIn"));
         if let Some(name) = codes.find("containerName")
@@ -142,8 +149,11 @@ fn update(spec: &Cursor<'_>, old: &Value) {
     }
 }
 
-/// Returns whether a Job is suspended and has no pods, so that a queue controller may place and
-/// size its next ones. One that has run must first have been seen as suspended by its controller.
+/// Returns whether a Job is suspended and has no pods. A queue controller may then change the
+/// placement and the resources of its future pods.
+///
+/// A Job that has started also needs the `Suspended` condition, which shows that the Job controller
+/// has seen the suspension.
 fn is_at_rest(job: &Cursor<'_>) -> bool {
     let status = job.get("status");
     let has_stopped = (status.get("conditions").items())
@@ -175,6 +185,7 @@ fn generated_selector(job: &Cursor<'_>) {
         }
     }
 
+    // The caller has already reported a malformed selector.
     let selector = job.get("spec.selector");
     if LabelSelector::from_json(selector.value).is_ok_and(|own| !own.matches_json(&generated)) {
         selector.invalid_struct(
@@ -212,12 +223,14 @@ pub(super) fn cron_job(cron_job: &Cursor<'_>, old: Option<&Value>) {
     }
     spec.get("timeZone").name(time_zone);
     spec.get("concurrencyPolicy").one_of("Allow Forbid Replace");
+
     job_spec(&spec.get("jobTemplate.spec"));
     spec.find("jobTemplate.spec.selector")
         .inspect(|selector| selector.invalid("`selector` will be auto-generated"));
-    // The controller appends 11 characters for a job's name, which must be a label value.
-    if old.is_none() && cron_job.get("metadata.name").text().len() > 52 {
-        cron_job.get("metadata.name").invalid("must be no more than 52 characters");
+
+    let name = cron_job.get("metadata.name");
+    if old.is_none() && name.text().len() > CRON_JOB_NAME_MAX {
+        name.invalid(&format!("must be no more than {CRON_JOB_NAME_MAX} characters"));
     }
 }
 

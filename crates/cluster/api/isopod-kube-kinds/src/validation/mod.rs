@@ -93,7 +93,8 @@ impl Resource {
 
     fn faults(&self, subresource: &str, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         let mut errors = validate_metadata(new, old, self.namespaced, self.name_check());
-        // Kubernetes gives a job these labels only after validation, so only the template has the fault.
+        // Kubernetes gives a Job the labels generated for its pods only after validation. So it
+        // reports an invalid label under the template, and not under the Job's own metadata.
         if self.kind == "Job" && old.is_none() && crate::strategy::has_only_generated_labels(new) {
             errors.retain(|error| error.field != FieldPath::new("metadata.labels"));
         }
@@ -116,6 +117,7 @@ impl Resource {
                 self.validate_content(&object, subresource, old.as_ref());
             }
         }
+
         if self.kind == "Pod" {
             pod_annotations::validate(&object, old);
         }
@@ -204,7 +206,7 @@ impl Resource {
         match (self.group, self.kind) {
             (_, "Namespace" | "Service" | "StatefulSet") => names::dns_label,
             _ if self.has_declared_name() => devices::long_name,
-            // Its name depends on its signer, and is checked with that.
+            // The rule for a bundle's name depends on its signer, so `trust_bundle` checks it.
             (_, "ClusterTrustBundle") => |_| Vec::new(),
             (_, "IPAddress") => addresses::canonical_ip,
             ("rbac.authorization.k8s.io", _)
@@ -216,11 +218,13 @@ impl Resource {
         }
     }
 
-    /// Whether a declared rule checks the name. It sees only the generated name, not its prefix.
+    /// Returns whether Kubernetes checks the name by declarative validation (a `+k8s:` tag). Such a
+    /// rule sees only `metadata.name`, so a fault in `generateName` is not reported separately.
     fn has_declared_name(&self) -> bool {
         matches!(self.kind, "DeviceClass" | "ReplicationController")
     }
 
+    /// Returns whether a finalizer of this kind must be a standard one or have a domain prefix.
     fn needs_qualified_finalizers(&self) -> bool {
         let groups = [
             "",

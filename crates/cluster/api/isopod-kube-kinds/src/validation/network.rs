@@ -18,15 +18,11 @@ fn host_pattern(host: &str) -> Vec<String> {
 }
 
 pub(super) fn ingress(ingress: &Cursor<'_>, old: Option<&Value>) {
-    const CLASS: &str = "kubernetes.io/ingress.class";
-    let spec = ingress.get("spec");
-    let annotation = ingress.get("metadata.annotations").entry(CLASS);
-    let differs = |class: Cursor<'_>| annotation.is_set() && class.text() != annotation.text();
-    if old.is_none() && spec.find("ingressClassName").is_some_and(differs) {
-        annotation
-            .moved(FieldPath::new("annotations").child(CLASS))
-            .invalid("must match `ingressClassName` when both are specified");
+    if old.is_none() {
+        class_annotation(ingress);
     }
+
+    let spec = ingress.get("spec");
     if !spec.get("rules").is_set() && !spec.get("defaultBackend").is_set() {
         spec.invalid_as(Value::Null, "either `defaultBackend` or `rules` must be specified");
     }
@@ -35,16 +31,31 @@ pub(super) fn ingress(ingress: &Cursor<'_>, old: Option<&Value>) {
         tls.get("secretName").name(names::dns_subdomain);
     }
     spec.find("defaultBackend").inspect(backend);
-    for rule in spec.get("rules").items() {
-        let host = rule.get("host");
-        if addresses::parse(host.text()).is_some() {
-            host.invalid("must be a DNS name, not an IP address");
-        }
-        host.name(host_pattern);
-        rule.find("http").inspect(|http| http.require_all(&["paths"]));
-        rule.get("http.paths").items().for_each(|route| http_route(&route));
-    }
+    spec.get("rules").items().for_each(|rule| ingress_rule(&rule));
     spec.get("ingressClassName").name(names::dns_subdomain);
+}
+
+/// Checks that the deprecated class annotation agrees with `ingressClassName`, if both are set.
+fn class_annotation(ingress: &Cursor<'_>) {
+    const CLASS: &str = "kubernetes.io/ingress.class";
+    let Some(class) = ingress.find("spec.ingressClassName") else { return };
+    let annotation = ingress.get("metadata.annotations").entry(CLASS);
+    if annotation.is_set() && annotation.text() != class.text() {
+        annotation
+            .moved(FieldPath::new("annotations").child(CLASS))
+            .invalid("must match `ingressClassName` when both are specified");
+    }
+}
+
+fn ingress_rule(rule: &Cursor<'_>) {
+    let host = rule.get("host");
+    if addresses::parse(host.text()).is_some() {
+        host.invalid("must be a DNS name, not an IP address");
+    }
+    host.name(host_pattern);
+
+    rule.find("http").inspect(|http| http.require_all(&["paths"]));
+    rule.get("http.paths").items().for_each(|route| http_route(&route));
 }
 
 fn http_route(route: &Cursor<'_>) {
@@ -57,8 +68,9 @@ fn http_route(route: &Cursor<'_>) {
     // The path of an unknown type has no rules.
     let path = route.get("path");
     let is_portable = ["Exact", "Prefix"].contains(&kind.text());
-    let is_specific = kind.text() == "ImplementationSpecific" && path.is_set();
-    if (is_portable || is_specific) && !path.text().starts_with('/') {
+    let must_be_absolute =
+        is_portable || (kind.text() == "ImplementationSpecific" && path.is_set());
+    if must_be_absolute && !path.text().starts_with('/') {
         path.invalid("must be an absolute path");
     }
     if is_portable {
@@ -129,6 +141,7 @@ pub(super) fn network_policy(spec: &Cursor<'_>, old: Option<&Value>) {
             rule.get(peers).items().for_each(|peer| policy_peer(&peer, &stored));
         }
     }
+
     let types = spec.get("policyTypes");
     if types.items().count() > 2 {
         return types.invalid("may not specify more than two policyTypes");
@@ -143,7 +156,7 @@ fn policy_port(port: &Cursor<'_>) {
     match &port.value["port"] {
         Value::Null => end.invalid("may not be specified when `port` is not specified"),
         Value::String(_) => end.invalid("may not be specified when `port` is non-numeric"),
-        start if Some(end.int()) < start.as_i64() => {
+        start if start.as_i64().is_some_and(|first| end.int() < first) => {
             end.invalid("must be greater than or equal to `port`");
             end.port();
         }
@@ -164,7 +177,8 @@ fn policy_peer(peer: &Cursor<'_>, stored: &[&str]) {
     }
 }
 
-/// Checks a block. An update may keep the `stored` ranges, in any rule, even if they are ambiguous.
+/// Checks an `ipBlock`. An update may keep the `stored` ranges, in any rule, even in an ambiguous
+/// form such as `10.0.0.1/8`.
 fn ip_block(block: &Cursor<'_>, stored: &[&str]) {
     let check_form = |range: &Cursor<'_>| {
         if !stored.contains(&range.text()) {

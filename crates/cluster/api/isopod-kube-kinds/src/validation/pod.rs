@@ -11,10 +11,12 @@ use isopod_kube_schema::Object;
 use serde_json::Value;
 
 use super::cursor::Cursor;
+use super::volume_drivers::Holder;
 use super::{addresses, container, pod_resources, scheduling, security, volume};
 use crate::names;
 pub(super) use status::status;
 
+/// The lists of containers, in the order of validation, which decides where a duplicate is reported.
 const LISTS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];
 
 /// Returns the containers of all three lists, in the order in which they start.
@@ -54,6 +56,7 @@ pub(super) fn pod(pod: &Cursor<'_>, subresource: &str, old: Option<&Value>) {
             }
         }
         (Some(old), "") => update(&own, &old["spec"]),
+        // The only other subresource that changes the spec is `ephemeralcontainers`.
         (Some(old), _) => ephemeral_containers_update(&own, &old["spec"]),
     }
 }
@@ -77,6 +80,7 @@ fn content(pod: &Cursor<'_>) {
     let own = pod.get("spec");
     spec(&own);
     annotations(pod);
+
     if !own.get("serviceAccountName").is_set() {
         let sources =
             own.get("volumes").items().flat_map(|volume| volume.get("projected.sources").items());
@@ -84,6 +88,7 @@ fn content(pod: &Cursor<'_>) {
             token.forbidden("must not be specified when serviceAccountName is not set");
         }
     }
+
     for image in own.get("containers").items().map(|container| container.get("image")) {
         if image.text().trim() != image.text() {
             image.invalid("must not have leading or trailing whitespace");
@@ -123,9 +128,8 @@ fn masked(spec: &Value, is_gated: bool) -> Value {
 }
 
 fn update(spec: &Cursor<'_>, old: &Value) {
-    let count = |list: &Value| list.as_array().map_or(0, Vec::len);
     for list in ["containers", "initContainers"] {
-        if count(&spec.value[list]) != count(&old[list]) {
+        if spec.value[list].items().len() != old[list].items().len() {
             return spec.get(list).forbidden("pod updates may not add or remove containers");
         }
     }
@@ -137,7 +141,7 @@ fn update(spec: &Cursor<'_>, old: &Value) {
             .forbidden("existing toleration can not be modified except its tolerationSeconds");
     }
 
-    let gates = old["schedulingGates"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let gates = old["schedulingGates"].items();
     for gate in spec.get("schedulingGates").items().filter(|gate| !gates.contains(gate.value)) {
         let name = gate.get("name");
         name.forbidden(&format!(
@@ -181,12 +185,14 @@ fn spec(spec: &Cursor<'_>) {
     spec.get("restartPolicy").one_of("Always OnFailure Never");
     spec.get("dnsPolicy").one_of("ClusterFirstWithHostNet ClusterFirst Default None");
     spec.get("ephemeralContainers").items().for_each(|own| ephemeral_container(&own, spec));
+
     security::pod(spec);
     scheduling::validate(spec);
     host_ports(spec);
     name_resolution(spec);
     resource_claims(spec);
     hostname_override(spec);
+
     for name in ["serviceAccountName", "nodeName", "priorityClassName", "runtimeClassName"] {
         spec.get(name).name(names::dns_subdomain);
     }
@@ -196,10 +202,12 @@ fn spec(spec: &Cursor<'_>) {
     for gate in spec.get("readinessGates").items() {
         gate.get("conditionType").check(names::qualified_name);
     }
+
     super::pod_os::validate(spec);
-    spec.get("overhead").entries().for_each(|(name, amount)| {
-        container::resource(name, &amount.moved(spec.path.child("overhead.limits").at(name)))
-    });
+    for (name, amount) in spec.get("overhead").entries() {
+        // Kubernetes checks the overhead as the limits of a container.
+        container::resource(name, &amount.moved(spec.path.child("overhead.limits").at(name)));
+    }
     spec.find("resources").inspect(|own| pod_resources::validate(own, spec));
     env_file_volumes(spec);
 }
@@ -210,7 +218,7 @@ fn mountable_volumes<'a>(spec: &Cursor<'a>) -> HashSet<&'a Value> {
     for own in spec.get("volumes").items() {
         let name = own.get("name");
         let is_valid = own.passes(|| {
-            volume::source(&own, volume::POD_SOURCES);
+            volume::source(&own, Holder::Pod);
             name.required_name(names::dns_label);
             if valid.contains(name.value) {
                 name.report([name.path.duplicate(name.text())]);
@@ -234,7 +242,7 @@ fn container_lists(spec: &Cursor<'_>, volumes: &HashSet<&Value>) {
                 container::lifecycle(&own, spec, list == "initContainers");
             }
             let name = own.get("name");
-            // Only this list counts a missing name as a duplicate too.
+            // `unique` skips a missing name, but among `containers` a second one is a duplicate.
             if list == "containers" && !name.is_set() && !seen.insert(name.value) {
                 name.report([name.path.duplicate("")]);
             }
@@ -275,7 +283,7 @@ fn env_file_volumes(spec: &Cursor<'_>) {
 }
 
 fn ephemeral_container(own: &Cursor<'_>, spec: &Cursor<'_>) {
-    let fields = [
+    let forbidden_fields = [
         "ports",
         "resources.limits",
         "resources.requests",
@@ -288,15 +296,18 @@ fn ephemeral_container(own: &Cursor<'_>, spec: &Cursor<'_>) {
         "restartPolicy",
         "restartPolicyRules",
     ];
+
     for mount in own.get("volumeMounts").items() {
         for path in ["subPath", "subPathExpr"].iter().filter_map(|name| mount.find(name)) {
             path.forbidden("cannot be set for an Ephemeral Container");
         }
     }
-    for name in fields.iter().filter(|name| !own.get(name).value.is_null()) {
-        own.get(name.split('.').next().unwrap_or(name))
-            .forbidden("cannot be set for an Ephemeral Container");
+    for name in forbidden_fields.iter().filter(|name| !own.get(name).value.is_null()) {
+        // A nested field is reported under its parent, `resources`.
+        let reported = name.split('.').next().unwrap_or(name);
+        own.get(reported).forbidden("cannot be set for an Ephemeral Container");
     }
+
     let mut others = spec.get("containers").items().chain(spec.get("initContainers").items());
     let target = own.get("targetContainerName");
     if target.is_set() && !others.any(|other| other.value["name"] == *target.value) {
@@ -335,6 +346,7 @@ fn name_resolution(spec: &Cursor<'_>) {
     for option in config.get("options").items().filter(|option| !option.get("name").is_set()) {
         option.missing("must not be empty");
     }
+
     for alias in spec.get("hostAliases").items() {
         alias.get("ip").check(addresses::ip);
         alias.get("hostnames").items().for_each(|name| name.check(names::dns_subdomain));

@@ -17,14 +17,7 @@ pub(super) fn validate(resources: &Cursor<'_>, spec: &Cursor<'_>) {
     for (name, amount) in
         resources.get("limits").entries().chain(resources.get("requests").entries())
     {
-        if !name.contains('/')
-            && !["cpu", "memory", "ephemeral-storage", "storage"].contains(&name)
-            && !name.starts_with("hugepages-")
-        {
-            amount.invalid_as(name, "must be a standard resource type or fully qualified");
-        } else if !["cpu", "memory"].contains(&name) && !name.starts_with("hugepages-") {
-            amount.report([amount.path.not_supported(name, &["cpu", "hugepages-", "memory"])]);
-        }
+        resource_name(name, &amount);
         amount.non_negative();
     }
 
@@ -32,6 +25,20 @@ pub(super) fn validate(resources: &Cursor<'_>, spec: &Cursor<'_>) {
     container::huge_pages(resources);
     totals_within_pod(resources, spec);
     limits_within_pod(resources, spec);
+}
+
+/// Checks that a resource is CPU, memory or huge pages, the only ones allowed at pod level.
+fn resource_name(name: &str, amount: &Cursor<'_>) {
+    if ["cpu", "memory"].contains(&name) || name.starts_with("hugepages-") {
+        return;
+    }
+
+    let is_valid_name = name.contains('/') || ["ephemeral-storage", "storage"].contains(&name);
+    if is_valid_name {
+        amount.report([amount.path.not_supported(name, &["cpu", "hugepages-", "memory"])]);
+    } else {
+        amount.invalid_as(name, "must be a standard resource type or fully qualified");
+    }
 }
 
 /// The containers together may request no more than the pod. Their limits may add up to more,

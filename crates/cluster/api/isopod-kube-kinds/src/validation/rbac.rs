@@ -19,10 +19,12 @@ pub(super) fn role(role: &Cursor<'_>, namespaced: bool) {
         if namespaced {
             urls.invalid("namespaced rules cannot apply to non-resource URLs");
         }
-        if !rule.set_fields(&["verbs", "nonResourceURLs"]).is_empty() {
+        let has_resource_fields = !rule.set_fields(&["verbs", "nonResourceURLs"]).is_empty();
+        if has_resource_fields {
             urls.invalid("rules cannot apply to both regular resources and non-resource URLs");
         }
     }
+
     if let Some(rule) = role.find("aggregationRule") {
         rule.get("clusterRoleSelectors")
             .need("at least one clusterRoleSelector required if aggregationRule is non-nil");
@@ -38,6 +40,7 @@ pub(super) fn binding(binding: &Cursor<'_>, namespaced: bool, old: Option<&Value
             field.report([field.path.not_supported(field.text(), values)]);
         }
     };
+
     let role = binding.get("roleRef");
     supported(role.get("apiGroup"), &[GROUP]);
     supported(
@@ -45,6 +48,7 @@ pub(super) fn binding(binding: &Cursor<'_>, namespaced: bool, old: Option<&Value
         if namespaced { &["Role", "ClusterRole"] } else { &["ClusterRole"] },
     );
     role.get("name").required_name(names::path_segment);
+
     for subject in binding.get("subjects").items() {
         subject.require_all(&["name"]);
         match subject.get("kind").text() {
@@ -57,5 +61,6 @@ pub(super) fn binding(binding: &Cursor<'_>, namespaced: bool, old: Option<&Value
             _ => supported(subject.get("kind"), &["ServiceAccount", "User", "Group"]),
         }
     }
+
     old.inspect(|old| role.immutable_struct("rbac.v1.RoleRef", &old["roleRef"]));
 }

@@ -113,8 +113,9 @@ fn label_keys(term: &Cursor<'_>) {
         }
     }
 
-    // A new pod's selector has just got an expression for each key that the pod has as a label, so
-    // only a second mention is the user's. Kubernetes leaves `matchLabelKeys` out of this path.
+    // On creation, the server adds an expression to the selector for each of these keys that the pod
+    // has as a label. So a key that occurs once may be the server's, and only a repeat is a fault.
+    // Kubernetes leaves `matchLabelKeys` out of the reported path.
     let positions: HashMap<&str, usize> = matched.items().map(|key| key.text()).zip(0..).collect();
     let mut mentioned: HashSet<&str> =
         selector.get("matchLabels").entries().map(|(key, _)| key).collect();
@@ -186,7 +187,8 @@ pub(super) fn toleration(toleration: &Cursor<'_>) {
         "Exists" if value.is_set() => {
             value.invalid("value must be empty when `operator` is 'Exists'")
         }
-        // Their gate, TaintTolerationComparisonOperators, is off. Kubernetes lists them all the same.
+        // The feature gate for these operators, TaintTolerationComparisonOperators, is off.
+        // Kubernetes refuses them, yet lists them as supported in its message.
         name @ ("Lt" | "Gt") => {
             operator.report([operator.path.not_supported(name, &["Equal", "Exists", "Lt", "Gt"])]);
         }

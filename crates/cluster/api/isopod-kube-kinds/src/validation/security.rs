@@ -14,26 +14,38 @@ pub(super) fn pod(spec: &Cursor<'_>) {
     own.get("fsGroupChangePolicy").one_of("Always OnRootMismatch");
     own.get("supplementalGroupsPolicy").one_of("Merge Strict");
     own.get("seLinuxChangePolicy").present_one_of("MountOption Recursive");
-    let mut seen = HashSet::new();
-    for name in own.get("sysctls").items().filter_map(|sysctl| sysctl.get("name").required()) {
-        if name.text().len() > 253 || !name.text().split(['.', '/']).all(is_sysctl_segment) {
-            name.invalid(r"must have at most 253 characters and match regex ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$");
-        }
-        name.unique(&mut seen);
-        if let Some(shared) = host_namespace(name.text()).filter(|flag| spec.value[flag] == true) {
-            name.invalid(&format!("may not be specified when '{shared}' is true"));
-        }
-    }
+    sysctls(spec);
+
     if spec.value["hostPID"] == true && spec.value["shareProcessNamespace"] == true {
         spec.get("shareProcessNamespace")
             .invalid_as(true, "ShareProcessNamespace and HostPID cannot both be enabled");
     }
     super::pod_os::host_processes(spec);
+
+    // Kubernetes capitalizes two of these paths.
     for (name, reported) in
         [("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"), ("hostIPC", "HostIPC")]
     {
         if spec.value["hostUsers"] == false && spec.value[name] == true {
             spec.get(reported).forbidden("when `hostUsers` is false");
+        }
+    }
+}
+
+fn sysctls(spec: &Cursor<'_>) {
+    let mut seen = HashSet::new();
+    for sysctl in spec.get("securityContext.sysctls").items() {
+        let Some(name) = sysctl.get("name").required() else { continue };
+        if name.text().len() > 253 || !name.text().split(['.', '/']).all(is_sysctl_segment) {
+            name.invalid(r"must have at most 253 characters and match regex ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$");
+        }
+        name.unique(&mut seen);
+
+        // In a namespace that the pod shares with the host, the sysctl would change the host.
+        if let Some(flag) = host_namespace(name.text())
+            && spec.value[flag] == true
+        {
+            name.invalid(&format!("may not be specified when '{flag}' is true"));
         }
     }
 }
@@ -56,7 +68,8 @@ fn is_sysctl_segment(segment: &str) -> bool {
         && segment.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '_'))
 }
 
-/// Checks the fields that a pod's and a container's security context share, and a container's own.
+/// Checks the security context of a pod or of a container. A field that only the other type has is
+/// absent, and so passes.
 pub(super) fn context(context: &Cursor<'_>) {
     for name in ["fsGroup", "runAsUser", "runAsGroup"] {
         context.get(name).between(0, ID_MAX);

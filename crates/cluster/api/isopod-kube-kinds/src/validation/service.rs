@@ -10,6 +10,23 @@ use super::cursor::Cursor;
 use crate::names;
 
 pub(super) fn service(spec: &Cursor<'_>, old: Option<&Value>) {
+    addressing(spec);
+    service_ports(spec);
+    spec.get("selector").labels();
+
+    spec.get("sessionAffinity").one_of("ClientIP None");
+    spec.find("sessionAffinityConfig.clientIP.timeoutSeconds").inspect(|seconds| {
+        seconds.within(1..=86_400, "must be greater than 0 and less than 86400")
+    });
+
+    external_ips(spec, old);
+    spec.get("type").one_of("ClusterIP ExternalName LoadBalancer NodePort");
+    traffic_policies(spec, old);
+    load_balancer(spec, old);
+}
+
+/// Checks the fields by which clients reach a Service: an external name, or cluster IPs and ports.
+fn addressing(spec: &Cursor<'_>) {
     let kind = spec.get("type").text();
     let is_headless = spec.get("clusterIP").text() == "None";
     if kind == "ExternalName" {
@@ -21,36 +38,32 @@ pub(super) fn service(spec: &Cursor<'_>, old: Option<&Value>) {
         let detail = format!("may not be set to 'None' for {kind} services");
         spec.report([spec.path.child("clusterIPs").at(0).invalid("None", detail)]);
     }
+
     if !is_headless {
         spec.get("clusterIPs").items().for_each(|address| address.check(addresses::ip));
     }
     spec.get("ipFamilies").items().for_each(|family| family.required_one_of("IPv4 IPv6"));
     spec.get("ipFamilyPolicy").present_one_of("PreferDualStack RequireDualStack SingleStack");
-    service_ports(spec);
-    spec.get("selector").labels();
-    spec.get("sessionAffinity").one_of("ClientIP None");
-    spec.find("sessionAffinityConfig.clientIP.timeoutSeconds").inspect(|seconds| {
-        seconds.within(1..=86_400, "must be greater than 0 and less than 86400")
-    });
+}
+
+fn external_ips(spec: &Cursor<'_>, old: Option<&Value>) {
     for address in spec.get("externalIPs").items() {
         let is_kept = is_stored(old, "externalIPs", address.text());
         if is_kept || address.passes(|| address.check(addresses::ip)) {
             address.check(routable_ip);
         }
     }
-    spec.get("type").one_of("ClusterIP ExternalName LoadBalancer NodePort");
-    traffic_policies(spec, old);
-    load_balancer(spec, old);
 }
 
 fn service_ports(spec: &Cursor<'_>) {
     let mut port_names = HashSet::new();
     let mut numbers = HashSet::new();
     let mut node_ports = HashSet::new();
-    ports(&spec.get("ports"));
+    shared_port_fields(&spec.get("ports"));
     for port in spec.get("ports").items() {
         port.get("name").unique(&mut port_names);
         port_or_name(&port.get("targetPort"));
+
         let node_port = port.get("nodePort");
         if node_port.is_set() && spec.get("type").text() == "ClusterIP" {
             node_port.forbidden("may not be used when `type` is 'ClusterIP'");
@@ -66,15 +79,15 @@ fn service_ports(spec: &Cursor<'_>) {
     }
 }
 
-/// Returns whether a list of the stored spec has an address or a range. An update may keep it, at
-/// any index, in a form that is refused in new ones.
+/// Returns whether `list` in the stored spec has this address or range. An update may keep such an
+/// entry, at any index, even in an ambiguous form such as `192.0.2.01`.
 fn is_stored(old: Option<&Value>, list: &str, text: &str) -> bool {
     let stored = old.and_then(|old| old["spec"][list].as_array());
     stored.into_iter().flatten().filter_map(Value::as_str).any(|own| own.trim() == text)
 }
 
 /// Checks the fields that the ports of Services and of Endpoints share.
-fn ports(ports: &Cursor<'_>) {
+fn shared_port_fields(ports: &Cursor<'_>) {
     let needs_names = ports.items().count() > 1;
     for port in ports.items() {
         if needs_names {
@@ -97,6 +110,7 @@ fn traffic_policies(spec: &Cursor<'_>, old: Option<&Value>) {
     } else {
         external.one_of("Cluster Local");
     }
+
     let has_health_check = kind == "LoadBalancer" && external.text() == "Local";
     let port = spec.get("healthCheckNodePort");
     if port.is_set() && !has_health_check {
@@ -108,6 +122,7 @@ fn traffic_policies(spec: &Cursor<'_>, old: Option<&Value>) {
     if has_health_check && old_port.is_some_and(|old| old != port.value) {
         port.forbidden("field is immutable");
     }
+
     spec.get("internalTrafficPolicy").one_of("Cluster Local");
     spec.get("trafficDistribution").one_of("PreferClose PreferSameZone PreferSameNode");
 }
@@ -131,24 +146,25 @@ pub(super) fn annotated_source_ranges(service: &Cursor<'_>) {
 }
 
 fn load_balancer(spec: &Cursor<'_>, old: Option<&Value>) {
+    // Kubernetes capitalizes this path.
     let ranges =
         spec.get("loadBalancerSourceRanges").moved(spec.path.child("LoadBalancerSourceRanges"));
-    let class = spec.get("loadBalancerClass");
     for range in ranges.items() {
         let text = range.text().trim();
         if !is_stored(old, "loadBalancerSourceRanges", text) {
             addresses::cidr(text).iter().for_each(|message| range.invalid_as(text, message));
         }
     }
+
+    let class = spec.get("loadBalancerClass");
     if spec.get("type").text() != "LoadBalancer" {
-        for field in [ranges, class, spec.get("allocateLoadBalancerNodePorts")]
-            .iter()
-            .filter(|field| field.is_set())
-        {
+        let fields = [ranges, class, spec.get("allocateLoadBalancerNodePorts")];
+        for field in fields.iter().filter(|field| field.is_set()) {
             field.forbidden("may only be used when `type` is 'LoadBalancer'");
         }
         return;
     }
+
     class.name(names::qualified_name);
     let old = old.map(|old| &old["spec"]).filter(|old| old["type"] == "LoadBalancer");
     if old.is_some_and(|old| old["loadBalancerClass"] != *class.value) {
@@ -169,7 +185,7 @@ pub(super) fn endpoints(endpoints: &Cursor<'_>) {
             address.get("hostname").name(names::dns_label);
             address.get("nodeName").name(names::dns_subdomain);
         }
-        ports(&subset.get("ports"));
+        shared_port_fields(&subset.get("ports"));
     }
 }
 
@@ -177,6 +193,8 @@ pub(super) fn endpoint_slice(slice: &Cursor<'_>, old: Option<&Value>) {
     let family = slice.get("addressType").text();
     slice.get("addressType").required().inspect(|family| family.one_of("FQDN IPv4 IPv6"));
     slice.get("endpoints").at_most(1000);
+
+    // Unchanged endpoints were checked when they were written.
     let has_changed = old.is_none_or(|old| old["endpoints"] != slice.value["endpoints"]);
     if has_changed {
         slice.get("endpoints").items().for_each(|endpoint| slice_endpoint(&endpoint, family));

@@ -10,15 +10,14 @@ use crate::names;
 
 pub(super) fn validate(kind: &str, subresource: &str, object: &Cursor<'_>, old: &Value) {
     let status = object.get("status");
-    let counters = || status.entries().for_each(|(name, _)| status.get(name).non_negative());
     match kind {
         "Deployment" | "ReplicaSet" | "ReplicationController" | "StatefulSet" => {
-            counters();
+            counters(&status);
             replicas(&status, kind);
         }
-        "DaemonSet" | "Job" | "PodDisruptionBudget" => counters(),
+        "DaemonSet" | "Job" | "PodDisruptionBudget" => counters(&status),
         "HorizontalPodAutoscaler" => {
-            counters();
+            counters(&status);
             for condition in status.get("conditions").items() {
                 condition.get("observedGeneration").non_negative();
             }
@@ -26,27 +25,8 @@ pub(super) fn validate(kind: &str, subresource: &str, object: &Cursor<'_>, old: 
         "Node" => cluster::declared_features(&status),
         "VolumeAttachment" => csi::attachment_status(&status),
         "Pod" => pod::status(object, old),
-        "Service" | "Ingress" => {
-            let entries = status.get("loadBalancer.ingress");
-            if kind == "Service"
-                && entries.is_set()
-                && object.get("spec.type").text() != "LoadBalancer"
-            {
-                return entries.forbidden("may only be used when `spec.type` is 'LoadBalancer'");
-            }
-            entries.items().for_each(|entry| load_balancer(&entry, &old["status"]));
-        }
-        "Namespace" => {
-            let phase = status.get("phase").moved(status.path.child("Phase"));
-            let (expected, when) = match object.find("metadata.deletionTimestamp") {
-                Some(_) => ("Terminating", "not empty"),
-                None => ("Active", "empty"),
-            };
-            if phase.text() != expected {
-                phase
-                    .invalid(&format!("may only be '{expected}' if `deletionTimestamp` is {when}"));
-            }
-        }
+        "Service" | "Ingress" => load_balancers(kind, object, &old["status"]),
+        "Namespace" => namespace_phase(object),
         "ResourceClaim" => devices::claim_status(object, &old["status"]),
         "DeviceTaintRule" => devices::rule_status(&status),
         "PodCertificateRequest" => pod_certificate::status(object, &old["status"]),
@@ -59,6 +39,35 @@ pub(super) fn validate(kind: &str, subresource: &str, object: &Cursor<'_>, old: 
         }
         "CertificateSigningRequest" => certificates::status(&status, subresource, &old["status"]),
         _ => {}
+    }
+}
+
+/// Checks that no number in a status is negative. Fields of other types pass.
+fn counters(status: &Cursor<'_>) {
+    for (name, _) in status.entries() {
+        // `get` gives the path `status.NAME`, where the entry's own cursor has `status[NAME]`.
+        status.get(name).non_negative();
+    }
+}
+
+fn load_balancers(kind: &str, object: &Cursor<'_>, old_status: &Value) {
+    let entries = object.get("status").get("loadBalancer.ingress");
+    if kind == "Service" && entries.is_set() && object.get("spec.type").text() != "LoadBalancer" {
+        return entries.forbidden("may only be used when `spec.type` is 'LoadBalancer'");
+    }
+    entries.items().for_each(|entry| load_balancer(&entry, old_status));
+}
+
+fn namespace_phase(namespace: &Cursor<'_>) {
+    let status = namespace.get("status");
+    // Kubernetes capitalizes this path.
+    let phase = status.get("phase").moved(status.path.child("Phase"));
+    let (expected, when) = match namespace.find("metadata.deletionTimestamp") {
+        Some(_) => ("Terminating", "not empty"),
+        None => ("Active", "empty"),
+    };
+    if phase.text() != expected {
+        phase.invalid(&format!("may only be '{expected}' if `deletionTimestamp` is {when}"));
     }
 }
 

@@ -1,9 +1,11 @@
 //! ConfigMaps, Secrets, persistent volumes, their claims and storage classes.
 
+use isopod_kube_schema::Quantity;
 use serde_json::Value;
 
 use super::cursor::Cursor;
-use super::{scheduling, volume_drivers};
+use super::scheduling;
+use super::volume_drivers::{self, Holder};
 use crate::names;
 
 const DATA_BYTES_MAX: usize = 1 << 20;
@@ -36,6 +38,7 @@ fn data(object: &Cursor<'_>, maps: &[(&str, Encoding)], old: Option<&Value>) {
     if bytes > DATA_BYTES_MAX {
         object.report([object.path.child("data").too_long(DATA_BYTES_MAX)]);
     }
+
     let Some(old) = old.filter(|old| old["immutable"] == true) else { return };
     let fields = ["immutable"].into_iter().chain(maps.iter().map(|(name, _)| *name));
     for name in fields.filter(|name| object.value[name] != old[name]) {
@@ -45,10 +48,10 @@ fn data(object: &Cursor<'_>, maps: &[(&str, Encoding)], old: Option<&Value>) {
 
 pub(super) fn config_map(map: &Cursor<'_>, old: Option<&Value>) {
     data(map, &[("data", Encoding::Text), ("binaryData", Encoding::Base64)], old);
-    for (key, value) in
-        map.get("data").entries().filter(|(key, _)| !map.value["binaryData"][key].is_null())
-    {
-        value.report([value.path.invalid(key, "duplicate of key present in binaryData")]);
+    for (key, value) in map.get("data").entries() {
+        if !map.value["binaryData"][key].is_null() {
+            value.report([value.path.invalid(key, "duplicate of key present in binaryData")]);
+        }
     }
 }
 
@@ -127,27 +130,33 @@ fn access_modes(spec: &Cursor<'_>, detail: &str) {
 pub(super) fn claim(spec: &Cursor<'_>, old: Option<&Value>) {
     access_modes(spec, "at least 1 access mode is required");
     spec.get("selector").selector();
+
     let size =
         spec.get("resources.requests.storage").moved(spec.path.child("resources").at("storage"));
     if size.need("") && size.quantity().is_some_and(|amount| amount.nanos() <= 0) {
         size.invalid("must be greater than zero");
     }
+
     spec.get("storageClassName").name(names::dns_subdomain);
     spec.get("volumeMode").one_of("Block Filesystem");
     spec.get("volumeAttributesClassName").name(names::dns_subdomain);
-    for source in ["dataSource", "dataSourceRef"].iter().filter_map(|name| spec.find(name)) {
-        source.require_all(&["name", "kind"]);
-        source.get("apiGroup").name(names::dns_subdomain);
-        if !source.get("apiGroup").is_set() && source.get("kind").text() != "PersistentVolumeClaim"
-        {
-            source.invalid_as(
-                source.get("kind").text(),
-                "must be 'PersistentVolumeClaim' when referencing the default apiGroup",
-            );
-        }
+    for name in ["dataSource", "dataSourceRef"] {
+        spec.find(name).inspect(data_source);
     }
     if let Some(old) = old {
         claim_update(spec, old);
+    }
+}
+
+fn data_source(source: &Cursor<'_>) {
+    source.require_all(&["name", "kind"]);
+    let group = source.get("apiGroup");
+    group.name(names::dns_subdomain);
+
+    let kind = source.get("kind").text();
+    if !group.is_set() && kind != "PersistentVolumeClaim" {
+        let rule = "must be 'PersistentVolumeClaim' when referencing the default apiGroup";
+        source.invalid_as(kind, rule);
     }
 }
 
@@ -168,11 +177,12 @@ fn claim_update(spec: &Cursor<'_>, old: &Value) {
         spec.forbidden("spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims");
     }
 
+    // A request may shrink, to recover from a failed expansion, but must stay above the capacity.
+    // An absent amount is `None`, which is less than any other.
+    let amount = |value: &Value| value.as_str().and_then(|text| text.parse::<Quantity>().ok());
     let size = spec.get("resources.requests.storage");
-    let amount = |value: &Value| value.as_str().and_then(|text| text.parse().ok());
-    if size.quantity() < amount(&old["spec"]["resources"]["requests"]["storage"])
-        && size.quantity() <= amount(&old["status"]["capacity"]["storage"])
-    {
+    let has_shrunk = size.quantity() < amount(&old["spec"]["resources"]["requests"]["storage"]);
+    if has_shrunk && size.quantity() <= amount(&old["status"]["capacity"]["storage"]) {
         size.forbidden("field can not be less than status.capacity");
     }
 }
@@ -182,12 +192,39 @@ pub(super) fn volume(volume: &Cursor<'_>, old: Option<&Value>) {
     access_modes(spec, "");
     volume_capacity(&spec.get("capacity"));
     spec.get("persistentVolumeReclaimPolicy").one_of("Delete Recycle Retain");
-    let source = super::volume::source(spec, super::volume::PERSISTENT_SOURCES);
+    let source = volume_source(volume);
+
+    let class = spec.get("volumeAttributesClassName");
+    if !class.value.is_null() {
+        class.need("an empty string is disallowed");
+        class.name(names::dns_subdomain);
+        spec.get("csi").need("has to be specified when using volumeAttributesClassName");
+    }
+
+    if let Some(affinity) = spec.find("nodeAffinity") {
+        affinity.get("required").need("must specify required node constraints");
+        affinity.find("required").inspect(scheduling::strict_node_selector);
+    } else if source == Some("local") {
+        spec.get("nodeAffinity").missing("Local volume requires node affinity");
+    }
+
+    spec.get("storageClassName").name(names::dns_subdomain);
+    spec.get("volumeMode").required_one_of("Block Filesystem");
+    old.inspect(|old| volume_update(volume, &old["spec"]));
+}
+
+/// Checks the source of a persistent volume, and returns the name of its field.
+fn volume_source(volume: &Cursor<'_>) -> Option<&'static str> {
+    let spec = &volume.get("spec");
+    let source = super::volume::source(spec, Holder::PersistentVolume);
+
+    // Recycling deletes everything in the volume.
     let policy = spec.get("persistentVolumeReclaimPolicy");
     let host_path = std::path::Path::new(spec.get("hostPath.path").text());
     if policy.text() == "Recycle" && host_path == std::path::Path::new("/") {
         policy.forbidden("may not be 'recycle' for a hostPath mount of '/'");
     }
+
     if source == Some("csi") {
         spec.require_all(&["csi.volumeHandle"]);
     }
@@ -196,29 +233,15 @@ pub(super) fn volume(volume: &Cursor<'_>, old: Option<&Value>) {
         let name = volume.get("metadata.name");
         volume_drivers::iscsi_interface(&spec.get("iscsi"), name.text(), &portal);
     }
-    let class = spec.get("volumeAttributesClassName");
-    if !class.value.is_null() {
-        class.need("an empty string is disallowed");
-        class.name(names::dns_subdomain);
-        spec.get("csi").need("has to be specified when using volumeAttributesClassName");
-    }
-    if let Some(affinity) = spec.find("nodeAffinity") {
-        affinity.get("required").need("must specify required node constraints");
-        affinity.find("required").inspect(scheduling::strict_node_selector);
-    } else if source == Some("local") {
-        spec.get("nodeAffinity").missing("Local volume requires node affinity");
-    }
-    spec.get("storageClassName").name(names::dns_subdomain);
-    spec.get("volumeMode").required_one_of("Block Filesystem");
-    old.inspect(|old| volume_update(volume, &old["spec"]));
+    source
 }
 
 fn volume_capacity(capacity: &Cursor<'_>) {
     capacity.need("");
-    for (_, size) in
-        capacity.entries().filter(|(_, size)| size.quantity().is_some_and(|size| size.nanos() <= 0))
-    {
-        size.invalid("must be greater than zero");
+    for (_, size) in capacity.entries() {
+        if size.quantity().is_some_and(|amount| amount.nanos() <= 0) {
+            size.invalid("must be greater than zero");
+        }
     }
     if capacity.set_fields(&[]) != ["storage"] {
         capacity.report([capacity.path.not_supported(capacity.value.clone(), &["storage"])]);
@@ -229,7 +252,8 @@ fn volume_update(volume: &Cursor<'_>, old: &Value) {
     const EXPAND_SECRET: &str = "controllerExpandSecretRef";
     let spec = volume.get("spec");
 
-    // A volume from before its driver could expand it may gain the secret for that.
+    // The source is immutable, except that a CSI volume may gain a secret for expansion. Its driver
+    // may not have supported expansion when the volume was created.
     let mut new = spec.value.clone();
     if old["csi"][EXPAND_SECRET].is_null() {
         new["csi"].as_object_mut().and_then(|csi| csi.remove(EXPAND_SECRET));

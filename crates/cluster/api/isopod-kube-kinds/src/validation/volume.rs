@@ -7,11 +7,12 @@ use super::cursor::Cursor;
 use super::volume_drivers::{self, Holder};
 use super::{csi, storage};
 
-/// The sources of a pod's volume and of a persistent one, in the order in which Kubernetes takes
-/// the first as the intended one.
-pub(super) const POD_SOURCES: &str = "emptyDir hostPath gitRepo gcePersistentDisk awsElasticBlockStore secret nfs \
+/// The sources of a pod's volume, in the order in which Kubernetes checks them. If several are set,
+/// the first counts and the others are reported.
+const POD_SOURCES: &str = "emptyDir hostPath gitRepo gcePersistentDisk awsElasticBlockStore secret nfs \
     iscsi glusterfs flocker persistentVolumeClaim rbd cinder cephfs quobyte downwardAPI fc flexVolume configMap \
     azureFile vsphereVolume photonPersistentDisk portworxVolume azureDisk storageos projected scaleIO csi ephemeral image";
+/// The sources of a persistent volume, ordered by the same rule.
 pub(super) const PERSISTENT_SOURCES: &str = "hostPath gcePersistentDisk awsElasticBlockStore glusterfs flocker nfs \
     rbd quobyte cephfs iscsi cinder fc flexVolume azureFile vsphereVolume photonPersistentDisk portworxVolume \
     azureDisk scaleIO local storageos csi";
@@ -43,16 +44,21 @@ fn required_fields(kind: &str) -> &'static [&'static str] {
     }
 }
 
-/// Checks the one source of a pod's volume or a persistent volume's spec, and returns its field.
-pub(super) fn source(volume: &Cursor<'_>, order: &'static str) -> Option<&'static str> {
+/// Checks the one source of a pod's volume or of a persistent volume's spec. Returns the name of the
+/// source's field.
+pub(super) fn source(volume: &Cursor<'_>, holder: Holder) -> Option<&'static str> {
+    let order = match holder {
+        Holder::Pod => POD_SOURCES,
+        Holder::PersistentVolume => PERSISTENT_SOURCES,
+    };
     let mut kinds = order.split_whitespace().filter(|kind| volume.value.get(kind).is_some());
     let Some(kind) = kinds.next() else {
         volume.missing("must specify a volume type");
         return None;
     };
-    let holder = if order == POD_SOURCES { Holder::Pod } else { Holder::PersistentVolume };
+
     for extra in kinds {
-        // Kubernetes does not count this one as a second source.
+        // Kubernetes does not count `flexVolume` as a second source of a persistent volume.
         if holder == Holder::PersistentVolume && extra == "flexVolume" {
             let source = volume.get(extra);
             source.require_all(required_fields(extra));
@@ -86,7 +92,7 @@ fn settings(kind: &str, source: &Cursor<'_>) {
         }
         "hostPath" | "local" if source.get("path").is_set() => {
             no_backsteps(&path);
-            // The first word is the empty type.
+            // The leading blank lists the empty type among the supported values.
             source.get("type").one_of(
                 " BlockDevice CharDevice Directory DirectoryOrCreate File FileOrCreate Socket",
             );
@@ -114,12 +120,12 @@ fn claim_template(template: &Cursor<'_>) {
 pub(super) fn template_metadata(metadata: &Cursor<'_>) {
     metadata.get("labels").labels();
     metadata.get("annotations").annotations();
-    for name in metadata
-        .set_fields(&["labels", "annotations"])
-        .into_iter()
-        .filter(|name| metadata.get(name).is_set())
-    {
-        metadata.get(if name == "uid" { "uID" } else { name }).forbidden("cannot be set");
+    for name in metadata.set_fields(&["labels", "annotations"]) {
+        if metadata.get(name).is_set() {
+            // Kubernetes lowercases only the first letter of the Go field `UID`.
+            let reported = if name == "uid" { "uID" } else { name };
+            metadata.get(reported).forbidden("cannot be set");
+        }
     }
 }
 
@@ -132,7 +138,7 @@ fn file(item: &Cursor<'_>) {
     mode(&item.get("mode"));
 }
 
-/// Checks the path of a file in a volume. The kubelet keeps the names that start with `..`.
+/// Checks the path of a file in a volume. Names that start with `..` are reserved for the kubelet.
 fn file_path(path: &Cursor<'_>) {
     path.need("");
     descending_path(path);
@@ -183,13 +189,15 @@ fn field_reference(reference: &Cursor<'_>, allowed: &str) {
     let is_entry = ["metadata.labels['", "metadata.annotations['"]
         .iter()
         .any(|start| text.starts_with(start) && text.ends_with("']"));
+    // `spec.host` is the legacy name of `spec.nodeName`.
+    let is_legacy_alias = text == "spec.host";
 
     let version = reference.get("apiVersion").text();
     if version != "v1" {
         path.invalid(&format!("error converting fieldPath: unsupported pod version: {version}"));
     } else if KNOWN.split(' ').any(|known| known == text) {
         path.one_of(allowed);
-    } else if !is_entry && text != "spec.host" {
+    } else if !is_entry && !is_legacy_alias {
         path.invalid(&format!("error converting fieldPath: field label not supported: {text}"));
     }
 }
@@ -202,6 +210,7 @@ fn resource_reference(reference: &Cursor<'_>) {
         return;
     }
 
+    // A divisor of "0" is an unset one.
     let divisor = reference.get("divisor");
     if name.ends_with(".cpu") && !["0", "1", "1m"].contains(&divisor.text()) {
         let detail = "only divisor's values 1m and 1 are supported with the cpu resource";

@@ -15,33 +15,40 @@ fn controller(spec: &Cursor<'_>, kind: &str, old: Option<&Value>) {
     if kind != "StatefulSet" {
         spec.get("revisionHistoryLimit").non_negative();
     }
-    let selector = spec.get("selector");
-    if kind != "DaemonSet" {
+
+    controller_selector(&spec.get("selector"), kind);
+    selects_template(spec);
+    // Kubernetes checks a Deployment's template as that of a ReplicaSet.
+    long_running_template(spec, if kind == "Deployment" { "ReplicaSet" } else { kind });
+    old.inspect(|old| spec.get("selector").immutable_struct(SELECTOR, &old["spec"]["selector"]));
+}
+
+fn controller_selector(selector: &Cursor<'_>, kind: &str) {
+    // For a DaemonSet, Kubernetes does not report an absent or malformed selector as a whole.
+    let is_daemon_set = kind == "DaemonSet";
+    if !is_daemon_set {
         selector.need("");
     }
     selector.selector();
-    if kind != "DaemonSet" && LabelSelector::from_json(selector.value).is_err() {
+    if !is_daemon_set && LabelSelector::from_json(selector.value).is_err() {
         let detail = if kind == "StatefulSet" { "" } else { "invalid label selector" };
         selector.invalid_struct(SELECTOR, selector.value, detail);
     }
+
     if *selector.value == json!({}) {
         // Kubernetes calls a ReplicaSet a deployment here.
         let noun = if kind == "ReplicaSet" { "Deployment" } else { kind }.to_lowercase();
         selector.invalid(&format!("empty selector is invalid for {noun}"));
     }
-    selects_template(spec);
-    // Kubernetes checks a Deployment's template as that of a ReplicaSet.
-    long_running_template(spec, if kind == "Deployment" { "ReplicaSet" } else { kind });
-    old.inspect(|old| selector.immutable_struct(SELECTOR, &old["spec"]["selector"]));
 }
 
 /// Checks that a structured selector matches the labels of the pod template.
 pub(super) fn selects_template(spec: &Cursor<'_>) {
     let selector = spec.get("selector");
     let labels = spec.get("template.metadata.labels");
-    if LabelSelector::from_json(selector.value)
-        .is_ok_and(|parsed| !selector.is_set() || !parsed.matches_json(labels.value))
-    {
+    // The callers report a malformed selector. An absent one matches nothing.
+    let Ok(parsed) = LabelSelector::from_json(selector.value) else { return };
+    if !selector.is_set() || !parsed.matches_json(labels.value) {
         mismatch(spec);
     }
 }
@@ -79,6 +86,7 @@ fn stateful_template(spec: &Value) -> Value {
     let claims = names
         .iter()
         .map(|name| json!({"name": name, "persistentVolumeClaim": {"claimName": name}}));
+
     let mut template = spec["template"].clone();
     let own = list(&template["spec"]["volumes"])
         .into_iter()
@@ -89,8 +97,15 @@ fn stateful_template(spec: &Value) -> Value {
     template
 }
 
-/// Checks a count or a percentage, and returns its number. `at_most_all` refuses more than 100%.
-fn count_or_percent(field: &Cursor<'_>, at_most_all: bool) -> i64 {
+/// The largest percentage that a field accepts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Percent {
+    UpTo100,
+    Unlimited,
+}
+
+/// Checks a count or a percentage, and returns its number.
+fn count_or_percent(field: &Cursor<'_>, limit: Percent) -> i64 {
     if !field.value.is_string() {
         field.non_negative();
         return field.int();
@@ -104,7 +119,7 @@ fn count_or_percent(field: &Cursor<'_>, at_most_all: bool) -> i64 {
         // Kubernetes goes on with the text as a count, or else with 0.
         return field.text().parse().unwrap_or(0);
     };
-    if percent > 100 && at_most_all {
+    if percent > 100 && limit == Percent::UpTo100 {
         field.invalid("must not be greater than 100%");
     }
     percent
@@ -120,8 +135,9 @@ pub(super) fn deployment(spec: &Cursor<'_>, old: Option<&Value>) {
         }
         "Recreate" => {}
         "RollingUpdate" => {
-            let unavailable = count_or_percent(&rolling.get("maxUnavailable"), true);
-            if count_or_percent(&rolling.get("maxSurge"), false) == 0 && unavailable == 0 {
+            let unavailable = count_or_percent(&rolling.get("maxUnavailable"), Percent::UpTo100);
+            let surge = count_or_percent(&rolling.get("maxSurge"), Percent::Unlimited);
+            if surge == 0 && unavailable == 0 {
                 rolling.get("maxUnavailable").invalid("may not be 0 when `maxSurge` is 0");
             }
         }
@@ -131,6 +147,7 @@ pub(super) fn deployment(spec: &Cursor<'_>, old: Option<&Value>) {
             strategy.report_struct("apps.v1.DeploymentStrategy", error);
         }
     }
+
     let deadline = spec.get("progressDeadlineSeconds");
     deadline.non_negative();
     if deadline.int() <= spec.get("minReadySeconds").int() {
@@ -155,7 +172,10 @@ pub(super) fn daemon_set(spec: &Cursor<'_>, old: Option<&Value>) {
     {
         let unavailable = rolling.get("maxUnavailable");
         let surge = rolling.get("maxSurge");
-        match (count_or_percent(&unavailable, true), count_or_percent(&surge, true)) {
+        match (
+            count_or_percent(&unavailable, Percent::UpTo100),
+            count_or_percent(&surge, Percent::UpTo100),
+        ) {
             (0, 0) => unavailable.missing("cannot be 0 when maxSurge is 0"),
             (0, _) | (_, 0) => {}
             _ => surge.invalid("may not be set when maxUnavailable is non-zero"),
@@ -173,6 +193,8 @@ pub(super) fn stateful_set(spec: &Cursor<'_>, old: Option<&Value>) {
     for name in ["whenDeleted", "whenScaled"] {
         spec.get("persistentVolumeClaimRetentionPolicy").get(name).one_of("Retain Delete");
     }
+
+    // These fields are immutable, so an update need not check their content again.
     if old.is_none() {
         spec.get("serviceName").name(names::dns_label);
         for claim in spec.get("volumeClaimTemplates").items() {
@@ -197,7 +219,8 @@ fn stateful_strategy(strategy: &Cursor<'_>) {
         "RollingUpdate" => {
             rolling.get("partition").non_negative();
             let unavailable = rolling.get("maxUnavailable");
-            if !unavailable.value.is_null() && count_or_percent(&unavailable, true) == 0 {
+            if !unavailable.value.is_null() && count_or_percent(&unavailable, Percent::UpTo100) == 0
+            {
                 unavailable.invalid("cannot be 0");
             }
         }
@@ -240,8 +263,8 @@ pub(super) fn disruption_budget(spec: &Cursor<'_>) {
         let detail = "minAvailable and maxUnavailable cannot be both set";
         spec.invalid_struct("policy.v1.PodDisruptionBudgetSpec", spec.value, detail);
     }
-    count_or_percent(&spec.get("minAvailable"), true);
-    count_or_percent(&spec.get("maxUnavailable"), true);
+    count_or_percent(&spec.get("minAvailable"), Percent::UpTo100);
+    count_or_percent(&spec.get("maxUnavailable"), Percent::UpTo100);
     spec.get("selector").selector();
     spec.get("unhealthyPodEvictionPolicy").one_of("AlwaysAllow IfHealthyBudget");
 }

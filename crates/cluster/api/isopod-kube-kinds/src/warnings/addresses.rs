@@ -5,16 +5,22 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use super::Place;
 use crate::validation::parse_address;
 
-/// Returns the address in its standard form, and whether the text has leading zeros or maps IPv4.
-fn standard(text: &str) -> Option<(IpAddr, bool)> {
-    let address = parse_address(text)?.to_canonical();
-    Some((address, address.is_ipv4() && address.to_string() != text))
+/// Parses an address, and converts an IPv4-mapped one to IPv4.
+///
+/// A malformed address gets no warning, because refusing it is the task of validation.
+fn standard(text: &str) -> Option<IpAddr> {
+    Some(parse_address(text)?.to_canonical())
+}
+
+/// Returns whether `text` spells an IPv4 `address` with leading zeros, or as IPv4-mapped IPv6.
+fn is_non_standard_ipv4(address: IpAddr, text: &str) -> bool {
+    address.is_ipv4() && address.to_string() != text
 }
 
 pub(super) fn ip(Place { path, value }: &Place<'_>) -> Option<String> {
     let text = value.as_str()?;
-    let (address, is_odd) = standard(text)?;
-    if is_odd {
+    let address = standard(text)?;
+    if is_non_standard_ipv4(address, text) {
         return Some(format!(
             "{path}: non-standard IP address {value} is invalid: use \"{address}\""
         ));
@@ -29,7 +35,7 @@ pub(super) fn ip(Place { path, value }: &Place<'_>) -> Option<String> {
 pub(super) fn cidr(Place { path, value }: &Place<'_>) -> Option<String> {
     let (text, length) = value.as_str()?.split_once('/')?;
     let length: u32 = length.parse().ok()?;
-    let (address, is_odd) = standard(text)?;
+    let address = standard(text)?;
     let (network, bits) = match address {
         IpAddr::V4(address) => {
             let host = u32::MAX.checked_shr(length).unwrap_or(0);
@@ -45,7 +51,7 @@ pub(super) fn cidr(Place { path, value }: &Place<'_>) -> Option<String> {
         format!(
             "CIDR value {value} is ambiguous in this context (should be \"{network}/{length}\" or \"{address}/{bits}\"?)"
         )
-    } else if is_odd {
+    } else if is_non_standard_ipv4(address, text) {
         format!("non-standard CIDR value {value} is invalid: use \"{network}/{length}\"")
     } else if address.to_string() != text {
         format!(

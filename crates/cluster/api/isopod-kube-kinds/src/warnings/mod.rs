@@ -99,7 +99,8 @@ fn has_path(value: &Value, path: &str) -> bool {
 }
 
 impl Resource {
-    /// Returns the warnings for a new object that is not prepared yet. An invalid one gets them too.
+    /// Returns the warnings for a new object before [`Self::prepare_create`] has changed it. They
+    /// are sent even if the object turns out to be invalid.
     #[doc(hidden)]
     pub fn early_warnings(&self, new: &Value) -> Vec<String> {
         if self.kind == "Pod" { pod::app_armor(&Place::root(new)) } else { Vec::new() }
@@ -237,13 +238,14 @@ fn driver_tokens(spec: &Value, old: Option<&Value>) -> Option<String> {
 
 /// Warns of a quota that allows more requests of a resource than limits.
 fn quota(hard: &Value, resource: &str) -> Option<String> {
-    let mut name = format!("requests.{resource}");
-    if hard[&name].is_null() && ["cpu", "memory"].contains(&resource) {
-        resource.clone_into(&mut name);
-    }
-    let request = hard[&name].as_str()?;
+    let explicit = format!("requests.{resource}");
+    // In a quota, `cpu` and `memory` are short for `requests.cpu` and `requests.memory`.
+    let uses_short_name = hard[&explicit].is_null() && ["cpu", "memory"].contains(&resource);
+    let name = if uses_short_name { resource } else { explicit.as_str() };
+    let request = hard[name].as_str()?;
     let limit = hard[format!("limits.{resource}")].as_str()?;
 
+    // Normalization has already refused a malformed quantity.
     let exceeds = request.parse::<Quantity>().ok()? > limit.parse::<Quantity>().ok()?;
     exceeds.then(|| {
         format!("ResourceQuota {name} ({request}) should be less than limits.{resource} ({limit})")
@@ -283,7 +285,8 @@ fn claim(spec: &Place<'_>, out: &mut Vec<String>) {
     }
 }
 
-/// Warns of an amount such as `100m`, where `100M` was meant.
+/// Warns of a fractional number of bytes, such as `100m` where `100M` was meant. An absent amount
+/// does not parse, and so gets no warning.
 fn fraction(Place { path, value: list }: &Place<'_>, name: &str) -> Option<String> {
     let amount = &list[name];
     let is_fraction = amount.text().parse::<Quantity>().ok()?.millis() % 1000 != 0;
@@ -295,6 +298,7 @@ fn fraction(Place { path, value: list }: &Place<'_>, name: &str) -> Option<Strin
 /// Warns of a TLS Secret that holds a placeholder. The PEM blocks themselves are not parsed.
 fn key_pair(data: &Value) -> Option<String> {
     let lacks_pem = |key: &str| {
+        // Normalization has already refused malformed base64.
         let bytes = base64::engine::general_purpose::STANDARD.decode(data[key].text());
         !String::from_utf8_lossy(&bytes.unwrap_or_default()).contains("-----BEGIN ")
     };
@@ -303,7 +307,8 @@ fn key_pair(data: &Value) -> Option<String> {
     Some(format!("tls: failed to find any PEM data in {input} input"))
 }
 
-/// Warns of removed drivers, apart from those about which Kubernetes is `silent` in this place.
+/// Warns of removed volume drivers. `silent` lists those that Kubernetes does not warn of for this
+/// type of volume.
 fn drivers(volume: &Place<'_>, silent: &[&str], out: &mut Vec<String>) {
     let used = DRIVERS
         .iter()

@@ -8,32 +8,23 @@ use serde_json::Value;
 use super::{Place, addresses, claim, deprecated_label, drivers, fraction, node_selector_term};
 use crate::pod_strategy::{APP_ARMOR_PREFIX, app_armor_profile};
 
-const ANNOTATIONS: [(&str, &str); 3] = [
-    ("scheduler.alpha.kubernetes.io/critical-pod", "v1.16+; use the \"priorityClassName\""),
-    ("security.alpha.kubernetes.io/sysctls", "v1.11+; use the \"sysctls\""),
-    ("security.alpha.kubernetes.io/unsafe-sysctls", "v1.11+; use the \"sysctls\""),
+/// Annotations that no longer work: the key, the version that dropped it, and the field to use.
+const DEAD_ANNOTATIONS: [(&str, &str, &str); 3] = [
+    ("scheduler.alpha.kubernetes.io/critical-pod", "v1.16", "priorityClassName"),
+    ("security.alpha.kubernetes.io/sysctls", "v1.11", "sysctls"),
+    ("security.alpha.kubernetes.io/unsafe-sysctls", "v1.11", "sysctls"),
 ];
 const SECCOMP: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
 const APP_ARMOR: &str = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
-/// Keeps the comparisons of all pairs linear in a very large pod.
+/// The most files or ports that are compared pairwise. Without a limit, the time would be quadratic.
 const COMPARED_MAX: usize = 100;
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 pub(super) fn warn(template: &Place<'_>, out: &mut Vec<String>) {
     scheduling(template, out);
-    for (key, advice) in
-        ANNOTATIONS.iter().filter(|(key, _)| template.value.annotation(key).is_some())
-    {
-        out.extend(template.annotation(key, &format!("non-functional in {advice} field instead")));
-    }
-
-    let volumes = template.all("spec.volumes.*");
-    for volume in &volumes {
-        drivers(volume, &[], out);
-        volume.all("ephemeral.volumeClaimTemplate.spec").iter().for_each(|spec| claim(spec, out));
-    }
-    volumes.iter().for_each(|volume| overlapping_paths(volume.value, out));
+    dead_annotations(template, out);
+    volumes(template, out);
     duplicates(template, out);
 
     let context = &template.value["spec"]["securityContext"];
@@ -51,14 +42,36 @@ pub(super) fn warn(template: &Place<'_>, out: &mut Vec<String>) {
             ));
         }
     }
+    pod_affinities(template, out);
+    for path in ["spec.dnsConfig.nameservers.*", "spec.hostAliases.*.ip"] {
+        out.extend(template.all(path).iter().filter_map(addresses::ip));
+    }
+}
+
+fn dead_annotations(template: &Place<'_>, out: &mut Vec<String>) {
+    for (key, version, field) in DEAD_ANNOTATIONS {
+        if template.value.annotation(key).is_some() {
+            let advice = format!("non-functional in {version}+; use the {field:?} field instead");
+            out.extend(template.annotation(key, &advice));
+        }
+    }
+}
+
+fn volumes(template: &Place<'_>, out: &mut Vec<String>) {
+    let volumes = template.all("spec.volumes.*");
+    for volume in &volumes {
+        drivers(volume, &[], out);
+        volume.all("ephemeral.volumeClaimTemplate.spec").iter().for_each(|spec| claim(spec, out));
+    }
+    volumes.iter().for_each(|volume| overlapping_paths(volume.value, out));
+}
+
+fn pod_affinities(template: &Place<'_>, out: &mut Vec<String>) {
     let affinities = ["spec.affinity.podAffinity", "spec.affinity.podAntiAffinity"];
     for affinity in affinities.iter().flat_map(|path| template.all(path)) {
         let required = affinity.all(&format!("{REQUIRED}.*"));
         let preferred = affinity.all(&format!("{PREFERRED}.*.podAffinityTerm"));
         out.extend(required.iter().chain(&preferred).filter_map(null_selector));
-    }
-    for path in ["spec.dnsConfig.nameservers.*", "spec.hostAliases.*.ip"] {
-        out.extend(template.all(path).iter().filter_map(addresses::ip));
     }
 }
 
@@ -144,7 +157,8 @@ fn credential_files(projection: &Value) -> Vec<(&str, String)> {
         .collect()
 }
 
-/// Returns the sources that have `items`, each with its description.
+/// Returns the three kinds of source that can have `items`, each with its description. An absent
+/// source is null. `secret_field` is the field that names a Secret in this type of `parent`.
 fn item_sources<'a>(parent: &'a Value, secret_field: &str) -> [(&'a Value, String); 3] {
     [
         (&parent["configMap"], format!("ConfigMap {}", parent["configMap"]["name"])),
@@ -153,7 +167,8 @@ fn item_sources<'a>(parent: &'a Value, secret_field: &str) -> [(&'a Value, Strin
     ]
 }
 
-/// Warns of each file that lies within another. A file is a path and the text that follows it.
+/// Warns of each path that equals another or lies within it. Each path comes with its origin, such
+/// as ` (Secret "s")`, which the warning shows after the path. An origin may be empty.
 fn overlaps<'a>(
     volume: &Value,
     description: &str,
@@ -202,9 +217,11 @@ fn container(container: &Place<'_>, template: &Place<'_>, out: &mut Vec<String>)
         let key = format!("container.seccomp.security.alpha.kubernetes.io/{name}");
         out.extend(template.annotation(&key, SECCOMP));
     }
-    // A pod, whose path is empty, has had this warning before its validation.
+
+    // Only a template has a path. A pod itself gets this warning earlier, from `app_armor`.
+    let is_template = !template.path.is_empty();
     let inherited = &template.value["spec"]["securityContext"]["appArmorProfile"];
-    if !template.path.is_empty() && context["appArmorProfile"].is_null() && inherited.is_null() {
+    if is_template && context["appArmorProfile"].is_null() && inherited.is_null() {
         out.extend(template.annotation(&format!("{APP_ARMOR_PREFIX}{name}"), APP_ARMOR));
     }
 
@@ -213,7 +230,11 @@ fn container(container: &Place<'_>, template: &Place<'_>, out: &mut Vec<String>)
             out.extend(container.all(side).iter().filter_map(|list| fraction(list, resource)));
         }
     }
+    hidden_variables(container, out);
+}
 
+/// Warns of a variable that is defined again, unless it extends itself, as in `PATH=$(PATH):/bin`.
+fn hidden_variables(container: &Place<'_>, out: &mut Vec<String>) {
     let mut seen = HashSet::new();
     for Place { path, value: variable } in container.all("env.*") {
         let name = variable["name"].text();
@@ -246,7 +267,10 @@ fn ports(ports: &[Place<'_>], out: &mut Vec<String>) {
         }
         earlier.push(place);
     }
+    duplicate_port_names(ports, out);
+}
 
+fn duplicate_port_names(ports: &[Place<'_>], out: &mut Vec<String>) {
     let mut by_name = HashMap::new();
     for Place { path, value: port } in ports {
         let Some(name) = port["name"].as_str() else { continue };
@@ -257,7 +281,8 @@ fn ports(ports: &[Place<'_>], out: &mut Vec<String>) {
     }
 }
 
-/// Describes two ports with one number and protocol, unless they go to different places on the host.
+/// Returns the warning's adjective for two ports with the same number and protocol, or `None` if
+/// they have distinct host ports or host addresses.
 fn conflict(port: &Value, other: &Value) -> Option<&'static str> {
     let is_same_host_port = port["hostPort"] == other["hostPort"];
     if is_same_host_port && port["hostIP"] == other["hostIP"] {

@@ -7,13 +7,16 @@ use super::{Place, claim, pod};
 use crate::names;
 use crate::strategy::template_generation;
 
-/// Returns the warnings for a prepared object. Other kinds have none here.
+/// Returns the warnings for a prepared object. The list is empty for a kind without pods.
 pub(super) fn warnings(kind: &str, new: &Value, old: Option<&Value>) -> Vec<String> {
     let root = Place::root(new);
-    let mut out = Vec::from_iter(old.is_none().then(|| name(kind, new)).flatten());
+    let mut out = Vec::new();
 
     match old {
-        None => template(kind, &root, &mut out),
+        None => {
+            out.extend(name(kind, new));
+            template(kind, &root, &mut out);
+        }
         Some(old) if !repeats_warnings(kind, new, old) => {}
         // Kubernetes examines the template that is being replaced, for this kind alone.
         Some(old) if kind == "ReplicationController" => {
@@ -23,7 +26,7 @@ pub(super) fn warnings(kind: &str, new: &Value, old: Option<&Value>) -> Vec<Stri
     }
 
     if kind == "StatefulSet" {
-        // The path of an update is Kubernetes' own.
+        // Kubernetes appends `.Spec` to this path in an update, and nothing on creation.
         let suffix = if old.is_some() { ".Spec" } else { "" };
         for Place { path, value: template } in root.all("spec.volumeClaimTemplates.*") {
             claim(&Place { path: path + suffix, value: &template["spec"] }, &mut out);
@@ -44,6 +47,7 @@ fn repeats_warnings(kind: &str, new: &Value, old: &Value) -> bool {
     }
 }
 
+/// Warns of a name that becomes part of a host name but is not a DNS label.
 fn name(kind: &str, object: &Value) -> Option<String> {
     let place = match kind {
         "Pod" => "the Pod's hostname",

@@ -37,6 +37,7 @@ impl Live {
         Limited::seconds(120)
             .until("the kubeconfig", || file("kubeconfig").exists())
             .expect("isopod starts");
+
         let options = isopod_http::Options {
             authority_files: vec![file("server/pki/ca.crt")],
             client_certificate: Some((file("server/pki/admin.crt"), file("server/pki/admin.key"))),
@@ -54,8 +55,9 @@ impl Live {
     /// Starts kube-apiserver, with the certificates that isopod creates.
     pub(crate) fn kubernetes(server: &Path, etcd: &Path) -> Self {
         let mut live = Self::isopod();
-        let ([store, members], port) =
-            ([(); 2].map(|()| format!("http://127.0.0.1:{}", free_port())), free_port());
+        let store = format!("http://127.0.0.1:{}", free_port());
+        let members = format!("http://127.0.0.1:{}", free_port());
+        let port = free_port();
         let store_flags = format!(
             "--listen-client-urls {store} --advertise-client-urls {store} --listen-peer-urls {members}"
         );
@@ -67,11 +69,14 @@ impl Live {
              --service-account-key-file server/pki/apiserver.crt --service-account-signing-key-file server/pki/apiserver.key \
              --feature-gates WatchList=false"
         );
+
+        // This drops isopod's guard, and so stops it. Only its certificates were needed.
         live.processes = vec![
             spawn(etcd, &store_flags, live.directory.path()),
             spawn(server, &flags, live.directory.path()),
         ];
         live.url = format!("https://127.0.0.1:{port}");
+
         let answers = |path: &str| {
             live.try_send("GET", path, "", "").is_ok_and(|answer| answer.status().is_success())
         };
@@ -80,6 +85,7 @@ impl Live {
         live
     }
 
+    /// Sends a request. `accept` is appended to `application/json` in the Accept header.
     fn try_send(
         &self,
         method: &str,
@@ -99,6 +105,31 @@ impl Live {
     fn send(&self, method: &str, path: &str, accept: &str, body: &str) -> Value {
         serde_json::from_reader(self.try_send(method, path, accept, body).expect("an answer"))
             .expect("JSON")
+    }
+
+    /// Sends a request, and returns one line with the answer's status code and its telling fields.
+    fn summary(&self, method: &str, path: &str, body: &Value) -> String {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let response = self.try_send(method, path, "", &body).expect("an answer");
+        let code = response.status().as_u16();
+        // A watch stays open, so only the first value is read.
+        let answer: Value = serde_json::Deserializer::from_reader(response)
+            .into_iter()
+            .next()
+            .expect("a value")
+            .expect("JSON");
+
+        let pointers = [
+            "/kind",
+            "/reason",
+            "/type",
+            "/object/kind",
+            "/items/0/metadata/name",
+            "/metadata/labels/verb",
+        ];
+        let facts: Vec<_> =
+            pointers.iter().filter_map(|pointer| answer.pointer(pointer)).map(text).collect();
+        format!("  {method} {code} {}", facts.join(" "))
     }
 }
 
@@ -135,6 +166,25 @@ fn list(value: &Value) -> Vec<Value> {
     value.as_array().cloned().unwrap_or_default()
 }
 
+/// Reads the answer to a write: a table, a plain object, or a refusal with a line for each cause.
+fn outcome(answer: Value) -> Result<Written, Vec<String>> {
+    let cause = |cause: &Value| format!("{}: {}", text(&cause["field"]), text(&cause["message"]));
+    let column =
+        |own: &Value| ["name", "type", "format", "priority"].map(|key| text(&own[key])).join(":");
+    match answer["kind"].as_str() {
+        Some("Table") => Ok(Written {
+            object: answer["rows"][0]["object"].clone(),
+            columns: list(&answer["columnDefinitions"]).iter().map(column).collect(),
+            cells: list(&answer["rows"][0]["cells"]),
+        }),
+        Some("Status") if answer["code"] == 422 => {
+            Err(list(&answer["details"]["causes"]).iter().map(cause).collect())
+        }
+        Some("Status") => Err(vec![text(&answer["code"])]),
+        _ => Ok(Written { object: answer, columns: Vec::new(), cells: Vec::new() }),
+    }
+}
+
 impl Server for Live {
     fn write(&self, request: &Request<'_>) -> Result<Written, Vec<String>> {
         let (method, path) = match request.old {
@@ -143,31 +193,17 @@ impl Server for Live {
         };
         let dry_run = if request.dry_run { "&dryRun=All" } else { "" };
         let path = format!("{}?includeObject=Object{dry_run}", path.trim_end_matches('/'));
+
         let mut body = request.body.clone();
         if request.old.is_some() {
             // A controller inside the server may have written to the object since.
             let current = self.send("GET", &url(request.resource, &body), "", "");
             body["metadata"]["resourceVersion"] = current["metadata"]["resourceVersion"].clone();
         }
+
         let accept = ";as=Table;g=meta.k8s.io;v=v1,application/json";
         let answer = self.send(method, &path, accept, &body.to_string());
-        let cause =
-            |cause: &Value| format!("{}: {}", text(&cause["field"]), text(&cause["message"]));
-        let column = |own: &Value| {
-            ["name", "type", "format", "priority"].map(|key| text(&own[key])).join(":")
-        };
-        match answer["kind"].as_str() {
-            Some("Table") => Ok(Written {
-                object: answer["rows"][0]["object"].clone(),
-                columns: list(&answer["columnDefinitions"]).iter().map(column).collect(),
-                cells: list(&answer["rows"][0]["cells"]),
-            }),
-            Some("Status") if answer["code"] == 422 => {
-                Err(list(&answer["details"]["causes"]).iter().map(cause).collect())
-            }
-            Some("Status") => Err(vec![text(&answer["code"])]),
-            _ => Ok(Written { object: answer, columns: Vec::new(), cells: Vec::new() }),
-        }
+        outcome(answer)
     }
 
     fn verbs(&self, resource: &Resource, stored: &Value) -> String {
@@ -198,27 +234,8 @@ impl Server for Live {
             ("DELETE", dry_run, Value::Null),
             ("DELETE", format!("{selected}&dryRun=All"), Value::Null),
         ];
-        let lines = requests.map(|(method, path, body)| {
-            let body = if body.is_null() { String::new() } else { body.to_string() };
-            let response = self.try_send(method, &path, "", &body).expect("an answer");
-            let code = response.status().as_u16();
-            let answer: Value = serde_json::Deserializer::from_reader(response)
-                .into_iter()
-                .next()
-                .expect("a value")
-                .expect("JSON");
-            let facts = [
-                "/kind",
-                "/reason",
-                "/type",
-                "/object/kind",
-                "/items/0/metadata/name",
-                "/metadata/labels/verb",
-            ];
-            let facts: Vec<_> =
-                facts.iter().filter_map(|pointer| answer.pointer(pointer)).map(text).collect();
-            format!("  {method} {code} {}", facts.join(" "))
-        });
+
+        let lines = requests.map(|(method, path, body)| self.summary(method, &path, &body));
         lines.join("\n")
     }
 
@@ -228,10 +245,11 @@ impl Server for Live {
         };
         let mut unversioned = stored.clone();
         unversioned["metadata"]["resourceVersion"] = Value::Null;
-        [
-            put(request)["code"] != 404,
-            put(&unversioned)["kind"] != "Status",
-            self.send("DELETE", &url(resource, stored), "", "")["kind"] != "Status",
-        ]
+
+        let create_on_update = put(request)["code"] != 404;
+        let unconditional_update = put(&unversioned)["kind"] != "Status";
+        let deleted = self.send("DELETE", &url(resource, stored), "", "");
+        let returns_deleted_object = deleted["kind"] != "Status";
+        [create_on_update, unconditional_update, returns_deleted_object]
     }
 }

@@ -16,6 +16,11 @@ use crate::validation::cursor::Cursor;
 use crate::validation::scheduling::strict_node_selector;
 
 const ATTRIBUTE_BYTES_MAX: usize = 64;
+const ATTRIBUTE_VALUES_MAX: usize = 48;
+const DEVICES_MAX: usize = 128;
+/// The maximum for a slice in which any device has taints or consumes counters.
+const DEVICES_WITH_EXTRAS_MAX: usize = 64;
+const TAINTS_MAX: usize = 16;
 const NODE_SELECTIONS: [&str; 4] =
     ["nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection"];
 
@@ -30,19 +35,26 @@ pub(in crate::validation) fn slice(spec: &Cursor<'_>, old: Option<&Value>) {
     if spec.find("sharedCounters").is_some() && spec.find("devices").is_some() {
         spec.invalid_as("", "only one of `sharedCounters` or `devices` is allowed");
     }
-    let is_large =
-        |own: Cursor<'_>| own.find("taints").is_some() || own.find("consumesCounters").is_some();
-    let most = if spec.get("devices").items().any(is_large) { 64 } else { 128 };
+    devices(spec);
+    fitting(spec, "sharedCounters", COUNTER_SETS_MAX).for_each(|own| counters(&own));
+}
+
+fn devices(spec: &Cursor<'_>) {
+    let has_extras = spec
+        .get("devices")
+        .items()
+        .any(|own| own.find("taints").is_some() || own.find("consumesCounters").is_some());
+    let most = if has_extras { DEVICES_WITH_EXTRAS_MAX } else { DEVICES_MAX };
     for own in bounded(spec, "devices", most) {
         device(&own);
         device_nodes(&own, spec);
         binding_conditions(&own);
     }
+
     let mut seen = HashSet::new();
     for own in fitting(spec, "devices", most) {
         distinct(&own.get("name").moved(own.path.clone()), &mut seen);
     }
-    fitting(spec, "sharedCounters", COUNTER_SETS_MAX).for_each(|own| counters(&own));
 }
 
 fn slice_nodes(spec: &Cursor<'_>) {
@@ -80,7 +92,8 @@ fn node_name(parent: &Cursor<'_>, if_empty: &str) {
     }
 }
 
-/// Checks that a slice or a device names its nodes in exactly one way.
+/// Checks that a slice or a device names its nodes in exactly one way. `rule` is the message, and
+/// `if_several` is appended to it when more than one way is used.
 fn one_node_selection(parent: &Cursor<'_>, rule: &str, if_several: &str) {
     let mut ways = Vec::new();
     for name in NODE_SELECTIONS {
@@ -115,8 +128,9 @@ fn device(device: &Cursor<'_>) {
         let rule = "the total number of attributes and capacities must not exceed";
         device.invalid_as(count, &format!("{rule} {ITEMS_MAX}"));
     }
-    if values > 48 {
-        device.invalid_as(values, "the total number of attribute values must not exceed 48");
+    if values > ATTRIBUTE_VALUES_MAX {
+        let rule = "the total number of attribute values must not exceed";
+        device.invalid_as(values, &format!("{rule} {ATTRIBUTE_VALUES_MAX}"));
     }
 
     for (name, own) in attributes.entries() {
@@ -133,7 +147,7 @@ fn device(device: &Cursor<'_>) {
         }
     }
 
-    bounded(device, "taints", 16).for_each(|own| taint(&own));
+    bounded(device, "taints", TAINTS_MAX).for_each(|own| taint(&own));
     fitting(device, "consumesCounters", CONSUMPTIONS_MAX).for_each(|own| counters(&own));
 }
 

@@ -27,6 +27,7 @@ pub(in crate::validation) fn claim_status(claim: &Cursor<'_>, old: &Value) {
     status.get("devices").items().for_each(|own| device_report(&own, &allocated));
     consumers(claim, old);
 
+    // An allocation is checked only in the write that adds it.
     if old["allocation"].is_null()
         && let Some(own) = status.find("allocation")
     {
@@ -44,6 +45,7 @@ pub(crate) fn device_id(device: &Value) -> [&str; 4] {
     ["driver", "pool", "device", "shareID"].map(|name| device[name].text())
 }
 
+/// Checks that only an allocated claim is reserved, and that a deleted claim gains no consumer.
 fn consumers(claim: &Cursor<'_>, old: &Value) {
     let Some(list) = claim.find("status.reservedFor") else { return };
     let before: HashSet<&Value> = old["reservedFor"].items().iter().collect();

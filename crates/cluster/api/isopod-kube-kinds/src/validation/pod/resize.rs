@@ -12,8 +12,9 @@ const ONLY_CPU_AND_MEMORY: &str = "only cpu and memory resources are mutable";
 pub(super) fn validate(pod: &Cursor<'_>, old: &Value) {
     let spec = pod.get("spec");
     let before = &old["spec"];
-    // `Resource::validate` forgives every fault that a write without a change would have too.
-    // Those must be the faults of the stored content, and none of the rules for resizing.
+    // `Resource::validate` also validates the stored pod against itself, and forgives the faults
+    // that it finds. That run must skip the rules for resizing, or a refusal such as "static pods
+    // cannot be resized" would always be forgiven.
     if spec.value == before {
         return super::content(pod);
     }
@@ -38,7 +39,7 @@ pub(super) fn validate(pod: &Cursor<'_>, old: &Value) {
     }
 }
 
-/// Returns the word for a pod that can never be resized.
+/// Returns `static` or `windows` for a pod that can never be resized, as the message names it.
 fn fixed_size_kind(pod: &Value) -> Option<&'static str> {
     if pod.annotation("kubernetes.io/config.mirror").is_some() {
         return Some("static");
@@ -46,7 +47,8 @@ fn fixed_size_kind(pod: &Value) -> Option<&'static str> {
     (pod["spec"]["os"]["name"] == "windows").then_some("windows")
 }
 
-/// A kubelet that can resize reports the resources of each running container.
+/// Returns whether the pod's kubelet supports resizing, which shows in its reporting the resources
+/// of running containers. If no container runs, support is assumed.
 fn node_can_resize(status: &Value) -> bool {
     let containers = status["containerStatuses"].items();
     let running = containers.iter().find(|own| !own["state"]["running"].is_null());
@@ -111,7 +113,8 @@ fn init_container(container: &Cursor<'_>, old: &Value) {
     }
 }
 
-/// Compares the two fields of a container that the subresource takes from a request.
+/// Returns whether anything but CPU and memory has changed. The subresource takes only
+/// `resizePolicy` and `resources` from a request, so no other field can differ.
 fn changes_fixed_fields(container: &Value, old: &Value) -> bool {
     container["resizePolicy"] != old["resizePolicy"]
         || fixed_part(&container["resources"]) != fixed_part(&old["resources"])

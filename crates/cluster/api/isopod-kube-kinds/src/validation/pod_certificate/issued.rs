@@ -15,8 +15,9 @@ const CLOCK_SKEW_S: u64 = 5 * 60;
 const REFRESH_MARGIN_S: i64 = 10 * 60;
 
 impl Resource {
-    /// Checks the one rule that needs a clock, after [`Self::validate`]: a pod's certificate starts
-    /// when it is issued.
+    /// Checks that a newly issued pod certificate starts within five minutes of `now_s`.
+    ///
+    /// This is the only rule that needs a clock. Call it after [`Self::validate`].
     #[doc(hidden)]
     pub fn validate_issue_time(
         &self,
@@ -25,9 +26,12 @@ impl Resource {
         now_s: i64,
     ) -> Option<FieldError> {
         const RULE: &str = "must be set to within 5 minutes of kube-apiserver's current time";
-        if self.kind != "PodCertificateRequest" || is_true(&old?["status"], "Issued") {
+        let old = old?;
+        if self.kind != "PodCertificateRequest" || is_true(&old["status"], "Issued") {
             return None;
         }
+
+        // `validate` has checked that an issued certificate has a well-formed `notBefore`.
         let start = new["status"]["notBefore"].text();
         let (start_s, _) = parse_time(start)?;
         let is_skewed = start_s.abs_diff(now_s) >= CLOCK_SKEW_S;
@@ -35,7 +39,10 @@ impl Resource {
     }
 }
 
-/// Checks the chain and the times. Returns the fault that ends the check, and reports the others.
+/// Checks the certificate chain and the times in a status.
+///
+/// Faults in the leaf's names, and missing times, are reported through the cursor. Any other fault
+/// ends the check and is returned.
 pub(super) fn check(status: &Cursor<'_>, spec: &Cursor<'_>) -> Result<(), FieldError> {
     let chain = status.get("certificateChain");
     let invalid = |rule: &str| chain.path.invalid(chain.text(), rule);
@@ -52,6 +59,7 @@ pub(super) fn check(status: &Cursor<'_>, spec: &Cursor<'_>) -> Result<(), FieldE
             "issued certificate chain must consist entirely of CERTIFICATE PEM blocks",
         ));
     }
+
     let malformed = || invalid("leaf certificate does not parse as valid X.509");
     let leaf = leaf.certificate().ok_or_else(malformed)?;
     let extension = leaf.subject_alternative_name().map_err(|_| malformed())?;
@@ -65,19 +73,25 @@ pub(super) fn check(status: &Cursor<'_>, spec: &Cursor<'_>) -> Result<(), FieldE
         return Err(invalid("leaf certificate was not issued to the requested public key"));
     }
 
-    let has_times = status.passes(|| {
-        for name in ["notBefore", "notAfter"] {
-            status.get(name).need("must be present and consistent with the issued certificate");
-        }
-        let rule = "must be present and in the range [notbefore+10min, notafter-10min]";
-        status.get("beginRefreshAt").need(rule);
-    });
+    let has_times = status.passes(|| require_times(status));
     if !has_valid_names || !has_times {
         return Ok(());
     }
     times(status, &leaf, spec.get("maxExpirationSeconds").int())?;
+    check_intermediates(&chain, intermediates)
+}
 
-    for block in intermediates {
+fn require_times(status: &Cursor<'_>) {
+    for name in ["notBefore", "notAfter"] {
+        status.get(name).need("must be present and consistent with the issued certificate");
+    }
+    let rule = "must be present and in the range [notbefore+10min, notafter-10min]";
+    status.get("beginRefreshAt").need(rule);
+}
+
+fn check_intermediates(chain: &Cursor<'_>, blocks: &[pem::Block<'_>]) -> Result<(), FieldError> {
+    let invalid = |rule: &str| chain.path.invalid(chain.text(), rule);
+    for block in blocks {
         if block.label != pem::CERTIFICATE {
             // The misspelling is Kubernetes'.
             return Err(invalid(
@@ -114,7 +128,8 @@ fn alternative_name(chain: &Cursor<'_>, name: &GeneralName<'_>) {
     }
 }
 
-/// Checks `LOCAL@DOMAIN` (RFC 5322, 3.4.1).
+/// Checks `LOCAL@DOMAIN` (RFC 5322, 3.4.1). Each part is a list of atoms with dots between them.
+/// The local part may instead be in quotes, and the domain in brackets.
 fn is_mailbox(address: &str) -> bool {
     let is_atom_text = |c: char| c.is_ascii_graphic() && !r#"()<>[]:;@\,""#.contains(c);
     let is_part = |part: &str, open: char, close: char| {
@@ -126,6 +141,7 @@ fn is_mailbox(address: &str) -> bool {
     is_part(local, '"', '"') && is_part(domain, '[', ']')
 }
 
+/// Checks the times in a status against the leaf, whose lifetime may be `most_s` at most.
 fn times(status: &Cursor<'_>, leaf: &X509Certificate<'_>, most_s: i64) -> Result<(), FieldError> {
     let expect = |name: &str, least_s: i64, latest_s: i64, rule: &str| {
         let time = status.get(name);

@@ -32,6 +32,7 @@ pub(super) fn request(request: &Cursor<'_>, old: Option<&Value>) {
         uid.no_longer_than(128);
     }
 
+    // Kubernetes' own signers issue certificates for one day at most, and others for 91 days.
     let days = if is_kubernetes_signer(signer.text()) { 1 } else { 91 };
     let most_s = days * 24 * HOUR_S;
     let rule = format!("must be in the range [{HOUR_S}, {most_s}]");

@@ -35,26 +35,16 @@ pub(super) fn parse<'a>(
     }
 }
 
+/// Checks that the key's algorithm, and its size or curve, are supported.
 fn key_type(key: &SubjectPublicKeyInfo<'_>, path: &FieldPath) -> Result<(), FieldError> {
-    let curve = key.algorithm.parameters.as_ref().map(|oid| oid.data);
-    let curves = [OID_EC_P256, OID_NIST_EC_P384, OID_NIST_EC_P521];
+    // `PublicKey` has no variant for Ed25519.
+    if key.algorithm.algorithm == OID_SIG_ED25519 {
+        return Ok(());
+    }
     match key.parsed() {
-        _ if key.algorithm.algorithm == OID_SIG_ED25519 => Ok(()),
-        Ok(PublicKey::RSA(rsa)) => {
-            match 8 * rsa.modulus.iter().skip_while(|byte| **byte == 0).count() {
-                3072 | 4096 => Ok(()),
-                bits => Err(path.invalid(
-                    format!("{bits}-bit modulus"),
-                    "RSA keys must have modulus size 3072 or 4096",
-                )),
-            }
-        }
-        Ok(PublicKey::EC(_)) if curves.iter().any(|oid| curve == Some(oid.as_bytes())) => Ok(()),
-        Ok(PublicKey::EC(_)) if curve == Some(&P224[..]) => {
-            Err(path
-                .invalid("curve P-224", "elliptic public keys must use curve P256, P384, or P521"))
-        }
-        Ok(PublicKey::EC(_)) | Err(_) => Err(path.error(Reason::Invalid, MALFORMED)),
+        Ok(PublicKey::RSA(rsa)) => rsa_size(rsa.modulus, path),
+        Ok(PublicKey::EC(_)) => elliptic_curve(key, path),
+        Err(_) => Err(path.error(Reason::Invalid, MALFORMED)),
         Ok(_) => Err(path.error(
             Reason::Invalid,
             "unknown public key type; supported types are Ed25519, ECDSA, and RSA",
@@ -62,13 +52,35 @@ fn key_type(key: &SubjectPublicKeyInfo<'_>, path: &FieldPath) -> Result<(), Fiel
     }
 }
 
-/// Verifies a signature on the curve that `x509_parser` lacks.
+fn rsa_size(modulus: &[u8], path: &FieldPath) -> Result<(), FieldError> {
+    // DER puts a zero byte before a positive integer whose highest bit is set.
+    let bits = 8 * modulus.iter().skip_while(|byte| **byte == 0).count();
+    if matches!(bits, 3072 | 4096) {
+        return Ok(());
+    }
+    Err(path.invalid(format!("{bits}-bit modulus"), "RSA keys must have modulus size 3072 or 4096"))
+}
+
+fn elliptic_curve(key: &SubjectPublicKeyInfo<'_>, path: &FieldPath) -> Result<(), FieldError> {
+    let curve = key.algorithm.parameters.as_ref().map(|oid| oid.data);
+    let supported = [OID_EC_P256, OID_NIST_EC_P384, OID_NIST_EC_P521];
+    if supported.iter().any(|oid| curve == Some(oid.as_bytes())) {
+        Ok(())
+    } else if curve == Some(&P224[..]) {
+        Err(path.invalid("curve P-224", "elliptic public keys must use curve P256, P384, or P521"))
+    } else {
+        Err(path.error(Reason::Invalid, MALFORMED))
+    }
+}
+
+/// Verifies a signature on the curve P-521, which `x509_parser` cannot do.
 fn is_signed_with_p521(request: &X509CertificationRequest<'_>) -> bool {
     let info = &request.certification_request_info;
     let Some(curve) = &info.subject_pki.algorithm.parameters else { return false };
     let key = &info.subject_pki.subject_public_key.data;
     let scheme = request.signature_algorithm.algorithm.as_bytes();
 
+    // rustls identifies an algorithm by DER bytes that end with the OID of the curve or the scheme.
     let algorithms = isopod_tls::provider().signature_verification_algorithms.all;
     let algorithm = algorithms.iter().find(|own| {
         own.public_key_alg_id().ends_with(curve.data) && own.signature_alg_id().ends_with(scheme)

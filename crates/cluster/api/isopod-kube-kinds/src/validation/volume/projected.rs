@@ -88,7 +88,7 @@ fn trust_bundle<'a>(source: &Cursor<'a>, files: &mut Files<'a>) {
     files.add(&path, &path);
 }
 
-/// Checks the name of a bundle, whose signer is spelled by the part before the last colon.
+/// Checks the name of a ClusterTrustBundle. The name `a.io:b:c` implies the signer `a.io/b`.
 fn bundle_name(name: &str) -> Vec<String> {
     let signer = name.rsplit_once(':').map_or("", |(signer, _)| signer);
     certificates::trust_bundle_name(&signer.replace(':', "/"), name)
@@ -101,6 +101,7 @@ fn certificate<'a>(source: &Cursor<'a>, files: &mut Files<'a>) {
     source.get("keyType").required_one_of(KEY_TYPES);
 
     if let Some(seconds) = source.find("maxExpirationSeconds") {
+        // Kubernetes' own signers issue certificates for one day at most, and others for 91 days.
         let days = if certificates::is_kubernetes_signer(signer.text()) { 1 } else { 91 };
         let most = days * 24 * 3600;
         seconds.within(3600.., "if provided, maxExpirationSeconds must be >= 3600");
