@@ -92,28 +92,26 @@ impl FieldManager<'_> {
         finish_now(self.update_across(&Uniform(self.schema), live, new));
     }
 
-    /// Does the same for a resource whose versions differ.
+    /// Works like [`Self::update`], for a resource whose versions have different schemas.
     #[doc(hidden)]
     pub async fn update_across(&self, versions: &impl Versions, live: &Value, new: &mut Value) {
-        let sent = &new["metadata"]["managedFields"];
-        let may_set = self.subresource.is_empty();
-        let mut entries = match managers::read(new) {
-            _ if may_set && *sent == json!([{}]) => Vec::new(),
-            Some(entries) if may_set && !entries.is_empty() => entries,
-            _ => managers::read(live).unwrap_or_default(),
-        };
+        let mut entries = self.entries_before_update(live, new);
 
         // A stored object without entries is not tracked until somebody applies it.
-        if !entries.is_empty() || live["metadata"]["uid"].is_null() {
+        let is_create = live["metadata"]["uid"].is_null();
+        if is_create || !entries.is_empty() {
             follow_schemas(versions, &mut entries);
-            // Ownership must not block an update, so a failed conversion falls back to the paths.
+            // Ownership must not block an update. If a conversion fails, the changes in the
+            // request's version are applied to the managers of every version.
             let others = self.changes_elsewhere(versions, &entries, live, new).await;
             let write = Write { own: self.changes(live, new), others: others.unwrap_or_default() };
             write.release(&mut entries);
+
             let was_keyless = Node::from(self.schema).list_without_key(live).is_some();
             if was_keyless || write.own.written.has_keyless_element() {
-                // No path names such an element. Kubernetes then leaves the managers as they were.
-                entries = managers::read(live).unwrap_or_default();
+                // No path can name a list element that lacks its key fields. Kubernetes then leaves
+                // the managers as they were.
+                entries = stored_entries(live);
             } else if !write.own.written.is_empty() {
                 let mut own = self.take_own(&mut entries, Operation::Update);
                 own.fields.extend(&write.own.written);
@@ -122,6 +120,23 @@ impl FieldManager<'_> {
             }
         }
         managers::write(new, entries);
+    }
+
+    /// Returns the entries from which an update starts.
+    ///
+    /// A request for the object itself may replace them, or clear them by sending `[{}]`. If it
+    /// sends none, or malformed ones, the stored entries stay.
+    fn entries_before_update(&self, live: &Value, new: &Value) -> Vec<Entry> {
+        if !self.subresource.is_empty() {
+            return stored_entries(live);
+        }
+        if new["metadata"]["managedFields"] == json!([{}]) {
+            return Vec::new();
+        }
+        match managers::read(new) {
+            Some(sent) if !sent.is_empty() => sent,
+            _ => stored_entries(live),
+        }
     }
 
     /// Returns `live` with `config` applied, and with its `managedFields`. The result still has to
@@ -142,8 +157,8 @@ impl FieldManager<'_> {
         Ok(merged)
     }
 
-    /// Does the same for a resource whose versions differ. As upstream, the managers of a version
-    /// that no longer exists are dropped.
+    /// Works like [`Self::apply`], for a resource whose versions have different schemas. As in
+    /// Kubernetes, the managers of a version that no longer exists are dropped.
     #[doc(hidden)]
     pub async fn apply_across<V: Versions>(
         &self,
@@ -189,7 +204,8 @@ impl FieldManager<'_> {
         Ok(merged)
     }
 
-    /// Returns an object's managers. If it was not tracked so far, one stands for all earlier writes.
+    /// Returns an object's managers. An untracked object gets the manager `before-first-apply`,
+    /// which stands for all earlier writes.
     fn owners_of(&self, live: &Value) -> Result<Vec<Entry>, PatchError> {
         if let Some(list) = Node::from(self.schema).list_without_key(live) {
             return Err(PatchError::Failed(format!(
@@ -198,7 +214,7 @@ impl FieldManager<'_> {
             )));
         }
 
-        let mut entries = managers::read(live).unwrap_or_default();
+        let mut entries = stored_entries(live);
         if entries.is_empty() && !live["metadata"]["uid"].is_null() {
             let mut empty = json!({"metadata": {}});
             if let Schema::Builtin(message) = self.schema {
@@ -299,6 +315,7 @@ impl FieldManager<'_> {
         Changes { written: self.ownable(changes.written), removed: self.ownable(changes.removed) }
     }
 
+    /// Removes the fields that nobody may own: `metadata` itself, [`UNOWNED`] and the reset fields.
     fn ownable(&self, mut fields: FieldSet) -> FieldSet {
         if let Some(metadata) = fields.children.get_mut("f:metadata") {
             metadata.is_member = false;
@@ -321,6 +338,14 @@ impl FieldManager<'_> {
         let position = entries.iter().position(|entry| entry.is_same_manager(&empty));
         position.map_or(empty, |position| entries.remove(position))
     }
+}
+
+/// Returns the entries of a stored object.
+///
+/// If one is malformed, the object counts as untracked, so that it can still be written. The next
+/// apply then gives all its fields to `before-first-apply`, and so still meets conflicts.
+fn stored_entries(live: &Value) -> Vec<Entry> {
+    managers::read(live).unwrap_or_default()
 }
 
 /// Drops the managers of versions that no longer exist, and adapts the others to their schemas.
