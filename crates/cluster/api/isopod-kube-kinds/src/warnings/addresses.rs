@@ -36,6 +36,10 @@ pub(super) fn cidr(Place { path, value }: &Place<'_>) -> Option<String> {
     let (text, length) = value.as_str()?.split_once('/')?;
     let length: u32 = length.parse().ok()?;
     let address = standard(text)?;
+    // The length of an IPv4-mapped range counts the 96 bits before the IPv4 address.
+    let is_mapped = address.is_ipv4() && text.contains(':');
+    let length = if is_mapped { length.checked_sub(96)? } else { length };
+
     let (network, bits) = match address {
         IpAddr::V4(address) => {
             let host = u32::MAX.checked_shr(length).unwrap_or(0);
@@ -61,4 +65,18 @@ pub(super) fn cidr(Place { path, value }: &Place<'_>) -> Option<String> {
         return None;
     };
     Some(format!("{path}: {advice}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    #[test]
+    fn the_advice_for_a_mapped_range_has_an_ipv4_length() {
+        let value = Value::from("::ffff:10.0.0.0/104");
+        let warning = cidr(&Place { path: "cidr".into(), value: &value }).unwrap();
+        assert!(warning.ends_with(r#"use "10.0.0.0/8""#), "{warning}");
+    }
 }
