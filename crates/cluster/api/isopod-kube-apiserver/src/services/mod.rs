@@ -20,7 +20,7 @@ use crate::decode::metadata_text;
 use crate::objects::Objects;
 use crate::{ApiError, Config, Result, ServiceRange};
 
-/// The first of the placeholders that a dry run gets for node ports, as upstream.
+/// The first placeholder node port of a dry run, as in Kubernetes.
 const DRY_RUN_PORT_FIRST: u64 = 32_769;
 
 /// Assigns cluster IPs and node ports.
@@ -63,8 +63,8 @@ impl ServiceAllocator {
         Self { objects, pools, turn: Mutex::default() }
     }
 
-    /// Fills in a Service's IP families, cluster IPs and node ports. Returns a reservation unless
-    /// it keeps those that it had.
+    /// Fills in a Service's IP families, cluster IPs and node ports. Returns a reservation, or
+    /// `None` for an update that keeps the Service's addresses and ports.
     pub(crate) async fn allocate(
         &self,
         service: &mut Value,
@@ -124,7 +124,8 @@ fn allocate(
         allocator.ports.extend(node_ports(spec));
     }
 
-    // The balancer's addresses end with it, although an update otherwise keeps the status.
+    // An update keeps the status, but a Service that is no longer a LoadBalancer loses the
+    // balancer's addresses.
     let is_balanced = |service: &Value| service["spec"]["type"] == "LoadBalancer";
     if old.is_some_and(is_balanced) && !is_balanced(service) {
         service["status"]["loadBalancer"] = json!({});
@@ -156,11 +157,14 @@ fn keep_allocation(pools: &Pools, service: &mut Value, old: &Value) -> bool {
     is_kept
 }
 
+/// The allocation for one Service.
 struct Allocator<'a> {
     pools: &'a Pools,
     state: State<'a>,
     name: &'a str,
+    /// The cluster IPs of the other Services.
     ips: HashSet<IpAddr>,
+    /// The node ports of the other Services, and those that this allocation has taken so far.
     ports: HashSet<u64>,
 }
 
@@ -169,6 +173,7 @@ impl Allocator<'_> {
         ApiError::invalid("", "Service", self.name, &[error])
     }
 
+    /// Fills in `ipFamilyPolicy`, `ipFamilies`, `clusterIP` and `clusterIPs`.
     fn cluster_ips(&self, spec: &mut Value, old: &Value) -> Result<()> {
         let mut ips: Vec<Value> = items(&spec["clusterIPs"]).to_vec();
         if ips.is_empty() && spec["clusterIP"].is_string() {
@@ -187,24 +192,19 @@ impl Allocator<'_> {
                     .into();
         }
 
-        let parsed: Option<Vec<IpAddr>> = ips.iter().map(|ip| ip.as_str()?.parse().ok()).collect();
-        let given = parsed.clone().unwrap_or_default();
-        let families = self.families(spec, old, &given, is_headless_without_selector)?;
-        // Validation reports what is not an address.
-        if parsed.is_some() {
-            if spec["ipFamilyPolicy"] == "SingleStack" && old["clusterIPs"] == json!(ips) {
+        let addresses: Option<Vec<IpAddr>> =
+            ips.iter().map(|ip| ip.as_str()?.parse().ok()).collect();
+        let requested = addresses.as_deref().unwrap_or_default();
+        let families = self.families(spec, old, requested, is_headless_without_selector)?;
+
+        // If an entry is not an address, the Service is headless or validation will refuse it.
+        if addresses.is_some() {
+            // An update that changes only the policy to SingleStack releases the second address.
+            let keeps_ips = old["clusterIPs"] == json!(ips);
+            if spec["ipFamilyPolicy"] == "SingleStack" && keeps_ips {
                 ips.truncate(1);
             }
-            for (index, family) in families.iter().enumerate() {
-                if self.ranges(family).is_empty() {
-                    continue;
-                }
-                match given.get(index) {
-                    None => ips.push(self.next_ip(family)?.to_string().into()),
-                    Some(_) if old["clusterIPs"].get(index).is_some() => {}
-                    Some(ip) => self.check_ip(family, *ip, &ips)?,
-                }
-            }
+            self.assign_ips(&mut ips, requested, &families, old)?;
         }
 
         if spec["clusterIP"].is_null() && !ips.is_empty() {
@@ -215,7 +215,31 @@ impl Allocator<'_> {
         Ok(())
     }
 
-    /// Returns the ranges of a family in the order of use; none unless the flags have that family.
+    /// Checks each newly requested address, and appends a free one to `ips` for each family that
+    /// has none.
+    fn assign_ips(
+        &self,
+        ips: &mut Vec<Value>,
+        requested: &[IpAddr],
+        families: &[Value],
+        old: &Value,
+    ) -> Result<()> {
+        for (index, family) in families.iter().enumerate() {
+            if self.ranges(family).is_empty() {
+                continue;
+            }
+            let was_allocated = old["clusterIPs"].get(index).is_some();
+            match requested.get(index) {
+                None => ips.push(self.next_ip(family)?.to_string().into()),
+                Some(_) if was_allocated => {}
+                Some(ip) => self.check_ip(family, *ip, ips)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the ranges of a family in the order of use. ServiceCIDRs count only for a family
+    /// that the flags configure.
     fn ranges(&self, family: &Value) -> Vec<&ServiceRange> {
         let is_of_family = |range: &&ServiceRange| family == range.family();
         let mut ranges: Vec<_> = self.pools.service_ranges.iter().filter(is_of_family).collect();
@@ -255,7 +279,10 @@ impl Allocator<'_> {
             return Err(self.invalid(path.not_supported(unknown, &policies)));
         }
         if policy == "SingleStack" && families.len() > 1 {
-            if old["ipFamilies"] != spec["ipFamilies"] || old["ipFamilies"].is_null() {
+            // An update may switch to SingleStack and leave `ipFamilies` as it was.
+            let keeps_families =
+                !old["ipFamilies"].is_null() && old["ipFamilies"] == spec["ipFamilies"];
+            if !keeps_families {
                 return policy_error(
                     "must be 'RequireDualStack' or 'PreferDualStack' when multiple IP families are specified",
                 );
@@ -263,13 +290,11 @@ impl Allocator<'_> {
             families.truncate(1);
         }
 
-        if policy != "SingleStack"
-            && families.len() == 1
-            && (is_headless_without_selector || ranges.len() > 1)
-        {
+        let can_be_dual_stack = is_headless_without_selector || ranges.len() > 1;
+        if policy != "SingleStack" && families.len() == 1 && can_be_dual_stack {
             families.push(if families[0] == "IPv4" { "IPv6" } else { "IPv4" }.into());
         }
-        // Such a Service takes no address, so it may name a family that the cluster lacks.
+        // Without an address or a selector, a Service may name a family that the cluster lacks.
         if is_headless_without_selector {
             return Ok(families);
         }
@@ -330,6 +355,7 @@ impl Allocator<'_> {
         let free = self.ranges(family).into_iter().find_map(|range| {
             // The first address of the first range belongs to the Service `kubernetes`.
             let offsets = 2..=*range.offsets().end();
+            // The static band of Kubernetes' KEP-3070.
             let reserved = (offsets.end() / 16).clamp(16, 256);
             let is_free = |offset| !self.ips.contains(&range.address(offset));
             pick(offsets, reserved, is_free).map(|offset| range.address(offset))
@@ -424,12 +450,14 @@ impl Allocator<'_> {
         }
         let first = u128::from(*self.pools.node_ports.start());
         let last = u128::from(*self.pools.node_ports.end());
-        let port = pick(first..=last, ((last - first + 1) / 32).clamp(16, 128), |port| {
-            !self.ports.contains(&(port as u64))
-        });
-        let port = port
-            .ok_or_else(|| ApiError::internal("failed to allocate a nodePort: range is full"))?
-            as u64;
+        // The static band of Kubernetes' KEP-3668.
+        let reserved = ((last - first + 1) / 32).clamp(16, 128);
+        let is_free = |port: u128| !self.ports.contains(&(port as u64));
+        let Some(port) = pick(first..=last, reserved, is_free) else {
+            return Err(ApiError::internal("failed to allocate a nodePort: range is full"));
+        };
+
+        let port = port as u64;
         self.ports.insert(port);
         Ok(port)
     }

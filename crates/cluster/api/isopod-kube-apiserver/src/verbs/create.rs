@@ -20,7 +20,8 @@ const SYSTEM_METADATA: [&str; 5] =
     ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"];
 /// The longest prefix of a generated name, which leaves five of a DNS label's 63 characters.
 const PREFIX_LENGTH_MAX: usize = 58;
-/// Any other server's write of a Service makes an allocation start again.
+/// The most attempts to store an object. A Service may need many, since its allocation starts
+/// again whenever another server writes any Service.
 const ATTEMPTS_MAX: u64 = 64;
 
 impl Writer {

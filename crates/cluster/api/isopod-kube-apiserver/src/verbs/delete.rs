@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
-use isopod_kube_schema::{FieldPath, Message, format_time, normalize, parse_time};
+use isopod_kube_schema::{FieldError, FieldPath, Message, format_time, normalize, parse_time};
 use isopod_kube_storage::Object;
 use isopod_yaml::lenient::items;
 use serde_json::{Value, json};
@@ -21,6 +21,8 @@ const ORPHAN: &str = "orphan";
 const FOREGROUND: &str = "foregroundDeletion";
 /// The deletions of a collection that run at once, and so share a disk sync.
 const PARALLEL_DELETIONS: usize = 16;
+/// The `deletionTimestamp` for a deadline that RFC 3339 cannot express.
+const LATEST_TIME: &str = "9999-12-31T23:59:59Z";
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DeleteOptions {
@@ -81,22 +83,31 @@ impl DeleteOptions {
         };
 
         let stages = json["dryRun"].as_array().map_or(&[][..], Vec::as_slice);
-        let path = FieldPath::new("propagationPolicy");
+        if let Some(error) = options.first_error(stages) {
+            return Err(ApiError::invalid_option("DeleteOptions", error));
+        }
+
         call.dry_run |= !stages.is_empty();
         call.options = json.as_object().cloned().unwrap_or_default();
-        let error = match options.propagation_policy.as_deref() {
-            _ if stages.iter().any(|stage| stage != "All") => {
-                FieldPath::new("dryRun").not_supported(stages, &["All"])
-            }
-            Some(policy) if options.orphan_dependents.is_some() => {
-                path.invalid(policy, "orphanDependents and deletionPropagation cannot be both set")
-            }
-            None | Some("Foreground" | "Background" | "Orphan") => return Ok((call, options)),
-            Some(policy) => {
-                path.not_supported(policy, &["Foreground", "Background", "Orphan", "nil"])
-            }
-        };
-        Err(ApiError::invalid_option("DeleteOptions", error))
+        Ok((call, options))
+    }
+
+    /// Returns the first invalid option, if there is one.
+    fn first_error(&self, dry_run_stages: &[Value]) -> Option<FieldError> {
+        if dry_run_stages.iter().any(|stage| stage != "All") {
+            return Some(FieldPath::new("dryRun").not_supported(dry_run_stages, &["All"]));
+        }
+
+        let policy = self.propagation_policy.as_deref()?;
+        let path = FieldPath::new("propagationPolicy");
+        if self.orphan_dependents.is_some() {
+            let detail = "orphanDependents and deletionPropagation cannot be both set";
+            return Some(path.invalid(policy, detail));
+        }
+        if matches!(policy, "Foreground" | "Background" | "Orphan") {
+            return None;
+        }
+        Some(path.not_supported(policy, &["Foreground", "Background", "Orphan", "nil"]))
     }
 
     /// Returns the requested grace period. A negative one counts as one second.
@@ -118,6 +129,8 @@ impl DeleteOptions {
         }
     }
 
+    /// Refuses an object whose UID or resource version is not the expected one. The wording
+    /// differs by kind, as in Kubernetes.
     pub(super) fn check_preconditions(&self, call: &Call, object: &Value) -> Result<()> {
         for (label, expected, name, hint) in [
             ("UID", &self.uid, "uid", "deleted and then recreated"),
@@ -165,6 +178,8 @@ impl Writer {
         self.remove(call, options, false).await
     }
 
+    /// Marks the object, and removes it if nothing delays that. Starts again whenever another
+    /// write comes first.
     async fn remove(
         &self,
         call: &Call,
@@ -185,17 +200,15 @@ impl Writer {
             }
 
             if needs_admission {
-                let call = &with_effective_options(call, options, &old);
-                self.admission
-                    .mutate(call, Operation::Delete, &mut Value::Null, Some(&old))
-                    .await?;
-                self.admission.admit(call, Operation::Delete, &Value::Null, Some(&old)).await?;
+                self.admit_deletion(call, options, &old).await?;
             }
+
             if let Some(marked) = mark(call, &old, options) {
-                let stays = has_finalizers(call, &marked)
-                    || marked["metadata"]["deletionGracePeriodSeconds"].as_i64() > Some(0);
-                // A pod is marked even if it goes at once, so that watchers see why it went.
-                if stays || !is_released(call, &marked, &old) {
+                let stays = has_finalizers(call, &marked) || stored_grace_s(&marked) > 0;
+                // A pod is marked even if it goes at once, so that watchers see why it went. The
+                // write is skipped only if an earlier mark has nothing left to wait for.
+                let needs_write = stays || !is_released(call, &marked, &old);
+                if needs_write {
                     let Some(saved) =
                         self.store.save(call, marked, Some((&stored, &old)), None).await?
                     else {
@@ -208,6 +221,7 @@ impl Writer {
                     return Ok(Deletion::Pending(stored));
                 }
             }
+
             if call.dry_run {
                 return Ok(Deletion::Complete(stored));
             }
@@ -217,6 +231,19 @@ impl Writer {
                 return Ok(Deletion::Complete(Arc::new(stored.at_revision(revision))));
             }
         }
+    }
+
+    /// Runs mutating and then validating admission for the deletion of `old`.
+    async fn admit_deletion(
+        &self,
+        call: &Call,
+        options: &DeleteOptions,
+        old: &Value,
+    ) -> Result<()> {
+        let call = &with_effective_options(call, options, old);
+        self.admission.mutate(call, Operation::Delete, &mut Value::Null, Some(old)).await?;
+        self.admission.admit(call, Operation::Delete, &Value::Null, Some(old)).await?;
+        Ok(())
     }
 
     /// Deletes objects of the call's resource. One that is already gone is no error.
@@ -246,6 +273,11 @@ impl Writer {
     }
 }
 
+/// Returns the grace period that an object is marked with, or 0 if it has none.
+fn stored_grace_s(object: &Value) -> i64 {
+    object["metadata"]["deletionGracePeriodSeconds"].as_i64().unwrap_or(0)
+}
+
 /// Returns whether a deletion is under way that this request cannot change. Admission does not see
 /// such a request, and its propagation policy has no effect.
 fn is_pending(call: &Call, old: &Value, options: &DeleteOptions) -> bool {
@@ -256,14 +288,14 @@ fn is_pending(call: &Call, old: &Value, options: &DeleteOptions) -> bool {
         return !items(&old["spec"]["finalizers"]).is_empty();
     }
 
-    let current_s = old["metadata"]["deletionGracePeriodSeconds"].as_i64().unwrap_or(0);
+    let current_s = stored_grace_s(old);
     let is_shorter = options.requested_grace_s().is_some_and(|grace_s| grace_s < current_s);
     call.served.is("Pod") && current_s > 0 && !is_shorter
 }
 
 /// Returns the call with the options that admission sees. Kubernetes has by then filled in a pod's
-/// grace period, and tied the deletion of a Namespace to its UID. For a collection it does that to
-/// a copy.
+/// grace period, and tied the deletion of a Namespace to its UID. When it deletes a collection,
+/// admission sees the options as they were sent.
 fn with_effective_options(call: &Call, options: &DeleteOptions, old: &Value) -> Call {
     let mut call = call.clone();
     if call.is_batch {
@@ -310,7 +342,7 @@ fn mark(call: &Call, old: &Value, options: &DeleteOptions) -> Option<Value> {
         }
         // A later request may only shorten the grace period.
         Some((deadline_s, _)) => {
-            let current_s = old["metadata"]["deletionGracePeriodSeconds"].as_i64().unwrap_or(0);
+            let current_s = stored_grace_s(old);
             match options.requested_grace_s() {
                 Some(shorter_s) if is_graceful && shorter_s < current_s => grace_s = shorter_s,
                 _ => return Some(object),
@@ -322,7 +354,7 @@ fn mark(call: &Call, old: &Value, options: &DeleteOptions) -> Option<Value> {
     set_metadata(
         &mut object,
         "deletionTimestamp",
-        format_time(deadline_s).unwrap_or_else(|| "9999-12-31T23:59:59Z".into()),
+        format_time(deadline_s).unwrap_or_else(|| LATEST_TIME.into()),
     );
     if call.served.is("Namespace") {
         object["status"]["phase"] = "Terminating".into();
@@ -334,14 +366,19 @@ fn mark(call: &Call, old: &Value, options: &DeleteOptions) -> Option<Value> {
 
 /// Adds or removes the finalizers by which the garbage collector learns the propagation policy.
 fn set_policy_finalizer(call: &Call, object: &mut Value, options: &DeleteOptions) {
+    // As in Kubernetes, Events take no part in garbage collection.
+    if call.served.is("Event") {
+        return;
+    }
+
     let mut finalizers =
         object["metadata"].get("finalizers").and_then(Value::as_array).cloned().unwrap_or_default();
     let is_policy = |finalizer: &Value| finalizer == ORPHAN || finalizer == FOREGROUND;
     let orphans_by_default = call.served.is("Job") || call.served.is("ReplicationController");
     let wanted = match (options.orphan_dependents, options.propagation_policy.as_deref()) {
-        _ if call.served.is("Event") => return,
         (Some(true), _) | (_, Some("Orphan")) => Some(ORPHAN),
         (_, Some("Foreground")) => Some(FOREGROUND),
+        // A request without a policy leaves the object's own in place.
         (None, None) if finalizers.iter().any(is_policy) => return,
         (None, None) if orphans_by_default => Some(ORPHAN),
         _ => None,

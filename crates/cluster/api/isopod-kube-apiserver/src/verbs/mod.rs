@@ -1,5 +1,5 @@
-//! The verbs. Each takes a routed [`Call`] and returns objects; only this file and the two that
-//! read collections build responses.
+//! The verbs. Each takes a routed [`Call`] and returns objects; only this file, `list` and
+//! `watch` build responses.
 
 mod binding;
 mod create;
@@ -47,6 +47,7 @@ impl Verbs {
         encoder: Encoder,
     ) -> Result<Response> {
         let query = &info.query;
+        // Reviews, such as TokenReview, are not stored, and so cannot be watched.
         let is_stored = call.served.verbs.contains(&"watch");
         if let Some(warning) = notices::deprecation(&call.served) {
             call.warnings.add(warning);
@@ -125,7 +126,7 @@ impl Verbs {
                 let code = if options.orphan_dependents == Some(false) { 202 } else { 200 };
                 encoder.object(code, &object)
             }
-            // Kubernetes answers with the result of the update that it would have skipped.
+            // Kubernetes answers such a dry run with an empty object.
             Deletion::Complete(object) if call.dry_run && has_finalizers(call, &object.parse()) => {
                 encoder.value(200, &call.empty_object())
             }

@@ -1,4 +1,4 @@
-//! The eviction subresource of pods.
+//! The eviction subresource of pods, and the helpers that it shares with the binding subresource.
 
 use isopod_kube_kinds::LabelSelector;
 use isopod_kube_schema::FieldPath;
@@ -16,6 +16,8 @@ use crate::{ApiError, Result};
 
 /// The most evictions that a budget records before its controller has confirmed them.
 const DISRUPTED_PODS_MAX: usize = 2000;
+/// The wait that is suggested to a client while a budget's status is out of date.
+const STALE_BUDGET_RETRY_S: i64 = 10;
 
 impl Writer {
     /// Deletes a pod if its disruption budget allows that.
@@ -40,6 +42,7 @@ impl Writer {
         let (call, mut options) = DeleteOptions::from_json(call, &eviction["deleteOptions"])?;
         let pod = self.store.load(&call).await?.ok_or_else(|| call.not_found())?.parse();
         options.check_preconditions(&call, &pod)?;
+
         let is_running =
             !matches!(pod["status"]["phase"].as_str(), Some("Pending" | "Succeeded" | "Failed"));
         if is_running && metadata_text(&pod, "deletionTimestamp").is_empty() {
@@ -54,12 +57,15 @@ impl Writer {
                 Ok(())
             })
             .await?;
+
+        // The write above changed the resource version, so only the UID can still identify the pod.
         options.uid = Some(metadata_text(&pod, "uid").into());
         options.resource_version = None;
         self.delete_admitted(&call, &options).await?;
         Ok(created())
     }
 
+    /// Charges the eviction to the PodDisruptionBudget that selects the pod, if there is one.
     async fn charge_budget(&self, call: &Call, pod: &Value) -> Result<()> {
         let served = self.objects.registry.builtin("PodDisruptionBudget");
         // As in Kubernetes, a missing or invalid selector matches no pod.
@@ -90,7 +96,7 @@ impl Writer {
 }
 
 /// Charges a budget for the eviction of the call's pod, or refuses the eviction.
-fn take_disruption(budget: &mut Value, pod: &Call, is_ready: bool) -> Result<()> {
+fn take_disruption(budget: &mut Value, call: &Call, is_ready: bool) -> Result<()> {
     let name = metadata_text(budget, "name");
     let status = &budget["status"];
     let number = |name: &str| status[name].as_i64().unwrap_or(0);
@@ -105,9 +111,11 @@ fn take_disruption(budget: &mut Value, pod: &Call, is_ready: bool) -> Result<()>
         return Ok(());
     }
 
-    if Some(number("observedGeneration")) < budget["metadata"]["generation"].as_i64() {
+    let generation = budget["metadata"]["generation"].as_i64();
+    let is_stale = generation.is_some_and(|current| number("observedGeneration") < current);
+    if is_stale {
         let cause = format!("The disruption budget {name} is still being processed by the server.");
-        return Err(budget_violation(&cause, 10));
+        return Err(budget_violation(&cause, STALE_BUDGET_RETRY_S));
     }
 
     let blocked = format!("The disruption budget {name} does not allow evicting pods currently");
@@ -135,10 +143,11 @@ fn take_disruption(budget: &mut Value, pod: &Call, is_ready: bool) -> Result<()>
     }
 
     budget["status"]["disruptionsAllowed"] = (allowed - 1).into();
-    budget["status"]["disruptedPods"][&pod.name] = pod.now.as_str().into();
+    budget["status"]["disruptedPods"][&call.name] = call.now.as_str().into();
     Ok(())
 }
 
+/// Returns the refusal of an eviction. `retry_s` is the wait that it suggests to the client.
 fn budget_violation(cause: &str, retry_s: i64) -> ApiError {
     let message = "Cannot evict pod as it would violate the pod's disruption budget.";
     let details = json!({
@@ -157,6 +166,7 @@ fn blocking_condition(status: &Value) -> Option<(&str, &str)> {
     (!message.is_empty()).then(|| (text(&condition["reason"]), message))
 }
 
+/// Adds or replaces a pod's condition. Its `lastTransitionTime` changes only with its status.
 pub(super) fn set_condition(pod: &mut Value, mut condition: Value, now: &str) {
     let mut conditions = pod["status"]["conditions"].as_array().cloned().unwrap_or_default();
     condition["lastTransitionTime"] = now.into();
@@ -172,6 +182,7 @@ pub(super) fn set_condition(pod: &mut Value, mut condition: Value, now: &str) {
     pod["status"]["conditions"] = conditions.into();
 }
 
+/// Returns the Status that answers a successful eviction or binding.
 pub(super) fn created() -> Value {
     let mut status = success();
     status["code"] = 201.into();

@@ -35,13 +35,14 @@ const CHUNK_BYTES: usize = 64 << 10;
 struct Watcher {
     reader: Arc<Reader>,
     served: Arc<Served>,
-    /// The client, if it is a node, whose watch ends with its certificate.
+    /// The client, if it is a node. Its watch ends when its certificate is revoked.
     node: Option<User>,
     filter: Filter,
     encoder: Encoder,
     cursor: Watch,
-    /// Objects to send as ADDED, and events that were taken from the cursor but not yet sent.
+    /// The initial objects that are still to be sent as ADDED.
     initial: std::vec::IntoIter<Arc<Object>>,
+    /// The events that were taken from the cursor but not yet sent.
     events: std::vec::IntoIter<Event>,
     /// Whether the bookmark that ends a streaming list is still to be sent.
     owes_initial_bookmark: bool,
@@ -51,6 +52,7 @@ struct Watcher {
     timer: Pin<Box<Sleep>>,
     /// The server's shutdown. Subscribing for each event would take a lock that all watchers share.
     stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
+    /// Whether no event has been encoded yet. Only the first Table has column definitions.
     is_first: bool,
     has_ended: bool,
 }
@@ -64,9 +66,10 @@ impl Reader {
     ) -> Result<Response> {
         let filter = Filter::new(call, query)?;
         let version = resource_version(query)?;
-        let streams_list = check_options(query)?;
+        let send_initial_events = check_options(query)?;
+        // Version 0 means any version, so it is no place to start from.
         let start = version.filter(|version| *version > 0);
-        let sends_initial = streams_list.unwrap_or(start.is_none());
+        let sends_initial = send_initial_events.unwrap_or(start.is_none());
         if sends_initial || start.is_none() {
             self.reach(version).await?;
         }
@@ -83,11 +86,12 @@ impl Reader {
         let mut response = respond(200, encoder.watch_content_type(), "");
         self.metrics.watches.fetch_add(1, Ordering::Relaxed);
         let shutdown = self.shutdown.clone();
+        let is_node = call.user.node().is_some() || call.user.addons_node().is_some();
         let watcher = Watcher {
             stopped: Box::pin(async move { shutdown.wait().await }),
             reader: Arc::clone(self),
             served: Arc::clone(&call.served),
-            node: call.user.node().or(call.user.addons_node()).map(|_| call.user.clone()),
+            node: is_node.then(|| call.user.clone()),
             filter,
             encoder,
             cursor: self.objects.storage.watch(&call.served.collection, revision),
@@ -117,6 +121,7 @@ impl Reader {
             ..Range::default()
         })?;
 
+        // If the filter can read stored objects, only those that pass it are converted.
         if filter.needs_conversion() {
             self.converter.convert_stored(&call.served, page.objects.iter_mut().collect()).await?;
         }
@@ -153,6 +158,7 @@ fn check_options(query: &Query) -> Result<Option<bool>> {
 }
 
 impl Watcher {
+    /// Waits for the next bytes of the response. Returns `None` at the end of the watch.
     async fn next_chunk(&mut self) -> Option<Bytes> {
         let mut out = Vec::new();
         loop {
@@ -176,14 +182,17 @@ impl Watcher {
                 () = &mut self.timer => self.tick(&mut out).await,
                 events = self.cursor.next() => match events {
                     Ok(events) => self.events = self.convert(events, &mut out).await.into_iter(),
-                    Err(_) => self.expire(&mut out),
+                    Err(error) => {
+                        tracing::debug!(%error, "ending a watch that cannot continue");
+                        self.expire(&mut out);
+                    }
                 },
                 () = &mut self.stopped => self.has_ended = true,
             }
         }
     }
 
-    /// Ends a watch that has fallen out of the window of events.
+    /// Ends the watch with `Expired`, which makes the client list again.
     fn expire(&mut self, out: &mut Vec<u8>) {
         let version = self.cursor.revision();
         let current = self.reader.objects.storage.revision();
@@ -192,11 +201,15 @@ impl Watcher {
         self.has_ended = true;
     }
 
-    /// Takes the only pending event, if its frame need not be made for this watcher alone.
+    /// Takes the pending event as a frame that watchers share. Returns `None`, and takes nothing,
+    /// unless there is exactly one event, it is ADDED or MODIFIED, and the encoding can be shared.
     fn take_shared_event(&mut self) -> Option<Bytes> {
         let [event] = self.events.as_slice() else { return None };
+        if event.deleted || !self.filter.matches(&event.object) {
+            return None;
+        }
+
         let kind = match &event.previous {
-            _ if event.deleted || !self.filter.matches(&event.object) => return None,
             Some(previous) if self.filter.matches(previous) => "MODIFIED",
             _ => "ADDED",
         };
@@ -268,7 +281,8 @@ impl Watcher {
             now >= self.deadline || !self.reader.objects.registry.contains(&self.served);
         if self.has_ended || now >= self.next_bookmark {
             self.next_bookmark = now + BOOKMARK_INTERVAL;
-            // Polling moves the cursor past the revisions of other collections.
+            // Polling moves the cursor past the revisions of other collections. If it fails, the
+            // cursor has expired: it gets no bookmark, and its next read reports the error.
             if let Ok(events) = self.cursor.poll() {
                 let events = self.convert(events, out).await;
                 events.iter().for_each(|event| self.write_event(out, event));
@@ -281,9 +295,9 @@ impl Watcher {
             }
         }
 
-        let check =
+        let registry_check =
             if self.served.builtin.is_some() { self.deadline } else { now + REGISTRY_INTERVAL };
-        self.timer.as_mut().reset(self.deadline.min(self.next_bookmark).min(check));
+        self.timer.as_mut().reset(self.deadline.min(self.next_bookmark).min(registry_check));
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use isopod_kube_schema::FieldError;
 use isopod_kube_storage::Object;
 use serde_json::Value;
 
@@ -40,6 +41,7 @@ impl Writer {
     ) -> Result<Option<Arc<Object>>> {
         let served = &call.served;
         let old_value = old.map(|(_, value)| value);
+        // The reservation keeps out other allocations until the Service is stored.
         let reservation = match served.is("Service") && call.subresource.is_empty() {
             true => self.allocator.allocate(&mut object, old_value, call.dry_run).await?,
             false => None,
@@ -56,6 +58,7 @@ impl Writer {
             return Err(ApiError::new(500, "", message));
         }
 
+        // The permit keeps a new custom object from outliving its CRD.
         let _permit = match served.builtin.is_none() && old.is_none() {
             true => Some(self.definitions.permit_creation(call).await?),
             false => None,
@@ -68,24 +71,13 @@ impl Writer {
         stored
     }
 
+    /// Validates an object. If it is valid, adds its warnings to the call.
     pub(super) fn validate(&self, call: &Call, object: &Value, old: Option<&Value>) -> Result<()> {
         let served = &call.served;
         let mut errors = served.strategy.validate(&call.subresource, object, old);
-        let check_expressions = |object: &Value| match &*served.group {
-            _ if !call.subresource.is_empty() => Vec::new(),
-            "admissionregistration.k8s.io" => crate::policies::check_expressions(object),
-            "resource.k8s.io" => crate::device_selectors::check(object),
-            _ => Vec::new(),
-        };
-        let mut faults = check_expressions(object);
-        // As in the other validation, an update may keep a fault that is stored.
-        if !faults.is_empty()
-            && let Some(old) = old
-        {
-            let stored = check_expressions(old);
-            faults.retain(|fault| !stored.contains(fault));
+        if call.subresource.is_empty() {
+            errors.extend(new_expression_errors(&served.group, object, old));
         }
-        errors.extend(faults);
 
         if !errors.is_empty() {
             return Err(ApiError::invalid(
@@ -96,6 +88,12 @@ impl Writer {
             ));
         }
 
+        self.add_warnings(call, object, old);
+        Ok(())
+    }
+
+    fn add_warnings(&self, call: &Call, object: &Value, old: Option<&Value>) {
+        let served = &call.served;
         if call.subresource.is_empty()
             && let Some(warning) = notices::no_effect(served)
         {
@@ -108,7 +106,6 @@ impl Writer {
             _ => Vec::new(),
         };
         warnings.into_iter().for_each(|warning| call.warnings.add(warning));
-        Ok(())
     }
 
     /// Creates a built-in object as the server itself, unless it exists.
@@ -138,4 +135,23 @@ impl Writer {
         }
         Ok(())
     }
+}
+
+/// Returns the errors in an object's CEL expressions, without those that `old` has too. As in the
+/// rest of validation, an update may keep an error that is already stored.
+fn new_expression_errors(group: &str, object: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    let check = |object: &Value| match group {
+        "admissionregistration.k8s.io" => crate::policies::check_expressions(object),
+        "resource.k8s.io" => crate::device_selectors::check(object),
+        _ => Vec::new(),
+    };
+
+    let mut errors = check(object);
+    if !errors.is_empty()
+        && let Some(old) = old
+    {
+        let stored = check(old);
+        errors.retain(|error| !stored.contains(error));
+    }
+    errors
 }

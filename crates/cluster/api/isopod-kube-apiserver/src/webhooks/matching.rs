@@ -31,6 +31,8 @@ impl Matcher {
         self.is_selected(resources, write, object).then_some(target)
     }
 
+    /// Returns the first version of the resource that a rule covers, starting with the request's
+    /// own. An exclusion of any of the versions excludes the write, and no rules match everything.
     fn match_rules(
         &self,
         resources: &MatchResources,
@@ -59,18 +61,24 @@ impl Matcher {
         candidates.find(|served| rules.is_empty() || covers(rules, served)).cloned()
     }
 
+    /// Returns whether both selectors match. For the object selector, either the new or the old
+    /// object is enough.
     fn is_selected(&self, resources: &MatchResources, write: Write<'_>, object: &Value) -> bool {
         let MatchResources { namespace_selector, object_selector, .. } = resources;
-        let mut versions =
+        // A deletion has no new object.
+        let mut new_and_old =
             [object].into_iter().chain(write.old).filter(|object| !object.is_null()).peekable();
 
         let is_in_namespace = match self.objects.get("Namespace", "", &write.call.namespace) {
             Some(namespace) => namespace_selector.selects(&namespace),
+            // A Namespace that is not found in the store is judged by its own labels.
             None if write.call.served.is("Namespace") => {
-                versions.peek().is_some_and(|own| namespace_selector.selects(own))
+                new_and_old.peek().is_some_and(|own| namespace_selector.selects(own))
             }
+            // The selector does not apply to a cluster-scoped object, and a missing namespace must
+            // not exempt a write.
             None => true,
         };
-        is_in_namespace && versions.any(|object| object_selector.selects(object))
+        is_in_namespace && new_and_old.any(|object| object_selector.selects(object))
     }
 }

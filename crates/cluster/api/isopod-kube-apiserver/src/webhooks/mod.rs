@@ -29,6 +29,8 @@ use crate::registry::Served;
 use crate::versions::Converter;
 use crate::{ApiError, Result};
 
+/// Kubernetes' default for a webhook's `timeoutSeconds`.
+const DEFAULT_TIMEOUT_S: u64 = 10;
 /// The reasons that are passed on from a webhook's refusal.
 const REASONS: [&str; 8] = [
     "AlreadyExists",
@@ -142,7 +144,7 @@ impl Webhooks {
         Ok(round)
     }
 
-    /// Calls the webhooks again that ask for it, and have not seen the object as it is now.
+    /// Calls each `IfNeeded` webhook again if the object has changed since its first call.
     pub(crate) async fn reinvoke(
         &self,
         write: Write<'_>,
@@ -157,7 +159,7 @@ impl Webhooks {
         Ok(())
     }
 
-    /// Calls the validating webhooks at once, and returns the first refusal.
+    /// Calls the validating webhooks concurrently, and returns the first refusal.
     pub(crate) async fn validate(&self, write: Write<'_>, object: &Value) -> Result<()> {
         let hooks = self.hooks(write.call, Phase::Validating);
         let mut calls = Vec::new();
@@ -184,10 +186,17 @@ impl Webhooks {
         if is_exempt {
             return Vec::new();
         }
-        let configurations = self.objects.all(&format!("{phase:?}WebhookConfiguration"), "");
+
+        let kind = match phase {
+            Phase::Mutating => "MutatingWebhookConfiguration",
+            Phase::Validating => "ValidatingWebhookConfiguration",
+        };
+        let configurations = self.objects.all(kind, "");
         configurations.iter().flat_map(|stored| self.parsed.get(stored).0.clone()).collect()
     }
 
+    /// Matches a write against a webhook's rules and selectors. If those cannot be read, the
+    /// webhook's `failurePolicy` decides.
     fn match_hook<'a>(
         &self,
         Hook { json: hook, filter }: &'a Hook,
@@ -196,7 +205,10 @@ impl Webhooks {
     ) -> Result<Option<Match<'a>>> {
         let Filter { resources, match_conditions: conditions } = match filter {
             Ok(filter) => filter,
-            Err(_) if fails_open(hook) => return Ok(None),
+            Err(fault) if fails_open(hook) => {
+                tracing::debug!(%fault, "skipping a malformed webhook");
+                return Ok(None);
+            }
             Err(fault) => return Err(ApiError::internal(fault)),
         };
         // Unlike a binding, a webhook without rules matches nothing.
@@ -213,7 +225,7 @@ impl Webhooks {
         match meets_conditions(&self.authorizer, matched.conditions, &call.user, request) {
             Ok(holds) => Ok(holds),
             Err(_) if fails_open(matched.hook) => {
-                // The cause may quote the object, which may be a Secret.
+                // The cause is not logged: it may quote the object, which may be a Secret.
                 let name = &matched.hook["name"];
                 tracing::warn!(%name, "skipping a webhook whose match conditions failed");
                 Ok(false)
@@ -325,7 +337,8 @@ impl Webhooks {
         request: &Value,
     ) -> std::result::Result<Answer, WebhookError> {
         let review = review::envelope(hook, request);
-        let limit = Duration::from_secs(hook["timeoutSeconds"].as_u64().unwrap_or(10));
+        let limit =
+            Duration::from_secs(hook["timeoutSeconds"].as_u64().unwrap_or(DEFAULT_TIMEOUT_S));
         let started = Instant::now();
         let answer =
             match self.resolver.post_to_webhook(&hook["clientConfig"], &review, limit).await {
@@ -377,17 +390,18 @@ fn fails_open(hook: &Value) -> bool {
     hook["failurePolicy"] == "Ignore"
 }
 
+/// Converts the Status of a webhook's refusal to the error that the client gets.
 fn refusal(name: &Value, status: &Value) -> ApiError {
     let explanation = ["message", "reason"]
         .iter()
         .find_map(|field| status[field].as_str().filter(|text| !text.is_empty()));
-    let explanation = explanation.map_or(" without explanation".into(), |text| format!(": {text}"));
+    let explanation: String =
+        explanation.map_or(" without explanation".into(), |text| format!(": {text}"));
+    let message = format!("admission webhook {name} denied the request{explanation}");
+
+    // A refusal must not reach the client with a code that means success.
     let code = status["code"].as_u64().filter(|code| (400..600).contains(code)).unwrap_or(400);
     let reason = REASONS.into_iter().find(|reason| status["reason"] == *reason).unwrap_or_default();
-    ApiError::new(
-        code as u16,
-        reason,
-        format!("admission webhook {name} denied the request{explanation}"),
-    )
-    .with_details(status["details"].as_object().cloned().map_or(Value::Null, Value::Object))
+    let details = status["details"].as_object().cloned().map_or(Value::Null, Value::Object);
+    ApiError::new(code as u16, reason, message).with_details(details)
 }

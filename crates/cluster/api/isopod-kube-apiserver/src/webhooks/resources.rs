@@ -8,7 +8,7 @@ use super::Write;
 use crate::admission::Operation;
 use crate::registry::Served;
 
-/// The writes that something applies to. The default matches all.
+/// The writes that a policy, a binding or a webhook applies to. The default matches all.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct MatchResources {
@@ -24,8 +24,9 @@ pub(crate) struct MatchResources {
 /// Whether a rule also matches the other versions of its resources.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 pub(super) enum MatchPolicy {
-    /// As in Kubernetes, `Equivalent` is the default only because defaulting stores it. Early
-    /// releases stored an empty text as it came.
+    /// The API's default is `Equivalent`, but defaulting writes that into the stored object. As in
+    /// Kubernetes, an object without a policy matches exactly. So does one with the empty string,
+    /// which early releases of isopod stored without defaulting it.
     #[default]
     #[serde(alias = "")]
     Exact,
@@ -72,18 +73,22 @@ enum Scope {
     Unknown,
 }
 
-/// A label selector, or the reason for which it is none. The default selects everything.
+/// A label selector, or the error from parsing it. The default selects everything.
 #[derive(PartialEq, Deserialize)]
 #[serde(from = "Value")]
 pub(crate) struct Selector {
-    /// Two spellings of one selector are not equal, as in Kubernetes.
+    /// The JSON as written. As in Kubernetes, selectors are equal only if they are written alike.
     spelling: Value,
     pub(crate) parsed: Result<LabelSelector, SelectorError>,
 }
 
 impl MatchResources {
-    /// Makes each value that cannot be understood match all that it could have meant, and
-    /// describes the first. An exclusion needs no change, since such a value excludes nothing.
+    /// Replaces each unknown `matchPolicy`, operation and scope with the value that matches most,
+    /// so that no write escapes. Returns a description of the first fault, which may also be an
+    /// invalid selector.
+    ///
+    /// An invalid selector already selects everything, and an exclusion with an unknown value
+    /// excludes nothing, so neither needs a change.
     pub(crate) fn widen(&mut self) -> Option<String> {
         let mut faults = Vec::new();
         let selectors = [&self.namespace_selector, &self.object_selector];
@@ -92,7 +97,7 @@ impl MatchResources {
 
         if self.match_policy == MatchPolicy::Unknown {
             self.match_policy = MatchPolicy::Equivalent;
-            // With this policy they could exclude more than was meant.
+            // Under `Equivalent`, the exclusions could cover more versions than their author meant.
             self.exclude_resource_rules.clear();
             faults.push("unknown matchPolicy".into());
         }
@@ -153,7 +158,8 @@ impl Scope {
 }
 
 impl Selector {
-    /// Returns whether it selects an object. One that cannot be read must not exempt anything.
+    /// Returns whether an object's labels match. An invalid selector matches every object, so that
+    /// it exempts nothing from admission.
     pub(super) fn selects(&self, object: &Value) -> bool {
         match &self.parsed {
             Ok(selector) => selector.matches_json(&object["metadata"]["labels"]),
