@@ -15,7 +15,9 @@ pub(crate) const TYPE_NAMES: &str = "bool int uint double string bytes list map 
 #[derive(Debug)]
 pub struct Program {
     pub(crate) root: IdedExpr,
+    /// The variables that the expression refers to.
     used: Vec<String>,
+    /// The OpenAPI type of the result, if it is known.
     result_type: Option<String>,
 }
 
@@ -35,7 +37,7 @@ impl Program {
         Self::build(source, variables, Dialect::Plain)
     }
 
-    /// Does the same, and also checks the types of operands, as far as the schemas give them.
+    /// Like [`Self::compile`], but also checks the types of operands, as far as the schemas give them.
     #[doc(hidden)]
     pub fn compile_typed(source: &str, variables: &[(&str, &Json)]) -> Result<Self> {
         Self::build(source, variables, Dialect::Typed)
@@ -85,7 +87,8 @@ impl Program {
         self.used.iter().any(|name| name == variable)
     }
 
-    /// Whether the result can have an OpenAPI type. Only literals and fields have a known one.
+    /// Returns whether the result may have the OpenAPI type `expected`, which is true if its type is
+    /// unknown. Only [`Self::compile_typed`] infers the type of more than literals and fields.
     pub fn may_return(&self, expected: &str) -> bool {
         self.result_type.as_ref().is_none_or(|own| own == expected)
     }
@@ -99,13 +102,9 @@ fn parse(source: &str) -> Result<(IdedExpr, SourceInfo)> {
     let parser =
         cel::parser::Parser::new().enable_optional_syntax(true).enable_ident_escape_syntax(true);
     parser.parse_with_source_info(source).map_err(|errors| {
-        Error::Compile(
-            errors
-                .errors
-                .first()
-                .map(|first| first.to_string().replace("\n|", "\n |"))
-                .unwrap_or_default(),
-        )
+        let first = errors.errors.first().map(ToString::to_string).unwrap_or_default();
+        // The quoted source is indented by one space, as in the messages of `Checker::error`.
+        Error::Compile(first.replace("\n|", "\n |"))
     })
 }
 
@@ -131,6 +130,7 @@ fn literal_type(node: &IdedExpr) -> Option<String> {
 struct Checker<'a> {
     dialect: Dialect,
     positions: &'a SourceInfo,
+    /// The visible variables with their schemas, innermost last.
     scope: Vec<(&'a str, &'a Json)>,
     used: Vec<String>,
 }
@@ -161,6 +161,7 @@ impl<'a> Checker<'a> {
                 let field = field.ok_or_else(|| {
                     self.error(node, format!("undefined field '{}'", select.field))
                 })?;
+                // `has(a.b)` is a bool, whatever the field's schema.
                 return Ok(if select.test { &Json::Null } else { field });
             }
             Expr::Call(call) => self.call(node, call, depth)?,
@@ -230,6 +231,7 @@ impl<'a> Checker<'a> {
         self.error(node, format!("undeclared reference to '{name}' (in container '')"))
     }
 
+    /// Returns an error in cel-go's format: the position, the line of source and a caret.
     fn error(&self, node: &IdedExpr, message: String) -> Error {
         let source = &self.positions.source;
         let offset = self.positions.offset_for(node.id).map_or(0, |(start, _)| start);
@@ -248,11 +250,12 @@ impl<'a> Checker<'a> {
 
 /// Returns the schema of a field; `None` if the parent is known not to have it.
 pub(crate) fn field_schema<'a>(parent: &'a Json, field: &str) -> Option<&'a Json> {
-    let is_identity = matches!(field, "apiVersion" | "kind" | "metadata");
+    // A resource has these fields even if its schema does not declare them.
+    let is_implicit = matches!(field, "apiVersion" | "kind" | "metadata");
     match parent.get("properties") {
-        Some(_) if is_identity => Some(&Json::Null),
+        Some(_) if is_implicit => Some(&Json::Null),
         Some(properties) => properties.get(&*unescape(field)).or(properties.get(field)),
-        None if has_no_members(parent) => is_identity.then_some(&Json::Null),
+        None if has_no_members(parent) => is_implicit.then_some(&Json::Null),
         None => Some(&parent["additionalProperties"]),
     }
 }

@@ -11,11 +11,12 @@ use serde_json::Value as Json;
 use crate::check::type_constant;
 use crate::{Error, Program, Result, Value, fail, library, macros};
 
-/// The budgets of one expression and of all in one evaluator. A unit is about one node, one
-/// element or ten bytes. They are thrice and once upstream's, whose units are coarser.
+/// The budget of one expression. A unit is about one node, one element or ten bytes. Kubernetes'
+/// units are coarser, so this is three times its limit.
 const EXPRESSION_COST_MAX: usize = 3_000_000;
+/// The budget of all expressions in one evaluator, which is the same number as in Kubernetes.
 const TOTAL_COST_MAX: usize = 10_000_000;
-/// The deepest value of a variable, so that a chain of them cannot nest without bound.
+/// The deepest nesting of a variable's value. Each variable could otherwise wrap the one before.
 const VARIABLE_DEPTH_MAX: usize = 64;
 
 /// Answers the spec of a SubjectAccessReview with its status. Without `user`, it asks about the
@@ -63,6 +64,7 @@ impl<'a> Evaluator<'a> {
     pub fn run(&mut self, program: &'a Program) -> Result<Value<'a>> {
         self.limit = TOTAL_COST_MAX.min(self.spent.saturating_add(EXPRESSION_COST_MAX));
         let result = self.evaluate(&program.root);
+        // `||` and `&&` can swallow an error, so the budget is checked once more.
         self.charge(0).and(result)
     }
 
@@ -144,36 +146,49 @@ impl<'a> Evaluator<'a> {
         found.map_or(Err(Error::Overload), |(_, value)| value.clone())
     }
 
+    /// Evaluates a call. The operators here do not evaluate all their operands first.
     fn call(&mut self, call: &'a CallExpr) -> Result<Value<'a>> {
         match (call.func_name.as_str(), &call.args[..]) {
-            (name @ (operators::LOGICAL_AND | operators::LOGICAL_OR), [left, right]) => {
-                // Either side decides alone, even if the other fails.
-                let decisive = name == operators::LOGICAL_OR;
-                let left = self.condition(left);
-                if left == Ok(decisive) {
-                    return Ok(Value::Bool(decisive));
-                }
-                let right = self.condition(right);
-                return if right == Ok(decisive) { right } else { left.and(right) }
-                    .map(Value::Bool);
-            }
+            (operators::LOGICAL_AND, [left, right]) => self.short_circuit(left, right, false),
+            (operators::LOGICAL_OR, [left, right]) => self.short_circuit(left, right, true),
             (operators::CONDITIONAL, [condition, then, otherwise]) => {
                 let branch = if self.condition(condition)? { then } else { otherwise };
-                return self.evaluate(branch);
+                self.evaluate(branch)
             }
             (operators::NOT_STRICTLY_FALSE, [value]) => {
-                return Ok(Value::Bool(self.condition(value) != Ok(false)));
+                Ok(Value::Bool(self.condition(value) != Ok(false)))
             }
-            (operators::ADD, [left, right]) if matches!(&left.expr, Expr::Ident(name) if name.starts_with('@')) =>
-            {
-                return self.accumulate(right);
-            }
-            _ => {}
+            (operators::ADD, [left, right]) if is_accumulator(left) => self.accumulate(right),
+            _ => self.call_library(call),
         }
+    }
 
+    /// Evaluates `||`, for which true is `decisive`, or `&&`, for which false is. A decisive operand
+    /// on either side gives the result, even if the other operand fails.
+    fn short_circuit(
+        &mut self,
+        left: &'a IdedExpr,
+        right: &'a IdedExpr,
+        decisive: bool,
+    ) -> Result<Value<'a>> {
+        let left = self.condition(left);
+        if left == Ok(decisive) {
+            return Ok(Value::Bool(decisive));
+        }
+        let right = self.condition(right);
+        if right == Ok(decisive) {
+            return Ok(Value::Bool(decisive));
+        }
+        left.and(right).map(Value::Bool)
+    }
+
+    /// Evaluates a macro, a function or an ordinary operator.
+    fn call_library(&mut self, call: &'a CallExpr) -> Result<Value<'a>> {
         let (name, target) = library::resolve(call);
         let mut arguments: Vec<_> =
             target.map(|target| self.evaluate(target)).transpose()?.into_iter().collect();
+
+        // A macro evaluates its own arguments, and an optional with a value needs no fallback.
         match (&*name, &arguments[..]) {
             (_, [range]) if !macros::variables(call).is_empty() => return self.expand(call, range),
             ("or", [Value::Optional(Some(_))]) => return Ok(arguments.remove(0)),
@@ -184,6 +199,7 @@ impl<'a> Evaluator<'a> {
         for argument in &call.args {
             arguments.push(self.evaluate(argument)?);
         }
+        // The parser gives operators names such as `_+_` and `@in`.
         if name.starts_with(char::is_alphabetic) {
             self.function(&name, &arguments)
         } else {
@@ -224,6 +240,12 @@ impl<'a> Evaluator<'a> {
         }
         Ok(Value::Map(Rc::new(entries)))
     }
+}
+
+/// Returns whether a node is the accumulator of an expanded macro, such as `map`. The parser starts
+/// its name with `@`, which no identifier in the source can.
+fn is_accumulator(node: &IdedExpr) -> bool {
+    matches!(&node.expr, Expr::Ident(name) if name.starts_with('@'))
 }
 
 pub(crate) fn literal(value: &LiteralValue) -> Value<'_> {

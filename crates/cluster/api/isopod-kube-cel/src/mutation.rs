@@ -18,7 +18,7 @@ use crate::{Error, Evaluator, Value};
 pub(crate) const ESCAPE_KEY: &str = "jsonpatch.escapeKey";
 const OBJECT: &str = "Object";
 const OPERATION: &str = "JSONPatch";
-/// A key beyond the range of CEL's integers.
+/// The key of a literal's type name. It is beyond the range of CEL's integers, so no field has it.
 const TYPE_KEY: Key = Key::Integer(i128::MIN + 1);
 /// The cost of one member of an object, as for a map literal.
 const MEMBER_COST: usize = 10;
@@ -54,7 +54,7 @@ pub enum PatchValueError {
     /// A JSON patch that is not a list of operations.
     #[error("type mismatch: JSONPatchType.expression should evaluate to array of JSONPatch")]
     NotOperations,
-    /// A literal with the first type, in a field of the second.
+    /// A literal whose type does not fit its field: the type found, then the type expected.
     #[error(
         "type mismatch: unexpected type name {0:?}, expected {1:?}, which matches field name path from root Object type"
     )]
@@ -128,7 +128,7 @@ impl<'a> Evaluator<'a> {
             Value::Int(number) => (*number).into(),
             Value::Uint(number) => (*number).into(),
             // Go writes 2.0 as 2, which an integer field accepts.
-            Value::Double(number) if (*number as i64) as f64 == *number => (*number as i64).into(),
+            Value::Double(number) if is_integer(*number) => (*number as i64).into(),
             Value::Double(number) if number.is_finite() => (*number).into(),
             Value::String(text) => text.to_string().into(),
             Value::Bytes(bytes) => BASE64_STANDARD.encode(&bytes[..]).into(),
@@ -160,10 +160,12 @@ impl<'a> Evaluator<'a> {
         for (key, member) in value.entries()? {
             let name = match key.as_str() {
                 Some(name) => name,
+                // The only key of a literal that is not a string is `TYPE_KEY`.
                 None if own_type.is_some() => continue,
                 None => return Err(PatchValueError::Key(key.type_name())),
             };
-            // A type's name is the path of its field. Keys of maps are not part of it.
+            // A literal's type must be the path of its field, such as `Object.spec`. The keys of
+            // plain maps add nothing to that path, and an operation's value may have any type.
             let member_type = match own_type {
                 Some(OPERATION) => None,
                 Some(parent) => Some(format!("{parent}.{name}")),
@@ -178,6 +180,12 @@ impl<'a> Evaluator<'a> {
     }
 }
 
+/// Returns whether a number survives conversion to `i64` and back.
+fn is_integer(number: f64) -> bool {
+    (number as i64) as f64 == number
+}
+
+/// Returns the type name of a value that an `Object{}` or `JSONPatch{}` literal built.
 fn literal_type<'v>(value: &'v Value<'_>) -> Option<&'v str> {
     let Value::Map(fields) = value else { return None };
     fields.get(&TYPE_KEY)?.as_str()

@@ -50,7 +50,7 @@ pub enum Value<'a> {
     Ip(IpAddr),
     /// An IP address with a prefix length.
     Cidr(IpAddr, u8),
-    /// A value of the named type that its text describes: a type, a URL, a version or a format.
+    /// A type, a URL, a version or a format: the name of its CEL type, and its text.
     Opaque(&'static str, Rc<str>),
     /// The authorizer, or a check being built: a SubjectAccessReview's spec, or its status.
     Check(Rc<Json>),
@@ -70,24 +70,32 @@ impl<'a> Value<'a> {
         match json {
             Json::Null => Self::Null,
             Json::Bool(value) => Self::Bool(*value),
-            Json::Number(number) => match number.as_i64().filter(|_| schema["type"] != "number") {
-                Some(integer) => Self::Int(integer),
-                None => Self::Double(number.as_f64().unwrap_or(f64::NAN)),
+            Json::Number(number) => match number.as_i64() {
+                // In a field of type `number`, even 2 is a double.
+                Some(integer) if schema["type"] != "number" => Self::Int(integer),
+                _ => Self::Double(number.as_f64().unwrap_or(f64::NAN)),
             },
-            Json::String(text) => match schema["format"].as_str() {
-                Some("duration") => time::parse_duration(text).map(Self::Duration),
-                Some("date-time") => time::parse_timestamp(text).map(Self::Timestamp),
-                Some("date") => {
-                    time::parse_timestamp(&format!("{text}T00:00:00Z")).map(Self::Timestamp)
-                }
-                _ => None,
+            // Checking formats is the task of schema validation, so a malformed time stays a string.
+            Json::String(text) => {
+                Self::from_time(text, schema).unwrap_or_else(|| Self::text(text.as_str()))
             }
-            .unwrap_or_else(|| Self::text(text.as_str())),
-            Json::Array(items) => Self::List(
-                Rc::new(items.iter().map(|item| Self::from_json(item, &schema["items"])).collect()),
-                !matches!(schema["x-kubernetes-list-type"].as_str(), Some("set" | "map")),
-            ),
+            Json::Array(items) => {
+                let list_type = schema["x-kubernetes-list-type"].as_str();
+                let is_ordered = !matches!(list_type, Some("set" | "map"));
+                let items = items.iter().map(|item| Self::from_json(item, &schema["items"]));
+                Self::List(Rc::new(items.collect()), is_ordered)
+            }
             Json::Object(_) => Self::Object(json, schema),
+        }
+    }
+
+    /// Parses a string whose schema has the format of a duration, a time or a date.
+    fn from_time(text: &str, schema: &Json) -> Option<Self> {
+        match schema["format"].as_str()? {
+            "duration" => time::parse_duration(text).map(Self::Duration),
+            "date-time" => time::parse_timestamp(text).map(Self::Timestamp),
+            "date" => time::parse_timestamp(&format!("{text}T00:00:00Z")).map(Self::Timestamp),
+            _ => None,
         }
     }
 
@@ -218,13 +226,15 @@ impl<'a> Value<'a> {
     }
 }
 
-/// A property that is null counts as absent.
+/// Returns a member of a JSON object. If the schema has `properties`, the name may be escaped, and
+/// a null counts as absent. Otherwise the object is a map, whose keys and nulls are taken as they are.
 fn member<'a>(json: &'a Json, schema: &'a Json, name: &str) -> Option<Value<'a>> {
     let Some(properties) = schema.get("properties") else {
         return Some(Value::from_json(json.get(name)?, &schema["additionalProperties"]));
     };
     let name = if json.get(name).is_some() { name.into() } else { unescape(name) };
-    Some(Value::from_json(json.get(&*name).filter(|value| !value.is_null())?, &properties[&*name]))
+    let value = json.get(&*name).filter(|value| !value.is_null())?;
+    Some(Value::from_json(value, &properties[&*name]))
 }
 
 /// Returns the property that an identifier stands for: `a__dash__b` for `a-b`.

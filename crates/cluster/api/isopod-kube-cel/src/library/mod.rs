@@ -49,11 +49,13 @@ pub(crate) fn resolve(call: &CallExpr) -> (Cow<'_, str>, Option<&IdedExpr>) {
 
 impl<'a> Evaluator<'a> {
     pub(crate) fn function(&mut self, name: &str, arguments: &[Value<'a>]) -> Result<Value<'a>> {
+        // A collection's weight is its length. Reading that takes constant time, so it is free.
         if let ("size", [collection @ (List(..) | Value::Map(_) | Value::Object(..))]) =
             (name, arguments)
         {
             return Ok(Int(collection.weight() as i64));
         }
+
         self.charge(arguments.iter().map(Value::weight).sum())?;
         let mut results = LIBRARIES.iter().map(|(_, library)| library(self, name, arguments));
         let result = results

@@ -11,50 +11,77 @@ pub(super) const NAMES: &str = "contains startsWith endsWith matches find findAl
     lowerAscii upperAscii trim replace split substring join format strings.quote jsonpatch.escapeKey";
 /// Room for a Unicode class, such as `\p{L}`, that is repeated a few hundred times.
 const PATTERN_BYTES_MAX: usize = 32 << 20;
+/// The size that is tried first. A pattern that needs more is charged in proportion.
 const SMALL_PATTERN_BYTES_MAX: usize = 2 << 20;
 /// The cost of compiling a pattern, which an evaluator does once for each.
 const PATTERN_COST: usize = 20_000;
 const FORMAT_DEPTH_MAX: usize = 32;
+/// The digits after the point for `%f` and `%e`, unless the clause gives a number up to 255.
+const DEFAULT_PRECISION: usize = 6;
 
 pub(super) fn call<'a>(
     evaluator: &mut Evaluator<'a>,
     name: &str,
     arguments: &[Value<'a>],
 ) -> Result<Value<'a>> {
-    let (text, rest): (&str, _) = match (name, arguments) {
-        ("join", [List(items, _), separator @ ..]) => {
-            let separator = separator.first().and_then(Value::as_str).unwrap_or_default();
-            evaluator
-                .charge(items.iter().map(|item| item.weight() + separator.len() / 10).sum())?;
-            let items: Option<Vec<_>> = items.iter().map(Value::as_str).collect();
-            return Ok(Value::text(items.ok_or(Error::Overload)?.join(separator)));
+    match (name, arguments) {
+        ("join", [List(items, _), rest @ ..]) => {
+            let separator = rest.first().and_then(Value::as_str).unwrap_or_default();
+            join(evaluator, items, separator)
         }
-        (_, [Text(text), rest @ ..]) => (text, rest),
-        _ => return Err(Error::Overload),
-    };
+        ("matches" | "find" | "findAll", [Text(text), Text(pattern), rest @ ..]) => {
+            search(evaluator, name, text, pattern, rest)
+        }
+        (_, [Text(text), rest @ ..]) => method(evaluator, name, text, rest),
+        _ => Err(Error::Overload),
+    }
+}
 
-    let limit = |rest: &[Value<'_>]| {
-        if let [Int(count @ 0..)] = rest { *count as usize } else { usize::MAX }
-    };
-    let owned = |part: &str| Value::text(part.to_owned());
+fn join<'a>(
+    evaluator: &mut Evaluator<'a>,
+    items: &[Value<'a>],
+    separator: &str,
+) -> Result<Value<'a>> {
+    evaluator.charge(items.iter().map(|item| item.weight() + separator.len() / 10).sum())?;
+    let items: Option<Vec<_>> = items.iter().map(Value::as_str).collect();
+    Ok(Value::text(items.ok_or(Error::Overload)?.join(separator)))
+}
+
+/// Calls a function that takes a regular expression. `rest` holds the arguments after the pattern.
+fn search<'a>(
+    evaluator: &mut Evaluator<'a>,
+    name: &str,
+    text: &str,
+    pattern: &str,
+    rest: &[Value<'a>],
+) -> Result<Value<'a>> {
+    Ok(match (name, rest) {
+        ("matches", []) => Bool(regex(evaluator, pattern, text)?.is_match(text)),
+        ("find", []) => {
+            owned(regex(evaluator, pattern, text)?.find(text).map_or("", |found| found.as_str()))
+        }
+        ("findAll", _) => {
+            evaluator.charge(text.len())?;
+            let compiled = regex(evaluator, pattern, text)?;
+            let matches = compiled.find_iter(text).take(limit(rest));
+            Value::list(matches.map(|found| owned(found.as_str())))
+        }
+        _ => return Err(Error::Overload),
+    })
+}
+
+/// Calls any other function whose first argument is a string. `rest` holds the other arguments.
+fn method<'a>(
+    evaluator: &mut Evaluator<'a>,
+    name: &str,
+    text: &str,
+    rest: &[Value<'a>],
+) -> Result<Value<'a>> {
     Ok(match (name, rest) {
         ("jsonpatch.escapeKey", []) => Value::text(text.replace('~', "~0").replace('/', "~1")),
         ("contains", [Text(part)]) => Bool(text.contains(&***part)),
         ("startsWith", [Text(part)]) => Bool(text.starts_with(&***part)),
         ("endsWith", [Text(part)]) => Bool(text.ends_with(&***part)),
-        ("matches", [Text(pattern)]) => Bool(regex(evaluator, pattern, text)?.is_match(text)),
-        ("find", [Text(pattern)]) => {
-            owned(regex(evaluator, pattern, text)?.find(text).map_or("", |found| found.as_str()))
-        }
-        ("findAll", [Text(pattern), rest @ ..]) => {
-            evaluator.charge(text.len())?;
-            Value::list(
-                regex(evaluator, pattern, text)?
-                    .find_iter(text)
-                    .take(limit(rest))
-                    .map(|found| owned(found.as_str())),
-            )
-        }
         ("lowerAscii", []) => Value::text(text.to_ascii_lowercase()),
         ("upperAscii", []) => Value::text(text.to_ascii_uppercase()),
         ("trim", []) => owned(text.trim()),
@@ -79,9 +106,8 @@ pub(super) fn call<'a>(
             Int(found.map_or(-1, |at| text[..at].chars().count() as i64))
         }
         ("replace", [Text(old), Text(new), rest @ ..]) => {
-            evaluator.charge(
-                text.matches(&***old).take(limit(rest)).count().saturating_mul(new.len()) / 10,
-            )?;
+            let replacements = text.matches(&***old).take(limit(rest)).count();
+            evaluator.charge(replacements.saturating_mul(new.len()) / 10)?;
             Value::text(text.replacen(&***old, new, limit(rest)))
         }
         ("split", [Text(separator), rest @ ..]) => {
@@ -94,6 +120,15 @@ pub(super) fn call<'a>(
         }
         _ => return Err(Error::Overload),
     })
+}
+
+/// Reads the optional last argument that limits a count. A missing or negative one sets no limit.
+fn limit(rest: &[Value<'_>]) -> usize {
+    if let [Int(count @ 0..)] = rest { *count as usize } else { usize::MAX }
+}
+
+fn owned<'a>(text: &str) -> Value<'a> {
+    Value::text(text.to_owned())
 }
 
 /// Returns the offset of the first `part` that begins at or after the offset `start`.
@@ -127,13 +162,15 @@ fn offset(text: &str, index: i64) -> Result<usize> {
         .map_or_else(|| fail(format!("index out of range: {index}")), Ok)
 }
 
+/// Returns a compiled pattern, and charges for compiling it and for matching it against `text`.
 fn regex(evaluator: &mut Evaluator<'_>, pattern: &str, text: &str) -> Result<Rc<Regex>> {
     evaluator.charge((1 + text.len() / 10) * (1 + pattern.len() / 4))?;
     if let Some(known) = evaluator.patterns.get(pattern) {
         return Ok(Rc::clone(known));
     }
+
     evaluator.charge(PATTERN_COST)?;
-    let compile = |limit| RegexBuilder::new(&ascii_classes(pattern)).size_limit(limit).build();
+    let compile = |bytes| RegexBuilder::new(&ascii_classes(pattern)).size_limit(bytes).build();
     let mut compiled = compile(SMALL_PATTERN_BYTES_MAX);
     if matches!(compiled, Err(regex::Error::CompiledTooBig(_))) {
         evaluator.charge(PATTERN_COST * (PATTERN_BYTES_MAX / SMALL_PATTERN_BYTES_MAX))?;
@@ -171,36 +208,47 @@ fn ascii_classes(pattern: &str) -> String {
     out
 }
 
+/// Replaces each clause of the form `%[.PRECISION]VERB` with the next value, and `%%` with `%`.
 fn format(template: &str, values: &[Value<'_>]) -> Result<String> {
     let mut out = String::new();
     let mut rest = template;
     let mut values = values.iter();
     while let Some((before, clause)) = rest.split_once('%') {
         out.push_str(before);
-        let mut after = clause.trim_start_matches(|c: char| c == '.' || c.is_ascii_digit()).chars();
-        let precision = clause[..clause.len() - after.as_str().len()]
-            .trim_start_matches('.')
-            .parse::<u8>()
-            .map_or(6, usize::from);
+
+        let verb_at = clause.find(|c: char| c != '.' && !c.is_ascii_digit());
+        let (digits, after) = clause.split_at(verb_at.unwrap_or(clause.len()));
+        let precision =
+            digits.trim_start_matches('.').parse::<u8>().map_or(DEFAULT_PRECISION, usize::from);
+        let mut after = after.chars();
+        // A template that ends before the verb fails like an unknown verb.
         let verb = after.next().unwrap_or('?');
         rest = after.as_str();
-        out.push_str(&match (verb, if verb == '%' { None } else { values.next() }) {
-            ('%', _) => "%".into(),
-            ('s', Some(value)) | ('d', Some(value @ (Int(_) | Uint(_)))) => show(value),
-            ('f', Some(Double(number))) => format!("{number:.precision$}"),
-            ('e', Some(Double(number))) => format!("{number:.precision$e}"),
-            ('x', Some(Int(number))) => format!("{number:x}"),
-            ('X', Some(Int(number))) => format!("{number:X}"),
-            ('o', Some(Int(number))) => format!("{number:o}"),
-            ('b', Some(Int(number))) => format!("{number:b}"),
-            _ => {
-                return fail(format!(
-                    "the formatting clause %{verb} has no argument of a type that it takes"
-                ));
-            }
-        });
+
+        if verb == '%' {
+            out.push('%');
+        } else {
+            out.push_str(&format_value(verb, precision, values.next())?);
+        }
     }
     Ok(out + rest)
+}
+
+fn format_value(verb: char, precision: usize, value: Option<&Value<'_>>) -> Result<String> {
+    Ok(match (verb, value) {
+        ('s', Some(value)) | ('d', Some(value @ (Int(_) | Uint(_)))) => show(value),
+        ('f', Some(Double(number))) => format!("{number:.precision$}"),
+        ('e', Some(Double(number))) => format!("{number:.precision$e}"),
+        ('x', Some(Int(number))) => format!("{number:x}"),
+        ('X', Some(Int(number))) => format!("{number:X}"),
+        ('o', Some(Int(number))) => format!("{number:o}"),
+        ('b', Some(Int(number))) => format!("{number:b}"),
+        _ => {
+            return fail(format!(
+                "the formatting clause %{verb} has no argument of a type that it takes"
+            ));
+        }
+    })
 }
 
 /// Returns a value as `string()` and `%s` write it. The members of a JSON object are left out.
