@@ -40,7 +40,8 @@ impl LeaseTerm {
         Self { seconds: seconds.clamp(LEASE_SECONDS, LEASE_SECONDS_MAX), quick_renewals: 0 }
     }
 
-    /// Returns the time without a renewal after which a leader stops, before another can take over.
+    /// Returns how long a leader may work without a renewal. It is shorter than the Lease, so the
+    /// leader stops before a rival can take over.
     fn deadline(self) -> Duration {
         Duration::from_secs(self.seconds * 2 / 3)
     }
@@ -50,8 +51,11 @@ impl LeaseTerm {
     }
 
     fn after_renewal(self, took: Duration) -> Self {
+        if took >= QUICK_RENEWAL_TIME {
+            // A slow renewal restarts the count.
+            return Self::of(self.seconds);
+        }
         match self.quick_renewals + 1 {
-            _ if took >= QUICK_RENEWAL_TIME => Self::of(self.seconds),
             QUICK_RENEWALS => Self::of(self.seconds / 2),
             quick_renewals => Self { quick_renewals, ..self },
         }
@@ -62,14 +66,14 @@ impl LeaseTerm {
 pub struct Leadership {
     client: Client,
     lease: Value,
-    /// Never longer than the duration in the stored Lease.
+    /// The term that sets this leader's deadline. It is never longer than the stored Lease's duration.
     term: LeaseTerm,
-    /// When the last successful renewal began, which on a sole server may be a read.
+    /// When the last successful renewal began. On a sole server, a read can count as a renewal.
     renewed: Instant,
     /// When the last successful write was sent.
     written: Instant,
     /// The time before which this leader does not ask again whether its server is alone.
-    next_census: Instant,
+    next_alone_check: Instant,
 }
 
 /// A rival's view of a Lease. Expiry is measured on our clock, from when we saw the Lease change.
@@ -99,7 +103,7 @@ impl Leadership {
                         term,
                         renewed,
                         written: renewed,
-                        next_census: renewed,
+                        next_alone_check: renewed,
                     };
                 }
                 Ok(None) => sleep(FOLLOWER_INTERVAL).await,
@@ -124,17 +128,31 @@ impl Leadership {
                     pause = RENEW_INTERVAL;
                     self.term = self.term.after_renewal(began.elapsed());
                 }
-                Ok(Ok(false)) => return LeaseTerm::default(),
-                Ok(Err(_)) if Instant::now() < deadline => pause = RETRY_INTERVAL,
-                _ => return self.term.after_missed_deadline(),
+                Ok(Ok(false)) => {
+                    tracing::debug!(lease = self.lease.name(), "a rival has taken the Lease");
+                    return LeaseTerm::default();
+                }
+                Ok(Err(error)) => {
+                    tracing::debug!(lease = self.lease.name(), "cannot renew: {error}");
+                    if Instant::now() >= deadline {
+                        return self.term.after_missed_deadline();
+                    }
+                    pause = RETRY_INTERVAL;
+                }
+                Err(_) => {
+                    tracing::debug!(lease = self.lease.name(), "a renewal missed its deadline");
+                    return self.term.after_missed_deadline();
+                }
             }
         }
     }
 
     /// Returns the stored Leases if they show that this leader runs on the only server.
     async fn leases_if_alone(&mut self) -> Option<sole::Leases> {
-        // A rival waits only the usual time for a marked Lease, and a lengthened term outlasts that.
-        if self.term.seconds != LEASE_SECONDS || Instant::now() < self.next_census {
+        // A rival on another server waits only `LEASE_SECONDS` for a marked Lease. A leader with a
+        // lengthened term could still be working by then, so it must not mark its Lease.
+        let is_lengthened = self.term.seconds != LEASE_SECONDS;
+        if is_lengthened || Instant::now() < self.next_alone_check {
             return None;
         }
 
@@ -146,16 +164,17 @@ impl Leadership {
             // An ordinary renewal is always safe, and needs fewer rights.
             Err(error) => tracing::debug!("cannot list the servers: {error}"),
         }
-        self.next_census = Instant::now() + sole::WRITE_INTERVAL;
+        self.next_alone_check = Instant::now() + sole::WRITE_INTERVAL;
         None
     }
 
-    /// Returns whether the Lease is still ours.
+    /// Renews the Lease, and returns whether it is still ours. On a sole server, most renewals only
+    /// read: see [`sole`].
     async fn renew(&mut self) -> Result<bool, Error> {
         let began = Instant::now();
         let alone = self.leases_if_alone().await;
-        let is_long = alone.as_ref().is_some_and(|leases| leases.has_marked(&self.lease));
-        if is_long && self.written.elapsed() < sole::WRITE_INTERVAL {
+        let is_marked = alone.as_ref().is_some_and(|leases| leases.has_marked(&self.lease));
+        if is_marked && self.written.elapsed() < sole::WRITE_INTERVAL {
             return Ok(true);
         }
 
@@ -186,6 +205,7 @@ impl Leadership {
     }
 }
 
+/// Takes the Lease and returns it, or returns `None` while another holder's Lease has not expired.
 async fn try_acquire(
     client: &Client,
     key: &Key,
@@ -216,7 +236,9 @@ async fn try_acquire(
         }
     }
 
-    lease["spec"] = spec(lease["spec"]["leaseTransitions"].int() + i64::from(holder != identity));
+    let changes_holder = holder != identity;
+    let transitions = lease["spec"]["leaseTransitions"].int() + i64::from(changes_holder);
+    lease["spec"] = spec(transitions);
     client.update(&Resource::LEASES, &lease).await.map(Some)
 }
 

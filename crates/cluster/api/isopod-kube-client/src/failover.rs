@@ -16,7 +16,7 @@ use crate::dialer::{Dialer, Endpoint, Protocols};
 use crate::transport::{Transport, send_alone};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Longer than an election, during which no server is ready.
+/// Longer than the store's leader election, during which no server is ready.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// The head start of each server over the next, as in Happy Eyeballs.
 const STAGGER: Duration = Duration::from_millis(200);
@@ -42,21 +42,34 @@ pub(crate) async fn find(dialer: &Arc<Dialer>, need: Need) -> Option<Arc<Endpoin
             ));
         }
         tokio::select! {
-            ended = checks.join_next() => if let Ok(Ok(Some(ready))) = ended? {
-                return Some(ready);
+            ended = checks.join_next() => match ended {
+                Some(Ok(Ok(Some(passed)))) => return Some(passed),
+                // This server failed or timed out, so the next one is tried at once.
+                Some(_) => {}
+                // Every server has failed.
+                None => return None,
             },
             () = sleep(STAGGER), if waiting.len() > 0 => {}
         }
     }
 }
 
+/// Returns the endpoint if it passes. A server that cannot be reached fails, and the cause is logged.
 async fn check(dialer: Arc<Dialer>, endpoint: Arc<Endpoint>, need: Need) -> Option<Arc<Endpoint>> {
     let request = readiness_request(&dialer)?;
-    let stream = dialer.connect(&endpoint, Protocols::Http1).await.ok()?;
+    let stream = dialer
+        .connect(&endpoint, Protocols::Http1)
+        .await
+        .inspect_err(|error| tracing::debug!(server = %endpoint.base, "cannot connect: {error}"))
+        .ok()?;
     if need == Need::Reachable {
         return Some(endpoint);
     }
-    let response = send_alone(stream, &endpoint, request).await.ok()?;
+
+    let response = send_alone(stream, &endpoint, request)
+        .await
+        .inspect_err(|error| tracing::debug!(server = %endpoint.base, "/readyz failed: {error}"))
+        .ok()?;
     response.status().is_success().then_some(endpoint)
 }
 
@@ -69,7 +82,8 @@ fn readiness_request(dialer: &Dialer) -> Option<Request<Full<Bytes>>> {
 }
 
 /// Checks the server in use for as long as the client lives. If it fails while another is ready,
-/// its connections are closed, so that watches resume elsewhere. While none is ready they stay.
+/// its connections are closed, so that watches resume elsewhere. While no server is ready, the
+/// connections stay open.
 pub(crate) async fn monitor(transport: Weak<Transport>) {
     loop {
         sleep(CHECK_INTERVAL).await;

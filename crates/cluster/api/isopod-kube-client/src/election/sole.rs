@@ -16,9 +16,11 @@ use serde_json::Value;
 use crate::{Client, Error, Object, Query, Resource};
 
 const LEASE_SECONDS: u64 = 90;
-/// With the leader's deadline, this is well within the Lease's duration.
+/// The time between writes of a marked Lease. This plus the leader's deadline is well below
+/// [`LEASE_SECONDS`].
 pub(super) const WRITE_INTERVAL: Duration = Duration::from_secs(60);
-/// Its value is the `renewTime`, so the mark ends with a write by anyone who does not know it.
+/// The annotation that marks a long Lease. It counts only while it equals the `renewTime`, so a
+/// renewal by a program that does not know the annotation ends the mark.
 const MARK: &str = "isopod.io/sole-server";
 const SERVER_LEASE_PREFIX: &str = "isopod-server-";
 
