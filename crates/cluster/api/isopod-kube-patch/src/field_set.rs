@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use crate::schema::Node;
+use crate::schema::{Child, Node};
 
 /// A trie of path elements. A child is kept only if it or something below it is a member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl FieldSet {
             let mut inner = Self::of(child.node, child.value);
             inner.is_member |=
                 !child.is_named || child.value.as_object().is_some_and(Map::is_empty);
-            // Elements with the same key count as one, which has no parts.
+            // List elements with the same key are owned together, as a single member without parts.
             if set.children.contains_key(&child.step) {
                 inner = Self { is_member: true, ..Self::default() };
                 set.children.remove(&child.step);
@@ -68,7 +68,8 @@ impl FieldSet {
         set
     }
 
-    /// Follows a definition that made a map or a list atomic: an owner of a part owns the whole.
+    /// Adapts the set to a CRD that has made a map or a list atomic since the set was recorded. The
+    /// owner of a part then owns the whole.
     pub(crate) fn follow_schema(&mut self, node: Node<'_>) {
         if node.is_declared_atomic() && !self.children.is_empty() {
             *self = Self { is_member: true, ..Self::default() };
@@ -173,6 +174,7 @@ impl FieldSet {
 pub(crate) fn describe(step: &str) -> String {
     match step.split_once(':') {
         Some(("k", json)) => {
+            // Only a message depends on this, so keys that are not an object show as `[]`.
             let keys: Map<String, Value> = serde_json::from_str(json).unwrap_or_default();
             let keys: Vec<String> =
                 keys.iter().map(|(key, value)| format!("{key}={value}")).collect();
@@ -201,20 +203,12 @@ impl Changes {
         let is_replaced = is_leaf(old, old_parts.is_some()) || is_leaf(new, new_parts.is_some());
         // An empty map and a null differ, but have no parts in which that would show.
         let is_empty = |parts: &Option<Vec<_>>| parts.as_ref().is_none_or(Vec::is_empty);
-        let is_respelled = is_empty(&old_parts) && is_empty(&new_parts);
-        changes.written.is_member = new.is_some() && (old.is_none() || is_replaced || is_respelled);
+        let has_no_parts = is_empty(&old_parts) && is_empty(&new_parts);
+        changes.written.is_member = new.is_some() && (old.is_none() || is_replaced || has_no_parts);
         changes.removed.is_member = new.is_none();
 
-        let mut pairs: BTreeMap<String, (Node<'_>, [Vec<&Value>; 2])> = BTreeMap::new();
-        for (side, parts) in [old_parts, new_parts].into_iter().enumerate() {
-            for child in parts.into_iter().flatten() {
-                let (_, sides) =
-                    pairs.entry(child.step).or_insert((child.node, Default::default()));
-                sides[side].push(child.value);
-            }
-        }
-
-        for (step, (node, [old, new])) in pairs {
+        let pairs = pair_by_step(old_parts.unwrap_or_default(), new_parts.unwrap_or_default());
+        for (step, Pair { node, old, new }) in pairs {
             let inner = Self::between_elements(node, &old, &new);
             if !inner.written.is_empty() {
                 changes.written.children.insert(step.clone(), inner.written);
@@ -236,4 +230,27 @@ impl Changes {
         changes.removed.is_member |= old.len() > 1 && new.len() <= 1;
         changes
     }
+}
+
+/// The old and the new values at one path element.
+struct Pair<'a, 'v> {
+    node: Node<'a>,
+    old: Vec<&'v Value>,
+    new: Vec<&'v Value>,
+}
+
+/// Groups the children of an old and a new value by their path element.
+fn pair_by_step<'a, 'v>(
+    old: Vec<Child<'a, 'v>>,
+    new: Vec<Child<'a, 'v>>,
+) -> BTreeMap<String, Pair<'a, 'v>> {
+    let empty = |node: Node<'a>| Pair { node, old: Vec::new(), new: Vec::new() };
+    let mut pairs: BTreeMap<String, Pair<'a, 'v>> = BTreeMap::new();
+    for Child { step, value, node, .. } in old {
+        pairs.entry(step).or_insert_with(|| empty(node)).old.push(value);
+    }
+    for Child { step, value, node, .. } in new {
+        pairs.entry(step).or_insert_with(|| empty(node)).new.push(value);
+    }
+    pairs
 }

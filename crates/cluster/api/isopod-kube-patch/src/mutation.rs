@@ -1,4 +1,5 @@
-//! The patches of a MutatingAdmissionPolicy. It has server-side apply's merge, without owners.
+//! The patches of a MutatingAdmissionPolicy, which merge like server-side apply but record no
+//! owners.
 
 use serde_json::Value;
 
@@ -23,7 +24,8 @@ impl PatchError {
     /// Returns whether a JSON patch stopped at a `test` that found another value.
     #[doc(hidden)]
     pub fn is_failed_test(&self) -> bool {
-        // The released enum is closed, so only the text tells: `operation 0: testing value …`.
+        // A new variant would break users of the released enum, so this matches the text that
+        // `json_patch` writes: `operation 0: testing value …`.
         let Self::Failed(text) = self else { return false };
         text.split_once(": ").is_some_and(|(_, cause)| cause.starts_with("testing value "))
     }
@@ -53,7 +55,8 @@ fn find_atomic(node: Node<'_>, value: &Value, path: &str, found: &mut Vec<String
     match (value, node.list()) {
         (Value::Object(members), _) if node.merges_keys() => {
             for (name, member) in members {
-                if let Some((node, true)) = node.member(name) {
+                let Some((node, is_named)) = node.member(name) else { continue };
+                if is_named {
                     find_atomic(node, member, &format!("{path}.{name}"), found);
                 }
             }

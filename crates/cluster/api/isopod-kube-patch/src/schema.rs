@@ -83,7 +83,8 @@ impl<'a> Node<'a> {
         let is_type_meta = name == "apiVersion" || name == "kind";
         match self {
             Self::Message(message) if message.is_kind && is_type_meta => Some((Self::Atomic, true)),
-            // Kubernetes' one such field: the binder and an administrator both write to it.
+            // This is the only field in which Kubernetes makes an atomic struct granular, because
+            // the volume binder and an administrator both write to it.
             Self::Message(message)
                 if message.name == "PersistentVolumeSpec" && name == "claimRef" =>
             {
@@ -120,12 +121,12 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Whether a definition makes a null here invalid.
+    /// Whether a CRD makes a null here invalid.
     pub(crate) fn refuses_null(self) -> bool {
         matches!(self, Self::OpenApi(schema, _) if schema["nullable"] != true && schema.get("default").is_none())
     }
 
-    /// Whether a definition declares a map or a list here that has one owner as a whole.
+    /// Whether a CRD declares a map or a list here that has one owner as a whole.
     pub(crate) fn is_declared_atomic(self) -> bool {
         let Self::OpenApi(schema, _) = self else { return false };
         !self.merges_keys() || (schema["type"] == "array" && self.list().is_none())
@@ -163,7 +164,8 @@ impl<'a> Node<'a> {
     }
 
     /// Returns the path of a list within `value` that has an element without any of its key fields.
-    /// No path names such an element, so it can have no owner.
+    /// No path names such an element, so it can have no owner. The path is relative to `value`, and
+    /// empty if `value` itself is that list.
     pub(crate) fn list_without_key(self, value: &Value) -> Option<String> {
         match value {
             Value::Object(members) if self.merges_keys() => {
@@ -176,9 +178,7 @@ impl<'a> Node<'a> {
             Value::Array(elements) => {
                 let (node, keys) = self.list().filter(|(_, keys)| !keys.is_empty())?;
                 elements.iter().enumerate().find_map(|(index, element)| {
-                    let has =
-                        |key: &&str| element.get(key).is_some() || node.default_of(key).is_some();
-                    if !keys.iter().any(has) {
+                    if !node.has_any_key(&keys, element) {
                         return Some(String::new());
                     }
                     Some(format!("[{index}]{}", node.list_without_key(element)?))
@@ -186,6 +186,11 @@ impl<'a> Node<'a> {
             }
             _ => None,
         }
+    }
+
+    /// Whether a list's element, whose schema is `self`, has a value or a default for a key field.
+    fn has_any_key(self, keys: &[&str], element: &Value) -> bool {
+        keys.iter().any(|key| element.get(key).is_some() || self.default_of(key).is_some())
     }
 
     /// Returns the path element of a list's element, whose schema is `self`.
