@@ -8,8 +8,9 @@
 //! | the tail of Raft's log | members that lag | 16 MiB | 64 MiB |
 //! | the budget | | 64 MiB | 184 MiB |
 //!
-//! A client or member that falls out of the last three needs all objects again. That costs as much
-//! as the objects are large, so those shares grow with them.
+//! A client or member that lags behind the events, the uncompacted versions or the log must fetch
+//! all objects again. That cost grows with the objects' size, so these three shares grow with it
+//! too.
 
 use std::collections::VecDeque;
 
@@ -33,17 +34,21 @@ pub(crate) struct Budget {
 impl Budget {
     /// Returns the budget of a cluster whose current objects have this size.
     pub(crate) fn of(object_bytes: usize) -> Self {
+        // Beside the history, the events and the log each want the objects' size and the
+        // uncompacted versions half of it. That makes five halves, which are divided 2:1:2 within
+        // the limits.
         let wanted = HISTORY_BYTES + object_bytes.div_ceil(2) * 5;
         let fifth = (wanted.clamp(TOTAL_BYTES_MIN, TOTAL_BYTES_MAX) - HISTORY_BYTES) / 5;
         Self { event_bytes: 2 * fifth, uncompacted_bytes: fifth, tail_bytes: 2 * fifth }
     }
 }
 
-/// The sizes of the recently superseded versions, in steps.
+/// The sizes of the recently superseded versions, summed in steps of [`COMPACTION_STEP_BYTES`].
 #[derive(Debug, Default)]
 pub(crate) struct Superseded {
-    /// The newest step after which the versions fill the budget.
+    /// The revision to compact to: the end of the newest step that lies wholly outside the budget.
     pub(crate) compaction_target: Revision,
+    /// The size of all versions that were superseded since the start.
     total_bytes: usize,
     /// The last revision of each step, with the total at that revision.
     steps: VecDeque<(Revision, usize)>,

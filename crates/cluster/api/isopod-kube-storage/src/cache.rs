@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use crate::budget::{Budget, Superseded};
 use crate::{Key, Object, Result, Revision, StorageError};
 
-/// The room that is made when the windows are full, so that not every write looks at all of them.
+/// The bytes that one eviction frees, so that not every write has to search for the largest window.
 const EVICTION_BYTES: usize = 128 << 10;
 /// The most events that a watcher takes at once.
 const BATCH_EVENTS: usize = 256;
@@ -113,7 +113,8 @@ impl Collection {
     }
 }
 
-/// Returns about the bytes that an event keeps alive. A Lease's JSON is only half of them.
+/// Estimates the bytes that an event keeps alive. The structs count too: for an object as small as
+/// a Lease, they are as large as its JSON.
 fn memory_of(object: &Object) -> usize {
     size_of::<Event>() + size_of::<Object>() + object.path().len() + object.json_len()
 }
@@ -203,17 +204,21 @@ impl Cache {
     /// Applies one revision. An absent object is a deletion.
     pub(crate) fn apply(&self, revision: Revision, changes: Vec<(Key, Option<Object>)>) {
         // Only one task writes, so a deletion's last state can be built outside the lock.
-        let events: Vec<_> = (changes.into_iter())
-            .filter_map(|(key, object)| {
-                let previous = self.get(&key);
-                if let Some(previous) = &previous {
-                    previous.supersede();
-                }
-                let deleted = object.is_none();
-                let object = object.or_else(|| Some(previous.as_ref()?.at_revision(revision)))?;
-                Some((key, Event { object: Arc::new(object), previous, deleted }))
-            })
-            .collect();
+        let mut events = Vec::with_capacity(changes.len());
+        for (key, object) in changes {
+            let previous = self.get(&key);
+            if let Some(previous) = &previous {
+                previous.supersede();
+            }
+            let deleted = object.is_none();
+            let object = match (object, &previous) {
+                (Some(object), _) => object,
+                (None, Some(previous)) => previous.at_revision(revision),
+                // The deleted object was not in the cache, so no watcher knows it.
+                (None, None) => continue,
+            };
+            events.push((key, Event { object: Arc::new(object), previous, deleted }));
+        }
 
         let mut state = self.write();
         let mut superseded_bytes = 0;
@@ -286,7 +291,8 @@ impl Cache {
         let mut objects = Vec::with_capacity(total.min(limit));
         objects.extend(current.filter(|object| object.revision <= revision).take(limit).cloned());
 
-        // An older snapshot also has the versions that later events replaced.
+        // For an older snapshot, undo the later events: an object that was created since does not
+        // count, a deleted one does, and the version that was current then joins the page.
         let unchanged = objects.len();
         let later = collection.events_after(revision).rev();
         for event in later.filter(|event| paths.contains(event.object.path())) {
@@ -294,7 +300,9 @@ impl Cache {
                 None => total -= 1,
                 Some(previous) => {
                     total += usize::from(event.deleted);
-                    objects.extend((previous.revision <= revision).then(|| Arc::clone(previous)));
+                    if previous.revision <= revision {
+                        objects.push(Arc::clone(previous));
+                    }
                 }
             }
         }
@@ -348,7 +356,9 @@ impl Watch {
         }
         let mut events: Vec<Event> = Vec::new();
         for event in collection.events_after(self.revision) {
-            if events.len() >= BATCH_EVENTS && event.object.revision > self.revision {
+            // The cursor is a revision, so a batch must not end between the events of one revision.
+            let starts_revision = event.object.revision > self.revision;
+            if events.len() >= BATCH_EVENTS && starts_revision {
                 return Ok(events);
             }
             self.revision = event.object.revision;
@@ -362,7 +372,8 @@ impl Watch {
     /// Waits for at least one event. Cancel safe.
     pub async fn next(&mut self) -> Result<Vec<Event>> {
         loop {
-            // A poll takes the lock that all watchers share, so none is made in vain.
+            // A poll takes the lock that all watchers share, so wait until there is something to
+            // take.
             if self.is_drained {
                 self.changed.changed().await.map_err(StorageError::unavailable)?;
             }

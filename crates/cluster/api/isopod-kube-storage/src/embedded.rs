@@ -15,7 +15,8 @@ use isopod_store::{Store, StoreConfig, StoreError, WatchItem};
 use crate::budget::HISTORY_BYTES;
 use crate::{Backend, Batch, Entry, Result, Revision, StorageError, Transaction};
 
-/// The precision with which the history keeps its budget. Each record holds its own time.
+/// The bytes that are written between two of the store's date marks, each of which costs a synced
+/// write. Every record holds its own time, so the marks only serve as places to cut the history.
 const DATE_STEP_BYTES: u64 = 256 << 10;
 /// More than etcd's 1.5 MiB, because JSON holds a Secret's 1 MiB as base64.
 const REQUEST_BYTES: usize = 2 << 20;
@@ -59,14 +60,14 @@ impl Embedded {
         let applied = tokio::select! {
             biased;
             applied = self.0.propose(Command::internal(request)) => applied,
-            () = self.superseded(term) => Err(StoreError::TimeoutLeaderFail),
+            () = self.wait_for_next_leader(term) => Err(StoreError::TimeoutLeaderFail),
         };
         applied.map_err(convert)?.outcome.result.map_err(convert)
     }
 
     /// Pends until a leader of a later term has had time to commit what it inherited. A proposal
     /// that is still open then was lost with the old leader, and need not wait for its timeout.
-    async fn superseded(&self, term: u64) {
+    async fn wait_for_next_leader(&self, term: u64) {
         while self.0.term() == term || self.0.barrier().await.is_err() {
             tokio::time::sleep(TERM_POLL).await;
         }
@@ -108,7 +109,7 @@ impl Backend for Embedded {
 
     fn commit(&self, transaction: Transaction) -> BoxFuture<'_, Result<Revision>> {
         Box::pin(async move {
-            match self.propose(Request::Txn(request(transaction))).await? {
+            match self.propose(Request::Txn(txn_request(transaction))).await? {
                 Response::Txn(response) if response.succeeded => Ok(response.revision),
                 _ => Err(StorageError::Conflict),
             }
@@ -148,7 +149,8 @@ impl Backend for Embedded {
     }
 }
 
-fn request(transaction: Transaction) -> TxnRequest {
+/// Translates a transaction into the form that etcd has for it.
+fn txn_request(transaction: Transaction) -> TxnRequest {
     let Transaction { key, expected, value, companion, unchanged } = transaction;
     let compare = |range, result, revision| Compare {
         range,
@@ -157,11 +159,13 @@ fn request(transaction: Transaction) -> TxnRequest {
     };
     let put = |(key, value)| Operation::Put(PutRequest { key, value, ..PutRequest::default() });
     let range = KeyRange::single(key.clone());
+
     let mut request = TxnRequest::default();
     request.compare.push(compare(range.clone(), CompareResult::Equal, expected));
     request.compare.extend(unchanged.map(|(prefix, revision)| {
         compare(KeyRange::prefix(prefix), CompareResult::Less, revision + 1)
     }));
+
     request.success.push(match value {
         Some(value) => put((key, value)),
         None => Operation::Delete(DeleteRequest { range, prev_kv: false }),

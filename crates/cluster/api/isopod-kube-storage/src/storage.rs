@@ -1,4 +1,4 @@
-//! Joins a backend and the cache: writes go to the one, and a task copies them to the other.
+//! Joins a backend and the cache: writes go to the backend, and a task copies them to the cache.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, RwLock};
@@ -76,7 +76,10 @@ impl Storage {
         let keys = RwLock::new(keys.into());
         let sharing = Sharing::default();
         let mirror = Arc::new(Mirror { backend, keys, cache: Arc::default(), sharing });
-        // Loading the present first reports unreadable data, which a replay would only log.
+
+        // The first load fails on unreadable data, which the follower would only log. The second
+        // goes back in time, so that the follower replays recent events for the watches that
+        // resume.
         let current = mirror.load(0).await?;
         match mirror.load(REPLAY_REVISIONS).await {
             // Earlier revisions may need a key that a rotation has deleted.
@@ -143,6 +146,7 @@ impl Storage {
     /// Returns the current objects of a collection in a namespace, or in all if that is empty.
     pub fn all(&self, collection: &str, namespace: &str) -> Vec<Arc<Object>> {
         let page = self.list(Range { collection, namespace, ..Range::default() });
+        // Only a list of an older revision can fail, and this one reads the newest.
         page.map(|page| page.objects).unwrap_or_default()
     }
 
@@ -168,13 +172,15 @@ impl Storage {
         Ok(cached.unwrap_or_else(|| Arc::new(Object::detached(&write.key.path, revision, object))))
     }
 
+    /// Writes a Secret with the active key, and starts again if a key rotation advances meanwhile.
     async fn put_encrypted(&self, write: Write<'_>, record: &Record) -> Result<Revision> {
         loop {
             let used = self.write_key()?;
             let value = record.encode(&write.key.encode(), used.as_ref().map(|used| &used.key));
             let mut transaction = transaction(write, Some(value));
             let Some(used) = used else { return self.commit(transaction).await };
-            // A transaction has one such condition, and nothing allocates from all Secrets.
+            // The rotation's record must not change before the commit. The slot for that condition
+            // is free, since no caller sets `collection_unchanged_since` for Secrets.
             transaction.unchanged.get_or_insert_with(|| used.condition());
 
             match self.commit(transaction).await {
@@ -279,6 +285,7 @@ impl Mirror {
             let revision = (current - back).max(1);
             let entries = match self.backend.range(PREFIX.into(), revision).await {
                 Err(StorageError::Compacted) => {
+                    // The oldest revision that is left is unknown, so try a more recent one.
                     back = (current - revision) * 3 / 4;
                     continue;
                 }
@@ -309,10 +316,15 @@ impl Mirror {
         self.follow().await;
     }
 
+    /// Copies changes for ever. If the next change is compacted or unreadable, it loads the current
+    /// state instead.
     async fn follow(&self) {
         loop {
             let mut result = self.copy_changes().await;
-            if matches!(result, Err(StorageError::Compacted | StorageError::Unreadable { .. })) {
+            if let Err(error @ (StorageError::Compacted | StorageError::Unreadable { .. })) =
+                &result
+            {
+                tracing::debug!(%error, "reloading the watch cache");
                 result = self.load(0).await.map(drop);
             }
             if let Err(error) = result {
