@@ -30,7 +30,8 @@ pub trait Json {
 pub struct DecodeError {
     /// The steps to the value, such as `.spec.containers[0]`.
     steps: String,
-    /// The same as member names and indexes, innermost first. A map's keys may contain dots.
+    /// The same steps as a list of member names and indexes, innermost first. `steps` cannot be
+    /// split into these, because a map's keys may contain dots.
     pub(crate) trail: Vec<String>,
     expected: &'static str,
 }
@@ -135,11 +136,12 @@ pub fn decode_message(message: &mut dyn Message, value: &Value) -> Result<(), De
         }
 
         let is_implied = message.is_kind() && matches!(name.as_str(), "apiVersion" | "kind");
-        // `managedFields` is half of an object, and a write without it leaves it unchanged.
-        if !is_implied
-            && name != "managedFields"
-            && let Some(other) = message.other()
-        {
+        // `managedFields` takes half of an object's memory. It is safe to drop, because the server
+        // keeps the stored value when a write omits it.
+        if is_implied || name == "managedFields" {
+            continue;
+        }
+        if let Some(other) = message.other() {
             other.insert(name, value.clone());
         }
     }

@@ -56,6 +56,7 @@ fn the_generated_code_is_current() {
         if std::env::var_os("UPDATE_EXPECT").is_some() {
             std::fs::write(&path, &text).expect("the folder is writable");
         }
+        // A file that cannot be read fails the assertion too, which names it.
         let stored = std::fs::read_to_string(&path).unwrap_or_default();
         assert!(stored == text, "{} is out of date: run with UPDATE_EXPECT=1", path.display());
     }
@@ -184,22 +185,36 @@ impl Generator {
         self.messages.get(name).expect(name).fields.iter().flat_map(expand).collect()
     }
 
+    /// Returns the fields that `selection.txt` keeps of a message: for a lean view those that it
+    /// lists, and otherwise all but the untyped ones.
+    fn selected_fields(&self, full_name: &str, is_lean: bool) -> Vec<FieldLine> {
+        let mut fields = self.fields(full_name);
+        let listed = if is_lean { &self.lean } else { &self.untyped };
+        let listed = listed.get(full_name).cloned().unwrap_or_default();
+        for name in &listed {
+            assert!(fields.iter().any(|line| line[0] == *name), "{full_name} has no {name}");
+        }
+
+        if is_lean {
+            fields.retain(|line| listed.contains(&line[0]));
+        } else {
+            fields.retain(|line| !listed.contains(&line[0]));
+        }
+        fields
+    }
+
+    /// Generates a message's struct, and the structs that it refers to, unless that has been done.
     fn add_struct(&mut self, module: &str, full_name: &str) {
         let name = short_name(full_name);
         let items = &mut self.modules.entry(module.to_owned()).or_default().items;
         if items.contains_key(name) {
             return;
         }
+        // The placeholder ends the recursion if a message refers to itself.
         items.insert(name.to_owned(), String::new());
 
-        let mut fields = self.fields(full_name);
         let is_lean = module == LEAN;
-        let listed = if is_lean { &self.lean } else { &self.untyped };
-        let listed = listed.get(full_name).cloned().unwrap_or_default();
-        for field in &listed {
-            assert!(fields.iter().any(|line| line[0] == *field), "{full_name} has no {field}");
-        }
-        fields.retain(|line| listed.contains(&line[0]) == is_lean);
+        let fields = self.selected_fields(full_name, is_lean);
         let added = self.added.get(full_name).cloned().unwrap_or_default();
         let (added, fields): (Vec<_>, Vec<_>) =
             fields.into_iter().partition(|line| added.contains(&line[0]));
@@ -247,6 +262,7 @@ impl Generator {
         format!("\ncrate::macros::added_field! {{\n    {definition}\n}}\n")
     }
 
+    /// Returns a field's Rust type. In the table, `*` marks a pointer, `[]` a list and `{}` a map.
     fn field_type(&mut self, module: &str, owner: &str, line: &FieldLine) -> String {
         let element = line[2].trim_start_matches(['*', '[', ']', '{', '}']);
         let shape = &line[2][..line[2].len() - element.len()];
@@ -342,6 +358,7 @@ fn words(name: &str) -> Vec<String> {
     let mut words: Vec<String> = Vec::new();
     for (index, letter) in letters.iter().enumerate() {
         let rest = &name[index + 1..];
+        // The `s` of a plural and the `v4` of `IPv4` belong to the acronym.
         let follows_acronym =
             rest.starts_with(char::is_lowercase) && !matches!(rest, "s" | "v4" | "v6");
         if index == 0
