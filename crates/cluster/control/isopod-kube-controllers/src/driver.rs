@@ -125,29 +125,33 @@ impl<'a> Watches<'a> {
         };
         watches.follow(manager);
         watches.unlisted = watches.running.keys().cloned().collect();
-        // The list of a kind that the server lacks would never come. Its watch keeps trying.
-        watches.unlisted.retain(|own| manager.cache().is_served(&own.kind_name()));
+        // The controllers must not wait for a kind that the server lacks, since its list would
+        // never come. The watch of such a kind keeps trying.
+        watches.unlisted.retain(|collection| manager.cache().is_served(&collection.kind_name()));
         watches
     }
 
     /// Starts and stops watches to match the resources that the manager knows.
     fn follow(&mut self, manager: &mut Manager) {
+        // Events are left out, as in Kubernetes' garbage collector.
         let wanted: BTreeSet<Collection> = manager
             .cache()
             .collections()
-            .filter(|own| own.kind_name() != "Event")
+            .filter(|collection| collection.kind_name() != "Event")
             .cloned()
             .collect();
         for (collection, task) in
             self.running.extract_if(.., |collection, _| !wanted.contains(collection))
         {
             task.abort();
-            // With a new version, the objects stay until the next list replaces them.
+            // If only the kind's version has changed, its objects stay until the new watch lists
+            // them.
             if manager.cache().collection(&collection.kind_name()).is_none() {
                 manager.replace(&collection.kind_name(), Vec::new(), 0);
             }
         }
 
+        // Frees the tasks that have been aborted.
         while self.tasks.try_join_next().is_some() {}
         for collection in wanted {
             if self.running.contains_key(&collection) {
@@ -162,6 +166,7 @@ impl<'a> Watches<'a> {
     fn spawn(&mut self, collection: &Collection) -> AbortHandle {
         let sender = self.sender.clone();
         let source = Arc::new(collection.clone());
+        // Sending fails only once `drive` has ended, and then nobody needs the change.
         let send = move |change: Change| drop(sender.send((Arc::clone(&source), change)));
         if collection.kind_name() == Pod::KIND {
             let subscription = self.pods.subscribe(move |pods| send(Change::of_pods(pods)));
@@ -182,8 +187,10 @@ impl<'a> Watches<'a> {
         self.tasks.spawn(reflect_unmanaged(self.client.clone(), resource, sink))
     }
 
+    /// Passes a change to the manager. A change of a CRD may start or stop watches.
     fn deliver(&mut self, manager: &mut Manager, collection: &Collection, change: Change) {
         match change {
+            // The change was queued before its watch was stopped.
             _ if !self.running.contains_key(collection) => {}
             Change::Listed(objects, revision) => {
                 manager.replace(&collection.kind_name(), objects, revision);
@@ -215,6 +222,7 @@ pub(crate) async fn drive(
     let now = || clock.now();
     loop {
         manager.set_clock_offset(clock.offset());
+        // A controller that ran before all lists have arrived would take objects for missing.
         let can_run = watches.unlisted.is_empty();
         while can_run && let Some((task, work)) = manager.poll(now()) {
             start_requests(&mut running, executor, recorder, task, work);

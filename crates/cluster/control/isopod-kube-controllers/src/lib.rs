@@ -29,7 +29,7 @@ pub struct Options {
     pub signing_ca: Option<(PathBuf, PathBuf)>,
 }
 
-/// The settings that came after [`Options`].
+/// Further settings. [`Options`] is released, and so cannot gain fields.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 #[non_exhaustive]
@@ -103,16 +103,24 @@ pub async fn run_extended(
         holding.spawn(leadership.hold());
         let manager =
             Manager::new(settings.clone()).with_limits(limits.clone()).with_helm(helm.clone());
-        metrics.iter().for_each(|metrics| metrics.set_leading(true));
+        if let Some(metrics) = &metrics {
+            metrics.set_leading(true);
+        }
+
         tokio::select! {
             biased;
             next = holding.join_next() => {
+                if let Some(Err(error)) = &next {
+                    tracing::error!(%error, "the task that renews the controllers' lease failed");
+                }
                 term = next.and_then(Result::ok).unwrap_or_default();
                 tracing::warn!("the controllers lost their lease and wait for it");
             }
             never = isopod_kube_replicas::run_controller(&client, &recorder) => match never {},
             () = driver::drive(manager, &pods, &executor, &recorder, metrics.as_deref()) => {}
         }
-        metrics.iter().for_each(|metrics| metrics.set_leading(false));
+        if let Some(metrics) = &metrics {
+            metrics.set_leading(false);
+        }
     }
 }
