@@ -10,9 +10,9 @@ use isopod_store::Membership;
 
 /// Returns the address that a machine is to use.
 ///
-/// `confirmed` is the address at which the machine has last worked in its cluster, if it still has
-/// that. It comes first because the default route may be missing after a boot, or lead through
-/// another interface for a while.
+/// `confirmed` is the address at which the machine last worked in its cluster, if an interface
+/// still has that address. It takes precedence, because the default route may be missing after a
+/// boot, or lead through another interface for a while.
 pub fn choose_address(confirmed: Option<IpAddr>, of_default_route: Option<IpAddr>) -> IpAddr {
     confirmed.or(of_default_route).unwrap_or(Ipv4Addr::LOCALHOST.into())
 }
@@ -32,7 +32,8 @@ pub(crate) enum Standing {
 }
 
 impl Standing {
-    /// `membership` is the member's own copy.
+    /// Compares the address of the member `id` with `membership`, its own copy of the group's
+    /// record.
     pub(crate) fn of(
         id: u64,
         address: SocketAddr,
@@ -54,14 +55,15 @@ impl Standing {
     }
 }
 
-/// Returns whether a group may record an address: loopback only if all of it is on one machine.
+/// Returns whether a group may record an address: loopback only if all members share a machine.
 pub(crate) fn may_record(address: SocketAddr, membership: &Membership) -> bool {
     let urls = membership.members.values().flat_map(|member| &member.peer_urls);
     let recorded = Vec::from_iter(urls.filter_map(|url| peer_address(url)));
     let on_loopback = recorded.iter().filter(|other| other.ip().is_loopback()).count();
 
-    // A group on one machine has both kinds once a member has restarted with a network. Its ports
-    // tell it from a group in which an earlier release has recorded loopback by mistake.
+    // A group on one machine has loopback and other addresses once a member has restarted with a
+    // network. So has a group on several machines in which an earlier release recorded loopback by
+    // mistake. Members on one machine must all have different ports, which tells the two apart.
     let ports = BTreeSet::from_iter(recorded.iter().map(SocketAddr::port));
     let is_mixed_on_one_machine = on_loopback > 0 && ports.len() == recorded.len();
     !address.ip().is_loopback() || on_loopback == recorded.len() || is_mixed_on_one_machine
@@ -69,15 +71,16 @@ pub(crate) fn may_record(address: SocketAddr, membership: &Membership) -> bool {
 
 /// Returns the URLs that the group is to have for a member.
 ///
-/// The store refuses a URL that it has for another, so two members that have swapped addresses would
-/// wait for each other. The first takes another spelling of its new address, which frees its old one.
+/// The store refuses a URL that another member has, so two members that have swapped addresses
+/// would wait for each other. The first to move therefore spells its new address differently, with
+/// a zero before the port (`https://192.0.2.2:02380`). That frees its old address for the second.
 pub(crate) fn urls_to_record(id: u64, address: SocketAddr, membership: &Membership) -> Vec<String> {
     let usual = peer_urls(address);
     let mut others = membership.members.iter().filter(|(other, _)| **other != id);
     if others.all(|(_, other)| other.peer_urls != usual) {
         return usual;
     }
-    // Every release reads a port with a leading zero.
+    // Port 0 prints as `HOST:0`, and the real port follows. All releases can parse the result.
     let host_with_zero = SocketAddr::new(address.ip(), 0);
     vec![format!("https://{host_with_zero}{}", address.port())]
 }

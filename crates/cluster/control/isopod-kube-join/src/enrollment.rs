@@ -25,7 +25,10 @@ use crate::{
 
 /// The longest that a request for the list of servers, or for the CAs, waits for a change.
 const LONG_POLL: Duration = Duration::from_secs(45);
+/// The longest trust ID that a node may report. A trust ID names the CAs that a machine trusts.
 const ID_LENGTH_MAX: usize = 64;
+/// The answer to a node whose name is not claimed. It differs from every real trust ID.
+const UNCLAIMED_TRUST_ID: &str = "unclaimed";
 /// A witness gets neither the cluster's CA key nor the key of its Secrets.
 const WITNESS_FILES: &[&str] = &[PEER_CA_KEY, PEER_CA, CA];
 
@@ -84,7 +87,8 @@ impl Enrollment {
     ) -> Result<()> {
         let description = format!("the default {role} token");
         let new = NewToken { token: None, role, ttl_s: 0, description };
-        // Records belong to one CA, and a rotation must not bring a revoked token back.
+        // Each CA has its own token records. During a rotation the old CA's records are checked
+        // too, so that a revoked token does not come back.
         let authorities = self.ca.current();
         let rotation = authorities.rotation.as_ref().filter(|it| it.stage == Stage::Servers);
         let earlier = rotation.map(|it| TokenRecords { storage: server.storage(), ca: &it.old });
@@ -140,7 +144,8 @@ impl Enrollment {
         Ok(json!({"generation": id.map(|id| format!("{id:x}"))}))
     }
 
-    /// Records the ID that a node reports, and returns the cluster's once that differs.
+    /// Records the trust ID that a node reports. Returns the cluster's trust ID as soon as the two
+    /// differ, or when the long poll ends.
     async fn await_other_trust(
         &self,
         server: &Server,
@@ -154,10 +159,12 @@ impl Enrollment {
             return Err(ApiError::bad_request("the ID is too long"));
         }
         self.authorities(server).await?;
-        // The store was restored from before this node joined. An ID that is not its own makes it
-        // renew its certificates, which claims its name again. Without that, nothing revokes them.
+
+        // The name is unclaimed if the store was restored from before this node joined, and then
+        // nothing could revoke the node's certificates. A different trust ID makes the node renew
+        // them, which claims its name again.
         if !nodes::is_claimed(server.storage(), node) {
-            return Ok(json!({"id": "unclaimed"}));
+            return Ok(json!({"id": UNCLAIMED_TRUST_ID}));
         }
         ca::agents::report(server.storage(), node, id).await?;
 
@@ -174,6 +181,7 @@ impl Enrollment {
         let node = offer.request;
 
         let authorities = self.authorities(server).await?;
+        // Deleting a Node revokes its certificates. Later ones carry this mark to tell them apart.
         let mark = server.node_certificate_mark(&node.name);
         let (proof, claimant) =
             authenticate_node(server, request, &authorities, &node.name, proof, mark.as_deref())
@@ -186,9 +194,7 @@ impl Enrollment {
         nodes::check_name(&node.name)?;
 
         let servers = server.server_urls().borrow().clone();
-        let hosts = servers.iter().filter_map(|url| isopod_http::Url::parse(url).ok());
-        let mut reserved = self.options.serving_names.clone();
-        reserved.extend(hosts.map(|url| url.host().to_owned()));
+        let reserved = self.reserved_names(&servers);
         let names = nodes::kubelet_names(&node, request.peer, &reserved)?;
         let lifetime = self.options.lifetime;
         let certificates = nodes::certify(&authorities, &node, names, mark, lifetime)?;
@@ -200,6 +206,15 @@ impl Enrollment {
         let grant = NodeGrant { certificates, lifetime_s, settings, servers };
         let content = NodeAnswer { grant, trust: Some(authorities.trust.clone()) };
         encode(&Proven { proof, content })
+    }
+
+    /// Returns the names and addresses of the API servers, which no kubelet's certificate may have.
+    fn reserved_names(&self, server_urls: &[String]) -> Vec<String> {
+        // No client reaches a server by a URL that does not parse, so such a URL reserves nothing.
+        let urls = server_urls.iter().filter_map(|url| isopod_http::Url::parse(url).ok());
+        let mut reserved = self.options.serving_names.clone();
+        reserved.extend(urls.map(|url| url.host().to_owned()));
+        reserved
     }
 
     async fn join_server(&self, server: &Server, request: Proven<ServerRequest>) -> Result<Value> {
@@ -241,7 +256,8 @@ impl Enrollment {
         let mut files = BTreeMap::new();
         for &name in names {
             let path = self.options.directory.join(name);
-            // Only a rotation of the CA creates its files.
+            // These files exist only after a rotation has begun. If the check fails, so does the
+            // read.
             if ROTATION_FILES.contains(&name) && matches!(crate::state::exists(&path), Ok(false)) {
                 continue;
             }

@@ -29,6 +29,8 @@ const STEP_INTERVAL: Duration = Duration::from_millis(50);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// The time between two checks that the group can reach this member.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
+/// The pause after an announcement, which spaces out the attempts of a server that is starting.
+const ANNOUNCE_PAUSE: Duration = Duration::from_millis(250);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 const STEP_ASIDE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -178,6 +180,7 @@ impl Member {
         Ok(())
     }
 
+    /// Repeats a step for as long as it fails with `Unavailable` and the store runs.
     async fn retry(&self, step: impl AsyncFn() -> Result<()>) -> Result<()> {
         let mut reported = Instant::now();
         loop {
@@ -227,8 +230,10 @@ impl Member {
         }
     }
 
+    /// Makes one attempt to have the group record this member's name and addresses.
     async fn introduce(&self) -> Result<()> {
         // The members are known only as the log is replayed, so they are read after each wait.
+        // A store that has failed counts as not ready here, and `retry` reports the failure.
         let is_ready = matches!(timeout(STEP_INTERVAL, self.store.wait_ready()).await, Ok(Ok(())));
         let membership = self.store.membership();
         if membership.members.len() > 1 {
@@ -246,7 +251,8 @@ impl Member {
             }
         }
         if !membership.removed.is_empty() {
-            // Members that return after a recovery must learn of it before they form a quorum.
+            // A recovery removes the lost members. If they return, they must be able to reach this
+            // member and learn of their removal, before they form a quorum of their own.
             self.listen(None)?;
         }
         if !is_ready {
@@ -290,14 +296,16 @@ impl Member {
         )))
     }
 
-    /// Reports the address through the others' APIs, because the leader may call another.
+    /// Reports this member's address through the other servers' APIs. Raft cannot carry it, because
+    /// the leader may be dialing an outdated address.
     async fn announce(&self, peer: SocketAddr) {
         let member = self.store.member_id();
         let membership = self.store.membership();
         let others = membership.members.values().filter(|other| other.id != member);
         for url in others.flat_map(|other| &other.client_urls) {
-            // A witness learns of no rotation of the CA, so the server names its own. The proof
-            // holds only for that one, which makes it useless to an impostor.
+            // A witness does not learn of rotations of the CA, so it takes the CA that the server
+            // presents, unverified. The proof is bound to that CA, so an impostor with another CA
+            // cannot pass it on to a real server.
             let report = async {
                 let cluster = Cluster::unverified(url).await?;
                 let proof = Some(self.peer_proof(cluster.ca.as_bytes())?);
@@ -310,7 +318,7 @@ impl Member {
                 Err(_) => tracing::debug!(%url, "announcing the address has timed out"),
             }
         }
-        sleep(5 * STEP_INTERVAL).await;
+        sleep(ANNOUNCE_PAUSE).await;
     }
 
     /// Returns the proof of holding the peer CA's key, for a server with this cluster CA.
@@ -369,26 +377,35 @@ impl Member {
             )));
         }
 
+        // A member that has been alone opens its peer port only now, and must record its address.
         let own = self.listen(None).map_err(|error| unavailable(isopod_base::chain(&error)))?;
         let id = self.store.member_id();
         if members.iter().any(|member| member.id == id && member.peer_urls != peer_urls(own)) {
             self.store.member_update(id, peer_urls(own)).await.map_err(unavailable)?;
         }
 
-        // The group takes one learner at a time, so one that has given up must not stay.
-        if let Some(learner) = members.iter().find(|member| member.learner) {
-            let address = learner.peer_urls.iter().find_map(|url| peer_address(url));
-            if let Some(address) = address.filter(|address| *address != peer)
-                && is_open(address).await
-            {
-                return Err(unavailable(format!("the server at {address} is joining first")));
-            }
-            self.store.member_remove(learner.id).await.map_err(unavailable)?;
-        }
-
+        self.remove_stale_learner(&members, peer).await?;
         let salt = u64::from_le_bytes(isopod_base::id::random_bytes());
         self.store.member_add(urls, true, salt).await.map_err(unavailable)?;
         Ok(self.store.membership())
+    }
+
+    /// Makes room for the joiner at `peer`, since the group takes one learner at a time. A learner
+    /// that does not answer has given up, and one at `peer` is the joiner's own earlier attempt.
+    async fn remove_stale_learner(
+        &self,
+        members: &[isopod_store::Member],
+        peer: SocketAddr,
+    ) -> std::result::Result<(), ApiError> {
+        let Some(learner) = members.iter().find(|member| member.learner) else { return Ok(()) };
+        if let Some(address) = learner.peer_urls.iter().find_map(|url| peer_address(url))
+            && address != peer
+            && is_open(address).await
+        {
+            return Err(unavailable(format!("the server at {address} is joining first")));
+        }
+        self.store.member_remove(learner.id).await.map_err(unavailable)?;
+        Ok(())
     }
 }
 
@@ -417,8 +434,14 @@ fn check_newcomer(
     Ok(())
 }
 
+/// Returns whether a TCP connection to the address succeeds, and logs why not.
 async fn is_open(address: SocketAddr) -> bool {
-    matches!(timeout(DIAL_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)))
+    match timeout(DIAL_TIMEOUT, TcpStream::connect(address)).await {
+        Ok(Ok(_)) => return true,
+        Ok(Err(error)) => tracing::debug!(%address, %error, "cannot connect to a peer port"),
+        Err(_) => tracing::debug!(%address, "connecting to a peer port has timed out"),
+    }
+    false
 }
 
 fn unavailable(cause: impl ToString) -> ApiError {

@@ -57,38 +57,55 @@ pub(crate) async fn claim(
     password: &str,
     claimant: Claimant,
 ) -> Result<(), ApiError> {
-    let (key, digest) = (Key::new(NODE_PASSWORDS, "", name), sha256_hex(password));
+    let key = Key::new(NODE_PASSWORDS, "", name);
+    let digest = sha256_hex(password);
     loop {
         storage.sync().await?;
         let stored = storage.get(&key);
         let has_node = storage.get(&Key::new("nodes", "", name)).is_some();
-        match (&stored, claimant) {
-            (Some(stored), _) if stored.value()["digest"] == digest.as_str() => return Ok(()),
-            (_, Claimant::Owner) | (None, Claimant::Trusted) => {}
-            _ if has_node => {
-                let message = format!(
-                    "the node name {name:?} belongs to another machine (the node password differs); \
-                     set --node-name, or if that machine is gone, run: kubectl delete node {name}"
-                );
-                return Err(ApiError::new(409, "Conflict", message));
-            }
-            (Some(stored), _) if Timestamp::now().seconds() < stored.written_s + REGISTRATION_S => {
-                let message = format!("another machine is joining with the node name {name:?}");
-                return Err(ApiError::new(503, "ServiceUnavailable", message));
-            }
-            _ => {}
+        if stored.as_ref().is_some_and(|stored| stored.value()["digest"] == digest.as_str()) {
+            return Ok(());
         }
+
+        let is_entitled = match claimant {
+            Claimant::Owner => true,
+            Claimant::Trusted => stored.is_none(),
+            Claimant::Newcomer => false,
+        };
+        if !is_entitled {
+            check_free(name, has_node, stored.as_ref().map(|stored| stored.written_s))?;
+        }
+
         let write = Write::new(&key, stored.map_or(0, |stored| stored.revision), WRITER);
         match storage.put(write, &json!({"metadata": {"name": name}, "digest": digest})).await {
+            // Another claim came first, so decide again.
             Err(StorageError::Conflict) => {}
             written => return Ok(written.map(drop)?),
         }
     }
 }
 
-/// Returns the names for a kubelet's certificate. It has the same CA as the API servers' and the
-/// metrics API's, so it must not have a name by which their clients know those. `peer` is the
-/// address that the request came from: a node may share a machine with a server.
+/// Refuses a name that has a Node, or that another machine has just claimed, at `claimed_s`.
+fn check_free(name: &str, has_node: bool, claimed_s: Option<i64>) -> Result<(), ApiError> {
+    if has_node {
+        let message = format!(
+            "the node name {name:?} belongs to another machine (the node password differs); \
+             set --node-name, or if that machine is gone, run: kubectl delete node {name}"
+        );
+        return Err(ApiError::new(409, "Conflict", message));
+    }
+    if claimed_s.is_some_and(|claimed_s| Timestamp::now().seconds() < claimed_s + REGISTRATION_S) {
+        let message = format!("another machine is joining with the node name {name:?}");
+        return Err(ApiError::new(503, "ServiceUnavailable", message));
+    }
+    Ok(())
+}
+
+/// Returns the alternative names for a kubelet's certificate.
+///
+/// The same CA signs the certificates of the API servers and of the metrics API, so a kubelet must
+/// not get a `reserved` name or the name of a Service. The address `peer`, which the request came
+/// from, is allowed, because a node may share a machine with a server.
 pub(crate) fn kubelet_names(
     request: &NodeRequest,
     peer: IpAddr,
@@ -116,13 +133,14 @@ pub(crate) fn kubelet_names(
 
 /// Returns the start of every client certificate's validity: the year 2020.
 ///
-/// One that was issued while the clock was ahead then still works, so the node can renew it. Nor
-/// does it pass for one that was issued after a deletion of the Node.
+/// A certificate that was issued while the clock was ahead then still works, so the node can renew
+/// it. Nor can it pass for a certificate that was issued after a deletion of the Node.
 fn client_start() -> Timestamp {
     Timestamp::from_nanos(1_577_840_400 * 1_000_000_000)
 }
 
-/// Signs a node's three certificates. Those for clients get `mark` as an alternative name.
+/// Signs a node's three certificates. The client certificates get `mark` as an alternative name,
+/// which tells them from those that a deletion of the Node has revoked.
 pub(crate) fn certify(
     authorities: &Authorities,
     request: &NodeRequest,

@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 /// The name of a server's kubeconfig, in its data directory.
 pub const KUBECONFIG_FILE: &str = "kubeconfig";
 
+/// The format version of the JSON files.
 const VERSION: u64 = 1;
 
 /// Returns whether a file exists. Unlike [`Path::exists`], it fails if that cannot be found out.
@@ -39,6 +40,7 @@ pub fn write(path: &Path, state: &impl Serialize) -> Result<(), FileError> {
 
 /// Creates a directory durably, for its owner only.
 pub fn create_directory(path: &Path) -> Result<(), FileError> {
+    // If the path cannot be examined, creating it fails below and reports the cause.
     if path.is_dir() {
         return Ok(());
     }
