@@ -120,6 +120,8 @@ impl Snapshots {
         let _saving = self.saving.lock().await;
         let (revision, mut entries, files) = self.read_state(backend).await?;
         entries.retain(|entry| !upgrade::is_own_key(&entry.key));
+        // A restore assigns new revisions in the file's order, and so keeps the order of the
+        // writes.
         entries.sort_by_key(|entry| entry.revision);
 
         let now = Timestamp::now();
@@ -135,6 +137,9 @@ impl Snapshots {
         let content = Content { files, keys };
         let token = self.server_directory.join(TOKEN_FILE);
         let token = fs::read_to_string(&token).map_err(FileError::at("read", &token))?;
+
+        // A name that is taken moves on to the next second. `exists` is also false if the directory
+        // cannot be searched, but then the write fails and reports that.
         let path = (now.seconds()..)
             .map(|seconds| self.directory.join(format!("{prefix}-{}-{seconds}", self.server)))
             .find(|path| !path.exists())
@@ -247,9 +252,15 @@ pub fn list(directory: &Path) -> Result<Vec<Summary>, Error> {
         };
         match name.to_str().map(|name| find(directory, name)) {
             Some(Ok(summary)) => all.push(summary),
-            // One unreadable file must not hide the other snapshots.
-            Some(Err(Error::File(error))) => tracing::warn!("{}", chain(&error)),
-            Some(Err(_)) | None => {}
+            // The directory may hold files that are not snapshots.
+            None
+            | Some(Err(
+                Error::Name(_)
+                | Error::NotFound(_)
+                | Error::Format { source: FormatError::Foreign, .. },
+            )) => {}
+            // One unreadable or damaged file must not hide the other snapshots.
+            Some(Err(error)) => tracing::warn!("{}", chain(&error)),
         }
     }
     sort(&mut all);
@@ -278,6 +289,7 @@ pub fn surplus<'a>(
 
     let start = format!("{prefix}-{server}-");
     let latest_s = Timestamp::now().seconds() + CLOCK_SKEW_S;
+    // A snapshot whose name or time does not parse is never deleted.
     let counts = |summary: &&Summary| {
         summary.name.strip_prefix(&start).is_some_and(|seconds| seconds.parse::<u64>().is_ok())
             && Timestamp::parse(&summary.created).is_ok_and(|time| time.seconds() <= latest_s)
@@ -357,7 +369,8 @@ fn write_file(
         out.get_ref().sync_all()?;
         fs::rename(&unfinished, path)
     };
-    // A full disk must get its space back.
+    // A failed write frees its space, since the disk may be full. If even that fails, the next
+    // snapshot overwrites the file.
     write()
         .inspect_err(|_| drop(fs::remove_file(&unfinished)))
         .map_err(FileError::at("write", path))?;
