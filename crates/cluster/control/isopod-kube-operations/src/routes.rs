@@ -4,6 +4,7 @@
 //! [`MACHINE_ROUTES`]. There a node may speak for itself, and a server for any machine.
 
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -87,7 +88,8 @@ impl Routes {
             (_, ["machine", ..]) if request.node.is_none() && !request.is_master => {
                 Err(refusal(403, format!("{} is neither a node nor a server", request.user)))
             }
-            (_, ["upgrade" | "machine", ..]) => upgrades(storage, request, &path).await,
+            (_, ["machine", ..]) => machines(storage, request, &path).await,
+            (_, ["upgrade", ..]) => upgrades(storage, request, &path).await,
             _ => return None,
         })
     }
@@ -100,6 +102,7 @@ impl Routes {
             tokio::time::timeout(QUORUM_TIMEOUT, storage.sync()),
             status::servers(&self.name, self.store.as_ref(), &leases, &access),
         );
+        // A sync is a linearizable read, so it fails or times out without a quorum.
         Members { servers, has_quorum: matches!(synced, Ok(Ok(()))) }
     }
 
@@ -137,19 +140,22 @@ impl Routes {
             ("DELETE", [name]) => encode(&snapshot::delete(directory, name)?),
             // Not a GET, which roles for monitoring often allow on every path.
             ("POST", [name, offset]) => {
-                let path = snapshot::find(directory, name)?.path;
-                let offset = parse(offset)?;
-                let mut part = vec![0; PART_BYTES];
-                let read =
-                    std::fs::File::open(path).and_then(|file| file.read_at(&mut part, offset));
-                part.truncate(read.map_err(|error| refusal(500, error.to_string()))?);
-                Ok(part.into())
+                read_part(&snapshot::find(directory, name)?.path, parse(offset)?)
             }
             _ => Err(no_route()),
         }
     }
 }
 
+/// Reads one part of a snapshot's file. The part is empty at the file's end.
+fn read_part(path: &Path, offset: u64) -> Reply {
+    let mut part = vec![0; PART_BYTES];
+    let read = std::fs::File::open(path).and_then(|file| file.read_at(&mut part, offset));
+    part.truncate(read.map_err(|error| refusal(500, error.to_string()))?);
+    Ok(part.into())
+}
+
+/// Answers the routes below `upgrade`, which drive an upgrade.
 async fn upgrades(storage: &Storage, request: Request<'_>, path: &[&str]) -> Reply {
     let records = Records { storage, user: request.user };
     let body = request.body;
@@ -183,6 +189,17 @@ async fn upgrades(storage: &Storage, request: Request<'_>, path: &[&str]) -> Rep
             &records.set_chunk(&parse::<Digest>(digest)?, parse(index)?, body.clone()).await?,
         ),
         ("DELETE", ["upgrade", "binaries"]) => encode(&records.delete_chunks().await?),
+        _ => Err(no_route()),
+    }
+}
+
+/// Answers the routes below [`MACHINE_ROUTES`], by which a machine takes part in an upgrade.
+async fn machines(storage: &Storage, request: Request<'_>, path: &[&str]) -> Reply {
+    let records = Records { storage, user: request.user };
+    let body = request.body;
+    storage.sync().await?;
+
+    match (request.method, path) {
         ("GET", ["machine", "binaries", digest, index]) => {
             records.chunk(&parse(digest)?, parse(index)?).await?.ok_or_else(no_route)
         }
@@ -194,7 +211,8 @@ async fn upgrades(storage: &Storage, request: Request<'_>, path: &[&str]) -> Rep
                 return Err(refusal(413, "a report must be smaller than 16 KiB".into()));
             }
             records.set_report(name, decode(body)?).await?;
-            encode(&if *verb == "poll" { records.await_step(name).await } else { None })
+            let step = if *verb == "poll" { records.await_step(name).await } else { None };
+            encode(&step)
         }
         _ => Err(no_route()),
     }

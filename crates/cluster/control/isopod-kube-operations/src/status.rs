@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use http::Method;
+use isopod_base::chain;
 use isopod_kube_client::{Client, Config, Error, Object, Query, Resource};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -79,7 +80,7 @@ pub struct Members {
 }
 
 impl Members {
-    /// Asks a server. It answers also without a quorum.
+    /// Asks a server for the members. It answers even without a quorum.
     pub async fn fetch(client: &Client) -> Result<Self, Error> {
         let members = client.send(Method::GET, &format!("{PREFIX}{MEMBERS}"), &Value::Null).await?;
         Ok(serde_json::from_value(members)?)
@@ -138,8 +139,7 @@ pub(crate) async fn servers(
     }
 
     let check = async |mut server: Server| {
-        server.healthy = server.name == own_name
-            || tokio::time::timeout(PROBE_TIMEOUT, is_up(&server, access)).await.unwrap_or(false);
+        server.healthy = server.name == own_name || is_up(&server, access).await;
         server
     };
     join_all(servers.into_values().map(check)).await
@@ -198,22 +198,40 @@ pub(crate) fn server_name(lease: &Value) -> Option<&str> {
     lease.label(SERVER_LABEL).and(lease.name().strip_prefix("isopod-server-"))
 }
 
+/// Reports whether a server answers in time, and logs why not.
 async fn is_up(server: &Server, access: &Config) -> bool {
+    let cause = match tokio::time::timeout(PROBE_TIMEOUT, probe(server, access)).await {
+        Ok(Ok(())) => return true,
+        Ok(Err(cause)) => cause,
+        Err(_) => "the probe has timed out".to_owned(),
+    };
+    tracing::debug!(server = %server.name, %cause, "a server counts as down");
+    false
+}
+
+/// Checks that a server is ready, or returns the cause as text for the log.
+async fn probe(server: &Server, access: &Config) -> Result<(), String> {
+    // A witness serves no API, so only its Raft port can be tried.
     if server.role == Role::Witness {
         let address = server.address.split_once("://").map_or("", |(_, address)| address);
-        return tokio::net::TcpStream::connect(address).await.is_ok();
-    }
-    let config = Config { server: server.address.clone(), ..access.clone() };
-    let Ok(client) = Client::new(&config, "isopod-status") else { return false };
-    if client.request(Method::GET, "/readyz", Default::default(), Default::default()).await.is_err()
-    {
-        return false;
+        let connection = tokio::net::TcpStream::connect(address).await;
+        return connection.map(drop).map_err(|error| error.to_string());
     }
 
-    // Another server may have the address by now. One of an earlier release gives no name.
+    let config = Config { server: server.address.clone(), ..access.clone() };
+    let client = Client::new(&config, "isopod-status").map_err(|error| error.to_string())?;
+    client
+        .request(Method::GET, "/readyz", Default::default(), Default::default())
+        .await
+        .map_err(|error| chain(&error).to_string())?;
+
+    // Another server may have taken over the address, so ask for the name.
     match client.send(Method::GET, &format!("{PREFIX}{SERVER_NAME}"), &Value::Null).await {
-        Ok(name) => name == server.name.as_str(),
-        Err(error) => error.is_not_found(),
+        Ok(name) if name == server.name.as_str() => Ok(()),
+        Ok(name) => Err(format!("the server {name} has its address")),
+        // Earlier releases lack the route.
+        Err(error) if error.is_not_found() => Ok(()),
+        Err(error) => Err(chain(&error).to_string()),
     }
 }
 

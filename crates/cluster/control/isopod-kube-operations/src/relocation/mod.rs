@@ -24,7 +24,7 @@ use crate::objects;
 
 /// The label of a Job that is one run of a scheduled service.
 const RUN_LABEL: &str = "isopod.io/run-of";
-/// The most nodes that fetch one pod's images. On a larger cluster they stand for the others.
+/// The most nodes that fetch one pod's images. On a larger cluster they serve as a sample.
 const NODES_MAX: usize = 10;
 
 /// The depth of each workload in the graph of dependencies, by the UID of its controller. The
@@ -51,7 +51,7 @@ impl StopOrder {
 pub struct ScheduledRuns(pub BTreeSet<String>);
 
 impl ScheduledRuns {
-    /// Lists them.
+    /// Lists the Jobs of all namespaces, and keeps those that a schedule has started.
     pub async fn read(client: &Client) -> Result<Self, Error> {
         let jobs: Vec<Job> = objects::list(client, &Query::default()).await?;
         let is_run = |job: &&Job| {
@@ -61,24 +61,24 @@ impl ScheduledRuns {
         Ok(Self(jobs.iter().filter(is_run).map(|job| job.uid().to_owned()).collect()))
     }
 
-    /// Reports whether a pod belongs to one of them, and has not ended.
+    /// Reports whether a pod belongs to a scheduled run, and has not ended.
     pub fn includes(&self, pod: &Pod) -> bool {
         pod.is_active() && pod.controller().is_some_and(|owner| self.0.contains(&owner.uid))
     }
 }
 
-/// Has nodes fetch the images of pods that are to move there. It asks for each only once.
+/// Makes nodes fetch the images of pods that may move to them. Each node is asked once per image.
 pub struct ImageCheck<'a> {
     client: &'a Client,
     timeout: Duration,
-    /// By namespace and image, and then by node.
+    /// The outcomes of earlier probes, by namespace and image, and then by node.
     known: BTreeMap<(String, String), BTreeMap<String, Outcome>>,
     /// The reasons why some images could not be checked.
     pub warnings: BTreeSet<String>,
 }
 
 impl<'a> ImageCheck<'a> {
-    /// `timeout` is the time that a node gets for one image.
+    /// Creates the check. `timeout` is the time that a node gets for one image.
     pub fn new(client: &'a Client, timeout: Duration) -> Self {
         Self { client, timeout, known: BTreeMap::new(), warnings: BTreeSet::new() }
     }
@@ -86,17 +86,19 @@ impl<'a> ImageCheck<'a> {
     /// Returns why one of `nodes` cannot pull a pod's images. All of them must be able to, because
     /// the scheduler does not check that and may choose any.
     pub async fn obstacle(&mut self, pod: &Pod, nodes: &[&Node]) -> Result<Option<String>, Error> {
-        let Some(whole) = objects::find::<core::Pod>(self.client, &pod.key()).await? else {
+        // The lean pod lacks fields that a probe needs. A pod that is gone does not have to move.
+        let Some(full_pod) = objects::find::<core::Pod>(self.client, &pod.key()).await? else {
             return Ok(None);
         };
         let nodes = Vec::from_iter(nodes.iter().take(NODES_MAX).map(|node| node.name()));
 
-        for probe in Probe::all_of(pod.namespace(), &whole.spec) {
+        for probe in Probe::all_of(pod.namespace(), &full_pod.spec) {
             let image = probe.image();
             let known = self.known.entry((pod.namespace().into(), image.into())).or_default();
-            let new = Vec::from_iter(nodes.iter().copied().filter(|it| !known.contains_key(*it)));
-            let runs = new.iter().map(|node| probe.run(self.client, node, self.timeout));
-            for (node, outcome) in new.iter().zip(join_all(runs).await) {
+            let unasked =
+                Vec::from_iter(nodes.iter().copied().filter(|it| !known.contains_key(*it)));
+            let runs = unasked.iter().map(|node| probe.run(self.client, node, self.timeout));
+            for (node, outcome) in unasked.iter().zip(join_all(runs).await) {
                 known.insert((*node).to_owned(), outcome?);
             }
 

@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::objects;
 
-/// The label of such a pod.
+/// The label of a probe's pod.
 pub const LABEL: &str = "isopod.io/image-probe";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -37,8 +37,8 @@ pub enum Outcome {
 }
 
 impl Probe {
-    /// Returns one for each container of a pod. They have what a pull and Pod Security look at, and
-    /// none of the pod's data.
+    /// Returns a probe for each container of a pod. A probe copies the fields that matter to a pull
+    /// and to Pod Security admission, and none of the pod's data.
     pub fn all_of(namespace: &str, model: &PodSpec) -> Vec<Self> {
         let probe = |own: &Container| {
             let container = Container {
@@ -80,7 +80,7 @@ impl Probe {
         &self.spec.containers[0].image
     }
 
-    /// Runs it on a node, and removes its pod.
+    /// Runs the probe on a node, and removes its pod afterwards.
     pub async fn run(
         &self,
         client: &Client,
@@ -89,6 +89,7 @@ impl Probe {
     ) -> Result<Outcome, Error> {
         let pod = self.pod(client, node, timeout).await?;
         let key = match objects::create(client, &pod).await {
+            // Admission, such as a quota or a policy, refuses a pod with one of these codes.
             Err(error) if matches!(error.code(), 400 | 403 | 422) => {
                 return Ok(Outcome::NotAdmitted(error.to_string()));
             }
@@ -107,8 +108,9 @@ impl Probe {
         node.clone_into(&mut spec.node_name);
         spec.active_deadline_seconds = i64::try_from(timeout.as_secs() + 1).ok();
 
-        // The pod has the pull secrets that its ServiceAccount had when it was created. Its
-        // successor will get the current ones.
+        // The original pod has the pull secrets that its ServiceAccount had at the pod's creation,
+        // but its successor will get the current ones. Admission adds those only to a pod that has
+        // none, so they are added here otherwise.
         if !spec.image_pull_secrets.is_empty() {
             let key = Key::new(&self.namespace, &spec.service_account_name);
             let account: Option<ServiceAccount> = objects::find(client, &key).await?;
@@ -126,8 +128,10 @@ impl Probe {
     }
 }
 
-/// Deletes the probes that interrupted commands have left behind. Each call deletes those in `ended`,
-/// and refills it with the probes that have ended by now.
+/// Deletes the probes that interrupted commands have left behind.
+///
+/// Each call deletes the pods in `ended`, and refills it with the probes that have ended by now.
+/// The delay of one call lets a command that is still running read its probe's outcome.
 pub async fn sweep(client: &Client, ended: &mut Vec<Key>) -> Result<(), Error> {
     for key in ended.drain(..) {
         delete(client, &key).await?;
@@ -149,6 +153,7 @@ async fn await_outcome(client: &Client, key: &Key, timeout: Duration) -> Result<
     Ok(Outcome::Failed(format!("it has not arrived after {} s", timeout.as_secs())))
 }
 
+/// Returns the outcome that the status of a probe's pod shows, or `None` while it is undecided.
 fn judge(status: PodStatus) -> Option<Outcome> {
     // A pod that the node has refused or evicted shows its containers as ended too.
     if status.phase == Some(PodPhase::Failed) && !status.reason.is_empty() {
@@ -163,6 +168,7 @@ fn judge(status: PodStatus) -> Option<Outcome> {
         "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => {
             Some(Outcome::Failed(waiting.message))
         }
+        // These errors come after the pull. The probe's command is not meant to start.
         "CreateContainerConfigError" | "CreateContainerError" | "RunContainerError" => {
             Some(Outcome::Fetched)
         }

@@ -16,7 +16,7 @@ const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 pub struct Room<'a>(Vec<(&'a Node, Vec<&'a Pod>)>);
 
 impl<'a> Room<'a> {
-    /// Describes a cluster.
+    /// Assigns the active pods to their nodes.
     pub fn new(nodes: &'a [Node], pods: &'a [Pod]) -> Self {
         let with_pods = |node: &'a Node| {
             let own =
@@ -30,12 +30,11 @@ impl<'a> Room<'a> {
     pub fn candidates(&self, pod: &Pod) -> Vec<&'a Node> {
         let mut found = Vec::new();
         for (node, others) in self.0.iter().filter(|(node, _)| node.name() != pod.spec.node_name) {
-            let has = |resource| request(pod, resource) <= free(node, others, resource).max(0);
-            if admits(node, pod)
-                && has("cpu")
-                && has("memory")
-                && !others.iter().any(|other| excludes(pod, other) || excludes(other, pod))
-            {
+            // A pod that requests nothing fits even on an overcommitted node.
+            let fits = |resource| request(pod, resource) <= free(node, others, resource).max(0);
+            let has_conflict =
+                || others.iter().any(|other| excludes(pod, other) || excludes(other, pod));
+            if admits(node, pod) && fits("cpu") && fits("memory") && !has_conflict() {
                 found.push((*node, free(node, others, "memory")));
             }
         }
@@ -43,7 +42,7 @@ impl<'a> Room<'a> {
         found.into_iter().map(|(node, _)| node).collect()
     }
 
-    /// Counts a pod as one of a node from now on.
+    /// Counts a pod against a node's capacity, as if it had moved there.
     pub fn reserve(&mut self, node: &str, pod: &'a Pod) {
         if let Some((_, pods)) = self.0.iter_mut().find(|(it, _)| it.name() == node) {
             pods.push(pod);
@@ -51,18 +50,20 @@ impl<'a> Room<'a> {
     }
 }
 
-/// Processors are in thousandths, and memory is in bytes.
+/// Returns a pod's request: CPU in millicores, memory in bytes.
 fn request(pod: &Pod, resource: &str) -> i128 {
     effective_requests(pod).get(resource).copied().unwrap_or(0).into()
 }
 
+/// Returns what `pods` leave of a node's resource, in the unit of [`request`]. It may be negative.
 fn free(node: &Node, pods: &[&Pod], resource: &str) -> i128 {
     let total = node.status.allocatable.get(resource);
     let total = total.map_or(0, |it| if resource == "cpu" { it.millis() } else { it.units() });
     total - pods.iter().map(|pod| request(pod, resource)).sum::<i128>()
 }
 
-/// Reports whether a pod cannot share a node with another.
+/// Reports whether the host ports or the anti-affinity of `pod` keep `other` off its node. The
+/// relation is not symmetric, so callers check both directions.
 fn excludes(pod: &Pod, other: &Pod) -> bool {
     let covers = |own: &ContainerPort, its: &ContainerPort| {
         let is_wildcard = matches!(own.host_ip.as_str(), "" | "0.0.0.0");

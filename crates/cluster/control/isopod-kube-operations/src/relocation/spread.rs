@@ -1,4 +1,4 @@
-//! Decides when a replica should leave a crowded node, as after another's return. It does no IO.
+//! Decides when a replica should leave a crowded node, as when a failed node has come back. No IO.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,12 +10,13 @@ use super::room::Room;
 /// The number of a service's replicas on each node that has or could take one.
 type Layout = BTreeMap<String, usize>;
 
-/// The memory about one service, from round to round.
+/// The state that is kept for one service from round to round.
 #[derive(Default)]
 pub struct Spreader {
+    /// The layout of the previous round, if it was uneven.
     last: Option<Layout>,
     /// The layouts that an eviction was to improve. The scheduler may put the successor in the same
-    /// place, so none gets a second one.
+    /// place, so no layout gets a second eviction.
     tried: BTreeSet<Layout>,
 }
 
@@ -27,8 +28,10 @@ impl Spreader {
         let is_settled = |pod: &&Pod| {
             pod.is_active() && pod.is_ready() && pod.controller() == first.controller()
         };
-        // With further preferences, an uneven layout may be the wanted one.
-        if !replicas.iter().all(is_settled) || first.spec.topology_spread_constraints.len() > 1 {
+        // A service normally has one constraint, which spreads it over nodes. With more, such as
+        // one for zones, an uneven layout may be the wanted one.
+        let has_other_constraints = first.spec.topology_spread_constraints.len() > 1;
+        if !replicas.iter().all(is_settled) || has_other_constraints {
             return None;
         }
 
@@ -36,7 +39,10 @@ impl Spreader {
         let crowded =
             *replicas.iter().max_by_key(|it| (count(&it.spec.node_name), it.created()))?;
         let others = room.candidates(crowded);
-        if others.iter().all(|node| count(node.name()) + 1 >= count(&crowded.spec.node_name)) {
+        // A move helps only if the other node has at least two replicas fewer.
+        let most = count(&crowded.spec.node_name);
+        let is_balanced = others.iter().all(|node| count(node.name()) + 1 >= most);
+        if is_balanced {
             self.tried.clear();
             return None;
         }

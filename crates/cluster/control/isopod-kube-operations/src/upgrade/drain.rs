@@ -50,7 +50,7 @@ fn is_reachable(volume: &PersistentVolume, node: &Node) -> bool {
     required.is_none_or(|selector| selector.matches(&node.metadata))
 }
 
-/// Returns a scheduled run that is under way on the node.
+/// Returns the reason to wait, if a scheduled run is under way on the node.
 pub(super) async fn scheduled_run(client: &Client, name: &str) -> Result<Option<String>, Error> {
     let pods = leaving(client, name).await?;
     let runs = ScheduledRuns::read(client).await?;
@@ -58,7 +58,8 @@ pub(super) async fn scheduled_run(client: &Client, name: &str) -> Result<Option<
     Ok(run.map(|pod| format!("the scheduled run {} has not ended", pod.key())))
 }
 
-/// Evicts the pods whose turn it is. Returns one that is still there.
+/// Evicts the node's pods that are deepest in the stop order. Returns the reason to wait and call
+/// again, or `None` once no pod is left to evict.
 pub(super) async fn evict_next(
     client: &Client,
     name: &str,
@@ -93,7 +94,10 @@ async fn leaving(client: &Client, name: &str) -> Result<Vec<Pod>, Error> {
     let mut pods: Vec<Pod> = objects::list(client, &on_node).await?;
     pods.retain(|pod| {
         let owner = pod.controller().map(|owner| owner.kind.as_str());
-        !pod.is_terminal() && !matches!(owner, None | Some("DaemonSet" | "Node"))
+        // Nothing replaces a pod without an owner. Those of a DaemonSet, and static pods, whose
+        // owner is the Node, belong to this node.
+        let is_movable = !matches!(owner, None | Some("DaemonSet" | "Node"));
+        !pod.is_terminal() && is_movable
     });
     Ok(pods)
 }
