@@ -125,7 +125,8 @@ impl<'a> Driver<'a> {
         upgrade.phase = Phase::RollingBack;
         upgrade.error = Some(failure.clone());
         self.record(&upgrade).await?;
-        // The machines are those of the first plan, since the cluster may be unwell by now.
+        // Only the machines' records are read again. The members and nodes stay those of the
+        // upgrade's plan, since the cluster may be unhealthy by now.
         let machines = patiently(|| self.api().overview()).await?.machines;
         let machines = machines.into_iter().map(|it| (it.name.clone(), it)).collect();
         let cluster = Cluster { machines, upgrade: Some(upgrade.clone()), ..cluster.clone() };
@@ -152,6 +153,7 @@ impl<'a> Driver<'a> {
         Api(self.client)
     }
 
+    /// Writes the upgrade's record, unless another command has written it since this one read it.
     async fn record(&mut self, upgrade: &Upgrade) -> Result<(), Error> {
         self.revision = match patiently(|| self.api().set_upgrade(upgrade, self.revision)).await {
             Err(error) if error.is_conflict() => {
@@ -180,6 +182,7 @@ impl<'a> Driver<'a> {
         let mut assigned = Vec::new();
         for PlannedStep { machine: name, .. } in &plan.steps {
             let machine = patiently(|| self.api().machine(name)).await?;
+            // An interrupted run has assigned the update itself, which staging must not replace.
             let has_begun = machine
                 .step
                 .is_some_and(|step| step.upgrade == upgrade.id && step.staged_image().is_none());
@@ -206,7 +209,7 @@ impl<'a> Driver<'a> {
     /// Takes the pods off a node, once they can start elsewhere and its scheduled runs have ended.
     async fn drain(&self, name: &str, action: &Action, timeout: Duration) -> Result<(), Stop> {
         let client = self.client;
-        // Nothing must hold up a rollback.
+        // Only an update has these preconditions, because they must not hold up a rollback.
         if matches!(action, Action::UpdateOs(_)) {
             let mut images = ImageCheck::new(client, timeout);
             if let Some(obstacle) = drain::obstacle(client, name, &mut images).await? {
@@ -223,7 +226,8 @@ impl<'a> Driver<'a> {
         }
         wait_for(timeout, async || drain::evict_next(client, name, &self.stop_order).await).await?;
 
-        // A reboot before the switch loses nothing, but the standby must then wait to notice it.
+        // A reboot before the handover loses no data, but the standby then takes over only once it
+        // has noticed that the node is down.
         let pending = async || replicas::pending_handover(client, name).await;
         match wait_for(timeout.min(HANDOVER_TIMEOUT), pending).await {
             Err(Stop::Failed(volumes)) => (self.say)(&format!("{name}: {volumes}; going on")),
@@ -281,7 +285,7 @@ impl<'a> Driver<'a> {
         let Timing { timeout, settle } = timing;
         let machine = patiently(|| api.machine(name)).await?;
         let begun = resumable_step(&machine, &upgrade.id, &planned.action);
-        // A rollback of a step that failed changes nothing, and needs no precautions.
+        // A step that changes nothing, such as the rollback of a failed one, needs no precautions.
         let is_noop = changes_nothing(&planned.action, &machine.report);
 
         let mut workloads = match planned.action {
@@ -306,7 +310,8 @@ impl<'a> Driver<'a> {
         self.assign(name, &step).await?;
         self.await_outcome(name, &step, timeout).await?;
 
-        // Pods that are tied to the node, as by a volume, can only show that they run once it takes them.
+        // The node is uncordoned before the checks: a pod that is tied to it, as by a volume, could
+        // not become ready otherwise.
         patiently(|| health::uncordon(client, name)).await?;
         let settle = if is_noop { Duration::ZERO } else { settle };
         wait_until_settled(timeout, settle, async || match checks.problem().await? {
@@ -321,11 +326,12 @@ impl<'a> Driver<'a> {
     async fn prepare(&self, planned: &PlannedStep, timeout: Duration) -> Result<(), Stop> {
         let client = self.client;
         let name = planned.machine.as_str();
+        // Only the steps of a rollback have no `undo`.
         let is_rollback = planned.undo.is_none();
         if planned.is_server && !is_rollback {
             wait_for(timeout, async || health::control_plane_problem(client, name).await).await?;
         }
-        if !matches!(planned.action, Action::Install(_)) {
+        if may_reboot(&planned.action) {
             self.drain(name, &planned.action, timeout).await?;
         }
         Ok(())
@@ -336,7 +342,8 @@ impl<'a> Driver<'a> {
         let mut error = None;
         wait_for(timeout + STEP_MARGIN, async || {
             let machine = self.api().machine(name).await;
-            if machine.is_err() && !matches!(step.action, Action::Install(_)) {
+            // The machine that reboots may be the server that this command talks to.
+            if machine.is_err() && may_reboot(&step.action) {
                 sleep(REBOOT_PAUSE).await;
             }
             let report = machine?.report;
@@ -382,6 +389,11 @@ fn resumable_step(machine: &Machine, upgrade_id: &str, action: &Action) -> Optio
     (is_same && !has_failed).then(|| step.clone())
 }
 
+/// Reports whether an action concerns the OS. A new binary is installed without a reboot.
+fn may_reboot(action: &Action) -> bool {
+    !matches!(action, Action::Install(_))
+}
+
 /// Reports whether a machine already runs the release that an action would give it.
 fn changes_nothing(action: &Action, report: &Report) -> bool {
     match action {
@@ -400,6 +412,8 @@ async fn wait_for(
 }
 
 /// Waits until a check has found no problem for `settle`. Fails with a problem found after `timeout`.
+///
+/// A failed request counts as a problem, since the API may be down while a server restarts.
 async fn wait_until_settled(
     timeout: Duration,
     settle: Duration,

@@ -12,7 +12,7 @@ use super::pod::Pod;
 use crate::objects;
 use crate::status::Members;
 
-/// Marks a node that an upgrade has cordoned, so that one that was cordoned before stays so.
+/// The annotation of a node that an upgrade has cordoned. Only such a node is uncordoned afterwards.
 const CORDONED: &str = "isopod.io/cordoned-by-upgrade";
 
 /// One machine, and the health that it must regain.
@@ -55,13 +55,15 @@ impl<'a> Checks<'a> {
             }
         }
 
+        // A server or witness need not be a node too.
         let Some(node) = find_node(client, name).await? else {
             return Ok(None);
         };
         let lease: Option<Lease> =
             objects::find(client, &Key::new("kube-node-lease", name)).await?;
         let heartbeat = Heartbeat(lease.and_then(|lease| lease.spec.renew_time));
-        if *self.heartbeat.get_or_insert(heartbeat) == heartbeat {
+        let first_heartbeat = *self.heartbeat.get_or_insert(heartbeat);
+        if heartbeat == first_heartbeat {
             return Ok(Some("the node sends no heartbeat".into()));
         }
         if !node.status.conditions.is_true(ConditionType::Ready) {
@@ -89,7 +91,7 @@ pub(super) async fn control_plane_problem(
     Ok(members.problems().into_iter().next())
 }
 
-/// Cordons a node, unless it is cordoned.
+/// Cordons a node, unless it is cordoned already.
 pub(super) async fn cordon(client: &Client, name: &str) -> Result<(), Error> {
     if find_node(client, name).await?.is_none_or(|node| node.spec.unschedulable) {
         return Ok(());

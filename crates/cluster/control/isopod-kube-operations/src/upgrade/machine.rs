@@ -56,19 +56,11 @@ pub async fn follow(client: Client, options: MachineOptions) {
         sleep(START_DELAY).await;
     }
 
-    let recorded = recorded_digest(&installed).or_else(digest_from_test_runner);
-    let identify = || match recorded {
-        Some(digest) => {
-            binary::with_digest(Path::new(OWN_BINARY), isopod_base::version::current(), digest)
-        }
-        None => binary::identify(Path::new(OWN_BINARY), isopod_base::version::current()),
-    };
-    let binary = match tokio::task::spawn_blocking(identify).await {
-        Ok(Ok(binary)) => binary,
-        Ok(Err(error)) => {
+    let binary = match identify_own_binary(&installed).await {
+        Ok(binary) => binary,
+        Err(error) => {
             return tracing::warn!("this machine takes no upgrades: {}", chain(&error));
         }
-        Err(error) => return tracing::warn!("this machine takes no upgrades: {error}"),
     };
 
     let report =
@@ -98,6 +90,19 @@ pub async fn follow(client: Client, options: MachineOptions) {
     }
 }
 
+/// Describes the running binary, which is hashed only if its digest is not known.
+async fn identify_own_binary(installed: &Path) -> Result<Binary, StepError> {
+    let recorded = recorded_digest(installed).or_else(digest_from_test_runner);
+    let identify = move || match recorded {
+        Some(digest) => {
+            binary::with_digest(Path::new(OWN_BINARY), isopod_base::version::current(), digest)
+        }
+        None => binary::identify(Path::new(OWN_BINARY), isopod_base::version::current()),
+    };
+    Ok(tokio::task::spawn_blocking(identify).await??)
+}
+
+/// The state of [`follow`].
 struct Follower<'a> {
     api: Api<'a>,
     options: &'a MachineOptions,
@@ -121,6 +126,7 @@ impl Follower<'_> {
                 fs::remove_file(trial::staged_path(&self.installed)).ok();
                 Err(StepError::TrialInterrupted)
             }
+            // Only the process has restarted, and the reboot is still to come.
             Progress::Rebooting { boot, .. } if *boot == os::boot_id() => {
                 self.carry_out(&state.step).await
             }
@@ -141,6 +147,7 @@ impl Follower<'_> {
         }
     }
 
+    /// Puts a step's outcome into the next report, and saves it for a later process.
     async fn finish(&mut self, step: Step, result: Result<(), StepError>) {
         let error = result.err().map(|error| chain(&error).to_string());
         self.report.outcome = Some(Outcome { step: step.id.clone(), error: error.clone() });
@@ -152,25 +159,41 @@ impl Follower<'_> {
         }
     }
 
+    /// Carries out a step. It does not return if the step replaces this process or reboots.
     async fn carry_out(&self, step: &Step) -> Result<(), StepError> {
-        let arguments = match (&step.action, &self.report.os) {
-            (Action::Install(new), _) if new.digest == self.report.binary.digest => return Ok(()),
-            (Action::Install(new), _) => return self.install(step, new).await,
-            (_, None) => return Err(StepError::NotHostOs),
-            (Action::RollBackOs(version), Some(os)) if os.version == *version => {
-                return os::unstage().await;
+        match &step.action {
+            Action::Install(new) if new.digest == self.report.binary.digest => Ok(()),
+            Action::Install(new) => self.install(step, new).await,
+            Action::RollBackOs(version) => {
+                let running = self.report.os.as_ref().ok_or(StepError::NotHostOs)?;
+                if running.version == *version {
+                    return os::unstage().await;
+                }
+                self.change_os(step, &running.version, &["rollback"]).await
             }
-            (Action::RollBackOs(_), Some(_)) => vec!["rollback"],
-            // The node has not been drained, so it must not reboot even if the tag has moved since.
-            (Action::UpdateOs(_), Some(os)) if os.state == CURRENT && self.has_staged_for(step) => {
-                return Ok(());
+            Action::UpdateOs(image) => {
+                let running = self.report.os.as_ref().ok_or(StepError::NotHostOs)?;
+                // Staging found the release running, so the node has not been drained. It must not
+                // reboot, even if the image's tag has moved since.
+                if running.state == CURRENT && self.has_staged_for(step) {
+                    return Ok(());
+                }
+                self.change_os(step, &running.version, &["apply", "--", image.as_str()]).await
             }
-            (Action::UpdateOs(image), Some(_)) => vec!["apply", "--", image],
-        };
-        let version = self.report.os.as_ref().map(|os| os.version.clone()).unwrap_or_default();
+        }
+    }
+
+    /// Saves the step for the process that follows the reboot, and runs the host's command.
+    async fn change_os(
+        &self,
+        step: &Step,
+        running_version: &str,
+        arguments: &[&str],
+    ) -> Result<(), StepError> {
+        let version = running_version.to_owned();
         self.save(step, Progress::Rebooting { boot: os::boot_id(), version })?;
         self.step_aside().await;
-        os::change(&arguments).await
+        os::change(arguments).await
     }
 
     /// Tells whether the last step has staged the release of this step's upgrade.
@@ -198,12 +221,16 @@ impl Follower<'_> {
     /// Proves that this new binary works, and exits so that the trial's supervisor installs it.
     /// The children keep running, and the next process adopts them.
     async fn pass_trial(&self, step: &Step) -> Result<(), StepError> {
-        // Otherwise this process would hold the ports against the one that follows a killed parent.
-        rustix::process::set_parent_process_death_signal(Some(Signal::KILL)).ok();
+        // If the parent is killed, this process must end too, or it would keep the ports from the
+        // parent's successor.
+        if let Err(error) = rustix::process::set_parent_process_death_signal(Some(Signal::KILL)) {
+            tracing::warn!("upgrade: cannot set the parent-death signal: {error}");
+        }
 
-        // It must reach the cluster both before and after the trial time.
+        // The new binary must reach the cluster both before and after the trial time.
         for pause in [TRIAL_TIME, Duration::ZERO] {
-            while self.api.report(&self.options.name, &self.report).await.is_err() {
+            while let Err(error) = self.api.report(&self.options.name, &self.report).await {
+                tracing::debug!("upgrade: the new binary cannot report yet: {error}");
                 sleep(RETRY_PAUSE_MIN).await;
             }
             sleep(pause).await;
@@ -231,6 +258,8 @@ impl Follower<'_> {
         let mut command = tokio::process::Command::new(OWN_BINARY);
         command.arg0("isopod").args(["--host", &endpoint.to_string(), "system", "shutdown"]);
         let stopped = command.stdin(Stdio::null()).output().await.map_err(StepError::engine)?;
+
+        // The request starts the engine again, so it is sent even after a failed shutdown.
         let engine = isopod_client::Client::new(endpoint, true, None);
         let started = engine.call(http::Method::GET, "/_ping", Payload::Empty).await;
         started.map_err(StepError::engine)?;
@@ -265,8 +294,10 @@ struct Staging {
 }
 
 impl Staging {
-    /// Puts the new binary beside the installed one, and keeps a copy of the running one. Without
-    /// a download, the new binary is the copy that the last upgrade kept.
+    /// Puts the new binary beside the installed one, and keeps a copy of the running one.
+    ///
+    /// If `compressed` is empty, there was nothing to download, and the new binary is the copy that
+    /// the last upgrade kept.
     fn write(&self, compressed: &[u8]) -> Result<(), FileError> {
         let staged = trial::staged_path(&self.installed);
         let previous = self.directory.join(PREVIOUS);
@@ -281,7 +312,8 @@ impl Staging {
         };
         binary::write_verified(&mut content, &staged, &self.new.digest)?;
         fs::set_permissions(&staged, mode).map_err(FileError::at("set the mode of", &staged))?;
-        // A rollback that fails must find its binary again.
+
+        // A rollback leaves the kept copy alone, so that it can be repeated if it fails.
         if !compressed.is_empty() {
             crate::snapshot::create_private_directory(&self.directory)?;
             binary::write_verified(&mut &own, &previous, &self.own.digest)?;
@@ -291,9 +323,12 @@ impl Staging {
     }
 }
 
-/// Returns the path that this process was started from.
+/// Returns the path that this process was started from, or an empty one if that is unknown.
 fn installed_path() -> PathBuf {
-    let path = std::env::current_exe().unwrap_or_default();
+    let path = std::env::current_exe().unwrap_or_else(|error| {
+        tracing::warn!("upgrade: cannot find the path of this binary: {error}");
+        PathBuf::new()
+    });
     // The kernel appends this to the name of a file that has been replaced.
     path.to_str()
         .and_then(|text| text.strip_suffix(" (deleted)"))
@@ -301,6 +336,8 @@ fn installed_path() -> PathBuf {
 }
 
 /// Returns the digest of the host OS's binary. Hashing it would read and unpack most of the root.
+///
+/// An error only costs time: without a digest from here, the binary is hashed.
 fn recorded_digest(installed: &Path) -> Option<Digest> {
     let is_read_only = rustix::fs::statvfs(OWN_BINARY)
         .is_ok_and(|it| it.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY));
@@ -321,6 +358,7 @@ fn digest_from_test_runner() -> Option<Digest> {
     std::env::var("ISOPOD_TEST_DIGEST").ok()?.strip_prefix(&identity)?.parse().ok()
 }
 
+/// Returns the reason why the installed binary cannot be replaced, if there is one.
 fn obstacle(installed: &Path) -> Option<String> {
     let error = rustix::fs::access(installed.parent()?, rustix::fs::Access::WRITE_OK).err()?;
     Some(format!("cannot replace {}: {}", installed.display(), std::io::Error::from(error)))

@@ -73,7 +73,7 @@ pub struct Upgrade {
 pub enum Phase {
     /// Machines are being upgraded, or the command was interrupted while they were.
     Upgrading,
-    /// The same for a rollback.
+    /// Machines are being rolled back, or the command was interrupted while they were.
     RollingBack,
     /// Every machine of the plan runs the target.
     Complete,
@@ -164,8 +164,9 @@ impl Step {
     /// Returns a step that writes a release to the other slot of a machine, which runs `version`.
     ///
     /// Servers of earlier releases refuse an action that they do not know, and drop a new field. So
-    /// the action is one that changes nothing, and the ID carries the reference. A machine of such
-    /// a release passes the step, and fetches the release after its drain.
+    /// the action is a rollback to the running version, which changes nothing, and the ID carries
+    /// the image's reference. A machine that does not know staging reports success, and fetches the
+    /// image after its drain.
     fn staging(upgrade: &str, image: &str, version: &str, timeout_s: u64) -> Self {
         Self {
             id: format!("{}{STAGE_MARK}{image}", isopod_base::id::full()),

@@ -10,14 +10,34 @@ use super::failure::StepError;
 const REBOOT_TIMEOUT: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Returns the running release, or `None` on another system.
+/// Returns the running release, or `None` if the host does not report one.
 pub(super) async fn release() -> Option<OsRelease> {
-    serde_json::from_slice(&run(&["status"]).await.ok()?.stdout).ok()
+    let output = match run_to_success(&["status"]).await {
+        Ok(output) => output,
+        Err(StepError::HostCommand(error)) => {
+            tracing::warn!("upgrade: cannot ask for the host's release: {error}");
+            return None;
+        }
+        // This is the normal result on every system but the container host OS.
+        Err(error) => {
+            tracing::debug!("upgrade: the host reports no release: {error}");
+            return None;
+        }
+    };
+    serde_json::from_slice(&output.stdout)
+        .inspect_err(|error| tracing::warn!("upgrade: cannot parse the host's release: {error}"))
+        .ok()
 }
 
-/// Returns the ID that the kernel gives to the current boot.
+/// Returns the ID that the kernel gives to the current boot, or an empty one if it is unreadable.
 pub(super) fn boot_id() -> String {
-    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
+    match std::fs::read_to_string("/proc/sys/kernel/random/boot_id") {
+        Ok(id) => id.trim().to_owned(),
+        Err(error) => {
+            tracing::warn!("upgrade: cannot read the boot ID: {error}");
+            String::new()
+        }
+    }
 }
 
 /// Changes the release and reboots. It returns only if nothing had to change, or on failure.

@@ -7,6 +7,9 @@ use serde::Serialize;
 use super::{Action, Machine, Phase, Step, Target, Upgrade};
 use crate::status::{Members, Node, Role};
 
+/// The [`super::Binary::architecture`] of a file that is not in ELF format.
+const NO_ARCHITECTURE: u16 = 0;
+
 /// The facts that a plan depends on.
 #[derive(Debug, Clone, Default)]
 pub struct Cluster {
@@ -143,7 +146,7 @@ fn add_machine(
         (Some(machine), None) => change(machine, target),
     };
 
-    // The machine that was being upgraded may be down because of that.
+    // The machine that was being upgraded may be down because of its step.
     let is_in_progress = earlier.is_some_and(|step| !step.is_verified);
     let is_required = candidate.is_server || change.is_ok();
     if !candidate.is_healthy && is_required && !is_in_progress {
@@ -174,6 +177,8 @@ pub fn plan_rollback(cluster: &Cluster, options: &PlanOptions) -> Plan {
         let step = cluster.machines.get(candidate.name).and_then(|it| step_of(it, upgrade));
         let action = match step {
             Some(Step { undo: Some(undo), .. }) => undo,
+            // A step without `undo` is an unfinished rollback, which is repeated, or a staging step,
+            // whose action discards the staged release.
             Some(Step { action, is_verified: false, .. }) => action,
             _ => continue,
         };
@@ -226,7 +231,9 @@ fn step_of<'a>(machine: &'a Machine, upgrade: &Upgrade) -> Option<&'a Step> {
 /// to skip the machine.
 fn change(machine: &Machine, target: &Target) -> Result<(Action, Option<Action>), SkipReason> {
     let report = &machine.report;
-    let current = &machine.report.binary;
+    let current = &report.binary;
+    let is_foreign =
+        |architecture: u16| architecture != NO_ARCHITECTURE && architecture != current.architecture;
     match (target, &report.os) {
         (Target::OsImage(image), Some(os)) => {
             Ok((Action::UpdateOs(image.clone()), Some(Action::RollBackOs(os.version.clone()))))
@@ -234,7 +241,7 @@ fn change(machine: &Machine, target: &Target) -> Result<(Action, Option<Action>)
         (Target::OsImage(_), None) => Err(SkipReason::NotHostOs),
         (Target::Binary(new), _) if new.digest == current.digest => Err(SkipReason::UpToDate),
         (Target::Binary(_), Some(_)) => Err(SkipReason::HostOs),
-        (Target::Binary(new), None) if ![0, current.architecture].contains(&new.architecture) => {
+        (Target::Binary(new), None) if is_foreign(new.architecture) => {
             Err(SkipReason::OtherArchitecture)
         }
         (Target::Binary(new), None) => {

@@ -3,19 +3,25 @@
 use isopod_kube_client::{Client, Error};
 use isopod_kube_replicas::Group;
 
-/// Returns why replicated volumes of the node cannot switch to their standby yet. That one may have
-/// had its own reboot just before.
+/// Returns why replicated volumes of the node cannot switch to their standby yet. The standby may
+/// still be catching up after its own reboot.
 pub(super) async fn missing_standby(client: &Client, name: &str) -> Result<Option<String>, Error> {
-    find_problem(client, name, |group| (group.copies() == 1).then(|| group.problems().join("; ")))
-        .await
+    find_problem(client, name, |group| {
+        let is_standby_behind = group.copies() == 1;
+        is_standby_behind.then(|| group.problems().join("; "))
+    })
+    .await
 }
 
 /// Returns replicated volumes that the drained node has yet to hand over to their standby.
 pub(super) async fn pending_handover(client: &Client, name: &str) -> Result<Option<String>, Error> {
-    let describe = |group: &Group| {
-        format!("the volumes of {} have not switched to {}", group.title(), group.standby())
-    };
-    find_problem(client, name, |group| (group.copies() == 2).then(|| describe(group))).await
+    find_problem(client, name, |group| {
+        let is_standby_current = group.copies() == 2;
+        is_standby_current.then(|| {
+            format!("the volumes of {} have not switched to {}", group.title(), group.standby())
+        })
+    })
+    .await
 }
 
 /// Returns the first problem of a group whose primary is the node.

@@ -1,7 +1,7 @@
 //! The workloads that a node ran before its drain, and that must run after its reboot.
 //!
 //! A drained node has no pods left that could fail. Its workloads have new pods, which wait for the
-//! node or run on another. In the second case a probe shows that the node can still start one.
+//! node or run on another. In the second case a probe pod shows that the node can still start pods.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::health::{find_node, patch_node};
 use super::pod::Pod;
 use crate::objects;
 
-/// The node's annotation with the record, in which a resumed upgrade finds it after the drain.
+/// The node's annotation that holds [`Workloads`], for an upgrade that is resumed after the drain.
 const RECORD: &str = "isopod.io/workloads-before-upgrade";
 const RECORD_VERSION: u32 = 1;
 const PROBE_NAMESPACE: &str = "kube-system";
@@ -41,6 +41,7 @@ impl Workloads {
         let Some(node) = find_node(client, name).await? else {
             return Ok(Self::default());
         };
+        // A record that cannot be parsed is replaced, like one of another version or upgrade.
         let earlier = node.annotation(RECORD).and_then(|text| serde_json::from_str(text).ok());
         let is_current = |it: &Self| it.version == RECORD_VERSION && it.upgrade == upgrade;
         if let Some(earlier) = earlier.filter(is_current) {
@@ -96,7 +97,7 @@ impl Workloads {
     fn of_node(name: &str, pods: &[Pod]) -> Self {
         let own = pods.iter().filter(|pod| pod.spec.node_name == name && is_serving(pod));
         let owners = own.filter_map(controller_uid);
-        // An empty node is probed too, since it gets the pods of the next one.
+        // An empty node is probed too, since it gets pods when the next node is drained.
         let has_network = |pod: &Pod| is_serving(pod) && !pod.spec.host_network;
         Self {
             version: RECORD_VERSION,
@@ -132,7 +133,8 @@ fn count_ready(pods: &[Pod], owner: &str) -> usize {
 
 /// Creates the probe if there is none, and returns whether its sandbox is up.
 ///
-/// A node sets up the sandbox and its network before it looks for an image, so the probe needs none.
+/// A node sets up the sandbox and its network before it looks for an image, so the probe's image
+/// need not exist.
 async fn probe(client: &Client, node: &str) -> Result<bool, Error> {
     let key = probe_key(node);
     if let Some(pod) = objects::find::<Pod>(client, &key).await? {
