@@ -32,6 +32,7 @@ pub(crate) struct Class {
     pub(crate) is_terminating: bool,
     pub(crate) priority: i64,
     pub(crate) can_preempt: bool,
+    /// Whether a container has a `RestartAllContainers` rule, which its node must support.
     pub(crate) restarts_all: bool,
     pub(crate) requests: Resources,
     pub(crate) ports: Vec<HostPort>,
@@ -123,8 +124,11 @@ impl Class {
     }
 }
 
+/// Appends the default tag to an image that has neither a tag nor a digest.
 fn with_tag(image: &str) -> String {
-    if image.rfind(':') > image.rfind('/') { image.into() } else { format!("{image}:latest") }
+    // A colon before the last slash belongs to the registry's port.
+    let has_tag = image.rfind(':') > image.rfind('/');
+    if has_tag { image.into() } else { format!("{image}:latest") }
 }
 
 impl HostPort {
@@ -173,7 +177,8 @@ impl PodSelector {
         Self { labels, anchor, namespaces, namespace_labels: term.namespace_selector.clone() }
     }
 
-    /// `namespaces` holds the labels of each namespace.
+    /// Returns whether the pods of a class are selected. `namespaces` holds the labels of each
+    /// namespace.
     pub(crate) fn selects(&self, class: &Class, namespaces: &BTreeMap<String, Map>) -> bool {
         let is_in_scope = self.namespaces.contains(&class.namespace)
             || self.namespace_labels.as_ref().is_some_and(|selector| {

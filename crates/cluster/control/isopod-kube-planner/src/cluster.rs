@@ -36,6 +36,7 @@ pub(crate) struct ClassEntry {
     pub(crate) class: Rc<Class>,
     /// The number of placed pods on each node that has any.
     pub(crate) placed: BTreeMap<NodeId, i32>,
+    /// The number of pods of this class, placed or not.
     users: usize,
 }
 
@@ -89,6 +90,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
+    /// Returns a node's ID, and allocates a slot if the name is new.
     pub(crate) fn node_id(&mut self, name: &str) -> NodeId {
         if let Some(id) = self.node_ids.get(name) {
             return *id;
@@ -249,6 +251,7 @@ impl Cluster {
         id
     }
 
+    /// Undoes [`Self::acquire_class`], and frees the class after its last user.
     pub(crate) fn release_class(&mut self, id: ClassId) {
         self.entry_mut(id).users -= 1;
         let Some(entry) = self.classes[id].take_if(|entry| entry.users == 0) else {
@@ -266,6 +269,7 @@ impl Cluster {
         self.free_classes.push(id);
     }
 
+    /// Counts a pod on a node.
     pub(crate) fn place(&mut self, key: &Rc<Key>, class_id: ClassId, id: NodeId) {
         let class = self.class(class_id).clone();
         *self.entry_mut(class_id).placed.entry(id).or_default() += 1;
@@ -278,6 +282,7 @@ impl Cluster {
         node.pods.insert(key.clone());
     }
 
+    /// Undoes [`Self::place`].
     pub(crate) fn unplace(&mut self, key: &Key, class_id: ClassId, id: NodeId) {
         let class = self.class(class_id).clone();
         let placed = &mut self.entry_mut(class_id).placed;

@@ -1,6 +1,7 @@
 //! The functions that take JSON. Each decodes its arguments and calls the typed code.
 //!
-//! An argument that cannot be decoded matches nothing.
+//! The signatures are public and have no place for an error. So an argument that cannot be decoded
+//! matches nothing, and a function that reads from it returns an empty result and logs a warning.
 
 use std::collections::BTreeMap;
 
@@ -68,7 +69,7 @@ pub fn pinned_node(pod_spec: &Value) -> Option<&str> {
 
 /// Returns a pod's effective requests: CPU in millicores, and the rest in whole units.
 pub fn pod_requests(pod: &Value) -> BTreeMap<String, i64> {
-    effective_requests(&Pod::from_json(pod).unwrap_or_default())
+    effective_requests(&decode_or_default::<Pod>(pod))
 }
 
 /// Returns the storage class of a claim or a volume.
@@ -79,7 +80,7 @@ pub fn storage_class(object: &Value) -> &str {
 
 /// Returns the size of a volume.
 pub fn capacity(volume: &Value) -> Quantity {
-    matching::capacity(&PersistentVolume::from_json(volume).unwrap_or_default())
+    matching::capacity(&decode_or_default::<PersistentVolume>(volume))
 }
 
 /// Whether a volume's `claimRef` names a claim.
@@ -104,9 +105,16 @@ fn decode(volume: &Value, claim: &Value) -> Option<(PersistentVolume, Persistent
     Json::from_json(volume).ok().zip(Json::from_json(claim).ok())
 }
 
+fn decode_or_default<T: Json + Default>(object: &Value) -> T {
+    T::from_json(object).unwrap_or_else(|error| {
+        tracing::warn!("an object that cannot be decoded counts as empty: {error}");
+        T::default()
+    })
+}
+
 /// Returns the names of the claims that a pod mounts, and whether each is ephemeral.
 pub fn claim_names(pod: &Value) -> impl Iterator<Item = (String, bool)> {
-    let pod = Pod::from_json(pod).unwrap_or_default();
+    let pod = decode_or_default::<Pod>(pod);
     Vec::from_iter(pod.claims().map(|claim| (claim.name, claim.is_ephemeral))).into_iter()
 }
 

@@ -95,7 +95,7 @@ impl Drivers {
         self.installed.get(node).is_some_and(|names| names.iter().any(|name| name == driver))
     }
 
-    /// Counts a pod's use of a claim on a node, or takes that back.
+    /// Counts a pod's use of a claim on a node, or takes that back if `is_entered` is false.
     pub(crate) fn count_use(&mut self, node: NodeId, claim: Key, is_entered: bool) {
         let claims = self.claims_on.entry(node).or_default();
         let users = claims.remove(&claim).unwrap_or(0);
@@ -105,7 +105,8 @@ impl Drivers {
         }
     }
 
-    /// Returns the places with room for a claim's new volume, or `None` if the driver reports none.
+    /// Returns the places with room for a claim's new volume, or `None` if space is not checked:
+    /// the driver does not track its capacity, or the claim has no size.
     pub(crate) fn room_for(
         &self,
         claim: &PersistentVolumeClaim,
@@ -197,7 +198,7 @@ impl Volumes {
 
 type ByDriver<'a> = BTreeMap<&'a str, BTreeSet<Attachment<'a>>>;
 
-/// Returns whether new volumes would pass a limit. One that the node has already costs nothing.
+/// Returns whether new volumes would exceed a limit. A volume that is already attached is free.
 fn exceeds<'a>(limits: &AttachLimits, present: &ByDriver<'a>, wanted: &ByDriver<'a>) -> bool {
     let none = BTreeSet::new();
     wanted.iter().any(|(driver, wanted)| {

@@ -7,7 +7,7 @@ use crate::Planner;
 use crate::obstacle::Obstacle;
 use crate::pod::Pod;
 
-/// Every class is also the extended resource that has this before the class's name.
+/// This prefix and the name of a DeviceClass form an extended resource that requests the class.
 const IMPLICIT_PREFIX: &str = "deviceclass.resource.kubernetes.io/";
 
 message! {

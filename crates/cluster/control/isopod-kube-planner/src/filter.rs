@@ -102,6 +102,7 @@ impl<'a> Cycle<'a> {
         require(!class.restarts_all || node.traits.can_restart_all, Rejection::Features)
     }
 
+    /// Whether the node has too little left of the resource `STANDARD[index]`.
     fn lacks(&self, id: NodeId, index: usize) -> bool {
         let node = &self.cluster.nodes[id];
         let amount = self.class.requests.standard[index];
@@ -122,7 +123,7 @@ impl<'a> Cycle<'a> {
             .map(|(name, _)| name.as_str())
     }
 
-    /// Whether the pod is too large for the node even if that is empty.
+    /// Whether the pod is too large for the node even without any other pod.
     pub(crate) fn exceeds(&self, id: NodeId) -> bool {
         let requests = &self.class.requests;
         let allocatable = &self.cluster.nodes[id].allocatable;

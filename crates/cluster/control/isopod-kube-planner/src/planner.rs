@@ -36,7 +36,7 @@ pub struct Planner {
     pub(crate) device_classes: BTreeMap<String, String>,
     pub(crate) pods: HashMap<Rc<Key>, Pod>,
     pub(crate) gangs: HashMap<Key, BTreeSet<Rc<Key>>>,
-    /// The placed pods that mount each claim.
+    /// The number of placed pods that mount each claim.
     pub(crate) claim_users: HashMap<Key, usize>,
     /// The nodes on which pending pods have preempted others.
     pub(crate) nominations: BTreeMap<Rc<Key>, String>,
@@ -47,10 +47,13 @@ pub struct Planner {
     timers: BTreeSet<(i64, Rc<Key>)>,
     parked: BTreeSet<Rc<Key>>,
     awaiting_volumes: BTreeSet<Rc<Key>>,
-    /// The changes since the last poll that may help parked pods.
+    /// Whether a node has changed or a pod has left since the last poll. That may help any pod.
     has_more_room: bool,
+    /// Whether something has changed that affinity, spread constraints or gangs depend on.
     has_new_neighbors: bool,
+    /// Whether something has changed that claims depend on.
     has_new_volumes: bool,
+    /// The counter that orders the pods of one priority by their arrival.
     arrivals: u64,
 }
 
@@ -191,7 +194,7 @@ impl Planner {
         self.set_state(key, State::BackingOff(time));
     }
 
-    /// Returns the earliest time of the pod's next attempt.
+    /// Counts a failed attempt, and returns the earliest time of the pod's next attempt.
     pub(crate) fn count_attempt(&mut self, key: &Key, now: i64) -> i64 {
         let pod = self.pods.get_mut(key).expect("the caller has the pod");
         let wait = Backoff::doubled(BACKOFF_MIN, BACKOFF_MAX, pod.attempts);
@@ -209,13 +212,13 @@ impl Planner {
             object.map(|own| Pod::new(&own.pod, self.cluster.acquire_class(own), self.arrivals));
         let old = self.remove_pod(key);
 
-        // A pod with another UID only has the same name.
+        // A pod with another UID is a new pod that reuses the name.
         let (previous, is_unchanged) = match (&old, &new) {
             (Some(old), Some(new)) if old.uid == new.uid => (Some(old), old.class == new.class),
             _ => (None, false),
         };
-        let left = old.as_ref().and_then(Pod::node);
-        let held_room = left.is_some() || self.nominations.contains_key(key);
+        let old_node = old.as_ref().and_then(Pod::node);
+        let held_room = old_node.is_some() || self.nominations.contains_key(key);
         self.has_more_room |= held_room && !is_unchanged;
         if previous.is_none() {
             self.nominations.remove(key);
@@ -227,7 +230,7 @@ impl Planner {
         if let Some(old) = old {
             self.cluster.release_class(old.class);
         }
-        if let Some(node) = left {
+        if let Some(node) = old_node {
             self.cluster.release_node(node);
         }
     }
@@ -297,45 +300,49 @@ impl Planner {
 
     /// Moves a pod between the queue, the waiting sets and the nodes.
     pub(crate) fn set_state(&mut self, key: &Key, state: State) {
-        fn mark<T: Ord>(set: &mut BTreeSet<T>, item: T, is_present: bool) {
-            if is_present {
-                set.insert(item)
-            } else {
-                set.remove(&item)
-            };
-        }
-        let pod = self.pods.get_mut(key).expect("the caller has the pod");
-        for (state, is_entered) in [(pod.state, false), (state, true)] {
-            pod.state = state;
-            let key = pod.key.clone();
-            match state {
-                State::Queued => self.queue.mark(
-                    (Reverse(self.cluster.class(pod.class).priority), pod.arrival, key),
-                    is_entered,
-                ),
-                State::BackingOff(time) => mark(&mut self.timers, (time, key), is_entered),
-                State::Parked => mark(&mut self.parked, key, is_entered),
-                State::AwaitingVolumes(_, time) => {
-                    mark(&mut self.timers, (time, key.clone()), is_entered);
-                    mark(&mut self.awaiting_volumes, key, is_entered);
-                }
-                State::Ignored | State::Assumed(_) | State::Bound(_) => {}
-            }
+        self.index_state(key, false);
+        self.count_on_node(key, false);
+        self.pods.get_mut(key).expect("the caller has the pod").state = state;
+        self.index_state(key, true);
+        self.count_on_node(key, true);
+    }
 
-            let Some(node) = pod.node() else { continue };
-            if is_entered {
-                self.cluster.place(&pod.key, pod.class, node);
-            } else {
-                self.cluster.unplace(&pod.key, pod.class, node);
+    /// Adds a pod to the queue or the waiting sets of its current state, or removes it from them.
+    fn index_state(&mut self, key: &Key, is_entered: bool) {
+        let pod = &self.pods[key];
+        let key = pod.key.clone();
+        match pod.state {
+            State::Queued => {
+                let priority = self.cluster.class(pod.class).priority;
+                self.queue.mark((Reverse(priority), pod.arrival, key), is_entered);
             }
-            for claim in &pod.claims {
-                let claim = Key::new(&pod.key.namespace, &claim.name);
-                self.volumes.drivers.count_use(node, claim.clone(), is_entered);
-                let users = self.claim_users.remove(&claim).unwrap_or(0);
-                let users = if is_entered { users + 1 } else { users - 1 };
-                if users > 0 {
-                    self.claim_users.insert(claim, users);
-                }
+            State::BackingOff(time) => mark(&mut self.timers, (time, key), is_entered),
+            State::Parked => mark(&mut self.parked, key, is_entered),
+            State::AwaitingVolumes(_, time) => {
+                mark(&mut self.timers, (time, key.clone()), is_entered);
+                mark(&mut self.awaiting_volumes, key, is_entered);
+            }
+            State::Ignored | State::Assumed(_) | State::Bound(_) => {}
+        }
+    }
+
+    /// Counts a pod and its claims on the node of its current state, or takes that back.
+    fn count_on_node(&mut self, key: &Key, is_entered: bool) {
+        let pod = &self.pods[key];
+        let Some(node) = pod.node() else { return };
+        if is_entered {
+            self.cluster.place(&pod.key, pod.class, node);
+        } else {
+            self.cluster.unplace(&pod.key, pod.class, node);
+        }
+
+        for claim in &pod.claims {
+            let claim = Key::new(&pod.key.namespace, &claim.name);
+            self.volumes.drivers.count_use(node, claim.clone(), is_entered);
+            let users = self.claim_users.remove(&claim).unwrap_or(0);
+            let users = if is_entered { users + 1 } else { users - 1 };
+            if users > 0 {
+                self.claim_users.insert(claim, users);
             }
         }
     }
@@ -371,7 +378,8 @@ impl Planner {
 
     /// Gives parked pods the time of their next attempt.
     fn unpark(&mut self, keys: Vec<Rc<Key>>, now: i64) {
-        // Shares can order only the pods that are in the queue at the same time.
+        // Fair shares can order only the pods that are in the queue at the same time, so with shares
+        // all pods return at the earliest of their times.
         let together = if self.cluster.shares.is_enabled() {
             keys.iter().map(|key| self.pods[key].retry_at).min()
         } else {
@@ -413,6 +421,15 @@ impl Planner {
     }
 }
 
+fn mark<T: Ord>(set: &mut BTreeSet<T>, item: T, is_present: bool) {
+    if is_present {
+        set.insert(item);
+    } else {
+        set.remove(&item);
+    }
+}
+
+/// Inserts a value, or removes the key if there is none.
 fn store<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
     match value {
         Some(value) => map.insert(key, value),

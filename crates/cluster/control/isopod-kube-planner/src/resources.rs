@@ -10,6 +10,7 @@ use crate::watched::Granted;
 
 /// The resources that every node has, in the order of [`Resources::standard`].
 pub(crate) const STANDARD: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pods"];
+/// The index of `pods` in [`STANDARD`].
 pub(crate) const PODS: usize = 3;
 /// The annotation with a ResourceList as JSON. On a Node, it is the amount that is reserved for
 /// frameworks of `isopod offers`. On a Pod, it is the part of the requests that draws on that.
@@ -48,12 +49,18 @@ impl Resources {
         Self::from_list(&node.status.allocatable).with_reservation(node)
     }
 
+    /// Reads [`RESERVED_ANNOTATION`]. A malformed one reserves nothing.
     fn with_reservation(mut self, object: &dyn Meta) -> Self {
+        let Some(text) = object.annotation(RESERVED_ANNOTATION) else { return self };
         let parse = |text| Map::from_json(&serde_json::from_str(text).ok()?).ok();
-        if let Some(list) = object.annotation(RESERVED_ANNOTATION).and_then(parse) {
-            let reserved = Self::from_list(&list).standard;
-            self.reserved = std::array::from_fn(|index| reserved[index].min(self.standard[index]));
-        }
+        let Some(list) = parse(text) else {
+            let name = object.name();
+            tracing::warn!("the scheduler ignores the malformed {RESERVED_ANNOTATION} of {name}");
+            return self;
+        };
+
+        let reserved = Self::from_list(&list).standard;
+        self.reserved = std::array::from_fn(|index| reserved[index].min(self.standard[index]));
         self
     }
 
@@ -76,7 +83,8 @@ impl Resources {
         }
 
         total.add(&Self::from_list(&pod.spec.overhead), 1);
-        // The node may have accepted a size that it has not applied, and that the spec has left.
+        // The node may have allocated a size that it has not applied yet, while the spec has already
+        // changed again.
         total.raise_to(&Self::from_list(&granted.allocated));
         total.standard[PODS] = 1;
         total.with_reservation(pod)

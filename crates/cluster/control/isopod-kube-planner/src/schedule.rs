@@ -56,11 +56,12 @@ impl Planner {
             Err(obstacle) => return self.refuse(key, obstacle.to_string(), now),
         };
 
-        // Each member is reserved at once, so that the next one sees it. Nominees of any gang are
-        // not seated, since a gang never preempts.
+        // A gang never preempts, so its members hold no room by a nomination.
         for member in &pending {
             self.nominations.remove(member);
         }
+
+        // Each member is reserved at once, so that the next one sees it.
         let nominees = self.seat_nominees(key);
         let mut seated = Vec::new();
         let mut refused: Vec<(Rc<Key>, String)> = Vec::new();
@@ -75,8 +76,9 @@ impl Planner {
         self.unseat(nominees);
 
         let fitting = placed + seated.len();
+        let has_minimum = fitting >= minimum;
         for (writes, member) in seated {
-            if fitting >= minimum {
+            if has_minimum {
                 self.commit(&member, writes, now);
             } else {
                 writes.iter().for_each(|write| self.volumes.undo(write));
@@ -88,7 +90,7 @@ impl Planner {
         for (member, cause) in refused {
             let shortfall =
                 format!("pod group {name:?} needs {minimum} pods, and only {fitting} fit: {cause}");
-            self.refuse(&member, if fitting >= minimum { cause } else { shortfall }, now);
+            self.refuse(&member, if has_minimum { cause } else { shortfall }, now);
         }
     }
 
@@ -106,7 +108,8 @@ impl Planner {
         Ok(minimum)
     }
 
-    /// Places the pods of equal or higher priority that have preempted for their room.
+    /// Places the other pods that have preempted on their nominated nodes until [`Self::unseat`], so
+    /// that this pod cannot take their room. Only pods of equal or higher priority count.
     fn seat_nominees(&mut self, key: &Key) -> Vec<(Rc<Key>, NodeId)> {
         let priority = |key: &Key| self.cluster.class(self.pods[key].class).priority;
         let others = self
@@ -128,6 +131,7 @@ impl Planner {
         }
     }
 
+    /// Returns the demands of a pod's claims on a node, or why no node can run the pod.
     pub(crate) fn needs(&self, key: &Key) -> Result<Needs, Obstacle> {
         let pod = &self.pods[key];
         self.check_devices(pod)?;
@@ -196,6 +200,7 @@ impl Planner {
         }
     }
 
+    /// Counts a pod on a node, and returns the writes that its claims need there.
     fn reserve(&mut self, key: &Key, node: NodeId, needs: &Needs, now: i64) -> Vec<VolumeWrite> {
         self.nominations.remove(key);
         if needs.is_empty() {
@@ -206,6 +211,7 @@ impl Planner {
         self.volumes.reserve(needs, &self.cluster.nodes[node].traits.metadata)
     }
 
+    /// Records the decision that follows [`Self::reserve`].
     fn commit(&mut self, key: &Key, writes: Vec<VolumeWrite>, now: i64) {
         match self.pods[key].state {
             State::Assumed(node) => {

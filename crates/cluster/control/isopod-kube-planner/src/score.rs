@@ -7,6 +7,10 @@ use crate::filter::Cycle;
 const IMAGE_BYTES_MIN: f32 = 23.0 * 1048576.0;
 const IMAGE_BYTES_MAX: f32 = 1000.0 * 1048576.0;
 
+// The indexes of the two resources that are scored.
+const CPU: usize = 0;
+const MEMORY: usize = 1;
+
 // The weights of the scoring plugins. The two scores for resources have the weight 1.
 const TAINT_WEIGHT: f32 = 3.0;
 const NODE_AFFINITY_WEIGHT: f32 = 2.0;
@@ -80,20 +84,24 @@ impl Cycle<'_> {
     fn resource_score(&self, id: NodeId) -> f32 {
         let node = &self.cluster.nodes[id];
         let requests = &self.class.requests;
-        let inverse = [0, 1].map(|index| 1.0 / node.allocatable.standard[index].max(1) as f32);
+        let inverse =
+            [CPU, MEMORY].map(|index| 1.0 / node.allocatable.standard[index].max(1) as f32);
+        // The fraction of the node's CPU or memory that an amount takes.
         let share = |index: usize, amount: i64| (amount as f32 * inverse[index]).min(1.0);
-        let assumed = [0, 1]
-            .map(|index| share(index, node.requested.assumed[index] + requests.assumed[index]));
-        let least_allocated = 100.0 - 50.0 * (assumed[0] + assumed[1]);
-        if requests.standard[..2] == [0, 0] {
+
+        // LeastAllocated is the mean percentage that stays free.
+        let used =
+            |index: usize| share(index, node.requested.assumed[index] + requests.assumed[index]);
+        let least_allocated = 100.0 - 50.0 * (used(CPU) + used(MEMORY));
+        if requests.standard[CPU] == 0 && requests.standard[MEMORY] == 0 {
             return least_allocated;
         }
 
-        // The balance of CPU and memory counts by how much the pod improves it, from 50 to 100.
-        let before = [0, 1].map(|index| share(index, node.requested.standard[index]));
-        let after = [0, 1]
-            .map(|index| share(index, node.requested.standard[index] + requests.standard[index]));
-        let improvement = (before[0] - before[1]).abs() - (after[0] - after[1]).abs();
+        // BalancedAllocation goes from 50 to 100, by how much closer the pod brings the two shares.
+        let before = |index: usize| share(index, node.requested.standard[index]);
+        let after =
+            |index: usize| share(index, node.requested.standard[index] + requests.standard[index]);
+        let improvement = (before(CPU) - before(MEMORY)).abs() - (after(CPU) - after(MEMORY)).abs();
         least_allocated + 75.0 + 25.0 * improvement
     }
 
@@ -103,10 +111,12 @@ impl Cycle<'_> {
         let mut crowding = vec![0.0_f32; nodes.len()];
         for skew in self.skews.iter().filter(|skew| !skew.spread.is_required) {
             let mut is_seen = vec![false; skew.tally.domains()];
-            let domains = nodes
-                .iter()
-                .filter(|id| !std::mem::replace(&mut is_seen[skew.tally.domain(**id)], true))
-                .count();
+            for id in nodes {
+                is_seen[skew.tally.domain(*id)] = true;
+            }
+            let domains = is_seen.iter().filter(|seen| **seen).count();
+
+            // This is kube-scheduler's `topologyNormalizingWeight`.
             let weight = (domains as f32 + 2.0).ln();
             let missing = if skew.spread.is_default { 0.0 } else { f32::NAN };
             for (sum, id) in crowding.iter_mut().zip(nodes) {
@@ -115,6 +125,8 @@ impl Cycle<'_> {
                 });
             }
         }
+
+        // The least crowded node gets 100, and a node that lacks a key gets 0.
         let (least, most) = bounds(&crowding);
         let score = |sum: f32| {
             if most > 0.0 { 100.0 * (most + least - sum) / most } else { 100.0 }
@@ -123,6 +135,7 @@ impl Cycle<'_> {
     }
 }
 
+/// Returns the lowest and the highest score.
 fn bounds(scores: &[f32]) -> (f32, f32) {
     scores
         .iter()

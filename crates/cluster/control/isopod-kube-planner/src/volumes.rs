@@ -114,7 +114,8 @@ impl Volumes {
         }
     }
 
-    /// The volume that a lost claim names may exist, but it belongs to another claim.
+    /// Returns the volume of a bound claim. A lost claim has none: the volume that it names may
+    /// exist, but belongs to another claim.
     fn volume_of(&self, claim: &PersistentVolumeClaim) -> Result<&Rc<PersistentVolume>, Obstacle> {
         let name = &claim.spec.volume_name;
         let is_lost = claim.status.phase == Some(ClaimPhase::Lost);
@@ -127,7 +128,8 @@ impl Volumes {
         }
     }
 
-    /// Returns `None` if binding the claim is up to the controller.
+    /// Returns the ways to bind a claim that waits for its first consumer, or `None` if binding the
+    /// claim is up to the volume controller.
     fn unbound(&self, claim: &Rc<PersistentVolumeClaim>) -> Option<Unbound> {
         let class = self.classes.get(class_of_claim(claim))?;
         let waits = class.volume_binding_mode == Some(VolumeBindingMode::WaitForFirstConsumer);
@@ -145,10 +147,13 @@ impl Volumes {
         Some(Unbound { claim: claim.clone(), class: class.clone(), candidates, room })
     }
 
-    /// Takes the volumes and marks the claims for a node, here and by the returned writes.
+    /// Reserves existing volumes for unbound claims, and marks the other claims for provisioning on
+    /// a node. The changes apply here at once, and the returned writes make them on the server.
     pub(crate) fn reserve(&mut self, needs: &Needs, node: &ObjectMeta) -> Vec<VolumeWrite> {
         let mut writes = Vec::new();
-        for (need, volume) in needs.unbound.iter().zip(needs.assign(node).unwrap_or_default()) {
+        // The node has passed the filters, which include `assign`, so that cannot fail here.
+        let assigned = needs.assign(node).unwrap_or_default();
+        for (need, volume) in needs.unbound.iter().zip(assigned) {
             let claim = &*need.claim;
             match volume {
                 Some(volume) if is_reserved_for(volume, claim) => {}
@@ -195,6 +200,7 @@ impl Volumes {
         }
     }
 
+    /// Returns how far the claims of a pod that holds room on a node are bound.
     pub(crate) fn progress(
         &self,
         namespace: &str,
@@ -310,6 +316,7 @@ fn can_provision(class: &StorageClass, node: &ObjectMeta) -> bool {
 
 /// Returns a merge patch that applies only to the version `old`.
 fn patch<K: Kind>(old: &K, new: &K) -> Value {
+    // With the version removed from the base, the patch carries it as a precondition.
     let mut unversioned = old.clone();
     unversioned.meta_mut().resource_version.clear();
     merge_patch(&unversioned, new).unwrap_or_default()

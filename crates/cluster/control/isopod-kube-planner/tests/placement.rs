@@ -27,7 +27,8 @@ fn cpu(amount: &str) -> Value {
     json!([{"resources": {"requests": {"cpu": amount}}}])
 }
 
-/// Returns the node or the message of each decision.
+/// Describes each decision: the node of a binding, `preempt` and the first victim, the message of a
+/// refusal, `provision` if one claim gets a new volume, or `prepare` for other writes to volumes.
 fn outcomes(planner: &mut Planner, now: i64) -> Vec<String> {
     let word = |action| match action {
         Action::Bind { node } => node,
@@ -35,9 +36,10 @@ fn outcomes(planner: &mut Planner, now: i64) -> Vec<String> {
             format!("preempt {}", victims[0].0.name)
         }
         Action::Unschedulable { message, .. } => message,
-        Action::PrepareVolumes(writes) => {
-            format!("prepare {}", matches!(writes[..], [VolumeWrite::Claim(..)]))
+        Action::PrepareVolumes(writes) if matches!(writes[..], [VolumeWrite::Claim(..)]) => {
+            "provision".to_owned()
         }
+        Action::PrepareVolumes(_) => "prepare".to_owned(),
     };
     std::iter::from_fn(|| planner.poll(now)).map(|decision| word(decision.action)).collect()
 }
@@ -81,7 +83,9 @@ fn filters_and_scores() {
         ["p", "q", "r"].iter().for_each(|name| planner.observe(pod(name, &spec)));
         let found = outcomes(&mut planner, 0);
         let agrees = |(found, expected): (&String, &str)| {
-            found == expected || (expected.len() > 1 && found.contains(expected))
+            // Nodes have names of one letter. Anything longer is part of a message.
+            let is_node = expected.len() == 1;
+            if is_node { found == expected } else { found.contains(expected) }
         };
         assert!(found.len() == 3 && found.iter().zip(expected).all(agrees), "{spec}: {found:?}");
     }
@@ -132,7 +136,7 @@ fn a_pod_is_bound_after_its_volume_is_provisioned() {
     planner.observe(json!({"kind": "StorageClass", "metadata": {"name": "s"}, "volumeBindingMode": "WaitForFirstConsumer"}));
     planner.observe(claim.clone());
     planner.observe(pod("p", &json!({"volumes": [{"persistentVolumeClaim": {"claimName": "d"}}]})));
-    assert_eq!(outcomes(&mut planner, 0), ["prepare true"]);
+    assert_eq!(outcomes(&mut planner, 0), ["provision"]);
     claim["spec"]["volumeName"] = "v".into();
     claim["metadata"]["annotations"][isopod_kube_planner::BIND_COMPLETED] = "yes".into();
     planner.observe(claim);
@@ -267,7 +271,7 @@ fn a_node_takes_no_more_volumes_than_its_driver_can_attach() {
 
     assert_eq!(place_on_a(&mut planner, "p", "one"), "a");
     // A volume that is still to be provisioned counts, and one that is attached counts once.
-    assert_eq!(place_on_a(&mut planner, "q", "new"), "prepare true");
+    assert_eq!(place_on_a(&mut planner, "q", "new"), "provision");
     assert_eq!(place_on_a(&mut planner, "r", "alias"), "a");
     assert!(place_on_a(&mut planner, "s", "three").contains("1 node(s) exceed max volume count"));
 
@@ -296,7 +300,7 @@ fn a_volume_is_provisioned_only_where_its_driver_reports_room() {
         planner.observe(report.clone());
         add_claim(&mut planner, "data", "5Gi", None);
 
-        let expected = if fits { "prepare true" } else { "did not have enough free storage" };
+        let expected = if fits { "provision" } else { "did not have enough free storage" };
         assert!(place_on_a(&mut planner, "p", "data").contains(expected), "{report}");
     }
 }
@@ -367,7 +371,7 @@ fn a_driver_can_keep_pods_off_the_nodes_that_lack_it() {
     assert_refused(&mut planner, "2 disk CSI driver is not installed on the node");
 
     planner.observe(json!({"kind": "CSINode", "metadata": {"name": "b"}, "spec": {"drivers": [{"name": "disk"}]}}));
-    assert_eq!(outcomes(&mut planner, 1000), ["prepare true"]);
+    assert_eq!(outcomes(&mut planner, 1000), ["provision"]);
     assert_eq!(planner.expected_node(&Key::new("n", "p")), Some("b"));
 }
 
@@ -378,6 +382,6 @@ fn a_new_volume_goes_where_most_space_is_left() {
         planner.observe(json!({"kind": "CSIStorageCapacity", "metadata": {"namespace": "n", "name": node},
             "storageClassName": "s", "capacity": capacity, "nodeTopology": {"matchLabels": {"host": node}}}));
     }
-    assert_eq!(outcomes(&mut planner, 0), ["prepare true"]);
+    assert_eq!(outcomes(&mut planner, 0), ["provision"]);
     assert_eq!(planner.expected_node(&Key::new("n", "p")), Some("b"));
 }
