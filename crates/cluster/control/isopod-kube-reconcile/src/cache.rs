@@ -68,9 +68,10 @@ impl Index {
 
 impl Default for Cache {
     fn default() -> Self {
-        // The preferred version comes first, and so is inserted last.
+        // A kind's preferred version is listed first. In reverse order it overwrites the others.
         let stored = Resource::all().iter().rev().filter(|own| own.verbs.contains(&"watch"));
         let mut collections = BTreeMap::new();
+        // `events.k8s.io` serves the same stored Events as the core group.
         for own in stored.filter(|own| own.group != "events.k8s.io") {
             let collection = Collection {
                 api_version: own.api_version.into(),
@@ -106,8 +107,8 @@ impl Cache {
         self.collections.get(kind)
     }
 
-    /// Returns whether the server is known to have a kind. For one that older servers lack, only a
-    /// list shows that.
+    /// Returns whether the server is known to have a kind. A kind that older servers lack counts
+    /// only once it has been listed.
     #[doc(hidden)]
     pub fn is_served(&self, kind: &str) -> bool {
         !OPTIONAL_KINDS.contains(&kind) || self.objects.contains_key(kind)
@@ -263,6 +264,7 @@ impl Cache {
             self.index(&key, &**new, true);
         }
 
+        // A deleted owner is remembered until its last dependent is gone.
         if let Some(old) = &old {
             let is_gone = object.is_none_or(|new| new.uid() != old.uid());
             if is_gone && self.by_owner.has(old.uid()) {
@@ -277,6 +279,7 @@ impl Cache {
         old
     }
 
+    /// Adds an object to the indexes, or removes it from them.
     fn index(&mut self, key: &Arc<Key>, object: &dyn Object, is_present: bool) {
         for owner in &object.meta().owner_references {
             self.by_owner.mark(&owner.uid, key, is_present);
@@ -288,7 +291,8 @@ impl Cache {
             self.attachments_by_node.mark(&attachment.spec.node_name, key, is_present);
         } else if let Some(definition) = object.downcast::<CustomResourceDefinition>()
             && let Some(collection) = Collection::defined_by(definition)
-            // A definition cannot replace a built-in resource.
+            // A definition cannot replace a built-in resource. Only the names of custom kinds have
+            // a dot, as in `Widget.example.com`.
             && collection.kind_name().contains('.')
         {
             if is_present {

@@ -48,7 +48,7 @@ pub use object::Observed;
 pub use queue_log::{QueueEvent, QueueLog};
 pub use workloads::schedule::next_time;
 
-/// Milliseconds since the Unix epoch.
+/// A duration or a time in milliseconds. Times on the wall clock count from the Unix epoch.
 pub type Millis = i64;
 
 const SECOND: Millis = 1000;

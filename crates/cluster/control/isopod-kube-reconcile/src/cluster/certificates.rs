@@ -1,4 +1,4 @@
-//! Signs approved CertificateSigningRequests, and removes old requests, those of pods too.
+//! Signs approved CertificateSigningRequests, and removes old ones and old PodCertificateRequests.
 
 use isopod_kube_types::ConditionType::{Approved, Denied, Failed};
 use isopod_kube_types::certificates::{CertificateSigningRequest, PodCertificateRequest};
@@ -13,7 +13,7 @@ use crate::{Millis, SECOND};
 pub(crate) const CERTIFICATES: Controller<CertificateSigningRequest> =
     Controller::new("certificate-controller", reconcile);
 
-/// It needs only metadata, which keeps the requests' keys and certificates out of the cache.
+/// The cleaner reads only metadata, which keeps keys and certificates out of the cache.
 pub(crate) const POD_REQUEST_CLEANER: Controller<dyn Object> =
     Controller::<dyn Object>::new("podcertificaterequest-cleaner-controller", expire_pod_request)
         .only(|_, own| own.kind_name() == PodCertificateRequest::KIND && !own.is_terminating());
@@ -24,6 +24,10 @@ const SIGNERS: [&str; 3] = [
     "kubernetes.io/kubelet-serving",
 ];
 const HOUR: Millis = 3600 * SECOND;
+/// The time for which a request is kept after it was issued, was denied or has failed.
+const SETTLED_REQUEST_LIFE: Millis = HOUR;
+/// The time for which any other request is kept after its creation.
+const PENDING_REQUEST_LIFE: Millis = 24 * HOUR;
 const POD_REQUEST_LIFE: Millis = 15 * 60 * SECOND;
 
 fn reconcile<'a>(plan: &mut Plan<'a>, request: &'a CertificateSigningRequest) {
@@ -33,9 +37,9 @@ fn reconcile<'a>(plan: &mut Plan<'a>, request: &'a CertificateSigningRequest) {
         || conditions.is_true(Failed);
     let expires = if is_settled {
         let decided = conditions.iter().filter_map(|own| own.last_update_time).max();
-        decided.unwrap_or(request.created()).millis() + HOUR
+        decided.unwrap_or(request.created()).millis() + SETTLED_REQUEST_LIFE
     } else {
-        request.created().millis() + 24 * HOUR
+        request.created().millis() + PENDING_REQUEST_LIFE
     };
 
     if plan.has_date_passed(expires) {

@@ -3,7 +3,7 @@
 //!
 //! Kubernetes waits about six minutes, which suits clusters with spare replicas. A project on three
 //! machines has none. So a node that runs pods of `isopod up` renews its Lease more often, and
-//! promises that by a short duration. All other pods keep Kubernetes' timing.
+//! declares a short `leaseDurationSeconds`. All other pods keep Kubernetes' timing.
 
 use isopod_kube_planner::NodeRules;
 use isopod_kube_types::ConditionType::Ready;
@@ -25,7 +25,8 @@ const PROJECT_LABEL: &str = "isopod.io/project";
 const RUN_LABEL: &str = "isopod.io/run-of";
 /// The annotation of a node that stops its singletons when it cannot renew its Lease.
 const STOPS_SINGLETONS: &str = "isopod.io/stops-singletons";
-/// The time after its last renewal by which it has done so. The agent's `fence.rs` has the sum.
+/// The time after a node's last renewal by which it has stopped its singletons. It must cover the
+/// timeouts in the agent's `fence.rs`.
 const FENCE_TIME: Millis = 45 * SECOND;
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// The time before a Lease expires at which the other nodes' renewals begin to count.
@@ -49,8 +50,8 @@ pub(super) enum Suspicion {
 
 /// Reports whether a node has let its Lease expire although it could have renewed it.
 ///
-/// `renewed` is the node's last renewal, which this process saw at the time `seen`. A node that is
-/// lost before it has shortened its Lease is held to the long one.
+/// `renewed` is the node's last renewal, which this process saw at the time `seen`. The Lease's
+/// own duration applies, so a node that is lost before it has shortened that is noticed later.
 pub(super) fn is_silent(
     plan: &mut Plan<'_>,
     node: &Node,
@@ -67,6 +68,7 @@ pub(super) fn is_silent(
     if !plan.has_passed(expiry - WATCH_LEAD) {
         return false;
     }
+    // A node that has the taint already needs no new evidence.
     if node.is_silent() {
         return plan.has_passed(expiry);
     }
@@ -134,8 +136,8 @@ pub(super) fn set_taint(taints: &mut Vec<Taint>, is_silent: bool) {
     }
 }
 
-/// Deletes a silent node's pods that can move. A pod that was only terminating would stay behind a
-/// Service that publishes unready addresses, and hold up the next update.
+/// Deletes a silent node's pods that can move, without a grace period. A terminating pod would stay
+/// an endpoint of a Service that publishes unready addresses, and would hold up the next update.
 pub(super) fn evict(plan: &mut Plan<'_>, node: &Node, seen: Millis) {
     let cache = plan.cache;
     for pod in cache.pods_on(node.name()).into_iter().filter(|pod| can_move(cache, node, pod)) {
@@ -162,8 +164,8 @@ pub(super) fn has_local_volume(cache: &Cache, pod: &Pod) -> bool {
     pod.label(PROJECT_LABEL).is_some() && pod.claims().any(is_local)
 }
 
-/// Reports whether a pod is stateless and another node meets its constraints. Only the agent may
-/// be down, so a pod that has nowhere to go is left to serve.
+/// Reports whether a pod is stateless and another node meets its constraints. The silent node
+/// may have lost only its agent, so a pod that has nowhere to go is left there to serve.
 pub(super) fn can_move(cache: &Cache, silent: &Node, pod: &Pod) -> bool {
     let rules = NodeRules::of_pod(&pod.spec);
     let might_run_twice = is_singleton(pod) && silent.annotation(STOPS_SINGLETONS).is_none();
@@ -173,7 +175,7 @@ pub(super) fn can_move(cache: &Cache, silent: &Node, pod: &Pod) -> bool {
 }
 
 fn is_stateless(cache: &Cache, pod: &Pod) -> bool {
-    // A service that mounts a path of one machine is tied to it by its name.
+    // A service that mounts a path of one machine is pinned to that machine's hostname.
     let required =
         pod.spec.affinity.as_ref().and_then(|it| it.node_affinity.as_ref()?.required.as_ref());
     let terms = required.into_iter().flat_map(|selector| &selector.node_selector_terms);
@@ -186,8 +188,8 @@ fn is_stateless(cache: &Cache, pod: &Pod) -> bool {
     pod.label(PROJECT_LABEL).is_some() && is_replaced && !is_pinned && pod.claims().next().is_none()
 }
 
-/// Reports whether a pod is an unfinished run of a scheduled service. A release's Job is none: a
-/// migration that is only cut off must not start a second time.
+/// Reports whether a pod is an unfinished run of a scheduled service. The Job of a release does
+/// not count: its database migration may still be running, and must not start a second time.
 fn is_scheduled_run(cache: &Cache, pod: &Pod) -> bool {
     let owners = pod.metadata.owner_references.iter().filter(|owner| owner.kind == "Job");
     let mut jobs = owners.filter_map(|owner| cache.object::<Job>(pod.namespace(), &owner.name));

@@ -61,11 +61,11 @@ fn triggers(cache: &Cache, change: &Change<'_>) -> Vec<Key> {
         return vec![Node::key_of("", change.name())];
     }
 
-    // Whether any node is ready decides whether the others' pods are evicted.
-    let is_decisive = change.affects(is_ready)
-        && change.versions_of().any(is_ready)
-        && cache.every::<Node>().filter(|node| is_ready(node)).nth(1).is_none();
-    if is_decisive {
+    // Pods are evicted only while some node is ready. So the unready nodes are reconciled again when
+    // the first node may have become ready, or the last one may have ceased to be.
+    let changes_ready_nodes = change.affects(is_ready) && change.versions_of().any(is_ready);
+    let count_ready = || cache.every::<Node>().filter(|node| is_ready(node)).take(2).count();
+    if changes_ready_nodes && count_ready() <= 1 {
         keys(cache.every::<Node>().filter(|node| !is_ready(node)))
     } else {
         Vec::new()
@@ -90,11 +90,12 @@ fn reconcile<'a>(plan: &mut Plan<'a>, node: &'a Node, heartbeat: &mut Option<Hea
         plan.wake(plan.now + plan.settings.node_grace_period_ms);
     }
 
-    // When no node is ready, the fault is likely here, and evicted pods have nowhere to go.
+    // During an outage of many nodes, no new eviction begins.
     let is_spared = !is_ready(node) && !is_evicting(node) && is_outage(cache);
     if is_spared {
         plan.wake(plan.now + OUTAGE_CHECK);
     }
+    // When no node is ready, the fault is likely here, and evicted pods have nowhere to go.
     let may_evict = !is_spared && cache.every().any(is_ready);
 
     let Heartbeat { lease_renewed, seen, is_inherited, suspicion, .. } = heartbeat;
@@ -129,6 +130,7 @@ fn mark_pods_unready(plan: &mut Plan<'_>, node: &Node, is_silent: bool) {
     }
 }
 
+/// Updates `last` if the node has given a new sign of life, and returns it.
 fn note_heartbeat<'a>(
     plan: &Plan<'_>,
     node: &Node,
@@ -148,6 +150,7 @@ fn note_heartbeat<'a>(
     })
 }
 
+/// Returns whether the node has one of this controller's `NoExecute` taints.
 fn is_evicting(node: &Node) -> bool {
     let mut own =
         node.spec.taints.iter().filter(|own| own.key == NOT_READY || own.key == UNREACHABLE);

@@ -46,10 +46,15 @@ fn reconcile<'a>(plan: &mut Plan<'a>, quota: &'a ResourceQuota, sighting: &mut O
 
     let mut used = Map::new();
     for (key, counted) in count(plan, quota) {
-        let recorded = quota.status.used.get(key).copied();
-        let stays =
-            |own: &Quantity| *own == counted || (*own > counted && !plan.has_passed(settled));
-        used.insert(key, recorded.filter(stays).unwrap_or(counted));
+        let amount = match quota.status.used.get(key).copied() {
+            // An equal amount stays as it was recorded.
+            Some(recorded) if recorded == counted => recorded,
+            // The excess may be a charge for an object that the cache has yet to see. `has_passed`
+            // schedules another run for the end of the delay.
+            Some(recorded) if recorded > counted && !plan.has_passed(settled) => recorded,
+            _ => counted,
+        };
+        used.insert(key, amount);
     }
 
     let status =
@@ -60,7 +65,7 @@ fn reconcile<'a>(plan: &mut Plan<'a>, quota: &'a ResourceQuota, sighting: &mut O
 /// Returns the usage of each resource that the quota limits.
 fn count<'q>(plan: &mut Plan<'_>, quota: &'q ResourceQuota) -> BTreeMap<&'q str, Quantity> {
     let cache = plan.cache;
-    let scopes = quota.to_json();
+    let quota_json = quota.to_json();
     let mut used: BTreeMap<&str, Quantity> =
         quota.spec.hard.iter().map(|(key, _)| (key, Quantity::default())).collect();
 
@@ -70,7 +75,7 @@ fn count<'q>(plan: &mut Plan<'_>, quota: &'q ResourceQuota) -> BTreeMap<&'q str,
         for entry in cache.entries_in(&kind, quota.namespace()) {
             let object = &*entry.object;
             let consumes = object.downcast().is_none_or(|pod| holds_resources(plan, pod));
-            for (key, amount) in quota_usage(&scopes, &kind, &resource, &charged_part(object)) {
+            for (key, amount) in quota_usage(&quota_json, &kind, &resource, &charged_part(object)) {
                 // A pod that holds no resources still counts as an object.
                 let is_charged = consumes || key.starts_with("count/");
                 if is_charged && let Some(sum) = used.get_mut(key.as_str()) {

@@ -11,13 +11,14 @@ use crate::object::Typed;
 use crate::plan::Plan;
 use crate::{Cache, Key, SECOND};
 
-/// A controller needs a subject even while the bundle is missing, so it takes a permanent one.
+/// A controller needs a subject even while the bundle is missing, so this one reconciles the
+/// namespace `kube-system`, which always exists.
 pub(crate) const PUBLISHER: Controller<Namespace> =
     Controller::new("kube-apiserver-serving-clustertrustbundle-publisher-controller", publish)
         .only(|_, namespace| namespace.name() == SUBJECT)
         .triggered_by(triggers);
 
-/// The start of the names of the signer's bundles. The server allows it to no other bundle.
+/// The start of the names of the signer's bundles. No other signer's bundle may use it.
 pub(crate) const NAME_PREFIX: &str = "kubernetes.io:kube-apiserver-serving:";
 const SIGNER: &str = "kubernetes.io/kube-apiserver-serving";
 const SUBJECT: &str = "kube-system";

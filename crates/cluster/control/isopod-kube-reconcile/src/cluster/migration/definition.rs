@@ -30,10 +30,11 @@ pub(super) fn begin(plan: &mut Plan<'_>, migration: &Migration) {
 /// Drops the old stored versions, unless the storage version may have changed since [`begin`].
 pub(super) fn end(plan: &mut Plan<'_>, migration: &Migration, has_succeeded: bool) {
     let Some(definition) = find(plan.cache, migration) else { return };
-    let begun = definition.status.conditions.get(MIGRATING.into());
-    let Some(begun) = begun.filter(|own| own.message == running_message(migration)) else {
+    let Some(begun) = definition.status.conditions.get(MIGRATING.into()) else { return };
+    // The message names the migration that has set the condition.
+    if begun.message != running_message(migration) {
         return;
-    };
+    }
 
     let mut stored_versions = Vec::new();
     let message = if !has_succeeded {

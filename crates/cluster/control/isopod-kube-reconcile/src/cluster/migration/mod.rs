@@ -141,8 +141,8 @@ fn find_collection<'a>(cache: &'a Cache, resource: &GroupResource) -> Option<&'a
     cache.collections().find(|own| own.qualified_plural() == name)
 }
 
-/// Patches a page's objects, and returns the position after them. The first page of all only gives
-/// the migration its revision.
+/// Patches a page's objects, and returns the position after them. If the migration has no
+/// revision yet, it only records that of the page, and returns `None`.
 fn migrate(
     plan: &mut Plan<'_>,
     migration: &Migration,
@@ -197,7 +197,8 @@ fn report_running(plan: &mut Plan<'_>, migration: &Migration, details: &str) {
     plan.set_status(migration, &status).after_success();
 }
 
-/// The definition goes first, so that a user who waits for `Succeeded` finds it up to date.
+/// Ends a migration. The CustomResourceDefinition is written first, so that a user who waits for
+/// `Succeeded` finds it up to date.
 fn finish(plan: &mut Plan<'_>, migration: &Migration, outcome: Result<(), &str>) {
     const COMPLETED: &str = "Migration completed";
     definition::end(plan, migration, outcome.is_ok());
