@@ -1,4 +1,4 @@
-//! The view that commands have of groups and nodes, and the one decision that is a person's.
+//! The view that commands have of groups and nodes, and the promotion of a copy by a person.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -15,6 +15,7 @@ pub fn lack(node: &Node) -> Option<&str> {
     match node.annotation(SUPPORT_ANNOTATION) {
         Some("ready") => None,
         Some(lacking) => Some(lacking),
+        // A node without drbd-utils sets no annotation.
         None => Some("the package drbd-utils"),
     }
 }
@@ -82,7 +83,7 @@ impl Group {
         &self.record.roles.standby.node
     }
 
-    /// Returns the TCP port between them.
+    /// Returns the TCP port between the primary and the standby.
     pub fn port(&self) -> u16 {
         self.record.port
     }
@@ -92,7 +93,7 @@ impl Group {
         self.record.size_bytes
     }
 
-    /// Returns whether it holds a PersistentVolume.
+    /// Returns whether the group holds a PersistentVolume.
     pub fn has_volume(&self, name: &str) -> bool {
         self.record.volumes.contains_key(name)
     }

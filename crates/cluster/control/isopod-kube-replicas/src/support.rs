@@ -18,7 +18,9 @@ pub async fn announce(client: Client, node: String) -> Infallible {
     let key = Key::new("", &node);
     let mut may_be_annotated = true;
     loop {
-        // A machine without drbd-utils asks once. Another goes on, since its Node may be made again.
+        // Without drbd-utils, requests stop once the Node is known to have no annotation. With them,
+        // the check repeats, since the Node may be deleted and created again.
+        // `spawn_blocking` fails only at shutdown or after a panic, which has printed its message.
         if (may_be_annotated || is_installed("drbdsetup"))
             && let Ok(support) = tokio::task::spawn_blocking(examine).await
         {
@@ -31,15 +33,20 @@ pub async fn announce(client: Client, node: String) -> Infallible {
     }
 }
 
-/// Returns the annotation's value. It loads no module.
+/// Returns the annotation's value: `ready`, what the machine lacks, or `None` without drbd-utils.
+/// No kernel module is loaded for the check.
 fn examine() -> Option<&'static str> {
     if !is_installed("drbdsetup") || !is_installed("drbdmeta") {
         return None;
     }
-    if !Path::new("/proc/drbd").exists() && run("modprobe", &["-n", "drbd"]).is_err() {
+    // If /proc cannot be inspected, the dry run of modprobe decides.
+    let is_loaded = Path::new("/proc/drbd").exists();
+    if !is_loaded && let Err(error) = run("modprobe", &["-n", "drbd"]) {
+        tracing::debug!("the DRBD module is not available: {}", chain(&error));
         return Some("the kernel module drbd");
     }
-    if crate::node::check_module().is_err() {
+    if let Err(error) = crate::node::check_module() {
+        tracing::debug!("the loaded DRBD module is not usable: {}", chain(&error));
         return Some("a DRBD 8.4 that nothing else uses");
     }
     if !is_installed("mke2fs") || !is_installed("e2fsck") {

@@ -1,4 +1,6 @@
-//! A group's ext4 on its primary. All but `withdraw` block for as long as the device is frozen.
+//! A group's ext4 file system on its primary.
+//!
+//! `serve` and `unmount` block for as long as the DRBD device is frozen. `withdraw` never does.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -16,6 +18,7 @@ use crate::program::{run, run_accepting};
 use crate::{Result, at};
 
 const BLOCK_BYTES: u64 = 4096;
+/// The position and the value of `s_magic` in an ext4 superblock.
 const MAGIC_OFFSET: u64 = 1080;
 const MAGIC: [u8; 2] = [0x53, 0xef];
 /// With less than this share of its blocks or inodes free, a file system grows by half.
@@ -33,12 +36,12 @@ pub(super) struct Filesystem {
 pub(super) struct Served {
     size_bytes: u64,
     is_nearly_full: bool,
-    /// The volumes in the states that it acted on.
+    /// The volumes that were created or deleted, each with the state that asked for that.
     volumes: Vec<(String, VolumeState)>,
 }
 
 impl Filesystem {
-    /// Mounts it, and brings its size and directories into line with a record.
+    /// Mounts the file system, and brings its size and directories into line with a record.
     pub(super) fn serve(&self, record: &Record) -> Result<Served> {
         if !self.is_mounted()? {
             self.mount(record)?;
@@ -68,21 +71,23 @@ impl Filesystem {
         Ok(Served { size_bytes, is_nearly_full, volumes })
     }
 
+    /// Returns whether the whole file system is mounted. Mounts of single volumes do not count.
     pub(super) fn is_mounted(&self) -> Result<bool> {
         Ok(users::mounts(&self.drbd.number())?.iter().any(|mount| !mount.is_volume))
     }
 
-    /// Keeps further containers from starting on it.
+    /// Keeps further containers from starting on the volumes, by pointing the link at `/dev/null`.
     pub(super) fn withdraw(&self) -> Result<()> {
         self.point_link_at(Path::new("/dev/null"))
     }
 
-    /// Removes every mount of it. The device stays open until its last user has ended.
+    /// Removes every mount of the file system. The device stays open until its last user has ended.
     pub(super) fn unmount(&self) -> Result<()> {
         self.withdraw()?;
         for mount in users::mounts(&self.drbd.number())?.iter().rev() {
             match unmount(&mount.target, UnmountFlags::DETACH) {
-                // It went with another, by propagation, or with its pod.
+                // The mount may be gone already: an earlier unmount has propagated to it, or its
+                // pod has ended.
                 Ok(()) | Err(Errno::INVAL | Errno::NOENT) => {}
                 Err(error) => return Err(at("unmount", &mount.target)(error)),
             }
@@ -91,6 +96,7 @@ impl Filesystem {
         unless_missing(fs::remove_dir(&self.mount_point)).map_err(at("delete", &self.mount_point))
     }
 
+    /// Formats the device if it is blank, checks it, and mounts it.
     fn mount(&self, record: &Record) -> Result<()> {
         self.withdraw()?;
         let device = self.drbd.path();
@@ -100,7 +106,7 @@ impl Filesystem {
             let block = BLOCK_BYTES.to_string();
             run("mke2fs", &["-q", "-t", "ext4", "-m", "0", "-b", &block, "-E", lazy, &device])?;
         }
-        // The statuses 1 and 2 mean that it has repaired something.
+        // The statuses 1 and 2 mean that e2fsck has repaired something.
         run_accepting("e2fsck", &["-p", &device], &[0, 1, 2])?;
 
         fs::create_dir_all(&self.mount_point).map_err(at("create", &self.mount_point))?;
@@ -117,7 +123,7 @@ impl Filesystem {
         });
         let is_due = has_room && self.drbd.size_bytes()? < record.desired_bytes;
         if is_due && self.drbd.observe()?.is_some_and(|device| device.is_replicating()) {
-            // The new part is zeros on both.
+            // The new part is zeros on both members, so it needs no resync.
             self.drbd.setup("resize", &["--assume-clean"])?;
         }
 
@@ -131,6 +137,7 @@ impl Filesystem {
     }
 
     fn point_link_at(&self, target: &Path) -> Result<()> {
+        // A link that cannot be read is replaced, which reports any lasting error.
         if fs::read_link(&self.link).is_ok_and(|current| current == target) {
             return Ok(());
         }
@@ -148,8 +155,7 @@ impl Served {
         record.is_formatted = true;
         record.size_bytes = self.size_bytes;
         if self.is_nearly_full {
-            let larger = (self.size_bytes / 2 * 3).next_multiple_of(1 << 20).min(MAX_BYTES);
-            record.desired_bytes = record.desired_bytes.max(larger);
+            record.desired_bytes = record.desired_bytes.max(next_size_bytes(self.size_bytes));
         }
 
         for (name, state) in &self.volumes {
@@ -164,7 +170,12 @@ impl Served {
     }
 }
 
-/// Any user of a pod may write, as in the local classes.
+/// Returns a size plus half, in whole MiB and within the limit.
+fn next_size_bytes(size_bytes: u64) -> u64 {
+    (size_bytes / 2 * 3).next_multiple_of(1 << 20).min(MAX_BYTES)
+}
+
+/// Creates a volume's directory. Any user of a pod may write to it, as in the local storage classes.
 fn create_volume(path: &Path) -> io::Result<()> {
     fs::create_dir_all(path)?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o777))

@@ -1,4 +1,6 @@
 //! A copy's files on the node's disk. `isopod-replication`'s DESIGN.md has the layout.
+//!
+//! A copy is named after its *seat*: the epoch at which this node joined the group.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -15,7 +17,7 @@ use rustix::io::Errno;
 use super::drbd::{Drbd, read_optional};
 use crate::{Error, Result, at};
 
-/// Room for the activity log, and for a bit for each 4 KiB of the largest size.
+/// Room for DRBD's activity log and bitmap, which has a bit for each 4 KiB of the largest copy.
 const METADATA_BYTES: u64 = 36 << 20;
 /// The share of the host's disk that a copy leaves free, so that it causes no eviction.
 const HEADROOM_PERCENT: u64 = 10;
@@ -25,7 +27,7 @@ pub(super) struct Image {
     pub(super) directory: PathBuf,
 }
 
-/// A copy's loop devices. They go once this is dropped, and DRBD has let go of them.
+/// A copy's loop devices. The kernel removes them once this is dropped and DRBD has closed them.
 pub(super) struct Backing {
     pub(super) metadata: LoopDevice,
     pub(super) data: LoopDevice,
@@ -44,6 +46,7 @@ impl Image {
         Ok(entries.map_err(at("list", &self.directory))?.iter().filter_map(seat).max())
     }
 
+    /// Returns the highest epoch that this node has seen, or 0 if none is saved.
     pub(super) fn highest_epoch(&self) -> Result<u64> {
         let path = self.directory.join("epoch");
         let Some(text) = read_optional(&path)? else { return Ok(0) };
@@ -54,7 +57,7 @@ impl Image {
         Ok(files::replace(&self.directory.join("epoch"), epoch.to_string().as_bytes(), 0o600)?)
     }
 
-    /// Makes a blank copy, unless this seat has one. A copy of an earlier seat gives way to it.
+    /// Makes a blank copy, unless this seat has one. A copy of an earlier seat is deleted.
     pub(super) fn create(&self, drbd: &Drbd, seat: u64, bytes: u64) -> Result<()> {
         match self.seat()? {
             Some(old) if old == seat => return Ok(()),
@@ -89,8 +92,8 @@ impl Image {
         Ok(Backing { metadata, data })
     }
 
-    /// Gives the copy the attribute `S`, if its file system has attributes. It must not be in use,
-    /// since the writes that are under way would still need a flush.
+    /// Sets the synchronous attribute (`chattr +S`), if the host's file system has attributes.
+    /// The copy must not be in use, since writes that are under way would still need a flush.
     pub(super) fn make_synchronous(&self, seat: u64) -> Result<()> {
         let path = self.file(seat);
         let file = open(&path)?;
@@ -102,6 +105,8 @@ impl Image {
 
     /// Reports whether each write to the copy is known to be durable when it completes.
     pub(super) fn is_synchronous(&self, seat: u64) -> Result<bool> {
+        // The ioctl fails on a file system without attributes. "No" is the safe answer after any
+        // failure, since the device then keeps its flushes.
         let flags = ioctl_getflags(open(&self.file(seat))?);
         Ok(loop_devices_honour_sync() && flags.is_ok_and(|flags| flags.contains(IFlags::SYNC)))
     }
@@ -123,7 +128,8 @@ impl Image {
     }
 }
 
-/// Before Linux 6.0 (`iocb_is_dsync`), their direct writes ignored a file's attribute `S`.
+/// Before Linux 6.0 (`iocb_is_dsync`), a loop device's direct writes ignored its file's synchronous
+/// attribute. A release that cannot be parsed counts as old.
 fn loop_devices_honour_sync() -> bool {
     let system = rustix::system::uname();
     let release = system.release().to_string_lossy();
@@ -135,6 +141,7 @@ fn open(path: &Path) -> Result<File> {
     File::options().read(true).write(true).open(path).map_err(at("open", path))
 }
 
+/// Makes a loop device of a part of a file. A `size_limit` of 0 means up to the file's end.
 fn attach(path: &Path, offset: u64, size_limit: u64) -> Result<LoopDevice> {
     // Both nodes must have one sector size, whatever their disks have.
     let flags = AUTOCLEAR | DIRECT_IO;

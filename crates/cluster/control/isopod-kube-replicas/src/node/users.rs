@@ -9,13 +9,13 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{Error, Result, at};
 
-/// The passes over all processes. Only a child that was forked during one needs another.
+/// The most passes over all processes. A pass can miss a child that is forked while it runs.
 const KILL_PASSES: usize = 100;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Mount {
     pub(super) target: PathBuf,
-    /// It shows a volume, and not the whole file system.
+    /// Whether this is a bind mount of one volume, and not the whole file system.
     pub(super) is_volume: bool,
 }
 
@@ -24,8 +24,8 @@ pub(super) fn mounts(device: &str) -> Result<Vec<Mount>> {
     Ok(parse_mounts(&read_of_process("self", "mountinfo")?, device))
 }
 
-/// Sends SIGKILL to each process of a pod that has the device mounted. One that waits for frozen IO
-/// lives on until that ends, but never runs its own code again.
+/// Sends SIGKILL to each process of a pod that has the device mounted. A process that waits
+/// for frozen IO lives on until the IO ends, but never runs its own code again.
 pub(super) fn kill_pods(device: &str) -> Result<()> {
     let proc = Path::new("/proc");
     let mut killed = BTreeSet::new();
@@ -52,13 +52,16 @@ pub(super) fn kill_pods(device: &str) -> Result<()> {
     Err(Error::Refused("pods keep starting processes on the lost copy".into()))
 }
 
-/// A runtime's helper may be in a pod's cgroup, and see the host's mounts.
+/// Returns whether a process is in another mount namespace than ours. A runtime's helper may be in
+/// a pod's cgroup and see the host's mounts, and must not be killed for that.
+///
+/// A process whose namespace cannot be read counts as in another, so that no writer is spared.
 fn has_own_mounts(process: &str) -> bool {
     let namespace = |process| fs::read_link(format!("/proc/{process}/ns/mnt")).ok();
     namespace(process) != namespace("self")
 }
 
-/// Reads a file of a process. It is empty for one that has ended.
+/// Reads a file of a process. The text is empty if the process has ended.
 fn read_of_process(process: &str, file: &str) -> Result<String> {
     let path = Path::new("/proc").join(process).join(file);
     match fs::read(&path) {
@@ -76,10 +79,13 @@ fn is_pod(cgroups: &str) -> bool {
     cgroups.split(['/', '-']).filter_map(|part| part.strip_prefix("pod")).any(is_uid)
 }
 
+/// Parses the lines of a device, which begin `ID PARENT-ID MAJOR:MINOR ROOT MOUNT-POINT`.
 fn parse_mounts(mountinfo: &str, device: &str) -> Vec<Mount> {
     let parse = |line: &str| {
         let mut fields = line.split(' ');
-        fields.nth(2).filter(|number| *number == device)?;
+        if fields.nth(2)? != device {
+            return None;
+        }
         let is_volume = fields.next()? != "/";
         let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
         let escaped = fields.next()?.to_owned();

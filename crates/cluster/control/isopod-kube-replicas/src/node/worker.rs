@@ -20,6 +20,7 @@ use super::{Host, users};
 use crate::group::{self, COUNTER_BITS, RUN_DIRECTORY, Record, Report};
 use crate::{Error, Group, Result, at};
 
+/// The pause between two passes.
 const TICK: Duration = Duration::from_millis(250);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const JOB_INTERVAL: Duration = Duration::from_secs(2);
@@ -39,6 +40,7 @@ pub(super) struct Worker {
     filesystem: Filesystem,
     /// The last observation.
     seen: Option<Observation>,
+    /// The last time at which the device was replicating, or not configured.
     replicating_at: Instant,
     disk_failed_at: Option<Instant>,
     /// Whether the device may lack its disk because of an unfinished start or stop.
@@ -51,6 +53,7 @@ pub(super) struct Worker {
     logged: Option<String>,
 }
 
+/// The result of a background job.
 #[derive(Default)]
 struct Outcome {
     report: Report,
@@ -127,8 +130,8 @@ impl Worker {
             self.join_job();
         }
 
-        // The cache only says whether there is work. Without an API the link is left alone, since
-        // DRBD resumes by itself if that comes back.
+        // The cached record only says whether there is work, and each step needs a fresh record.
+        // So without the API the link is left alone, and DRBD resumes by itself if the link returns.
         let mut group = cached.clone();
         let (mut seen, mut step) = self.plan(&group.record)?;
         if step != Step::Wait {
@@ -137,7 +140,8 @@ impl Worker {
             (seen, step) = self.plan(&group.record)?;
         }
 
-        // A full or broken disk must not keep a frozen primary from going on or stopping.
+        // A failure to save the epoch is returned only after the step: a full or broken disk must
+        // not keep a frozen primary from going on or stopping.
         let epoch = group.record.roles.epoch;
         let is_new = seen.seat.is_some() && epoch > seen.highest_epoch;
         let saved = if is_new { self.image.save_epoch(epoch) } else { Ok(()) };
@@ -149,8 +153,22 @@ impl Worker {
         saved.map(|()| step)
     }
 
+    /// Observes this node's copy, and chooses the next step.
     fn plan(&mut self, record: &Record) -> Result<(Observation, Step)> {
-        let roles = &record.roles;
+        let seen = self.observe(&record.roles)?;
+        let step = match (record.is_deleted, seen.device) {
+            (true, Some(_)) => Step::Stop,
+            (true, None) => Step::Delete,
+            (false, _) => match decide(self.name(), &record.roles, &seen) {
+                // The attempt would fail, and a primary that reports a failure gets no new standby.
+                Step::Connect { .. } if self.is_removed(&record.roles.standby.node) => Step::Wait,
+                step => step,
+            },
+        };
+        Ok((seen, step))
+    }
+
+    fn observe(&mut self, roles: &Roles) -> Result<Observation> {
         let device = self.drbd.observe()?;
         if device.is_none_or(|device| device.is_replicating()) {
             self.replicating_at = Instant::now();
@@ -159,8 +177,10 @@ impl Worker {
             Some(_) => users::mounts(&self.drbd.number())?,
             None => Vec::new(),
         };
-        // A link to a Node that was deleted ends, so that the copy there gets a successor.
-        let link = self.drbd.link()?.filter(|link| self.link(roles).is_ok_and(|it| it == *link));
+        // A link counts only while it is the one that the roles call for. A deleted Node has no
+        // address, so the link to it is dropped, and its copy can be replaced.
+        let link =
+            self.drbd.link()?.filter(|link| self.desired_link(roles).is_ok_and(|it| it == *link));
 
         // A device whose disk has failed must still be stopped, so the last values stand in for
         // files that cannot be read.
@@ -179,17 +199,7 @@ impl Worker {
             is_in_use: mounts.iter().any(|mount| mount.is_volume),
         };
         self.seen = Some(seen);
-
-        let step = match (record.is_deleted, device) {
-            (true, Some(_)) => Step::Stop,
-            (true, None) => Step::Delete,
-            (false, _) => match decide(self.name(), roles, &seen) {
-                // The attempt would fail, and a primary that reports a failure gets no new standby.
-                Step::Connect { .. } if self.is_removed(&roles.standby.node) => Step::Wait,
-                step => step,
-            },
-        };
-        Ok((seen, step))
+        Ok(seen)
     }
 
     fn carry_out(&mut self, group: &Group, seen: &Observation, step: &Step) -> Result<()> {
@@ -212,7 +222,7 @@ impl Worker {
                 Ok(())
             }
             Step::Connect { discards } => {
-                self.drbd.connect(self.link(&record.roles)?, &record.secret, *discards)
+                self.drbd.connect(self.desired_link(&record.roles)?, &record.secret, *discards)
             }
             Step::Disconnect => self.drbd.disconnect(),
             Step::SkipInitialSync => self.drbd.setup("new-current-uuid", &["--clear-bitmap"]),
@@ -230,7 +240,8 @@ impl Worker {
                 self.image.delete()
             }
             Step::Refuse(Refusal::RecordRolledBack) => {
-                // The other node's steps must not count the record up to this one's epoch.
+                // The other node's steps raise the record's epoch. Setting all counter bits keeps
+                // them from reaching this node's epoch, which would end the refusal.
                 let last = seen.highest_epoch | ((1 << COUNTER_BITS) - 1);
                 if last != seen.highest_epoch {
                     self.image.save_epoch(last)?;
@@ -286,6 +297,7 @@ impl Worker {
         }
     }
 
+    /// Unmounts in a background job. A later pass then makes the device secondary.
     fn demote(&mut self) -> Result<()> {
         if self.job.is_some() {
             return Ok(());
@@ -302,33 +314,43 @@ impl Worker {
         })
     }
 
+    /// Unmounts and removes the device, after killing its users if it is primary.
     fn stop(&mut self, seen: &Observation) -> Result<()> {
         let Some(device) = seen.device else { return Ok(()) };
-
         if device.role == Role::Primary {
-            tracing::info!("this node may not write any more; killing the volumes' pods");
-            self.filesystem.withdraw()?;
-            // Without a disk it does not freeze, and the disconnect completes its queued writes.
-            users::kill_pods(&self.drbd.number())?;
-            self.drbd.disconnect()?;
-            if device.disk != Disk::Diskless {
-                self.drbd.setup("detach", &["--force"])?;
-            }
-            // New writes now fail. The frozen ones will succeed, so nobody may be left to hear it.
-            users::kill_pods(&self.drbd.number())?;
-            // On a device that is not frozen, this waits for all IO, and blocks every other drbdsetup.
-            if self.drbd.observe()?.is_some_and(|device| device.is_frozen) {
-                self.drbd.setup("resume-io", &[])?;
-            }
+            self.kill_writers(device.disk)?;
         }
 
         self.drbd.disconnect()?;
         self.join_job();
         self.outcome = Outcome::default();
         let unmounted = self.filesystem.unmount();
-        // A failed disk keeps the mount point, and can be replaced only once the device has gone.
-        // DRBD refuses to go while it is mounted.
+        // On a failed disk the mount point cannot be deleted, but the device must still be removed
+        // so that the disk can be replaced. So a failure to unmount counts only if `down` fails
+        // too, which it does while the device is mounted.
         self.drbd.down().or_else(|error| unmounted.and(Err(error)))
+    }
+
+    /// Kills the pods of a primary that may not write any more, and releases their frozen IO.
+    fn kill_writers(&self, disk: Disk) -> Result<()> {
+        tracing::info!("this node may not write any more; killing the volumes' pods");
+        self.filesystem.withdraw()?;
+
+        // A diskless device does not freeze, so the disconnect would complete the pods' writes.
+        users::kill_pods(&self.drbd.number())?;
+        self.drbd.disconnect()?;
+        if disk != Disk::Diskless {
+            self.drbd.setup("detach", &["--force"])?;
+        }
+
+        // New writes now fail. The frozen ones will be reported as successful, so no process may be
+        // left to receive that result.
+        users::kill_pods(&self.drbd.number())?;
+        // On a device that is not frozen, `resume-io` waits for all IO and blocks every other drbdsetup.
+        if self.drbd.observe()?.is_some_and(|device| device.is_frozen) {
+            self.drbd.setup("resume-io", &[])?;
+        }
+        Ok(())
     }
 
     /// Starts the periodic job: each member keeps its space reserved, and the primary serves.
@@ -338,31 +360,15 @@ impl Worker {
             return Ok(());
         }
 
-        let record = record.clone();
-        let image = self.image.clone();
-        let filesystem = self.filesystem.clone();
-        let mut reserved_bytes = self.outcome.report.reserved_bytes;
-        self.start_job(move || {
-            // Linux 6.12 forgets this whenever the peers connect, and setting it waits for IO.
-            let declared = image.is_synchronous(seat).and_then(|is_synchronous| {
-                if is_synchronous { filesystem.drbd.declare_write_through() } else { Ok(()) }
-            });
-            let served = (device.role == Role::Primary).then(|| filesystem.serve(&record));
-            let reserved = image.reserve(seat, record.desired_bytes).and_then(|()| {
-                if reserved_bytes < record.desired_bytes {
-                    filesystem.drbd.refresh_backing_size()?;
-                    reserved_bytes = record.desired_bytes;
-                }
-                Ok(())
-            });
-
-            let (served, error) = match served.transpose() {
-                Ok(served) => (served, reserved.and(declared).err()),
-                Err(error) => (None, Some(error)),
-            };
-            let problem = error.map(|error| chain(&error).to_string());
-            Outcome { report: Report { reserved_bytes, problem, ..Report::default() }, served }
-        })
+        let maintenance = Maintenance {
+            record: record.clone(),
+            image: self.image.clone(),
+            filesystem: self.filesystem.clone(),
+            seat,
+            role: device.role,
+            reserved_bytes: self.outcome.report.reserved_bytes,
+        };
+        self.start_job(move || maintenance.run())
     }
 
     fn start_job(&mut self, job: impl FnOnce() -> Outcome + Send + 'static) -> Result<()> {
@@ -407,6 +413,7 @@ impl Worker {
         if record == group.record { Ok(()) } else { self.swap(&group, record) }
     }
 
+    /// Returns whether this node's copy is consistent. Without a device, the last report stands.
     fn is_complete(&self, record: &Record) -> bool {
         let seat = record.roles.member(self.name()).map(|member| member.seat);
         let Some(seen) = self.seen.filter(|seen| seen.seat == seat) else { return false };
@@ -420,7 +427,7 @@ impl Worker {
         self.host.nodes.get(&Key::new("", node)).is_none()
     }
 
-    fn link(&self, roles: &Roles) -> Result<Link> {
+    fn desired_link(&self, roles: &Roles) -> Result<Link> {
         let peer = if roles.primary.node == self.name() { &roles.standby } else { &roles.primary };
         let own = self.host.address_of(self.name())?;
         Ok(Link { epoch: roles.epoch, own, peer: self.host.address_of(&peer.node)? })
@@ -430,12 +437,58 @@ impl Worker {
         self.request(group.swap(&self.host.client, record)).map(drop)
     }
 
-    /// Waits for a request that returns the record, and shows that to the cache.
+    /// Waits for a request that returns the record, and puts the answer into the cache.
     fn request(&self, request: impl Future<Output = Result<Value>>) -> Result<Group> {
         let limited = async { tokio::time::timeout(REQUEST_TIMEOUT, request).await };
         let secret = self.host.runtime.block_on(limited).map_err(|_| Error::Timeout)??;
         self.host.groups.observe(secret.clone());
         Group::decode(secret)
+    }
+}
+
+/// The periodic background job. It may block for as long as the device is frozen.
+struct Maintenance {
+    record: Record,
+    image: Image,
+    filesystem: Filesystem,
+    seat: u64,
+    role: Role,
+    /// The size that is reserved on the disk, and known to DRBD.
+    reserved_bytes: u64,
+}
+
+impl Maintenance {
+    /// Attempts every task, and reports the most serious failure.
+    fn run(mut self) -> Outcome {
+        let declared = self.declare_write_through();
+        let served = (self.role == Role::Primary).then(|| self.filesystem.serve(&self.record));
+        let reserved = self.reserve();
+
+        let (served, error) = match served.transpose() {
+            Ok(served) => (served, reserved.and(declared).err()),
+            Err(error) => (None, Some(error)),
+        };
+        let problem = error.map(|error| chain(&error).to_string());
+        let report = Report { reserved_bytes: self.reserved_bytes, problem, ..Report::default() };
+        Outcome { report, served }
+    }
+
+    /// Linux 6.12 forgets the declaration whenever the peers connect, and making it waits for IO.
+    fn declare_write_through(&self) -> Result<()> {
+        if self.image.is_synchronous(self.seat)? {
+            self.filesystem.drbd.declare_write_through()?;
+        }
+        Ok(())
+    }
+
+    fn reserve(&mut self) -> Result<()> {
+        let desired_bytes = self.record.desired_bytes;
+        self.image.reserve(self.seat, desired_bytes)?;
+        if self.reserved_bytes < desired_bytes {
+            self.filesystem.drbd.refresh_backing_size()?;
+            self.reserved_bytes = desired_bytes;
+        }
+        Ok(())
     }
 }
 
