@@ -50,7 +50,7 @@ impl Extend<Value> for List {
     }
 }
 
-/// The decoded news of one resource.
+/// A decoded update from the watch of one resource.
 enum Change {
     Listed(Vec<Observed>),
     Applied(Observed),
@@ -142,6 +142,7 @@ pub(crate) async fn drive(
         move |update| drop(sender.send((Resource::PODS.kind, Change::of_pods(update))))
     });
     let mut watches = Watches::new(executor.client.clone(), sender);
+    // The kinds whose first list has not arrived. No decision is made until all have.
     let mut unlisted: Vec<_> = WATCHED.into_iter().map(|resource| resource.kind).collect();
     unlisted.push(Resource::PODS.kind);
 
@@ -193,6 +194,7 @@ fn apply(planner: &mut Planner, metrics: &Metrics, kind: &str, change: Change) {
             if is_pod {
                 metrics.forget(None);
             }
+            // The planner queues pending pods in this order, so the oldest goes first.
             objects.sort_by_cached_key(Observed::pod_created);
             planner.replace(kind, objects);
         }

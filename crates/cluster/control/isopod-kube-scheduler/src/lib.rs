@@ -14,7 +14,7 @@ pub use isopod_kube_planner::WatchedPod;
 #[doc(hidden)]
 pub use metrics::Metrics;
 
-/// The `schedulerName` of the pods that it places.
+/// The `schedulerName` of the pods that this scheduler places.
 const NAME: &str = "default-scheduler";
 
 /// The settings of the scheduler.
@@ -64,6 +64,8 @@ pub async fn run_extended(
         tokio::select! {
             biased;
             next = holding.join_next() => {
+                // The task fails only by a panic, which has printed its message. The election then
+                // starts afresh, as after a restart.
                 term = next.and_then(Result::ok).unwrap_or_default();
                 tracing::warn!("the scheduler lost its lease and waits for it");
             }

@@ -34,7 +34,8 @@ enum Error {
 }
 
 impl Executor {
-    /// `expected_node` is the node on which the pod waits for its volumes, if it does.
+    /// Makes the requests of a decision. `expected_node` is the node that was chosen for a pod
+    /// which still waits for its volumes.
     pub(crate) async fn carry_out(
         self,
         decision: Decision,
@@ -52,13 +53,13 @@ impl Executor {
                 self.write_volumes(&mut unwritten).await
             }
             Action::Unschedulable { message, nominated_node, victims } => {
-                self.refuse(&pod, message, nominated_node.as_deref(), victims).await
+                self.mark_and_preempt(&pod, message, nominated_node.as_deref(), victims).await
             }
         };
 
         match result {
             Ok(()) => return Ok(()),
-            // The planner was behind, and the watch will bring the news.
+            // The planner was behind, and the watch will deliver the change.
             Err(Error::Request(error)) if error.is_conflict() || error.is_not_found() => {}
             Err(error) => {
                 tracing::warn!("cannot schedule: {error}");
@@ -80,8 +81,8 @@ impl Executor {
         Ok(())
     }
 
-    /// Shows a node autoscaler, and the next scheduler, that the node's room is taken. That is only
-    /// a hint, so the pod goes on without it.
+    /// Sets `nominatedNodeName`, which tells a node autoscaler and the next leader that room on the
+    /// node is taken. It is only a hint, so a failure does not stop the scheduling.
     async fn nominate(&self, pod: &Pod, node: &str) {
         let patch = json!({"metadata": {"uid": pod.uid()}, "status": {"nominatedNodeName": node}});
         if let Err(error) = self.patch_status(pod, &patch).await {
@@ -106,7 +107,8 @@ impl Executor {
         Ok(())
     }
 
-    async fn refuse(
+    /// Marks a pod as unschedulable, and then preempts the victims on its nominated `node`.
+    async fn mark_and_preempt(
         &self,
         pod: &Pod,
         message: &str,
@@ -121,14 +123,12 @@ impl Executor {
         self.recorder.warning(&pod.to_json(), "FailedScheduling", message);
 
         let before = current.status.conditions.get(ConditionType::PodScheduled);
-        let before = before.filter(|own| own.status == ConditionStatus::False);
-        let has_new_message = before.is_none_or(|own| own.message != message);
+        let before = before.filter(|it| it.status == ConditionStatus::False);
+        let has_new_message = before.is_none_or(|it| it.message != message);
         let has_new_nomination = current.status.nominated_node_name != node.unwrap_or_default();
         if has_new_message || has_new_nomination {
             let condition = Condition {
-                last_transition_time: before
-                    .and_then(|own| own.last_transition_time)
-                    .or(Some(now())),
+                last_transition_time: before.and_then(|it| it.last_transition_time).or(Some(now())),
                 observed_generation: current.metadata.generation,
                 ..Condition::new(ConditionType::PodScheduled, false, "Unschedulable", message)
             };
@@ -170,7 +170,7 @@ impl Executor {
         Ok(())
     }
 
-    /// A strategic patch merges conditions by their type, so those of the node stay.
+    /// A strategic patch merges conditions by their type, so the kubelet's conditions are kept.
     async fn patch_status(&self, pod: &Pod, patch: &Value) -> Result<(), Error> {
         let path = format!("{}/status", Resource::PODS.path(&pod.key()));
         self.client.patch(&path, Patch::Strategic, patch).await?;
