@@ -1,4 +1,5 @@
-//! The controller's decisions. None of them lets a copy write, so a wrong survey loses no data.
+//! The controller's decisions. None of them lets a copy write, so no data is lost if the
+//! controller is wrong about a node.
 
 use std::time::Duration;
 
@@ -60,6 +61,7 @@ pub fn supervise(roles: &Roles, survey: &Survey<'_>) -> Roles {
     }
 }
 
+/// Returns the reason why a current standby should take over, if there is one.
 fn handover(roles: &Roles, survey: &Survey<'_>) -> Option<Handover> {
     // A cordon alone restarts nothing, as in Kubernetes. The first eviction moves all pods.
     let is_draining = !survey.are_pods_settled || roles.handover == Some(Handover::Planned);

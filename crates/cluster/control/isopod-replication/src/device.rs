@@ -53,7 +53,7 @@ pub enum Connection {
 impl Device {
     /// Returns whether one side is primary, and its writes reach both disks.
     pub fn is_replicating(&self) -> bool {
-        let has_peer = matches!(self.connection, Connection::Connected(role, Disk::UpToDate) if role != self.role);
-        has_peer && self.disk == Disk::UpToDate
+        let Connection::Connected(peer_role, peer_disk) = self.connection else { return false };
+        peer_role != self.role && peer_disk == Disk::UpToDate && self.disk == Disk::UpToDate
     }
 }

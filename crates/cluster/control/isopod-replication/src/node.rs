@@ -16,7 +16,7 @@ pub struct Observation {
     pub seat: Option<u64>,
     /// The epoch for which the link is configured, unless an address has changed since.
     pub link_epoch: Option<u64>,
-    /// The highest epoch that it has ever seen.
+    /// The highest epoch that the node has ever seen.
     pub highest_epoch: u64,
     /// The time since [`Device::is_replicating`] last held, or since the node began to look.
     pub degraded_for: Duration,
@@ -24,7 +24,8 @@ pub struct Observation {
     pub is_in_use: bool,
 }
 
-/// One step. One with roles first swaps them into the record, and goes on only if that succeeded.
+/// An action of a node. A step that carries [`Roles`] first writes them to the record by
+/// compare-and-swap, and goes on only if that succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Nothing is to be done.
@@ -79,15 +80,16 @@ pub fn decide(node: &str, roles: &Roles, seen: &Observation) -> Step {
     let is_primary = roles.primary.node == node;
     let has_copy = seen.seat == Some(member.seat);
     let Some(device) = &seen.device else {
-        // Its disk may only be unmounted, and a blank copy would hide that.
+        // The only current copy may be on a disk that is just not mounted. Starting with a blank
+        // copy would hide that.
         if is_primary && !has_copy && matches!(roles.state, State::Stale | State::Syncing) {
             return Step::Refuse(Refusal::NoData);
         }
         return Step::Start(roles.in_next_epoch());
     };
 
-    let has_lost = device.role == Role::Primary && !is_primary;
-    if has_lost || !has_copy || device.disk == Disk::Diskless {
+    let is_deposed = device.role == Role::Primary && !is_primary;
+    if is_deposed || !has_copy || device.disk == Disk::Diskless {
         return Step::Stop;
     }
     if device.connection != Connection::StandAlone && seen.link_epoch != Some(roles.epoch) {
@@ -111,6 +113,7 @@ struct Replica<'a> {
 }
 
 impl Replica<'_> {
+    /// Returns the step of the record's primary, whose device is primary too.
     fn serve(&self) -> Step {
         let Self { roles, device, .. } = *self;
         let state = match device.connection {
@@ -121,6 +124,7 @@ impl Replica<'_> {
 
         let has_lost_standby = roles.state == State::Current && state != State::Current;
         if device.is_frozen || has_lost_standby {
+            // In a forced handover, the standby gets the head start.
             let yields = roles.handover == Some(Handover::Forced) && !self.has_waited();
             return if yields { Step::Wait } else { self.claim() };
         }
@@ -133,14 +137,18 @@ impl Replica<'_> {
         self.connect()
     }
 
+    /// Returns the step of the record's primary, whose device is still secondary.
     fn promote(&self) -> Step {
         let Device { disk, connection, .. } = *self.device;
+        // In any handover, the standby gets the head start.
         let yields = self.roles.handover.is_some() && !self.has_waited();
         let has_blank_peer = matches!(connection, Connection::Connected(_, Disk::Inconsistent));
 
         match self.roles.state {
             State::Current if disk == Disk::UpToDate && !yields => self.claim(),
+            // A copy that has restarted must meet its peer first, which may have gone on alone.
             State::Current => self.connect(),
+            // The standby is not current, so any consistent copy here has every write.
             _ if disk > Disk::Inconsistent => self.claim(),
             State::Blank if has_blank_peer => Step::SkipInitialSync,
             State::Blank => self.connect(),
@@ -148,17 +156,18 @@ impl Replica<'_> {
         }
     }
 
+    /// Returns the step of the standby, which takes over only with a current copy.
     fn stand_by(&self) -> Step {
         let is_current = self.roles.state == State::Current && self.device.disk == Disk::UpToDate;
-        let is_due = match self.roles.handover {
+        let should_take_over = match self.roles.handover {
             Some(Handover::Forced) => true,
             Some(Handover::Planned) => !self.device.is_replicating(),
             None => self.has_waited(),
         };
-        if is_current && is_due { self.claim() } else { self.connect() }
+        if is_current && should_take_over { self.claim() } else { self.connect() }
     }
 
-    /// The link goes first, or a resync could begin between the observation and the swap.
+    /// Disconnects before it claims, or a resync could begin between the observation and the swap.
     fn claim(&self) -> Step {
         match self.device.connection {
             Connection::StandAlone => Step::Claim(self.roles.claimed_by(self.node)),
@@ -174,6 +183,7 @@ impl Replica<'_> {
         Step::Connect { discards: is_behind && self.roles.standby.node == self.node }
     }
 
+    /// Returns whether the other side's head start is over.
     fn has_waited(&self) -> bool {
         self.seen.degraded_for >= HEAD_START
     }

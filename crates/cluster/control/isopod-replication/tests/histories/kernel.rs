@@ -39,9 +39,12 @@ pub(crate) struct Machine {
 #[derive(Debug, Default)]
 pub(crate) struct Kernels {
     pub(crate) machines: [Machine; 3],
-    /// The source and the target of the link that works. Each side notices its end by itself.
+    /// The resync source and target of the working connection. After a cut, each side still looks
+    /// connected until its own `time_out`.
     session: Option<[usize; 2]>,
+    /// A bit for each write that a program has seen succeed.
     pub(crate) acknowledged: u128,
+    /// The number of writes so far, which is also the bit of the next write.
     writes: u32,
 }
 
@@ -51,7 +54,8 @@ impl Kernels {
     }
 
     fn peer(&self, node: usize) -> Option<usize> {
-        self.session.filter(|pair| pair.contains(&node)).map(|[one, other]| one + other - node)
+        let [source, target] = self.session.filter(|pair| pair.contains(&node))?;
+        Some(if node == source { target } else { source })
     }
 
     /// Returns whether a write on this node would be acknowledged.
@@ -140,7 +144,7 @@ impl Kernels {
         self.acknowledged |= std::mem::take(&mut self.machines[node].pending);
     }
 
-    /// Connects a node, if its peer waits for it with the same secret.
+    /// Connects a node, if its peer waits for it in the same epoch.
     pub(crate) fn handshake(&mut self, node: usize) {
         let waiting = |node: usize| {
             let machine = &self.machines[node];
@@ -152,15 +156,7 @@ impl Kernels {
             return;
         }
 
-        // The better copy sorts last, and becomes the source of the resync.
-        let mut pair = [node, link.peer];
-        pair.sort_by_key(|&node| {
-            let Machine { image, link, device, .. } = &self.machines[node];
-            let keeps = link.is_some_and(|link| !link.discards);
-            let is_primary = device.is_some_and(|device| device.role == Role::Primary);
-            (image.is_consistent, keeps, image.generation, is_primary)
-        });
-        let [target, source] = pair;
+        let [target, source] = self.by_precedence([node, link.peer]);
         if self.device(target).role == Role::Primary {
             return self.disconnect(target);
         }
@@ -172,7 +168,7 @@ impl Kernels {
         }
 
         self.session = Some([source, target]);
-        for node in pair {
+        for node in [target, source] {
             self.machines[node].link.iter_mut().for_each(|link| link.discards = false);
         }
         if self.machines[source].image.is_consistent {
@@ -184,6 +180,17 @@ impl Kernels {
             self.thaw(source);
         }
         self.exchange_states();
+    }
+
+    /// Sorts two nodes so that the better copy, which becomes the source of the resync, is last.
+    fn by_precedence(&self, mut pair: [usize; 2]) -> [usize; 2] {
+        pair.sort_by_key(|&node| {
+            let Machine { image, link, device, .. } = &self.machines[node];
+            let keeps = link.is_some_and(|link| !link.discards);
+            let is_primary = device.is_some_and(|device| device.role == Role::Primary);
+            (image.is_consistent, keeps, image.generation, is_primary)
+        });
+        pair
     }
 
     pub(crate) fn finish_resync(&mut self) {

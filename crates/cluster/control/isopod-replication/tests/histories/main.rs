@@ -27,13 +27,14 @@ enum Store {
     LastWriteWins,
 }
 
-/// Roles, with the revision at which they, or those that they replace, were read.
+/// Roles with a revision of the record. In a write, it is the revision that the swap expects.
 #[derive(Clone)]
 struct Versioned {
     revision: u64,
     roles: Roles,
 }
 
+/// A node's progress through one step.
 #[derive(Default)]
 enum Phase {
     #[default]
@@ -75,7 +76,7 @@ impl World {
         }
     }
 
-    /// Knuth's MMIX generator.
+    /// Returns a random number below `limit`, from Knuth's MMIX generator.
     fn below(&mut self, limit: usize) -> usize {
         self.random = self.random.wrapping_mul(6_364_136_223_846_793_005);
         self.random = self.random.wrapping_add(1_442_695_040_888_963_407);
@@ -95,6 +96,7 @@ impl World {
         true
     }
 
+    /// Moves a node on by one phase.
     fn advance(&mut self, node: usize, degraded_for: Duration) {
         self.phases[node] = match std::mem::take(&mut self.phases[node]) {
             Phase::Idle if self.has_api[node] => Phase::Read(self.record.clone()),
@@ -152,7 +154,8 @@ impl World {
                 kernels.start(node);
             }
             Step::Connect { discards } => {
-                let peer = index(&roles.primary.node) + index(&roles.standby.node) - node;
+                let [primary, standby] = roles.members().map(|member| index(&member.node));
+                let peer = if node == primary { standby } else { primary };
                 machine.link = Some(Link { peer, epoch: roles.epoch, discards });
                 kernels.device(node).connection = Connection::Connecting;
             }
@@ -172,7 +175,7 @@ impl World {
     fn supervise(&self, health: [Health; 3], degraded_for: Duration) -> Option<Versioned> {
         let old = &self.record.roles;
         let [primary, standby] = old.members().map(|member| index(&member.node));
-        let spare = 3 - primary - standby;
+        let spare = (0..3).find(|node| ![primary, standby].contains(node)).expect("a third node");
         let survey = Survey {
             primary: health[primary],
             is_primary_sound: self.kernels.machines[primary].image.is_consistent,
@@ -185,6 +188,7 @@ impl World {
         (roles != *old).then_some(Versioned { revision: self.record.revision, roles })
     }
 
+    /// Returns whether both members replicate, the primary can write, and no step is under way.
     fn is_whole(&self) -> bool {
         let roles = &self.record.roles;
         let members = roles.members().map(|member| index(&member.node));
@@ -222,8 +226,8 @@ impl World {
             8 => self.has_api = [false; 3],
             9 => {
                 // Nothing is promised if the disk of the only current copy fails.
-                let is_spare = self.is_whole() || self.record.roles.primary.node != NAMES[node];
-                if is_spare && self.kernels.machines[node].device.is_some() {
+                let may_fail = self.is_whole() || self.record.roles.primary.node != NAMES[node];
+                if may_fail && self.kernels.machines[node].device.is_some() {
                     self.kernels.set_disk(node, Disk::Diskless);
                 }
             }
@@ -296,6 +300,7 @@ impl World {
                 self.check()?;
             }
             self.kernels.finish_resync();
+            // Only now and then is a member overdue, so that its replacement has time to catch up.
             let degraded_for = if round % 50 == 20 { REPLACE_AFTER } else { Duration::ZERO };
             if let Some(write) = self.supervise(health, degraded_for) {
                 self.swap(write);
