@@ -56,7 +56,7 @@ struct Bind<'b> {
 }
 
 impl Converter<'_> {
-    /// Returns the source of a bind. The places that already hold its data have precedence.
+    /// Returns the source of a bind. A claim or a node that already holds its data has precedence.
     pub(crate) fn bind(&mut self, field: &str, source: &str, mount: &Mount) -> Result<MountSource> {
         self.report_bind_options(field, &mount.bind);
 
@@ -79,11 +79,20 @@ impl Converter<'_> {
             self.node_of_data = Some(&location.node);
             return Ok(host_path);
         }
+        self.place_bind(bind, host_path)
+    }
+
+    /// Chooses between a claim, a copy and `host_path` for a bind without a recorded location.
+    fn place_bind(&mut self, bind: Bind<'_>, host_path: MountSource) -> Result<MountSource> {
+        let Bind { field, source, mount, kind } = bind;
+        let target = self.target;
+        let path = Path::new(source);
 
         // Only a path within the project can become a claim.
         let claim = path.strip_prefix(&self.project.directory).ok().map(crate::claim_of_path);
         let is_writable = !mount.read_only || self.is_written(path);
-        // The data is in a claim if a machine that is no node has deployed it first.
+        // The claim exists if the project was first deployed from a machine outside the cluster.
+        // It has the data, so it stays in use.
         if let Some(name) = &claim
             && target.claims.contains_key(name)
             && target.data_node.is_none()
@@ -136,7 +145,8 @@ impl Converter<'_> {
         (is_in_project || !is_disposable) && self.is_written(path)
     }
 
-    /// Returns a bind as a path of the pod's node. `location` is the known one that contains it.
+    /// Returns a bind as a path of the pod's node. `location` is the data location that contains
+    /// the path, if any.
     fn host_path(&self, bind: Bind<'_>, location: Option<&DataLocation>) -> MountSource {
         let Bind { source, mount, kind, .. } = bind;
         let path = Path::new(source);
@@ -152,8 +162,10 @@ impl Converter<'_> {
         MountSource::Bind { path: source.to_owned(), create, propagation }
     }
 
-    /// Copies a path of the project into a Secret. One that is empty or cannot be copied stays on
-    /// the local node. Without such a node, an empty one becomes the `claim`.
+    /// Copies a path of the project into a Secret.
+    ///
+    /// If the path is empty or cannot be copied, it is mounted from the local node. Without a local
+    /// node, an empty path becomes the `claim`, and a path that cannot be copied is refused.
     fn copy_or_claim(
         &mut self,
         bind: Bind<'_>,
@@ -178,6 +190,7 @@ impl Converter<'_> {
                 self.warn(field, text);
                 Ok(self.copy(&entries))
             }
+            // An error does not matter here, since the pod mounts the path itself.
             _ if self.target.local_node.is_some() => Ok(self.on_local_node(field, host_path)),
             Ok(_) => {
                 let volume = self.whole_claim(claim)?;
@@ -196,7 +209,7 @@ impl Converter<'_> {
         Ok(MountSource::Claim { name: name.to_owned(), subpath: String::new(), populate: false })
     }
 
-    /// Returns whether the engine mounted a path of its own machine, which other nodes lack.
+    /// Returns whether a moved project must keep mounting a path from the node whose engine ran it.
     fn is_on_data_node(&self, path: &Path, kind: PathKind, mount: &Mount) -> bool {
         if !path.starts_with(&self.project.directory) {
             return !self.is_global() && !NODE_PATHS.iter().any(|it| path.starts_with(it));
@@ -219,6 +232,7 @@ impl Converter<'_> {
         self.all.services.values().flat_map(|service| &service.storage.volumes).any(writes)
     }
 
+    /// Pins the service to the local node with a warning, and returns `source` unchanged.
     fn on_local_node(&mut self, field: &str, source: MountSource) -> MountSource {
         self.needs_local_node = true;
         self.warn(field, "is a path of this machine, so the service runs only on this node");

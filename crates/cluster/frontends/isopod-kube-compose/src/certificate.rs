@@ -33,7 +33,7 @@ impl Converter<'_> {
         let (chain, key) = match self.read_pair(chain_file, key_file)? {
             Some(pair) => pair,
             None => {
-                // The cluster may have it, and has not been asked yet.
+                // The cluster may have the certificate. Until it is asked, the Secret stays empty.
                 let Some(stored) = &self.target.certificates else { return Ok(secret) };
                 let stored = stored.get(&secret.metadata.name).ok_or_else(|| {
                     let reason = format!("{shown} is not on this machine, which must send it once");

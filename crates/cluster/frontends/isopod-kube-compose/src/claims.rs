@@ -49,29 +49,37 @@ impl Converter<'_> {
         Ok(name)
     }
 
+    /// Returns the name of the claim that already holds a volume.
     fn existing_claim(&self, key: &str, volume: &str) -> Option<String> {
+        // The first release made a claim for each key, even for two keys with one volume name, and
+        // recorded no volume name. So that each key keeps its data, the claim of the key goes first.
         let claims = &self.target.claims;
-        // The first release made a claim for each key, even for two keys with one name, and recorded
-        // no name. Each key keeps its own data.
-        let of_key = claims.get_key_value(&object_name(key));
-        let of_key = of_key.filter(|(_, own)| own.as_deref().is_none_or(|own| own == volume));
-        let of_name = claims.iter().find(|(_, own)| own.as_deref() == Some(volume));
-        of_key.or(of_name).map(|(name, _)| name.clone())
+        let key_claim = object_name(key);
+        if let Some(recorded) = claims.get(&key_claim)
+            && recorded.as_deref().is_none_or(|name| name == volume)
+        {
+            return Some(key_claim);
+        }
+        let found = claims.iter().find(|(_, recorded)| recorded.as_deref() == Some(volume));
+        found.map(|(claim, _)| claim.clone())
     }
 
-    /// Returns the volume's name without the project's prefix, unless another volume has that claim
-    /// or would get it.
+    /// Returns the volume's name without the project's prefix. If another volume has a claim of that
+    /// name, or would get one, the result is the full name with a digest.
     fn new_claim_name(&self, volume: &str) -> String {
         let prefix = format!("{}_", self.project.name);
         let short = object_name(volume.strip_prefix(&prefix).unwrap_or(volume));
 
-        let holder = self.target.claims.get(&short);
-        let is_rival = |(key, Volume { name, .. }): (&String, &Volume)| {
-            let has_default_name = *name == format!("{prefix}{volume}");
-            let has_old_claim = holder == Some(&None) && object_name(key) == short;
-            name != volume && (has_default_name || has_old_claim)
+        // A claim that records no volume name belongs to the key that it is named after.
+        let existing = self.target.claims.get(&short);
+        let is_taken = existing.is_some_and(Option::is_some);
+        let is_owned_by_key = existing.is_some_and(Option::is_none);
+        let competes = |(key, Volume { name, .. }): (&String, &Volume)| {
+            let has_same_short_name = *name == format!("{prefix}{volume}");
+            let owns_claim = is_owned_by_key && object_name(key) == short;
+            name != volume && (has_same_short_name || owns_claim)
         };
-        if holder.is_some_and(Option::is_some) || self.all.volumes.iter().any(is_rival) {
+        if is_taken || self.all.volumes.iter().any(competes) {
             // The dot is invalid in a name, so `object_name` appends a digest.
             return object_name(&format!("{volume}."));
         }
@@ -80,8 +88,8 @@ impl Converter<'_> {
 
     /// Returns the source of an anonymous volume. `field` is the one to name in a warning.
     ///
-    /// Compose gives a service's new container the volumes of the old one, so this is a claim. But
-    /// replicas would share a claim, where each must have its own volume.
+    /// Compose gives a service's new container the volumes of the old one, so the source is a
+    /// claim. Replicas must not share a volume, so each of them gets one that ends with its pod.
     pub(crate) fn anonymous(
         &mut self,
         field: &str,

@@ -100,7 +100,8 @@ impl Converter<'_> {
         }
     }
 
-    /// Returns the image to run for a name: the build of the service that provides it, if any.
+    /// Returns the image to run, and its pull policy. If `provider` has an entry in
+    /// `Target::images`, that image replaces `name`.
     fn image(&self, name: String, provider: Option<&Service>) -> (String, PullPolicy) {
         if let Some(built) = provider.and_then(|service| self.target.images.get(&service.name)) {
             return (built.clone(), PullPolicy::Missing);
@@ -124,7 +125,7 @@ impl Converter<'_> {
             command,
             environment,
             image,
-            per_replica: _,
+            per_replica: _, // See `init_containers`.
             privileged,
             user,
             working_dir,
@@ -156,6 +157,7 @@ impl Converter<'_> {
             let (name, address) = entry.split_once(['=', ':']).unwrap_or((entry, ""));
             match address.trim_matches(['[', ']']).parse() {
                 Ok(address) => hosts.push((name.to_owned(), address)),
+                // `add_node_settings` passes these names to the node, which knows its address.
                 Err(_) if address == GATEWAY && is_resolvable(name) => {}
                 Err(_) => {
                     self.omit("extra_hosts", &format!("{name} needs an IP address, not {address}"));
@@ -209,6 +211,7 @@ impl Converter<'_> {
         security
     }
 
+    /// Returns the command of the first hook, since a container has only one hook of each kind.
     fn hook(&mut self, field: &str, hooks: &[Hook]) -> Vec<String> {
         let Some(Hook { command, environment, privileged, user, working_dir }) = hooks.first()
         else {
@@ -252,16 +255,16 @@ impl Converter<'_> {
             own;
         let inherited = self.image_config().and_then(|config| config.healthcheck.clone());
         let inherited = inherited.unwrap_or_default();
-        let or = |own: &Option<Duration>, inherited_ns: i64| {
+        let or_inherited = |own: &Option<Duration>, inherited_ns: i64| {
             own.unwrap_or(Duration::from_nanos(inherited_ns.try_into().unwrap_or(0)))
         };
 
         let check = HealthCheck {
             test: if test.is_empty() { inherited.test } else { test.clone() },
-            interval: or(interval, inherited.interval),
-            timeout: or(timeout, inherited.timeout),
-            start_period: or(start_period, inherited.start_period),
-            start_interval: or(start_interval, inherited.start_interval),
+            interval: or_inherited(interval, inherited.interval),
+            timeout: or_inherited(timeout, inherited.timeout),
+            start_period: or_inherited(start_period, inherited.start_period),
+            start_interval: or_inherited(start_interval, inherited.start_interval),
             retries: retries.or(inherited.retries.try_into().ok()).unwrap_or(0),
             restarts: false,
         };
@@ -269,9 +272,9 @@ impl Converter<'_> {
             return Some(check);
         }
 
-        let waits =
+        let waits_for_health =
             |it: Dependency| it.service == self.service.name && it.condition == Condition::Healthy;
-        if self.project.services.values().flat_map(Service::dependencies).any(waits) {
+        if self.project.services.values().flat_map(Service::dependencies).any(waits_for_health) {
             let cause =
                 if self.image_config().is_none() { " and its image is not here" } else { "" };
             let text = format!("has no test{cause}, so service_healthy waits only for its start");
@@ -281,7 +284,8 @@ impl Converter<'_> {
     }
 }
 
-/// Of the sizes, the first that is not negative counts.
+/// Returns a limit or a reservation, in which 0 means none. `sizes` are memory sizes in order of
+/// precedence, and the first that is set and not negative counts.
 fn amounts(cpus: Option<f64>, sizes: [Option<i64>; 2]) -> Resources {
     Resources {
         nano_cpus: cpus.map_or(0, |cpus| (cpus * 1e9).round() as u64),

@@ -46,19 +46,24 @@ impl Converter<'_> {
             return Ok(None);
         }
 
-        let replaced = &self.target.replaced_paths;
-        // Another checkout knows the directory by another path.
-        let in_project = |directory: &Path| {
-            let name = claim_of_path(directory.strip_prefix(&self.project.directory).ok()?);
-            replaced.values().find(|claim| **claim == name)
-        };
-        let found = path
-            .ancestors()
-            .find_map(|it| Some((it, replaced.get(it).or_else(|| in_project(it))?)));
-        match found {
-            Some((directory, name)) => self.part_of_claim(name.clone(), directory, path).map(Some),
-            None => Ok(None),
+        for directory in path.ancestors() {
+            if let Some(name) = self.claim_replacing(directory) {
+                return self.part_of_claim(name, directory, path).map(Some);
+            }
         }
+        Ok(None)
+    }
+
+    /// Returns the name of the claim that has taken over exactly this directory.
+    fn claim_replacing(&self, directory: &Path) -> Option<String> {
+        let replaced = &self.target.replaced_paths;
+        if let Some(name) = replaced.get(directory) {
+            return Some(name.clone());
+        }
+
+        // Another checkout has another absolute path, but the claim is named after the relative one.
+        let name = claim_of_path(directory.strip_prefix(&self.project.directory).ok()?);
+        replaced.values().find(|claim| **claim == name).cloned()
     }
 
     /// Returns the claim that stands for a bind's path, to which some service writes.
@@ -87,6 +92,8 @@ impl Converter<'_> {
             return Err(refusal("a node has its files", &advice));
         }
 
+        // A new claim starts empty, so the directory must have no files to lose. A directory that
+        // cannot be read may have some, and is refused too.
         let has_only_placeholders = || {
             let entries = files.read_tree(directory);
             entries.is_ok_and(|all| all.iter().all(|it| PLACEHOLDERS.contains(&it.path.as_str())))
@@ -121,6 +128,7 @@ impl Converter<'_> {
         within.filter(is_mounted).last().unwrap_or(path)
     }
 
+    /// Adds the claim that stands for `directory`, and returns the part of it that is `path`.
     fn part_of_claim(
         &mut self,
         name: String,

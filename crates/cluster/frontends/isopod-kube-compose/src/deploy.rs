@@ -15,7 +15,7 @@ use crate::reader::Pairs;
 use crate::spec::{self, Deploy, Deployment, Placement, Preference, UpdateConfig};
 use crate::{Converter, Result};
 
-const NO_ROLLBACK: &str = "a return follows the update_config";
+const NO_ROLLBACK: &str = "a rollback follows the update_config";
 
 impl Converter<'_> {
     /// Adds the container, and all that decides where and how often it runs.
@@ -116,7 +116,7 @@ impl Converter<'_> {
         }
     }
 
-    /// Only a Job has a restart policy. `field` is the one that states it.
+    /// Applies the restart policy, which only a Job can have. `field` is the field to name in a warning.
     fn add_restart_policy(
         &mut self,
         workload: &mut Workload,
@@ -136,7 +136,8 @@ impl Converter<'_> {
         }
     }
 
-    /// Returns whether another service waits for its end, or it may end and does not look like a server.
+    /// Returns whether the service becomes a Job: either another service waits for it to complete,
+    /// or its restart policy lets it end and it does not look like a server.
     fn runs_to_completion(&self, restart: Option<RestartPolicy>) -> bool {
         let may_end = restart.is_some_and(|policy| policy.condition != RestartCondition::Any);
         self.project.is_job(&self.service.name) || may_end && !self.is_server()
@@ -160,7 +161,8 @@ impl Converter<'_> {
         let UpdateConfig { parallelism, delay, order, failure_action, monitor, max_failure_ratio } =
             config;
         self.ignore(&[max_failure_ratio], "the first failure ends a release");
-        // The release's verdict reads these two, and no object has them.
+        // `failure_action` and `monitor` go into no object: `up` reads them when it judges a release.
+        // So only an invalid value gets a warning.
         let action = self.service.text("deploy.update_config.failure_action");
         if !matches!(action, Some("rollback" | "pause")) {
             self.ignore(&[failure_action], "expected rollback or pause");
@@ -192,9 +194,10 @@ impl Converter<'_> {
                 matches!(mount.source, MountSource::Claim { .. } | MountSource::Bind { .. });
             is_shared && !mount.read_only
         };
-        let allowed = self.service.at("deploy.update_config.x-share-volumes");
+        let share_volumes = self.service.at("deploy.update_config.x-share-volumes");
         // Replicas share their volumes anyway.
-        let may_share = allowed.and_then(Node::as_bool) == Some(true) || self.service.scale() > 1;
+        let may_share =
+            share_volumes.and_then(Node::as_bool) == Some(true) || self.service.scale() > 1;
 
         if self.target.guards_updates
             && workload.update.start_first

@@ -47,8 +47,8 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// Reports the fields that could not be read. A constraint keeps a service off nodes, so one
-    /// that is not understood is refused.
+    /// Reports the fields that could not be read. A malformed placement constraint is refused,
+    /// since the service could otherwise run on a node that it must avoid.
     pub(crate) fn check_faults(&mut self) -> Result<()> {
         let placement = format!("services.{}.deploy.placement", self.service.name);
         for (location, fault) in &self.spec.faults {

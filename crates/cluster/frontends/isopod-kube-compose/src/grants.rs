@@ -19,6 +19,7 @@ pub(crate) enum GrantKind {
 }
 
 impl Converter<'_> {
+    /// Returns a read-only mount for each secret or config that the service is granted.
     pub(crate) fn grants(&mut self, kind: GrantKind, grants: &[Grant]) -> Result<Vec<Mount>> {
         let (section, definitions, directory) = match kind {
             GrantKind::Secret => ("secrets", &self.all.secrets, "/run/secrets"),
@@ -27,6 +28,7 @@ impl Converter<'_> {
 
         let mut mounts = Vec::new();
         for (index, Grant { source, target, uid, gid, mode }) in grants.iter().enumerate() {
+            // The loader has refused any reference to an undefined secret or config.
             let Some(definition) = definitions.get(source) else { continue };
             let field = format!("{section}[{index}]");
 
@@ -52,6 +54,7 @@ impl Converter<'_> {
         Ok(mounts)
     }
 
+    /// Parses a grant's `mode`, `uid` or `gid`. Returns `None` if it is not set.
     fn number(&self, field: &str, name: &str, digits: &str, radix: u32) -> Result<Option<u32>> {
         if digits.is_empty() {
             return Ok(None);
@@ -104,6 +107,7 @@ impl Converter<'_> {
     }
 
     /// Adds a Secret or ConfigMap. Its name has the content's digest, so a change replaces the pods.
+    /// `kind` is `Store::Secret` or `Store::ConfigMap`.
     pub(crate) fn store(&mut self, kind: fn(String) -> Store, data: &[(&str, &[u8])]) -> Store {
         let namespace = &self.target.namespace;
         let content = kind(String::new()).object(namespace, data).to_string();

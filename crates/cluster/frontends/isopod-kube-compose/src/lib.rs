@@ -75,7 +75,7 @@ pub struct Target {
     /// The `Config` of each service's image as the Engine API has it, where it is known.
     pub image_configs: BTreeMap<String, Value>,
     /// The `VOLUME`s that the images had at the last deployment, by [`Component::object_name`].
-    /// They count where the configuration is not known.
+    /// They are used for the images that [`Self::image_configs`] lacks.
     pub image_volumes: BTreeMap<String, Vec<String>>,
     /// The project's existing claims, each with the name of its volume if it records one.
     pub claims: BTreeMap<String, Option<String>>,
@@ -86,7 +86,7 @@ pub struct Target {
     /// and two releases write to one volume only with `x-share-volumes`.
     pub guards_updates: bool,
     /// The project's Secrets with the user's own certificates, by name, if the cluster was asked.
-    /// One counts where its files are not on this machine.
+    /// A stored certificate is used if its files are not on this machine.
     pub certificates: Option<BTreeMap<String, Secret>>,
     /// The paths of nodes that hold the project's data already.
     #[doc(hidden)]
@@ -202,15 +202,15 @@ struct Converter<'a> {
     application: &'a mut Application,
     /// The claims of all services so far.
     claims: &'a mut BTreeMap<String, PersistentVolumeClaim>,
-    /// The Secrets and ConfigMaps of its mounts.
+    /// The Secrets and ConfigMaps of the service's mounts.
     stores: Vec<Object>,
     /// The warnings about fields that never have an effect, with their positions in the file.
     unused: Vec<(usize, Warning)>,
-    /// Whether it uses something that only [`Target::local_node`] has.
+    /// Whether the service uses something that only [`Target::local_node`] has.
     needs_local_node: bool,
-    /// Whether it mounts a path of [`Target::data_node`].
+    /// Whether the service mounts a path of [`Target::data_node`].
     needs_data_node: bool,
-    /// The node of one of [`Target::data_locations`] that it mounts.
+    /// The node of the entry in [`Target::data_locations`] that the service mounts, if any.
     node_of_data: Option<&'a String>,
 }
 
@@ -222,24 +222,7 @@ impl<'a> Converter<'a> {
         self.ignore_unconverted();
 
         let workload = self.workload()?;
-        let (mut translated, omissions) = objects(&workload);
-        self.open_to_shared_networks(&workload, &mut translated);
-        for omission in omissions {
-            self.omit(omission.field.compose_name(), &omission.reason);
-        }
-
-        let mut own = std::mem::take(&mut self.stores);
-        own.extend(self.ingress_objects(&workload, &mut translated)?);
-        self.guard_switch(&workload, &mut translated)?;
-        for object in &mut own {
-            object.metadata_mut().labels = workload.metadata("").labels;
-        }
-        let mut objects = Vec::from_iter(own.into_iter().chain(translated).map(Object::encode));
-        if let Some(schedule) = Schedule::of(self.service)
-            && let Some(job) = objects.last_mut()
-        {
-            *job = self.cron_job(&workload, &schedule, job);
-        }
+        let objects = self.manifests(&workload)?;
 
         self.report_unused(first_warning);
         let mut dependencies = self.service.dependencies();
@@ -247,6 +230,32 @@ impl<'a> Converter<'a> {
         let Workload { name, object_name, .. } = workload;
         self.application.services.push(Component { name, object_name, objects, dependencies });
         Ok(())
+    }
+
+    /// Returns the service's objects in the order of applying, with its controller last.
+    fn manifests(&mut self, workload: &Workload) -> Result<Vec<Value>> {
+        let (mut translated, omissions) = objects(workload);
+        self.open_to_shared_networks(workload, &mut translated);
+        for omission in omissions {
+            self.omit(omission.field.compose_name(), &omission.reason);
+        }
+
+        // These objects do not come from the workload, so they still need its labels.
+        let mut supporting = std::mem::take(&mut self.stores);
+        supporting.extend(self.ingress_objects(workload, &mut translated)?);
+        for object in &mut supporting {
+            object.metadata_mut().labels = workload.metadata("").labels;
+        }
+        self.guard_switch(workload, &mut translated)?;
+
+        let mut manifests =
+            Vec::from_iter(supporting.into_iter().chain(translated).map(Object::encode));
+        if let Some(schedule) = Schedule::of(self.service)
+            && let Some(job) = manifests.last_mut()
+        {
+            *job = self.cron_job(workload, &schedule, job);
+        }
+        Ok(manifests)
     }
 
     fn workload(&mut self) -> Result<Workload> {
@@ -291,7 +300,7 @@ impl<'a> Converter<'a> {
     }
 
     /// Puts [`Self::unused`] at a position among the warnings, in the order of the file. A field of
-    /// a network or volume is reported once, however many services use that.
+    /// a network or volume is reported once, however many services use the network or volume.
     fn report_unused(&mut self, mut position: usize) {
         self.unused.sort_by_key(|(ordinal, _)| *ordinal);
         for (_, warning) in self.unused.drain(..) {

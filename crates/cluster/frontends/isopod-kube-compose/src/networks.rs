@@ -48,7 +48,8 @@ impl Converter<'_> {
             return Ok(());
         }
 
-        // A server that binds to its own name must find its own address there, not the virtual IP.
+        // For a server that binds to its service's name, the name must resolve to the pod's address
+        // and not to the virtual IP. Making it the hostname achieves that.
         let hostname = &mut workload.container.hostname;
         if hostname.is_empty() && workload.mode == Mode::Replicated(1) && object_name(name) == *name
         {
@@ -118,6 +119,7 @@ impl Converter<'_> {
             labels,
         } = network;
 
+        // `PROJECT_default` is another project's default network, which that project does not share.
         if *external && name.ends_with("_default") {
             let text = "reaches another project only if that gives the network another name, or marks it external";
             self.warn(field, text);
@@ -141,8 +143,10 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// No option has an effect. One that would protect the service is refused, and one that asks
-    /// for what the cluster does anyway is accepted.
+    /// Checks a network's `driver_opts`, none of which has an effect on pods.
+    ///
+    /// A security option is refused if the service would lose its protection, and is otherwise
+    /// accepted. Every other option gets a warning.
     fn check_driver_options(&mut self, key: &str, options: &Pairs) -> Result<()> {
         let field = &format!("networks.{key}");
         let networking = &self.spec.networking;
@@ -189,7 +193,7 @@ impl Converter<'_> {
         } = port;
         let target = u16::try_from(*target).map_err(|_| self.refusal(field, "it has no target"))?;
 
-        // An address belongs to one machine, and a loopback port must not open on all of them.
+        // An address belongs to one machine, so a port with an address opens only on the pod's node.
         let address = match host_ip.trim_matches(['[', ']']) {
             "" => None,
             text => Some(text.parse::<IpAddr>().map_err(|_| {

@@ -72,7 +72,7 @@ impl Converter<'_> {
         parsed.map(Some).map_err(|error| self.refusal("platform", &error.to_string()))
     }
 
-    /// The label guards against two copies, so whatever would defeat it is refused.
+    /// The singleton label forbids two pods at once, so a setting that needs two is refused.
     fn check_singleton(&self, workload: &Workload) -> Result<()> {
         let reason = match workload.pod_annotations.get(SINGLETON).map(String::as_str) {
             Some("true") if self.has_replicas() => "allows only one replica",

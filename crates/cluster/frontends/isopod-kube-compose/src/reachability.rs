@@ -1,4 +1,4 @@
-//! The checks that keep requests from a start-first successor which nobody else can reach.
+//! The node's checks that a new pod is reachable from outside, before it gets any requests.
 //!
 //! A health check runs inside the container, so it passes for a server that listens on 127.0.0.1,
 //! or that fails on the domain's name.
@@ -12,7 +12,7 @@ use isopod_proxy::settings::RouteSpec;
 use crate::{Converter, Result};
 
 impl Converter<'_> {
-    /// Annotates the pods of a workload's own objects.
+    /// Annotates the pod templates with the ports and URLs that the node must check.
     pub(crate) fn guard_switch(&self, workload: &Workload, objects: &mut [Object]) -> Result<()> {
         if !self.target.guards_updates || workload.is_job() {
             return Ok(());
@@ -27,7 +27,8 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// Returns the TCP ports on which a start-first successor must not listen only on loopback.
+    /// Returns the TCP ports on which the new pod of a start-first update must not listen only on
+    /// loopback.
     fn served_ports(&self, workload: &Workload) -> Vec<String> {
         if !workload.update.start_first {
             return Vec::new();
@@ -35,6 +36,7 @@ impl Converter<'_> {
 
         // The image's ports do not count: Caddy's exposes an admin port that is local on purpose.
         let exposed = self.spec.networking.expose.iter();
+        // Only single TCP ports are checked, so UDP ports and ranges are skipped.
         let exposed = exposed.filter_map(|port| port.trim_end_matches("/tcp").parse().ok());
         let published = workload.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
         let ports = BTreeSet::<u16>::from_iter(exposed.chain(published.map(|port| port.target)));

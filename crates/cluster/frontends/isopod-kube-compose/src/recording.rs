@@ -30,6 +30,7 @@ pub struct Files {
 #[serde(default)]
 pub struct Recording {
     kinds: BTreeMap<PathBuf, PathKind>,
+    /// The SHA-256 digest of each file that was read singly.
     files: BTreeMap<PathBuf, String>,
     /// The files at or below each path, or the reason why they cannot be copied.
     trees: BTreeMap<PathBuf, Result<Vec<RecordedEntry>, String>>,
@@ -82,6 +83,7 @@ impl Files {
         self.replayed.is_some()
     }
 
+    /// Returns the type of a path. It fails only in a replay, for a path that was not recorded.
     pub(crate) fn kind(&self, path: &Path) -> io::Result<PathKind> {
         if self.is_replayed() {
             return lock(&self.recording).kinds.get(path).copied().ok_or_else(not_sent);
@@ -89,11 +91,14 @@ impl Files {
 
         let actual = self.actual_path(path);
         let kind = match actual.metadata() {
+            // A pod can still mount a path that this user cannot look up. Callers that depend on
+            // the path having no files use `confirm_missing`.
             Err(_) => PathKind::Missing,
             Ok(metadata) if !metadata.is_dir() => PathKind::File,
             Ok(_) if actual.read_dir().is_ok_and(|mut it| it.next().is_none()) => {
                 PathKind::EmptyDirectory
             }
+            // A directory that cannot be listed may have files.
             Ok(_) => PathKind::Directory,
         };
         lock(&self.recording).kinds.insert(path.to_owned(), kind);

@@ -14,12 +14,13 @@ pub const RUN_LABEL: &str = "isopod.io/run-of";
 /// The annotation of a CronJob with its service's name.
 pub const SERVICE_NAME: &str = "isopod.io/scheduled-service";
 
-/// The Jobs that stay of each outcome. Each keeps a pod with its log.
+/// The number of successful Jobs that are kept, and of failed ones. Each keeps a pod with its log.
 const HISTORY_LIMIT: u32 = 10;
 
 impl Converter<'_> {
     /// Returns the CronJob that runs the manifest of the workload's Job.
     pub(crate) fn cron_job(&self, workload: &Workload, schedule: &Schedule, job: &Value) -> Value {
+        // Only the metadata is used, and it was encoded from the same type, so it has no faults.
         let (Job { mut metadata, .. }, _) = decode_lossy(job);
         metadata.name.clone_from(&workload.object_name);
         metadata.annotations.insert(SERVICE_NAME, workload.name.as_str());
@@ -34,7 +35,7 @@ impl Converter<'_> {
             "failedJobsHistoryLimit": HISTORY_LIMIT,
             "jobTemplate": {
                 "metadata": {"labels": {RUN_LABEL: workload.object_name}},
-                // It is not decoded, which would respell its quantities.
+                // The spec is copied as JSON, since decoding would respell its quantities.
                 "spec": job.get("spec"),
             },
         }})

@@ -1,6 +1,7 @@
 //! The networks that connect projects: those that are `external`, or have a `name` of their own.
 //!
-//! Such a network is also one of its project, whose own services therefore keep their names.
+//! A shared network is also an ordinary network of each project that uses it, so the services of
+//! one project still reach each other by their usual names.
 
 use isopod_kube_types::meta::{LabelSelector, LabelSelectorOperator, LabelSelectorRequirement};
 use isopod_kube_types::networking::NetworkPolicyPeer;
@@ -38,36 +39,43 @@ impl<'a> Converter<'a> {
     pub(crate) fn open_to_shared_networks(&self, workload: &Workload, objects: &mut [Object]) {
         for Attachment { network, aliases, internal: _ } in &workload.networks {
             let Some(name) = self.shared_name(network) else { continue };
-            let members = NetworkPolicyPeer {
-                namespace_selector: Some(every_namespace().into()),
-                pod_selector: Some(selector(&label(name), "true").into()),
-                ..Default::default()
-            };
-            let own = [std::slice::from_ref(&workload.name), aliases].concat();
-
-            for object in objects.iter_mut() {
-                if let Object::NetworkPolicy(policy) = object {
-                    // The first rule of each direction is the one for the networks.
-                    let from = policy.spec.ingress.first_mut().map(|rule| &mut rule.from);
-                    let to = policy.spec.egress.first_mut().map(|rule| &mut rule.to);
-                    from.into_iter().chain(to).for_each(|peers| peers.push(members.clone()));
-                }
-            }
-
-            // The last object with names is the Service with the virtual IP, or else the headless one.
-            let mut all = objects.iter_mut().map(|object| &mut object.metadata_mut().annotations);
-            if let Some(annotations) = all.rfind(|it| it.contains_key(DNS_NAMES)) {
-                let mut names = annotations.remove(DNS_NAMES).unwrap_or_default();
-                names.extend(
-                    dns_names(&own, name).iter().map(|it| format!(" {it}.{SHARED_NAMESPACE}.")),
-                );
-                annotations.insert(DNS_NAMES, names);
-            }
+            let service_names = [std::slice::from_ref(&workload.name), aliases].concat();
+            admit_members(name, objects);
+            publish_names(name, &service_names, objects);
         }
     }
 }
 
-/// An empty selector would mean the same, but manifests leave out what is empty.
+/// Lets the network policies pass traffic from and to a shared network's pods in every namespace.
+fn admit_members(network: &str, objects: &mut [Object]) {
+    let members = NetworkPolicyPeer {
+        namespace_selector: Some(every_namespace().into()),
+        pod_selector: Some(selector(&label(network), "true").into()),
+        ..Default::default()
+    };
+    for object in objects {
+        if let Object::NetworkPolicy(policy) = object {
+            // The first rule of each direction is the one for the networks.
+            let from = policy.spec.ingress.first_mut().map(|rule| &mut rule.from);
+            let to = policy.spec.egress.first_mut().map(|rule| &mut rule.to);
+            from.into_iter().chain(to).for_each(|peers| peers.push(members.clone()));
+        }
+    }
+}
+
+/// Adds a service's names to the DNS domain of a shared network.
+fn publish_names(network: &str, service_names: &[String], objects: &mut [Object]) {
+    // The last object with names is the Service with the virtual IP, or else the headless one.
+    let mut all = objects.iter_mut().map(|object| &mut object.metadata_mut().annotations);
+    let Some(annotations) = all.rfind(|it| it.contains_key(DNS_NAMES)) else { return };
+
+    let mut names = annotations.remove(DNS_NAMES).unwrap_or_default();
+    let shared = dns_names(service_names, network);
+    names.extend(shared.iter().map(|it| format!(" {it}.{SHARED_NAMESPACE}.")));
+    annotations.insert(DNS_NAMES, names);
+}
+
+/// Selects all namespaces. An empty selector would mean the same, but manifests leave out what is empty.
 fn every_namespace() -> LabelSelector {
     let has_name = LabelSelectorRequirement {
         key: "kubernetes.io/metadata.name".into(),

@@ -1,5 +1,6 @@
-//! A project's files in a directory that stands for the root of the machine that has deployed it.
-//! A restore passes them from one runtime to the other in this form.
+//! A *stage* is a directory that holds a project's files at their absolute paths, as if it were the
+//! root of the machine that deployed the project. A restore passes the files between the engine and
+//! a cluster in this form.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -9,14 +10,14 @@ use std::path::{Component, Path, PathBuf};
 use super::Files;
 
 impl Files {
-    /// Returns the files of a stage. Those that it lacks are this machine's.
+    /// Returns the files of a stage. A path that the stage lacks is read from this machine.
     #[doc(hidden)]
     #[must_use]
     pub fn staged_in(stage: &Path) -> Self {
         Self { stage: Some(stage.to_owned()), ..Self::default() }
     }
 
-    /// Returns the place of a path in a stage, which no `..` leads out of.
+    /// Returns the place of a path in a stage. `..` is dropped, so the result stays within it.
     #[doc(hidden)]
     #[must_use]
     pub fn staged_path(stage: &Path, path: &Path) -> PathBuf {
