@@ -66,7 +66,7 @@ pub struct ContainerKey {
 /// A request for the evidence from a container. The urgent ones sort first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Inspection {
-    /// Whether the API shows nothing wrong with it.
+    /// Whether the API shows nothing wrong with the container.
     pub seems_healthy: bool,
     /// The container.
     pub key: ContainerKey,
@@ -87,9 +87,10 @@ pub struct Cluster {
     pub now_s: i64,
     /// Flags that advised commands need to reach this cluster, each after a space.
     pub connection_flags: String,
-    /// The kinds that were listed in all namespaces. Only of those is a missing object certain.
+    /// The kinds that were listed in all namespaces. Only for these kinds does an object that is
+    /// not here certainly not exist.
     pub complete_kinds: BTreeSet<String>,
-    /// The kinds that the user may not list. No object of those is called missing.
+    /// The kinds that the user may not list. An object of such a kind is never reported as missing.
     pub forbidden_kinds: BTreeSet<String>,
     /// Whether no evidence will be fetched, and mere suspicions are left out.
     pub is_brief: bool,
@@ -108,10 +109,12 @@ pub struct Cluster {
     notes: Mutex<Notes>,
 }
 
-/// The side results of a run.
+/// What a run records besides problems.
 #[derive(Debug, Default)]
 struct Notes {
+    /// The evidence that was asked for, and has not been fetched.
     wanted: BTreeSet<Inspection>,
+    /// What was checked, and what could not be.
     coverage: Report,
 }
 
@@ -165,10 +168,11 @@ impl Cluster {
     pub fn survey(&self, namespace: Option<&str>, coverage: Coverage) -> Report {
         let uids = HashSet::<&str>::from_iter(self.objects.iter().map(|it| &*it.metadata.uid));
         let is_root = |object: &&Object| {
-            // An operator's pods have an owner that is not listed, and would be missed through it.
+            // An owned object is examined through its owner. If the owner is not listed, as with an
+            // operator's pods, the object is a root itself.
             let is_owned = object.controller().is_some_and(|uid| uids.contains(uid));
-            let is_near = namespace.is_none_or(|name| ["", name].contains(&object.namespace()));
-            is_near && !is_owned && self.is_covered(object, coverage)
+            let is_in_scope = namespace.is_none_or(|name| ["", name].contains(&object.namespace()));
+            is_in_scope && !is_owned && self.is_covered(object, coverage)
         };
         let roots = self.objects.iter().filter(is_root);
         self.report(roots.flat_map(|root| self.problems_of(root)).collect())
@@ -193,6 +197,7 @@ impl Cluster {
         problems
     }
 
+    /// Returns the report of a run, and clears the notes of what was checked.
     pub(crate) fn report(&self, problems: Vec<Problem>) -> Report {
         let mut report = std::mem::take(&mut self.notes().coverage);
         problems.into_iter().for_each(|problem| report.add(problem));
@@ -200,7 +205,7 @@ impl Cluster {
         report
     }
 
-    /// Returns the evidence that the runs so far have missed, the most urgent first.
+    /// Returns the evidence that the runs so far have lacked, the most urgent first.
     pub fn take_inspections(&self) -> Vec<Inspection> {
         std::mem::take(&mut self.notes().wanted).into_iter().collect()
     }
@@ -209,10 +214,12 @@ impl Cluster {
         isopod_base::lock(&self.notes)
     }
 
+    /// Notes for the report that these things were checked.
     pub(crate) fn checks(&self, what: &[&str]) {
         what.iter().for_each(|what| self.notes().coverage.check(what));
     }
 
+    /// Notes for the report that something could not be checked.
     pub(crate) fn skips(&self, what: impl Into<String>) {
         self.notes().coverage.skip(what);
     }
@@ -264,6 +271,7 @@ impl Cluster {
         test: impl Fn(&Event) -> bool,
     ) -> Option<&Event> {
         let events = self.events.get(&object.metadata.uid)?.iter().filter(|event| test(event));
+        // An Event without a numeric resource version counts as the oldest.
         events.max_by_key(|event| event.metadata.resource_version.parse::<u64>().unwrap_or(0))
     }
 
