@@ -135,6 +135,7 @@ impl Converter<'_> {
         let Volume { driver, driver_opts, external, labels, name } =
             self.all.volumes.get(key).unwrap_or(&undefined);
         let option = |name| driver_opts.get(name).unwrap_or_default();
+        let is_bind = option("o").split(',').any(|flag| matches!(flag.trim(), "bind" | "rbind"));
         self.ignore(&[labels], NO_LABELS);
 
         if *external && self.project.is_replicated()? {
@@ -142,7 +143,7 @@ impl Converter<'_> {
         }
         let name = match (driver.as_str(), option("type")) {
             _ if *external => self.external("PersistentVolumeClaim", name),
-            ("" | "local", _) if option("o").contains("bind") => {
+            ("" | "local", _) if is_bind => {
                 let is_honoured = |flag: &&str| {
                     ["bind", "rbind", "rw"].contains(flag) || *flag == "ro" && mount.read_only
                 };

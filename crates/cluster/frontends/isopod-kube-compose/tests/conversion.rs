@@ -495,6 +495,7 @@ fn a_field_of_a_definition_is_never_dropped_in_silence() {
         ("volumes", "labels: [a]", "volumes.it.labels does not carry over"),
         ("volumes", "driver_opts: {size: 1g}", "has no option size"),
         ("volumes", "driver_opts: {o: 'bind,ro', device: /etc}", "the volume it without ro"),
+        ("volumes", "driver_opts: {type: nfs, o: addr=bind.test}", "a claim for the nfs volume"),
         ("secrets", "content: a, labels: [a]", "secrets.it.labels does not carry over"),
         ("secrets", "external: true, template_driver: golang", "template_driver does not carry"),
     ] {
