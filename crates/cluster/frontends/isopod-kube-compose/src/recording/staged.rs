@@ -52,8 +52,12 @@ impl Files {
         Ok(())
     }
 
+    /// Returns the place to read a path from: the stage if it has the path, or else this machine.
     pub(super) fn actual_path(&self, path: &Path) -> PathBuf {
-        let staged = self.stage.as_ref().map(|stage| Self::staged_path(stage, path));
-        staged.filter(|staged| staged.exists()).unwrap_or_else(|| path.to_owned())
+        let Some(stage) = &self.stage else { return path.to_owned() };
+        let staged = Self::staged_path(stage, path);
+        // After an error the stage may have the path, so this machine's file must not replace it.
+        // Reading the staged path then reports the error.
+        if staged.try_exists().unwrap_or(true) { staged } else { path.to_owned() }
     }
 }
