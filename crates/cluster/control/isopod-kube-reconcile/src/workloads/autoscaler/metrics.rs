@@ -17,7 +17,7 @@ use isopod_kube_types::lean::Pod;
 use isopod_kube_types::{Json, Meta, OtherFields, Quantity};
 
 use super::behavior::tolerated_ratios;
-use super::samples::{MetricValueList, PodMetricsList};
+use super::samples::{MetricValueList, PodMetrics, PodMetricsList};
 use crate::action::Query;
 use crate::collection::escape;
 use crate::object::kind_name;
@@ -226,13 +226,7 @@ impl Target<'_> {
         let mut shares = Vec::new();
         for &pod in &self.pods {
             let sample = samples.items.iter().find(|own| own.metadata.name == pod.name());
-            let used = sample.and_then(|sample| {
-                let meant = sample
-                    .containers
-                    .iter()
-                    .filter(|own| container.is_none_or(|it| it == own.name));
-                meant.map(|own| own.usage.get(resource).map(amount)).sum()
-            });
+            let used = sample.and_then(|sample| sampled_usage(sample, resource, container));
             let is_starting = resource == "cpu" && is_warming_up(pod, plan.date());
             let usage = if is_starting { Usage::Starting } else { Usage::of(pod, used) };
 
@@ -399,6 +393,19 @@ impl Usage {
     }
 }
 
+/// Returns the usage of one container, or else that of the whole pod. Returns `None` if the sample
+/// has no such container, or if a container lacks the resource.
+fn sampled_usage(sample: &PodMetrics, resource: &str, container: Option<&str>) -> Option<f64> {
+    let mut total = None;
+    for measured in &sample.containers {
+        if container.is_none_or(|name| name == measured.name) {
+            let used = measured.usage.get(resource).map(amount)?;
+            total = Some(total.unwrap_or(0.0) + used);
+        }
+    }
+    total
+}
+
 /// The CPU that a pod burns while it starts says nothing about the load. That of a pod which has
 /// become unready later does: overload may be the very cause.
 fn is_warming_up(pod: &Pod, now: Millis) -> bool {
@@ -490,4 +497,22 @@ pub(super) fn amount(quantity: &Quantity) -> f64 {
 
 fn quantity(amount: f64) -> Quantity {
     format!("{}m", (amount * 1000.0).round() as i64).parse().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_sample_without_the_container_is_no_reading() {
+        let web = json!({"name": "web", "usage": {"cpu": "1"}});
+        let sample = PodMetrics::from_json(&json!({"containers": [web]})).unwrap();
+        assert_eq!(sampled_usage(&sample, "cpu", None), Some(1.0));
+        assert_eq!(sampled_usage(&sample, "cpu", Some("proxy")), None);
+
+        let empty = PodMetrics::from_json(&json!({"containers": []})).unwrap();
+        assert_eq!(sampled_usage(&empty, "cpu", None), None);
+    }
 }
