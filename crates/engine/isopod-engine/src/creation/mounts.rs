@@ -1,6 +1,7 @@
-//! Where the files of a container come from: binds, volumes, tmpfs, and volumes of others.
+//! Resolves a new container's mounts, and fills its empty volumes from the image.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
@@ -15,6 +16,9 @@ use crate::mount_request::{
     MountRequest, clean_target, follows_host_by_default, from_mount, make_source, parse_bind,
 };
 use crate::{CreateVolume, MountKind, MountPoint};
+
+/// The pod annotation that lists, as a JSON array, the mount targets to fill from the image.
+const POPULATE_ANNOTATION: &str = "isopod.io/populate";
 
 impl ContainerCreator {
     /// Resolves all that a container mounts, and makes the volumes that are missing. After a
@@ -96,12 +100,7 @@ impl ContainerCreator {
         let mut point = requested.point;
         match point.kind {
             MountKind::Bind if requested.create => make_source(&point)?,
-            MountKind::Bind if std::fs::symlink_metadata(&point.source).is_err() => {
-                return Err(Error::invalid(format_args!(
-                    "invalid mount config for type \"bind\": bind source path does not exist: {}",
-                    point.source
-                )));
-            }
+            MountKind::Bind => check_bind_source(&point.source)?,
             MountKind::Volume if point.source.is_empty() => {
                 point.anonymous = point.name.is_empty();
                 let plain = matches!(requested.volume.driver.as_str(), "" | "local")
@@ -124,10 +123,10 @@ impl ContainerCreator {
                 point.name = volume.name;
                 point.driver = volume.driver;
             }
-            // This one comes from `--volumes-from`.
+            // A volume that already has a source comes from `--volumes-from`.
             MountKind::Volume => self.volumes.claim(claims, &point.name).await,
             MountKind::Image => {
-                // No "not found": a client would take it for the container's image.
+                // A client would read `NotFound` as "the container's own image is missing".
                 let image = self
                     .images
                     .find_image(&point.source, None)
@@ -152,6 +151,7 @@ impl ContainerCreator {
         let mut names = Vec::new();
         for from in &host.volumes_from {
             let container = from.rsplit_once(':').map_or(from.as_str(), |(name, _)| name);
+            // If that container is gone by now, its volumes count as named, so `rm -v` keeps them.
             if let Ok(other) = self.containers.find(container) {
                 names.extend(other.look(Record::anonymous_volumes));
             }
@@ -175,7 +175,7 @@ impl ContainerCreator {
                 )));
             }
         };
-        // No "not found": a client would take it for the image's.
+        // A client would read `NotFound` as "the container's image is missing".
         let other =
             self.containers.find(name).map_err(|error| Error::invalid(error.full_message()))?;
         let Record { mounts: mut points, pod, .. } = other.record();
@@ -194,7 +194,7 @@ impl ContainerCreator {
         Ok(points)
     }
 
-    /// Copies what the image has at the place of an empty volume into it.
+    /// Fills each empty volume with the files that the image has at its destination.
     pub(super) async fn fill_volumes(
         &self,
         record: &Record,
@@ -202,8 +202,7 @@ impl ContainerCreator {
     ) -> Result<()> {
         let mut points = self.fillable(record)?;
         points.retain(|point| {
-            self.volumes.needs_mounting(point)
-                || within_volume(point).as_ref().is_some_and(is_empty)
+            self.volumes.needs_mounting(point) || open_volume(point).as_ref().is_some_and(is_empty)
         });
         if points.is_empty() {
             return Ok(());
@@ -213,7 +212,8 @@ impl ContainerCreator {
             let root = mounts.open(&isopod_images::MountOptions::default()).map_err(|source| {
                 Error::internal("mount the image for its volumes").because(source)
             })?;
-            // A volume that gets no files is not mounted, so its server need not be up.
+            // If the destination cannot be opened in the image, there is nothing to copy. That
+            // volume is not mounted, so its server need not be up.
             points
                 .retain(|point| crate::tree::open(&root, &point.destination, OFlags::PATH).is_ok());
             Ok((root, points))
@@ -224,7 +224,7 @@ impl ContainerCreator {
         let targets = points.clone();
         let outcome = blocking(move || {
             for point in targets {
-                if let Some(directory) = within_volume(&point).filter(is_empty) {
+                if let Some(directory) = open_volume(&point).filter(is_empty) {
                     tracing::debug!(volume = %point.name, "copying the image's files to the volume");
                     crate::tree::copy_up(&root, &point.destination, &directory)?;
                 }
@@ -243,10 +243,7 @@ impl ContainerCreator {
             shared.extend(self.mounts_of(from)?.into_iter().map(|point| point.name));
         }
 
-        // A pod's volumes arrive as binds, and the pod lists those that are Docker-style volumes.
-        let listed = record.pod.as_ref().and_then(|pod| pod.annotations.get("isopod.io/populate"));
-        let listed: Vec<String> =
-            listed.and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default();
+        let listed = populated_targets(record);
         let is_listed = |point: &MountPoint| {
             point.writable
                 && listed
@@ -267,6 +264,29 @@ impl ContainerCreator {
     }
 }
 
+/// Checks that the source of a bind mount exists.
+fn check_bind_source(source: &str) -> Result<()> {
+    let Err(error) = std::fs::symlink_metadata(source) else { return Ok(()) };
+    let reason = match error.kind() {
+        ErrorKind::NotFound | ErrorKind::NotADirectory => {
+            format!("bind source path does not exist: {source}")
+        }
+        _ => format!("stat {source}: {error}"),
+    };
+    Err(Error::invalid(format_args!("invalid mount config for type \"bind\": {reason}")))
+}
+
+/// Returns the targets of the pod's mounts that are Docker-style volumes. All of a pod's volumes
+/// arrive as binds, so only its annotation tells them apart.
+fn populated_targets(record: &Record) -> Vec<String> {
+    let annotation = record.pod.as_ref().and_then(|pod| pod.annotations.get(POPULATE_ANNOTATION));
+    let Some(list) = annotation else { return Vec::new() };
+    serde_json::from_str::<Vec<String>>(list).unwrap_or_else(|error| {
+        tracing::warn!(%error, annotation = POPULATE_ANNOTATION, "ignoring an invalid annotation");
+        Vec::new()
+    })
+}
+
 /// Returns whether the mount at `destination` has the option `nocopy`.
 fn has_no_copy(record: &Record, destination: &str) -> bool {
     let is_destination =
@@ -280,8 +300,9 @@ fn has_no_copy(record: &Record, destination: &str) -> bool {
         || record.host.mounts.iter().any(|mount| mount.no_copy && is_destination(&mount.target))
 }
 
-/// The directory of a volume that is mounted, if there is one: links cannot lead out of it.
-fn within_volume(point: &MountPoint) -> Option<OwnedFd> {
+/// Opens a volume's directory, or its subpath, which links cannot lead out of. `None` after any
+/// failure: the volume is then not filled, and a start reports a source that it cannot mount.
+fn open_volume(point: &MountPoint) -> Option<OwnedFd> {
     let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
     let volume = rustix::fs::open(point.source.as_str(), flags, Mode::empty()).ok()?;
     if point.subpath.is_empty() {
@@ -291,10 +312,11 @@ fn within_volume(point: &MountPoint) -> Option<OwnedFd> {
     openat2(&volume, point.subpath.as_str(), flags, Mode::empty(), resolve).ok()
 }
 
+/// Returns whether a directory is known to be empty. A failed listing does not count as empty,
+/// since the image's files must not be copied over a volume's data.
 fn is_empty(directory: &OwnedFd) -> bool {
-    rustix::fs::Dir::read_from(directory).is_ok_and(|entries| {
-        entries.flatten().all(|entry| matches!(entry.file_name().to_bytes(), b"." | b".."))
-    })
+    let Ok(mut entries) = rustix::fs::Dir::read_from(directory) else { return false };
+    entries.all(|read| read.is_ok_and(|entry| matches!(entry.file_name().to_bytes(), b"." | b"..")))
 }
 
 fn add(requested: &mut BTreeMap<String, MountRequest>, new: MountRequest) -> Result<()> {
