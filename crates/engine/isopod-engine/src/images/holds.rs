@@ -27,6 +27,13 @@ struct HoldFile {
     images: Option<Vec<String>>,
 }
 
+impl HoldFile {
+    /// Returns whether the cluster is known to be deleted. In doubt, its holds stay.
+    fn is_abandoned(&self) -> bool {
+        matches!(self.owner.try_exists(), Ok(false))
+    }
+}
+
 /// The images that pruning and the disk budget leave alone.
 pub(crate) struct Holds {
     journal: Arc<Journal>,
@@ -37,7 +44,8 @@ pub(crate) struct Holds {
 }
 
 impl Holds {
-    /// Reads the files. Whatever cannot be read or understood holds every image with a name.
+    /// Reads the clusters' files. After any failure to read or understand them, every local image
+    /// with a name is held.
     pub(crate) fn read(data_root: &Path, store: &Images, journal: Arc<Journal>) -> Self {
         let applications = AppHolds::read(data_root);
         let mut holds = Self { journal, ids: BTreeSet::new(), all_named: false, applications };
@@ -52,15 +60,19 @@ impl Holds {
         };
 
         for path in paths {
-            let bytes = std::fs::read(&path).unwrap_or_default();
-            match serde_json::from_slice(&bytes) {
-                Ok(HoldFile { owner, .. }) if matches!(owner.try_exists(), Ok(false)) => {}
+            match read_hold_file(&path) {
+                Ok(file) if file.is_abandoned() => {}
                 Ok(HoldFile { version: 1, images: Some(images), .. }) => {
-                    let found = images.iter().flat_map(|name| names::find(store, name, None));
-                    holds.ids.extend(found.map(|image| image.id.to_string()));
+                    for name in &images {
+                        holds.add(store, name);
+                    }
                 }
-                _ => {
+                Ok(_) => {
                     tracing::debug!(path = %path.display(), "the file holds every image with a name");
+                    holds.all_named = true;
+                }
+                Err(error) => {
+                    tracing::warn!(path = %path.display(), %error, "cannot read a cluster's holds, so no local image with a name is pruned");
                     holds.all_named = true;
                 }
             }
@@ -68,6 +80,23 @@ impl Holds {
         holds
     }
 
+    /// Holds the image that a workload calls `name`.
+    fn add(&mut self, store: &Images, name: &str) {
+        match names::find(store, name, None) {
+            Ok(image) => {
+                self.ids.insert(image.id.to_string());
+            }
+            Err(error) if error.kind() == crate::ErrorKind::Internal => {
+                tracing::warn!(image = name, error = %error.full_message(), "cannot look up a held image, so no local image with a name is pruned");
+                self.all_named = true;
+            }
+            // The name is invalid, or leads to no image on this machine.
+            Err(_) => {}
+        }
+    }
+
+    /// Returns whether an application or a cluster holds the image. A name is local if no pull gave
+    /// it this image.
     pub(crate) fn contains(&self, image: &Image) -> bool {
         let id = image.id.to_string();
         if self.applications.has_image(&id) {
@@ -83,6 +112,11 @@ impl Holds {
             false => has_local_name && self.all_named,
         }
     }
+}
+
+fn read_hold_file(path: &Path) -> io::Result<HoldFile> {
+    let bytes = std::fs::read(path)?;
+    serde_json::from_slice(&bytes).map_err(io::Error::from)
 }
 
 /// Lists the clusters' files. A machine without a cluster has no such directory.
