@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::SpecService;
+use crate::directory::remove_tree;
 use crate::error::{Error, Result};
 
 /// The path of the init in a container.
@@ -62,7 +63,7 @@ impl Init {
 /// Returns the directory with the loader and libraries of `program`; `None` if it is static.
 fn libraries_of(program: &Path) -> io::Result<Option<PathBuf>> {
     let directory = program.with_added_extension("d");
-    if directory.exists() {
+    if directory.try_exists()? {
         return Ok(Some(directory));
     }
     let Some(loader) = interpreter(&File::open(program)?)? else { return Ok(None) };
@@ -76,20 +77,30 @@ fn libraries_of(program: &Path) -> io::Result<Option<PathBuf>> {
     let temporary = program.with_file_name(format!(".{}", isopod_base::id::full()));
     fs::create_dir(&temporary)?;
     let listed = String::from_utf8_lossy(&listed.stdout);
-    for (name, path) in libraries_in(&listed).chain([(LOADER, loader.as_str())]) {
-        fs::copy(path, temporary.join(name))?;
-        fs::set_permissions(temporary.join(name), fs::Permissions::from_mode(0o555))?;
-        File::open(temporary.join(name))?.sync_all()?;
-    }
-    fs::set_permissions(&temporary, fs::Permissions::from_mode(0o755))?;
-    if let Err(error) = fs::rename(&temporary, &directory) {
-        fs::remove_dir_all(&temporary)?;
-        // Another start may have been faster.
+    let files = libraries_in(&listed).chain([(LOADER, loader.as_str())]);
+    let installed = copy_files(files, &temporary).and_then(|()| fs::rename(&temporary, &directory));
+    if let Err(error) = installed {
+        remove_tree(&temporary);
+        // Another start may have been faster. If that cannot be confirmed, the failure stands.
         if !directory.exists() {
             return Err(error);
         }
     }
     Ok(Some(directory))
+}
+
+/// Copies files, given by name and source path, into `directory`, and lets every user run them.
+fn copy_files<'a>(
+    files: impl Iterator<Item = (&'a str, &'a str)>,
+    directory: &Path,
+) -> io::Result<()> {
+    for (name, source) in files {
+        let copy = directory.join(name);
+        fs::copy(source, &copy)?;
+        fs::set_permissions(&copy, fs::Permissions::from_mode(0o555))?;
+        File::open(&copy)?.sync_all()?;
+    }
+    fs::set_permissions(directory, fs::Permissions::from_mode(0o755))
 }
 
 /// Parses the loader's lines of the form `NAME => PATH (ADDRESS)`.

@@ -5,6 +5,7 @@ use crate::directory::make_directory;
 use crate::error::{Error, Result};
 use isopod_supervisor::{Mode, file};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -59,7 +60,8 @@ impl Launcher {
     }
 
     /// Starts a supervisor in a container's run-time directory. Its control socket accepts
-    /// connections when this returns.
+    /// connections when this returns. The supervisor gets that socket as its standard input, and
+    /// `passed` as its standard output.
     pub(crate) fn launch(
         &self,
         directory: &Path,
@@ -69,7 +71,7 @@ impl Launcher {
         self.launch_with_mounts(directory, mode, passed, &[])
     }
 
-    /// Like [`Self::launch`], and passes detached mounts along.
+    /// Like [`Self::launch`], and passes detached mounts over a socket in place of standard error.
     pub(crate) fn launch_with_mounts(
         &self,
         directory: &Path,
@@ -115,10 +117,9 @@ impl Launcher {
         format!("/proc/self/fd/{}", self.program.as_raw_fd()).into()
     }
 
-    /// The path of the program's copy for containers with an init: they can see it, so it is not
-    /// the file that the engine itself runs.
+    /// Returns the path of the program's copy for containers with an init, and creates the copy if
+    /// it is missing. Containers can see that file, so it is not the one that the engine runs.
     pub(crate) fn init_program(&self, data_root: &Path) -> Result<PathBuf> {
-        use std::os::unix::fs::PermissionsExt;
         let stat = rustix::fs::fstat(&self.program).map_err(|error| {
             Error::internal("stat the engine's executable").because(std::io::Error::from(error))
         })?;
@@ -130,24 +131,29 @@ impl Launcher {
             stat.st_mtime
         ));
         let _copying = isopod_base::lock(&self.init_copy);
-        if path.exists() {
+        if path.try_exists().map_err(Error::io(format!("look for {}", path.display())))? {
             return Ok(path);
         }
 
         make_directory(&directory, 0o711)?;
-        let failed = |what: &str| Error::io(format!("{what} {}", path.display()));
         let temporary = directory.join(format!(".{}", isopod_base::id::full()));
-        if let Err(error) = std::fs::copy(self.program_path(), &temporary) {
+        if let Err(error) = self.install_copy(&temporary, &path) {
             // Half a copy would keep the disk full. There is none if it could not be created.
             std::fs::remove_file(&temporary).ok();
-            return Err(failed("copy the init to")(error));
+            return Err(error);
         }
-        std::fs::set_permissions(&temporary, std::fs::Permissions::from_mode(0o555))
+        Ok(path)
+    }
+
+    /// Copies the program to `temporary`, and renames the complete copy to `path`.
+    fn install_copy(&self, temporary: &Path, path: &Path) -> Result<()> {
+        let failed = |what: &str| Error::io(format!("{what} {}", path.display()));
+        std::fs::copy(self.program_path(), temporary).map_err(failed("copy the init to"))?;
+        std::fs::set_permissions(temporary, std::fs::Permissions::from_mode(0o555))
             .map_err(failed("make executable"))?;
         // The copy is trusted from now on, so a power cut must not leave it empty.
-        std::fs::File::open(&temporary).and_then(|file| file.sync_all()).map_err(failed("sync"))?;
-        std::fs::rename(&temporary, &path).map_err(failed("rename the init to"))?;
-        Ok(path)
+        std::fs::File::open(temporary).and_then(|file| file.sync_all()).map_err(failed("sync"))?;
+        std::fs::rename(temporary, path).map_err(failed("rename the init to"))
     }
 }
 
