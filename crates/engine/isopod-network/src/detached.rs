@@ -23,7 +23,7 @@ pub struct DetachedBridge {
 }
 
 impl DetachedBridge {
-    /// Creates it with the gateways' addresses, which answer and forward nothing.
+    /// Creates the bridge with the gateways' addresses. Nothing is forwarded through them.
     pub fn create(bridge: &Bridge) -> Result<Self> {
         let namespace = Namespace::new()?;
         let mtu = bridge.mtu.unwrap_or(USUAL_MTU);
@@ -37,7 +37,7 @@ impl DetachedBridge {
         Ok(Self { namespace, index, mtu, icc: bridge.icc })
     }
 
-    /// Gives a container's namespace an interface on it, with addresses and routes.
+    /// Gives a container's namespace an interface on the bridge, with addresses and routes.
     pub fn attach(&self, container: &Namespace, attachment: &Attachment) -> Result<()> {
         self.namespace.links.add_pair(&Pair {
             name: &format!("veth{}", &isopod_base::id::full()[..10]),

@@ -1,8 +1,8 @@
 //! A container's networks from its start to its end.
 //!
 //! Order: addresses and ports are taken in memory and recorded with the container, then
-//! interfaces and rules are made, then the container starts. A crash in between leaves a record of
-//! something that a container which does not run has; the next engine clears it.
+//! interfaces and rules are made, then the container starts. After a crash in between, the record
+//! of a stopped container still lists addresses and ports. The next engine clears them.
 
 use super::{Entry, NetworkService, bridge_of};
 use crate::background::blocking;
@@ -23,11 +23,11 @@ use std::time::Duration;
 
 /// The time the kernel gets to remove an exited container's interfaces before they are removed by
 /// name: most often they are gone with its namespace by then.
-const LINGER: Duration = Duration::from_millis(300);
+const INTERFACE_REMOVAL_DELAY: Duration = Duration::from_millis(300);
 /// Characters of an endpoint's id in the name of the host's interface.
 const ID_IN_NAME: usize = 10;
-/// Namespaces kept ready.
-const POOL: usize = 4;
+/// The number of spare network namespaces that are kept ready.
+const SPARE_NAMESPACES: usize = 4;
 
 /// An endpoint with its network.
 #[derive(Debug)]
@@ -81,7 +81,7 @@ impl NetworkService {
         // Refill the pool in the background, so that the next start need not create a namespace.
         let service = Arc::clone(self);
         tokio::task::spawn_blocking(move || {
-            if let Err(error) = service.host_network.pool.fill(POOL) {
+            if let Err(error) = service.host_network.pool.fill(SPARE_NAMESPACES) {
                 tracing::debug!(error = %isopod_base::chain(&error), "cannot prepare a spare network namespace");
             }
         });
@@ -103,7 +103,8 @@ impl NetworkService {
                 service.make_interface(&namespace, &joined)?;
             }
             service.host_network.publish(&record.networks.published)?;
-            if record.networks.endpoints.keys().any(|name| name != "bridge") {
+            let has_user_network = record.networks.endpoints.keys().any(|name| name != "bridge");
+            if has_user_network {
                 service.update_services_now();
             }
             service.open_resolver(&record, &namespace)
@@ -114,8 +115,9 @@ impl NetworkService {
         }
     }
 
-    /// Gives back what a container that has ended, or did not start, had. Its record is changed in
-    /// memory; the caller commits it. Returns what it had.
+    /// Releases the addresses, ports and interfaces of a container that has exited or failed to
+    /// start. Its record is changed only in memory, and the caller commits it. Returns the
+    /// container's networks as they were before.
     pub(crate) async fn release_network(
         self: &Arc<Self>,
         container: &Arc<Container>,
@@ -141,10 +143,15 @@ impl NetworkService {
             tracing::error!(container = %container.id, error = %error.full_message(), "cannot unpublish the container's ports until the engine restarts");
         }
 
+        self.remove_interfaces_later(container.id.clone(), interfaces);
+        before
+    }
+
+    /// Removes those of a container's host interfaces that outlast its namespace.
+    fn remove_interfaces_later(self: &Arc<Self>, id: String, interfaces: Vec<String>) {
         let service = Arc::clone(self);
-        let id = container.id.clone();
         tokio::spawn(async move {
-            tokio::time::sleep(LINGER).await;
+            tokio::time::sleep(INTERFACE_REMOVAL_DELAY).await;
             let detached = blocking(move || {
                 interfaces.iter().try_for_each(|name| service.host_network.detach(name))?;
                 Ok(())
@@ -153,7 +160,6 @@ impl NetworkService {
                 tracing::warn!(container = %id, error = %error.full_message(), "failed to remove the container's interfaces");
             }
         });
-        before
     }
 
     /// Reports that a container has joined its networks.
@@ -174,12 +180,13 @@ impl NetworkService {
     ) {
         let active = networks.endpoints.values().filter(|endpoint| endpoint.active.is_some());
         let mut names: Vec<&str> = active.map(|endpoint| endpoint.network_id.as_str()).collect();
-        // These two have no endpoints of ours.
+        // The networks `none` and `host` have no endpoints in the record.
         match container.record().host.network_mode {
             NetworkMode::None => names.push("none"),
             NetworkMode::Host => names.push("host"),
             _ => {}
         }
+        // A network that has been removed meanwhile gets no event.
         for network in names.into_iter().filter_map(|name| self.find(name).ok()) {
             self.network_event(&network, action, &[("container", container.id.clone())]);
         }
@@ -224,13 +231,15 @@ impl NetworkService {
         Ok(networks)
     }
 
+    /// Activates the endpoints in `order`, and then takes the ports. The first endpoint in a network
+    /// that is not internal gets the default routes. After a failure the caller releases them all.
     fn take_in_order(
         &self,
         record: &Record,
         networks: &mut ContainerNetworks,
         order: impl Iterator<Item = String>,
     ) -> Result<()> {
-        let mut numbers = Numbers::default();
+        let mut numbers = InterfaceNumbers::default();
         if super::overlay::is_attached(record) {
             // The overlay interface comes first.
             numbers.next("eth");
@@ -281,6 +290,7 @@ impl NetworkService {
     /// Makes the interface of an endpoint in a namespace.
     pub(super) fn make_interface(&self, namespace: &Namespace, joined: &Joined) -> Result<()> {
         let Joined { network, endpoint, options, link_local } = joined;
+        // The link-local ranges are fe80::/64 and 169.254.0.0/16.
         let on_link = link_local
             .iter()
             .filter_map(|address| Subnet::new(*address, if address.is_ipv6() { 64 } else { 16 }));
@@ -322,10 +332,13 @@ impl NetworkService {
     }
 }
 
-/// Ranks a network as the one with a container's default routes: the least wins, and then the name.
+/// Returns a sort key for choosing the network with a container's default routes. The highest
+/// gateway priority comes first. After that, external networks precede internal ones, others
+/// precede Swarm's gateway network, and those with IPv4 precede those without. Callers break ties
+/// by name.
 pub(super) fn gateway_rank(network: &Network, endpoint: &Endpoint) -> impl Ord + use<> {
-    let is_swarms = network.name == GATEWAY_NETWORK;
-    (Reverse(endpoint.settings.gateway_priority), network.internal, is_swarms, !network.ipv4)
+    let is_swarm_gateway = network.name == GATEWAY_NETWORK;
+    (Reverse(endpoint.settings.gateway_priority), network.internal, is_swarm_gateway, !network.ipv4)
 }
 
 /// The gateways that a container's default routes go by, for this endpoint.
@@ -342,9 +355,9 @@ pub(super) fn interface_prefix(network: &Network) -> Result<String> {
 
 /// The next interface number for each prefix, such as `eth`.
 #[derive(Debug, Default)]
-struct Numbers(std::collections::HashMap<String, u32>);
+struct InterfaceNumbers(std::collections::HashMap<String, u32>);
 
-impl Numbers {
+impl InterfaceNumbers {
     fn next(&mut self, prefix: &str) -> String {
         let number = self.0.entry(prefix.to_owned()).or_default();
         let name = format!("{prefix}{number}");
@@ -376,8 +389,8 @@ impl NetworkService {
         let replica = super::services::replica_of(record, endpoint);
         let taken = take_addresses(entry, network, endpoint, replica.as_deref())?;
 
-        // Updaters copy a container's MAC address from `inspect` to its successor. One that followed
-        // from the IP address would then collide with that address's next holder.
+        // The MAC address is random. Tools that update containers copy it from `inspect` to the
+        // successor, so a MAC derived from the IP address would collide with that IP's next holder.
         let mac = endpoint.settings.mac.unwrap_or_else(Mac::random);
         let id = isopod_base::id::full();
         let gateways = network
@@ -385,11 +398,10 @@ impl NetworkService {
             .iter()
             .filter(|subnet| taken.iter().any(|address| subnet.subnet.contains(address.address())));
         let gateways = gateways.filter_map(|subnet| subnet.gateway).collect();
-        let host_interface = match network.driver {
-            NetworkDriver::Bridge if network.has_host_bridge() => {
-                format!("veth{}", &id[..ID_IN_NAME])
-            }
-            _ => String::new(),
+        let host_interface = if network.has_host_bridge() {
+            format!("veth{}", &id[..ID_IN_NAME])
+        } else {
+            String::new()
         };
         Ok(ActiveEndpoint {
             id,
@@ -413,7 +425,7 @@ impl NetworkService {
             let Some(entry) = index.by_id.get_mut(&endpoint.network_id) else { continue };
             for address in endpoint.active.iter().flat_map(|active| &active.addresses) {
                 for pool in &mut entry.addresses {
-                    // Only the pool of its own subnet has the address.
+                    // This fails for the pools of the other subnets, which lack the address.
                     let _ = pool.take(address.address());
                 }
             }

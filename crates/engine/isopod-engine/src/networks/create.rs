@@ -1,4 +1,4 @@
-//! Making networks, and those that are always there.
+//! Creates user-defined networks, and the predefined `bridge`, `host` and `none`.
 
 use super::{DEFAULT_BRIDGE, Entry, NetworkService, bridge_name, bridge_of, detached, key};
 use crate::background::blocking;
@@ -19,7 +19,7 @@ const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
 /// The name of dockerd's default bridge.
 const DOCKER_BRIDGE: &str = "docker0";
 
-/// The id of a network that is always there: it stays the same everywhere.
+/// Returns the ID of a predefined network, which is the same on every engine.
 #[must_use]
 pub fn predefined_id(name: &str) -> String {
     Digest::sha256(format!("isopod network {name}").as_bytes()).hex().to_owned()
@@ -58,8 +58,8 @@ impl NetworkService {
         Ok(())
     }
 
-    /// The default network. The engine's settings win over what is recorded; what they leave open
-    /// stays as it was, so that a restart changes no address.
+    /// Returns the default network. The engine's settings take precedence. Whatever they leave unset
+    /// is taken from the record, so that a restart changes no address.
     fn default_network(&self, id: String, recorded: Option<Network>) -> Result<Network> {
         let options = &self.options;
         let subnets = self.default_subnets(recorded.as_ref())?;
@@ -118,7 +118,7 @@ impl NetworkService {
                 (Some(address), ..) => address.network(),
                 (None, _, Some(old)) => old,
                 (None, Some(range), None) => range.network(),
-                (None, None, None) => self.choose(v6, &taken)?,
+                (None, None, None) => self.choose_subnet(v6, &taken)?,
             };
             taken.push(subnet);
             let gateway = gateway
@@ -136,7 +136,8 @@ impl NetworkService {
         on_host.flat_map(|e| &e.network.subnets).map(|s| s.subnet).collect()
     }
 
-    fn choose(&self, v6: bool, taken: &[Subnet]) -> Result<Subnet> {
+    /// Chooses a free subnet of a family from the address pools.
+    fn choose_subnet(&self, v6: bool, taken: &[Subnet]) -> Result<Subnet> {
         let mut pools = self.options.pools.clone();
         if v6 {
             pools.push(pools::local_pool(self.seed));
@@ -146,22 +147,7 @@ impl NetworkService {
 
     /// Checks a request and chooses what it leaves open.
     fn plan(&self, request: CreateNetwork) -> Result<Network> {
-        let driver = match request.driver.as_str() {
-            "" | "default" | "bridge" | detached::DRIVER => NetworkDriver::Bridge,
-            "macvlan" => NetworkDriver::Macvlan,
-            "host" | "null" => {
-                return Err(Error::new(
-                    crate::ErrorKind::Forbidden,
-                    format_args!("only one instance of \"{}\" network is allowed", request.driver),
-                ));
-            }
-            other => {
-                return Err(Error::not_found(format_args!(
-                    "could not find plugin {other} in v1 plugin registry: plugin \"{other}\" not found (drivers: bridge, macvlan)"
-                )));
-            }
-        };
-
+        let driver = parse_driver(&request.driver)?;
         check_name(&request.name)?;
         if !matches!(request.ipam_driver.as_str(), "" | "default") {
             return Err(Error::not_found(format_args!(
@@ -199,12 +185,14 @@ impl NetworkService {
         Ok(network)
     }
 
+    /// Checks the driver's options: a bridge needs an unused name, and a macvlan network a parent.
     fn check_driver(&self, network: &Network) -> Result<()> {
         match network.driver {
             NetworkDriver::Bridge => {
                 let options = BridgeOptions::parse(&network.options)?;
                 let name = bridge_name(network, &options);
                 let index = self.lock();
+                // The other networks' options were validated when those were created.
                 let twin = index.by_id.values().find(|entry| {
                     network.has_host_bridge()
                         && entry.network.has_host_bridge()
@@ -241,6 +229,7 @@ impl NetworkService {
         }
     }
 
+    /// Checks the requested subnets, and chooses a subnet for each enabled family that has none.
     fn plan_subnets(
         &self,
         network: &Network,
@@ -260,14 +249,14 @@ impl NetworkService {
                     ),
                 ));
             }
-            subnets.push(fill(subnet, request)?);
+            subnets.push(complete_subnet(subnet, request)?);
         }
 
         // A gateway or a range cannot be inside a subnet that the engine has yet to choose.
         let default = SubnetRequest::default();
-        let lacks_subnet = requests
-            .iter()
-            .find(|request| request.subnet.is_none() && **request != default)
+        let without_subnet =
+            requests.iter().find(|request| request.subnet.is_none() && **request != default);
+        let needs_explicit_subnet = without_subnet
             .is_some_and(|request| request.gateway.is_some() || request.range.is_some());
 
         // Choose a subnet for each enabled family that has none.
@@ -278,17 +267,37 @@ impl NetworkService {
             }
             let mut taken = self.own_subnets();
             taken.extend(subnets.iter().map(|subnet| subnet.subnet));
-            let subnet = self.choose(v6, &taken)?;
-            if lacks_subnet && !v6 {
+            let subnet = self.choose_subnet(v6, &taken)?;
+            if needs_explicit_subnet && !v6 {
                 return Err(Error::invalid("--gateway and --ip-range require --subnet"));
             }
-            subnets.push(fill(subnet, &default)?);
+            subnets.push(complete_subnet(subnet, &default)?);
         }
 
         // Scripts read the IPv4 subnet as `index .IPAM.Config 0`.
         subnets.sort_by_key(|subnet| subnet.subnet.is_v6());
         Ok(subnets)
     }
+}
+
+/// Parses the name of a driver with which users can create networks.
+fn parse_driver(name: &str) -> Result<NetworkDriver> {
+    let driver = match name {
+        "" | "default" | "bridge" | detached::DRIVER => NetworkDriver::Bridge,
+        "macvlan" => NetworkDriver::Macvlan,
+        "host" | "null" => {
+            return Err(Error::new(
+                crate::ErrorKind::Forbidden,
+                format_args!("only one instance of \"{name}\" network is allowed"),
+            ));
+        }
+        other => {
+            return Err(Error::not_found(format_args!(
+                "could not find plugin {other} in v1 plugin registry: plugin \"{other}\" not found (drivers: bridge, macvlan)"
+            )));
+        }
+    };
+    Ok(driver)
 }
 
 /// Parses a requested subnet, and checks it against the network's address families.
@@ -313,7 +322,7 @@ fn parse_subnet(network: &Network, text: &str) -> Result<Subnet> {
 }
 
 /// Checks a request's range, gateway and auxiliary addresses, and adds them to its subnet.
-fn fill(subnet: Subnet, request: &SubnetRequest) -> Result<NetworkSubnet> {
+fn complete_subnet(subnet: Subnet, request: &SubnetRequest) -> Result<NetworkSubnet> {
     let inside = |what: &str, text: &str| -> Result<IpAddr> {
         let address: IpAddr = text.parse().map_err(|_| {
             Error::invalid(format_args!("invalid {what} address {text}: not an IP address"))
@@ -347,7 +356,7 @@ fn fill(subnet: Subnet, request: &SubnetRequest) -> Result<NetworkSubnet> {
         None => {
             let free = |address: &IpAddr| !auxiliary.values().any(|taken| taken == address);
             let first = first_address(range.unwrap_or(subnet));
-            Some(first).filter(free).or_else(|| Some(first_address(subnet)).filter(free))
+            [first, first_address(subnet)].into_iter().find(free)
         }
     };
     Ok(NetworkSubnet { subnet, range, gateway, auxiliary })
@@ -356,11 +365,16 @@ fn fill(subnet: Subnet, request: &SubnetRequest) -> Result<NetworkSubnet> {
 /// The first address that a host can have.
 fn first_address(subnet: Subnet) -> IpAddr {
     // Point-to-point subnets reserve no network address (RFC 3021, RFC 6164).
-    let wide = if subnet.is_v6() { subnet.prefix() < 127 } else { subnet.prefix() < 31 };
+    let skips_network_address =
+        if subnet.is_v6() { subnet.prefix() < 127 } else { subnet.prefix() < 31 };
     let network = subnet.network().address();
     match network {
-        IpAddr::V4(address) => IpAddr::V4((address.to_bits() + u32::from(wide)).into()),
-        IpAddr::V6(address) => IpAddr::V6((address.to_bits() + u128::from(wide)).into()),
+        IpAddr::V4(address) => {
+            IpAddr::V4((address.to_bits() + u32::from(skips_network_address)).into())
+        }
+        IpAddr::V6(address) => {
+            IpAddr::V6((address.to_bits() + u128::from(skips_network_address)).into())
+        }
     }
 }
 
@@ -374,7 +388,7 @@ fn free_bridge_name(host_network: &Fabric) -> Result<String> {
     Ok(DEFAULT_BRIDGE.into())
 }
 
-/// Docker takes nearly every name, with spaces too.
+/// Checks a new network's name. Like Docker, this accepts nearly every name, even with spaces.
 fn check_name(name: &str) -> Result<()> {
     if name.contains(char::is_control) || name.starts_with("container:") {
         return Err(Error::invalid(format_args!(
@@ -392,9 +406,11 @@ fn check_name(name: &str) -> Result<()> {
 
 impl NetworkService {
     /// Creates the default bridge before any container needs it, as dockerd does: the host's
-    /// services bind to its address. A new one gets dockerd's name, which firewall rules use.
+    /// services bind to its address. A new bridge is called `docker0` if that name is free, since
+    /// administrators' firewall rules use it.
     pub(crate) fn create_default_bridge(&self) -> Result<()> {
         let _guard = lock(&self.creation_lock);
+        // The default network is missing only if the settings turn it off.
         let Ok(mut network) = self.find("bridge") else { return Ok(()) };
         let is_new = self.journal.get(&key(&network)).is_none();
         if is_new
@@ -425,7 +441,7 @@ impl NetworkService {
     }
 
     fn make_network(&self, request: CreateNetwork) -> Result<Network> {
-        // One at a time, so that two do not choose the same subnet.
+        // The lock keeps two creations from choosing the same subnet.
         let _guard = lock(&self.creation_lock);
         if Network::is_predefined_name(&request.name) {
             return Err(Error::new(
@@ -447,27 +463,33 @@ impl NetworkService {
         self.journal.commit(Batch::new().put(key(&network), bytes))?;
         crate::failpoint::reach("network.recorded");
 
-        let made = match network.driver {
-            NetworkDriver::Bridge if network.has_host_bridge() => {
-                bridge_of(&network).and_then(|bridge| Ok(self.host_network.ensure(&bridge)?))
-            }
-            _ => Ok(()),
-        };
-        if let Err(error) = made {
-            if let Ok(bridge) = bridge_of(&network)
-                && let Err(error) = self.host_network.remove(&bridge)
-            {
-                tracing::debug!(error = %isopod_base::chain(&error), "failed to remove the incomplete bridge");
-            }
-            if let Err(error) = self.journal.commit(Batch::new().delete(key(&network))) {
-                tracing::warn!(network = %network.id, error = %isopod_base::chain(&error), "failed to delete the record; the network returns at the next start");
-            }
+        if network.has_host_bridge()
+            && let Err(error) = self.create_bridge(&network)
+        {
+            self.undo_creation(&network);
             return Err(error);
         }
 
         let entry = Entry::new(network.clone(), true);
         self.lock().by_id.insert(network.id.clone(), entry);
         Ok(network)
+    }
+
+    fn create_bridge(&self, network: &Network) -> Result<()> {
+        Ok(self.host_network.ensure(&bridge_of(network)?)?)
+    }
+
+    /// Removes the incomplete bridge and the record of a network that could not be created.
+    fn undo_creation(&self, network: &Network) {
+        // With invalid options, no bridge has been created.
+        if let Ok(bridge) = bridge_of(network)
+            && let Err(error) = self.host_network.remove(&bridge)
+        {
+            tracing::debug!(error = %isopod_base::chain(&error), "failed to remove the incomplete bridge");
+        }
+        if let Err(error) = self.journal.commit(Batch::new().delete(key(network))) {
+            tracing::warn!(network = %network.id, error = %isopod_base::chain(&error), "failed to delete the record; the network returns at the next start");
+        }
     }
 
     /// Reports a network's event.

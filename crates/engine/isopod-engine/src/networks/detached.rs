@@ -1,7 +1,7 @@
 //! Networks whose bridge is in a namespace of its own, as those of `isopod backup verify`.
 //!
-//! Only the engine's process holds that namespace. After its restart, a container gets its
-//! interface back with its next start.
+//! Only the engine's process holds that namespace. When the engine restarts, containers lose their
+//! interfaces in such a network until they are started again.
 
 use std::collections::hash_map::Entry;
 
@@ -12,9 +12,10 @@ use super::{NetworkService, bridge_of};
 use crate::error::Result;
 use crate::{Network, NetworkDriver};
 
-/// The driver that a request names. An engine that lacks it refuses, where it would ignore an option.
+/// The driver name that requests a detached network. Requests use a driver and not an option,
+/// because an older engine refuses an unknown driver but would ignore an unknown option.
 pub(super) const DRIVER: &str = "detached";
-/// The option that marks it in the record, whose driver is `bridge`.
+/// The option that marks a detached network in its record, where the driver is `bridge`.
 pub(super) const OPTION: &str = "isopod.io/detached";
 
 impl Network {
@@ -29,7 +30,7 @@ impl Network {
 }
 
 impl NetworkService {
-    /// Gives a container an interface. The first one creates the bridge.
+    /// Gives a container an interface. The bridge is created for the network's first container.
     pub(super) fn attach_detached(
         &self,
         network: &Network,

@@ -7,7 +7,7 @@ use crate::container_store::{Container, Record};
 use crate::error::{Error, Result};
 use isopod_base::lock;
 use std::fmt::Write as _;
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -15,12 +15,28 @@ use std::sync::{Arc, Mutex};
 /// The files in a container's directory that are mounted in its `/etc`.
 const NAMES: [&str; 3] = ["hostname", "hosts", "resolv.conf"];
 
-/// The file with the text that the engine last wrote to each. Any other line is the container's.
+/// The file with the text that the engine last wrote to each of [`NAMES`]. Any line that is not in
+/// that text was added by the container.
 const WRITTEN: &str = "names.json";
 
-/// Writes in place, since the file may be mounted. It keeps its block, which a full disk might not
-/// give back.
+/// The most that is read of a file that a container can make as large as it likes.
+const READ_LIMIT_BYTES: u64 = 16 << 20;
+
+/// Reads a file without which a container can still run. If it is missing or unreadable, it counts
+/// as empty.
+fn read_or_empty(path: &Path) -> Vec<u8> {
+    std::fs::read(path).unwrap_or_else(|error| {
+        if error.kind() != ErrorKind::NotFound {
+            tracing::warn!(path = %path.display(), %error, "treating an unreadable file as empty");
+        }
+        Vec::new()
+    })
+}
+
+/// Writes in place, since the file may be mounted. The file is not truncated first, because on a
+/// full disk it might not get a block again.
 fn write(path: &Path, content: &[u8]) -> Result<()> {
+    // A file that cannot be compared is written.
     let same_size = path.metadata().is_ok_and(|present| present.len() == content.len() as u64);
     if same_size && std::fs::read(path).is_ok_and(|present| present == content) {
         return Ok(());
@@ -34,12 +50,15 @@ fn write(path: &Path, content: &[u8]) -> Result<()> {
     overwrite().map_err(Error::io(format_args!("write {}", path.display())))
 }
 
-/// The lines of a file that the engine did not write. A container can make it as large as it likes.
+/// Returns the lines of a file that the engine did not write.
 fn added_lines(path: &Path, written: &str) -> String {
     let mut present = Vec::new();
-    // What cannot be read is not carried over.
-    let _ =
-        std::fs::File::open(path).and_then(|file| file.take(16 << 20).read_to_end(&mut present));
+    let read = std::fs::File::open(path)
+        .and_then(|file| file.take(READ_LIMIT_BYTES).read_to_end(&mut present));
+    if let Err(error) = read {
+        tracing::warn!(path = %path.display(), %error, "cannot keep the lines that the container added");
+    }
+
     let present = String::from_utf8_lossy(&present);
     let added = present.lines().filter(|line| !written.lines().any(|own| own == *line));
     added.flat_map(|line| [line, "\n"]).collect()
@@ -62,10 +81,15 @@ impl NetworkService {
 
     /// Writes those files for a container that has never run, if `path` is one of them.
     pub(crate) fn provide_before_start(&self, record: &Record, path: &str) {
-        let name = path.strip_prefix("/etc/").filter(|name| NAMES.contains(name));
-        if name.is_some_and(|name| !self.config.data_dir(&record.id).join(name).exists())
-            && let Err(error) = self.write_files(record)
-        {
+        let Some(name) = path.strip_prefix("/etc/") else { return };
+        if !NAMES.contains(&name) {
+            return;
+        }
+
+        // In doubt nothing is written, since the file may hold the container's changes.
+        let file = self.config.data_dir(&record.id).join(name);
+        let is_missing = matches!(file.try_exists(), Ok(false));
+        if is_missing && let Err(error) = self.write_files(record) {
             tracing::debug!(container = %record.id, error = %error.full_message(), "{path} must wait for the start");
         }
     }
@@ -73,13 +97,14 @@ impl NetworkService {
     /// Writes the files whose text differs from `before`. Lines that the container added to `hosts`
     /// stay.
     fn write_changes(&self, record: &Record, before: Option<&[String; 3]>) -> Result<()> {
-        // Build steps, and containers from before this check, have not been through it.
+        // Creation checks the names too, but not for build steps or containers of older versions.
         super::host_names::check(&record.config, &record.host)?;
 
         let directory = self.config.data_dir(&record.id);
         let hostname = self.containers.hostname_of(record);
         let hosts = if record.host.network_mode == NetworkMode::Host {
-            let mut hosts = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
+            let mut hosts =
+                String::from_utf8_lossy(&read_or_empty(Path::new("/etc/hosts"))).into_owned();
             self.add_extra_hosts(&mut hosts, &record.host.extra_hosts)?;
             hosts
         } else {
@@ -104,7 +129,7 @@ impl NetworkService {
         for name in NAMES {
             let from = self.config.data_dir(owner).join(name);
             let to = self.config.data_dir(id).join(name);
-            // It exists only after an earlier start. If it stays, the link below fails.
+            // `to` exists only after an earlier start. If it cannot be removed, `hard_link` fails.
             let _ = std::fs::remove_file(&to);
             std::fs::hard_link(&from, to)
                 .map_err(Error::io(format_args!("share {}", from.display())))?;
@@ -117,7 +142,7 @@ impl NetworkService {
         for name in NAMES {
             let mount =
                 owner.host.mounts.iter().find(|mount| mount.target == format!("/etc/{name}"));
-            let content = mount.and_then(|mount| std::fs::read(&mount.source).ok());
+            let content = mount.map(|mount| read_or_empty(Path::new(&mount.source)));
             write(&self.config.data_dir(id).join(name), &content.unwrap_or_default())?;
         }
         Ok(())
@@ -174,6 +199,7 @@ impl NetworkService {
 
     /// Updates `/etc/hosts` in the containers that link to one which has just started.
     pub(crate) async fn refresh_linked(self: &Arc<Self>, id: &str) {
+        // A stored link begins with the full ID of its target.
         let is_linked = |record: &Record| {
             record.state.status.is_alive()
                 && record.host.links.iter().any(|link| link.starts_with(id))
@@ -196,8 +222,8 @@ impl NetworkService {
             if matches!(record.host.network_mode, NetworkMode::Container(_)) {
                 return Ok(());
             }
-            let before = std::fs::read(service.config.data_dir(&record.id).join(WRITTEN))
-                .unwrap_or_default();
+            // Without a valid record of the last write, all three files are written from scratch.
+            let before = read_or_empty(&service.config.data_dir(&record.id).join(WRITTEN));
             service.write_changes(&record, serde_json::from_slice(&before).ok().as_ref())
         })
         .await;

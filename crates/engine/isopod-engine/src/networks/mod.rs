@@ -1,7 +1,7 @@
 //! The index of networks, and their lookup by name or ID.
 //!
 //! The journal holds each network's record, and in a container's record its addresses and ports.
-//! The free ones are derived from those at the start, so none can leak.
+//! The free addresses and ports are derived from these records at each start, so none can leak.
 //! [`NetworkService::reconcile_networks`] repairs what a crash has interrupted.
 
 mod attach;
@@ -62,7 +62,7 @@ pub(crate) struct NetworkService {
 
     index: Mutex<Index>,
     host_network: Fabric,
-    /// By the IDs of their networks.
+    /// The bridges of detached networks, by network ID.
     detached_bridges: Mutex<HashMap<String, DetachedBridge>>,
     /// Held while a network is created or removed.
     creation_lock: Mutex<()>,
@@ -93,9 +93,9 @@ struct Entry {
     /// Whether there is a record of it in the journal.
     recorded: bool,
     reservations: services::Reservations,
-    /// The reserved addresses whose replicas run at another, with that other.
+    /// Maps a replica's reserved address to its actual address, where the two differ.
     redirects: BTreeMap<Ipv4Addr, Ipv4Addr>,
-    /// The reserved addresses that a successor is taking over, with its own.
+    /// Maps a reserved address to the address of the successor that is taking it over.
     handovers: BTreeMap<Ipv4Addr, Ipv4Addr>,
 }
 
@@ -129,13 +129,14 @@ pub(crate) fn key(network: &Network) -> String {
     format!("{PREFIX}{}", network.id)
 }
 
-/// Returns the name in the aliases of an engine's bridges, and that of its nftables table.
+/// Returns the owner name that marks an engine's bridges in their interface aliases, and the name
+/// of the engine's nftables table.
 #[doc(hidden)]
 #[must_use]
 pub fn network_names(data_root: &std::path::Path, engine_id: &str) -> (String, String) {
     let owner: String = engine_id.chars().filter(|c| *c != '-').take(8).collect();
-    let usual = data_root == std::path::Path::new("/var/lib/isopod");
-    let table = if usual { "isopod".to_owned() } else { format!("isopod-{owner}") };
+    let is_default_root = data_root == std::path::Path::new("/var/lib/isopod");
+    let table = if is_default_root { "isopod".to_owned() } else { format!("isopod-{owner}") };
     (owner, table)
 }
 
@@ -148,21 +149,8 @@ impl NetworkService {
         engine_id: &str,
     ) -> Result<Self> {
         let (owner, table) = network_names(&config.data_root, engine_id);
-        let mut seed = [0; 5];
-        for (byte, text) in seed.iter_mut().zip(engine_id.bytes().rev()) {
-            *byte = text;
-        }
-        let mut index = Index::default();
-        for (key, bytes) in journal.scan(PREFIX) {
-            let network: Network = serde_json::from_slice(&bytes).map_err(|source| {
-                Error::internal(format_args!("the journal's record {key} is damaged"))
-                    .because(source)
-            })?;
-            let reservations = services::Reservations::load(journal, &network);
-            index
-                .by_id
-                .insert(network.id.clone(), Entry { reservations, ..Entry::new(network, true) });
-        }
+        let index = Index::load(journal)?;
+
         let mut host_network = Fabric::new(&owner, &table, config.exec_root.join("network"))
             .with_firewall_mode(config.network.firewall_mode);
         if config.rootless {
@@ -170,6 +158,7 @@ impl NetworkService {
             host_network =
                 host_network.without_root(program.unwrap_or_else(|| "/proc/self/exe".into()))?;
         }
+
         let networks = Self {
             config: Arc::clone(config),
             journal: Arc::clone(journal),
@@ -185,7 +174,7 @@ impl NetworkService {
             installed: Mutex::default(),
             options: config.network.clone(),
             overlay_driver: std::sync::OnceLock::new(),
-            seed,
+            seed: ipv6_seed(engine_id),
         };
         networks.add_predefined()?;
         Ok(networks)
@@ -240,8 +229,8 @@ impl NetworkService {
         self.sandboxes().remove(container_id);
     }
 
-    /// Adds the record of a network that has none yet, which a container is about to join. The
-    /// caller calls [`Self::mark_recorded`] once the batch is committed.
+    /// Adds a bridge network's record to `batch`, unless the journal has it already. The caller
+    /// calls [`Self::mark_recorded`] once the batch is committed.
     fn record(&self, network_id: &str, batch: Batch) -> Batch {
         let index = self.lock();
         match index.by_id.get(network_id) {
@@ -260,7 +249,32 @@ impl NetworkService {
     }
 }
 
+/// Returns the last bytes of the engine's ID, so that its IPv6 range is the same at every start.
+fn ipv6_seed(engine_id: &str) -> [u8; 5] {
+    let mut seed = [0; 5];
+    for (byte, text) in seed.iter_mut().zip(engine_id.bytes().rev()) {
+        *byte = text;
+    }
+    seed
+}
+
 impl Index {
+    /// Reads the recorded networks and their reserved addresses.
+    fn load(journal: &Arc<Journal>) -> Result<Self> {
+        let mut index = Self::default();
+        for (key, bytes) in journal.scan(PREFIX) {
+            let network: Network = serde_json::from_slice(&bytes).map_err(|source| {
+                Error::internal(format_args!("the journal's record {key} is damaged"))
+                    .because(source)
+            })?;
+            let reservations = services::Reservations::load(journal, &network);
+            let entry = Entry { reservations, ..Entry::new(network, true) };
+            index.by_id.insert(entry.network.id.clone(), entry);
+        }
+        Ok(index)
+    }
+
+    /// Looks a network up by its ID, then by its name, then by a unique prefix of its ID.
     fn find(&self, name: &str) -> Result<&Entry> {
         if let Some(entry) = self.by_id.get(name) {
             return Ok(entry);

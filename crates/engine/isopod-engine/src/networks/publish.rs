@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 /// The requested binding of a port: a host address, and the ports to choose from.
 type HostBinding = (Option<IpAddr>, Option<RangeInclusive<u16>>);
 
-/// Checks what a container wants published; what is wrong is reported before anything is made.
+/// Parses and checks a container's port bindings, without taking any port.
 pub(crate) fn wanted(record: &Record) -> Result<BTreeMap<ContainerPort, Vec<HostBinding>>> {
     let mut ports: BTreeMap<ContainerPort, Vec<HostBinding>> = BTreeMap::new();
     for (text, bindings) in &record.host.port_bindings {
@@ -77,14 +77,14 @@ impl NetworkService {
             return Ok(Vec::new());
         }
 
-        let default = BridgeOptions::parse(&network.options)?
+        let default_host = BridgeOptions::parse(&network.options)?
             .host_binding
             .or(self.options.host_binding)
             .filter(|address| !address.is_unspecified());
         let mut requests = Vec::new();
         for (port, bindings) in wanted {
             for (address, host_ports) in bindings {
-                let host = address.or(default);
+                let host = address.or(default_host);
                 let can_proxy = port.protocol != Protocol::Sctp
                     && (host.is_some() || self.options.proxies_ipv6());
                 let addresses = addresses(active, host, can_proxy);

@@ -1,4 +1,5 @@
-//! Bringing the host in line with the records: when an engine starts.
+//! Brings the host's network in line with the records, when an engine starts and after changes of
+//! the firewall.
 
 use super::{NetworkService, bridge_name, bridge_of};
 use crate::Network;
@@ -21,16 +22,19 @@ impl NetworkService {
     /// Follows changes of the host's firewall: a reload often removes our rules too.
     pub(crate) fn watch_rules(self: &Arc<Self>) {
         if self.config.rootless {
-            // They are in a namespace of our own, where nobody else has rules.
+            // A rootless engine's rules are in its own namespace, where no other program has any.
             return;
         }
         let service = Arc::downgrade(self);
         let watch = move || {
             let watch = Watch::open()?;
-            // The firewall may have changed before the subscription began.
+            // The first repair waits for no event: the firewall may have changed before the
+            // subscription began.
             let mut is_first = true;
             while service.strong_count() > 0 {
-                if !std::mem::take(&mut is_first) && !watch.wait()? {
+                let may_have_changed = is_first || watch.wait()?;
+                is_first = false;
+                if !may_have_changed {
                     continue;
                 }
                 let Some(service) = service.upgrade() else { break };
@@ -101,8 +105,8 @@ impl NetworkService {
         Ok(self.host_network.reconcile(&wanted, &known, &ports, &published)?)
     }
 
-    /// The default network's bridge is made when its first container starts; the others were made
-    /// with their networks.
+    /// Returns whether a network's bridge should exist. The default network's bridge is created when
+    /// its first container starts, and every other bridge together with its network.
     fn is_wanted(&self, network: &Network, in_use: bool, bridge: &str) -> bool {
         if in_use || !network.is_predefined() {
             return true;
@@ -113,6 +117,8 @@ impl NetworkService {
         recorded && self.host_network.has_interface(bridge).unwrap_or(false)
     }
 
+    /// Returns the name of a network's bridge, or `None` if the network is gone. Invalid options
+    /// give `None` too; [`Self::reconcile_now`] reports those when it calls `bridge_of`.
     fn bridge_interface(&self, network_id: &str) -> Option<String> {
         let network = self.find(network_id).ok()?;
         let options = BridgeOptions::parse(&network.options).ok()?;

@@ -11,6 +11,9 @@ use isopod_base::times::Timestamp;
 use isopod_journal::Batch;
 use std::sync::Arc;
 
+/// The characters of an endpoint's ID that a message shows.
+const SHORT_ID: usize = 12;
+
 impl NetworkService {
     /// Removes a network that no running container is in.
     pub(crate) async fn remove_network(self: &Arc<Self>, name: &str) -> Result<()> {
@@ -32,10 +35,7 @@ impl NetworkService {
 
     fn delete_network(&self, network: &Network) -> Result<()> {
         let _guard = lock(&self.creation_lock);
-        let active = self.network(&network.id)?.members.into_iter().filter_map(|member| {
-            Some(format!("name:\"{}\" id:\"{}\"", member.name, &member.endpoint?.id[..12]))
-        });
-        let active: Vec<_> = active.collect();
+        let active = self.active_endpoints(network)?;
         if !active.is_empty() {
             return Err(Error::new(
                 ErrorKind::Forbidden,
@@ -47,7 +47,7 @@ impl NetworkService {
             ));
         }
 
-        // From here on nobody can join it.
+        // Once the network is out of the index, no container can join it.
         let entry = self.lock().by_id.remove(&network.id);
         let outcome = self.delete_record_and_bridge(network);
 
@@ -58,6 +58,17 @@ impl NetworkService {
             self.lock().by_id.insert(network.id.clone(), entry);
         }
         outcome
+    }
+
+    /// Describes each endpoint of a running container, for an error message.
+    fn active_endpoints(&self, network: &Network) -> Result<Vec<String>> {
+        let mut active = Vec::new();
+        for member in self.network(&network.id)?.members {
+            let Some(endpoint) = &member.endpoint else { continue };
+            let id = &endpoint.id[..SHORT_ID];
+            active.push(format!("name:\"{}\" id:\"{id}\"", member.name));
+        }
+        Ok(active)
     }
 
     fn delete_record_and_bridge(&self, network: &Network) -> Result<()> {
@@ -79,19 +90,19 @@ impl NetworkService {
         let until = crate::times::until(filters)?;
         let mut removed = Vec::new();
         for network in self.all() {
-            let old =
+            let is_old =
                 until.is_none_or(|until| network.created.unwrap_or_else(Timestamp::now) < until);
-            if network.is_predefined()
-                || !old
-                || !labels_match(&network.labels, filters)
-                || !self.network_users(&network).is_empty()
-            {
+            let is_prunable = !network.is_predefined()
+                && is_old
+                && labels_match(&network.labels, filters)
+                && self.network_users(&network).is_empty();
+            if !is_prunable {
                 continue;
             }
             match self.remove_network(&network.id).await {
                 Ok(()) => removed.push(network.name),
                 Err(error) => {
-                    tracing::debug!(network = %network.id, error = %error.full_message(), "the network was not pruned");
+                    tracing::warn!(network = %network.id, error = %error.full_message(), "the network was not pruned");
                 }
             }
         }

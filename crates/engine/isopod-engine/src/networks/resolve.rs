@@ -19,8 +19,8 @@ use std::sync::{Arc, Mutex, Weak};
 /// Characters of a container's id that are a name of it.
 const SHORT_ID: usize = 12;
 
-/// The names that one container can resolve. Its ID would not do: a build's step is not among the
-/// engine's containers.
+/// The names that one container can resolve. It refers to the container directly and not by ID,
+/// because the container of a build step is not in the container store.
 #[derive(Debug)]
 struct View {
     service: Weak<NetworkService>,
@@ -37,7 +37,8 @@ struct JoinedNetwork {
 }
 
 impl View {
-    /// The networks that have names, that of the default routes first.
+    /// Returns the container's networks that offer name resolution. The network with the default
+    /// routes comes first.
     fn networks(&self) -> Vec<JoinedNetwork> {
         let Some(container) = self.container.upgrade() else { return Vec::new() };
         let networks = container.look(|record| record.networks.clone());
@@ -56,52 +57,61 @@ impl View {
         joined.into_iter().map(one).collect()
     }
 
-    /// Returns the addresses of `name` in one network. With `is_stable`, another container is given
-    /// by the address that its service has reserved.
+    /// Returns the addresses of `name` in one network. With `prefer_reserved`, other containers are
+    /// given by the addresses that their services have reserved (see [`super::services`]).
     fn in_network(
         &self,
         service: &NetworkService,
         network: &JoinedNetwork,
         name: &str,
-        is_stable: bool,
+        prefer_reserved: bool,
     ) -> Vec<IpAddr> {
+        // A link whose target has been removed resolves to nothing.
         let linked = network.links.iter().map(|link| split_link(link));
         let linked = linked.filter(|(_, alias)| alias.eq_ignore_ascii_case(name));
         let targets: Vec<_> = linked
             .filter_map(|(target, _)| service.containers.find(target).ok().map(|c| c.id.clone()))
             .collect();
-        // A build's step has no redirects.
-        let asker = self.container.upgrade();
-        let is_stable =
-            is_stable && asker.is_some_and(|asker| service.containers.find(&asker.id).is_ok());
 
-        // Each address, and whether its service's reserved one stands for it.
+        // A build step is not in the store, and gets no redirects from reserved addresses.
+        let asker = self.container.upgrade();
+        let use_reserved = prefer_reserved
+            && asker.is_some_and(|asker| service.containers.find(&asker.id).is_ok());
+
         let mut found = Vec::new();
         for container in service.containers.all() {
-            // A program may bind to what its own name resolves to.
-            let is_other = !std::ptr::eq(Arc::as_ptr(&container), self.container.as_ptr());
-            container.look(|record| {
-                let Some(endpoint) = record.networks.endpoints.get(&network.name) else { return };
-                let Some(active) = endpoint.active.as_ref() else { return };
-                let is_named = || {
-                    let hostname = record.config.hostname.as_str();
-                    [record.name.as_str(), &record.id[..SHORT_ID], &record.id, hostname]
-                        .into_iter()
-                        .chain(endpoint.settings.aliases.iter().map(String::as_str))
-                        .any(|known| known.eq_ignore_ascii_case(name))
-                };
-                if endpoint.network_id == network.id && (targets.contains(&record.id) || is_named())
-                {
-                    let is_stable = is_stable && is_other;
-                    found.extend(active.addresses.iter().map(|own| (own.address(), is_stable)));
+            let actual = container.look(|record| network.addresses_of(record, name, &targets));
+            // A program may bind to what its own name resolves to, so that must be its real address.
+            let is_asker = std::ptr::eq(Arc::as_ptr(&container), self.container.as_ptr());
+            for address in actual {
+                if use_reserved && !is_asker {
+                    found.push(service.service_address(&network.id, address));
+                } else {
+                    found.push(address);
                 }
-            });
+            }
         }
+        found
+    }
+}
 
-        let shown = |(address, is_stable)| {
-            if is_stable { service.service_address(&network.id, address) } else { address }
-        };
-        found.into_iter().map(shown).collect()
+impl JoinedNetwork {
+    /// Returns a container's addresses in this network, if it is called `name` or its ID is among
+    /// `link_targets`.
+    fn addresses_of(&self, record: &Record, name: &str, link_targets: &[String]) -> Vec<IpAddr> {
+        let Some(endpoint) = record.networks.endpoints.get(&self.name) else { return Vec::new() };
+        let Some(active) = endpoint.active.as_ref() else { return Vec::new() };
+
+        let hostname = record.config.hostname.as_str();
+        let is_named = [record.name.as_str(), &record.id[..SHORT_ID], &record.id, hostname]
+            .into_iter()
+            .chain(endpoint.settings.aliases.iter().map(String::as_str))
+            .any(|known| known.eq_ignore_ascii_case(name));
+        let is_match = is_named || link_targets.contains(&record.id);
+        if endpoint.network_id != self.id || !is_match {
+            return Vec::new();
+        }
+        active.addresses.iter().map(|own| own.address()).collect()
     }
 }
 
@@ -180,20 +190,21 @@ impl Upstream for View {
 }
 
 impl NetworkService {
-    /// Returns the name servers of a container that names none.
+    /// Returns the name servers of a container without `--dns`.
     pub(crate) fn name_servers(&self) -> Vec<IpAddr> {
         self.name_servers_of(&Record::default())
     }
 
     fn name_servers_of(&self, record: &Record) -> Vec<IpAddr> {
         let resolver = Resolver::of(record, &self.options, &system_resolver());
+        // Only a plain IP address can be asked, and the engine's own resolver would be a loop.
         let servers = resolver.servers.iter().filter_map(|server| server.parse().ok());
         servers.filter(|server| *server != IpAddr::from(ADDRESS)).collect()
     }
 
-    /// Whether a container's name servers are asked by its own routes, which may lead through a VPN.
-    /// As in Docker, that holds for those of `--dns`, and not for the host's. A loopback address in
-    /// the engine's settings can only mean the host.
+    /// Returns whether queries are forwarded from the container's namespace, whose routes may lead
+    /// through a VPN. As in Docker, that holds for the servers of `--dns`, and not for the host's.
+    /// A loopback address in the engine's settings can only mean the host.
     fn asks_from_container(&self, record: &Record) -> bool {
         let is_loopback =
             |server: &String| server.parse().is_ok_and(|address: IpAddr| address.is_loopback());
@@ -219,7 +230,7 @@ impl NetworkService {
         if !self.has_resolver(record) {
             return Ok(None);
         }
-        // The nodes of nested clusters are privileged.
+        // A privileged container may be the node of a nested cluster.
         let open = if record.host.privileged { Sockets::open_with_iptables } else { Sockets::open };
         Ok(Some(open(namespace)?))
     }
@@ -244,7 +255,11 @@ impl NetworkService {
     pub(super) async fn resume_names(self: &Arc<Self>) {
         let service = Arc::clone(self);
         let held = blocking(move || Ok(HeldSockets::take(&service.config.exec_root))).await;
-        let held = Arc::new(Mutex::new(held.unwrap_or_default()));
+        let held = held.unwrap_or_else(|error| {
+            tracing::warn!(error = %error.full_message(), "cannot take over the previous engine's DNS sockets");
+            HeldSockets::default()
+        });
+        let held = Arc::new(Mutex::new(held));
 
         for container in self.containers.all() {
             if let Err(error) = self.resume_names_with(&container, Arc::clone(&held)).await {
