@@ -19,10 +19,11 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const PROBE_START_TIMEOUT: Duration = Duration::from_secs(30);
 const START_INTERVAL: Duration = Duration::from_secs(5);
 const RETRIES: i64 = 3;
-/// The number of results kept, and the output limit of each.
+/// The number of results kept.
 const RESULTS: usize = 5;
+/// The output limit of each result.
 const OUTPUT_BYTES: usize = 4096;
-/// The file in a container's runtime directory, which each run creates again.
+/// The file with a container's health. It is in the runtime directory, so it lasts for one run.
 const HEALTH_FILE: &str = "health.json";
 
 /// Runs containers' health checks, as exec sessions.
@@ -74,19 +75,29 @@ impl HealthService {
         *monitor = Some(HealthMonitor { health, task: Some(task.abort_handle()) });
     }
 
-    /// Returns the last stored health of this run.
+    /// Returns the last stored health of this run. Without it, the status begins at `starting`,
+    /// and the next checks correct that.
     fn load_health(&self, container: &Container) -> Option<Health> {
-        let bytes = std::fs::read(self.config.exec_dir(&container.id).join(HEALTH_FILE)).ok()?;
-        serde_json::from_slice(&bytes).ok()
+        let path = self.config.exec_dir(&container.id).join(HEALTH_FILE);
+        let loaded = std::fs::read(path).and_then(|bytes| {
+            serde_json::from_slice::<Health>(&bytes).map_err(std::io::Error::from)
+        });
+        match loaded {
+            Ok(health) => Some(health),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+            Err(error) => {
+                tracing::warn!(container = %container.id, %error, "failed to load the health status");
+                None
+            }
+        }
     }
 
     /// Stores the health until the run ends, for the next engine.
     fn store_health(&self, container: &Container, health: &Health) {
         let path = self.config.exec_dir(&container.id).join(HEALTH_FILE);
-        let stored = serde_json::to_vec(health).map_err(std::io::Error::from);
-        let stored = stored.map(|bytes| isopod_base::files::replace_volatile(&path, &bytes, 0o600));
-        if !matches!(stored, Ok(Ok(()))) {
-            tracing::warn!(container = %container.id, ?stored, "failed to save the health status");
+        let bytes = serde_json::to_vec(health).expect("plain data");
+        if let Err(error) = isopod_base::files::replace_volatile(&path, &bytes, 0o600) {
+            tracing::warn!(container = %container.id, ?error, "failed to save the health status");
         }
     }
 
@@ -100,6 +111,7 @@ impl HealthService {
         }
     }
 
+    /// Runs a container's checks until the task is aborted.
     async fn check_health(
         self: Arc<Self>,
         container: Arc<Container>,
@@ -121,6 +133,8 @@ impl HealthService {
             if status == Some(HealthStatus::Healthy) {
                 early = None;
             }
+            // Early checks fill the wait for the next regular check. For an unhealthy container
+            // they end at `UNHEALTHY_LIMIT`.
             let early_time = match is_starting {
                 true => wait,
                 false => wait.min(early::UNHEALTHY_LIMIT.saturating_sub(began.elapsed())),
@@ -234,6 +248,7 @@ impl HealthService {
         Ok(Some(self.execs.exec(&id).await?.exit_code.unwrap_or(-1)))
     }
 
+    /// Applies and stores a check's result, and reports a change of the status.
     fn note_health(
         &self,
         container: &Container,
@@ -264,8 +279,8 @@ impl HealthService {
         }
     }
 
-    /// Returns whether a container's health check has given up on it. Unlike its health status,
-    /// this does not change when the container ends.
+    /// Returns whether a container's health check has failed `retries` times in a row. Unlike the
+    /// health status, this does not change when the container ends.
     pub(crate) fn has_failed_health_check(&self, id: &str) -> bool {
         let Ok(container) = self.containers.find(id) else { return false };
         let stated = container.look(|record| Some(record.config.healthcheck.as_ref()?.retries));

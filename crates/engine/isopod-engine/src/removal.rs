@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for attached clients to read the last output of an auto-removed container.
-const AUDIENCE: Duration = Duration::from_secs(2);
+const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Deletes containers, for `rm`, for `--rm` and for recovery.
 #[derive(Debug)]
@@ -65,16 +65,17 @@ impl ContainerRemover {
     pub(crate) async fn discard(
         self: &Arc<Self>,
         container: &Arc<Container>,
-        volumes: bool,
+        with_volumes: bool,
     ) -> Result<()> {
         let before = container.status();
         let record = container.change(|record| record.state.status = Status::Removing);
         self.reserve.make_room().await;
 
-        let anonymous = if volumes { self.volumes.own_volumes(&record) } else { Vec::new() };
+        let anonymous = if with_volumes { self.volumes.own_volumes(&record) } else { Vec::new() };
         tracing::debug!(volumes = ?anonymous, "deleting the container");
         let batch = Batch::new().delete(record.key());
-        // A `--rm` container that has run would be removed again after a power cut.
+        // If a power cut brings back the record of a `--rm` container that has run, the next start
+        // removes it again. So its deletion need not be synced.
         let may_skip_sync = record.host.auto_remove && record.state.started_at.is_some();
         let committed = if anonymous.is_empty() && may_skip_sync {
             journal::commit_unsynced(&self.journal, batch).await
@@ -90,11 +91,13 @@ impl ContainerRemover {
             self.images.request_expiry();
         }
 
-        // A `--rm` container is reported gone before its files are deleted, so that nobody waits for
-        // that. Attached clients get their output first, since the engine may end after the report.
-        let early = record.host.auto_remove;
-        if early {
-            if tokio::time::timeout(AUDIENCE, container.audience.closed()).await.is_err() {
+        // A `--rm` container is reported gone before its files are deleted, so that no client waits
+        // for the deletion. Attached clients get their output first, since the engine may end
+        // after the report.
+        let report_first = record.host.auto_remove;
+        if report_first {
+            if tokio::time::timeout(LAST_OUTPUT_TIMEOUT, container.audience.closed()).await.is_err()
+            {
                 tracing::debug!("an attached client has not read all output");
             }
             self.forget(container);
@@ -102,13 +105,14 @@ impl ContainerRemover {
 
         self.remove_files(&container.id).await?;
 
-        if !early {
+        if !report_first {
             self.forget(container);
         }
         Ok(())
     }
 
-    /// Removes a container's snapshot and directories. The next start removes what is left.
+    /// Removes a container's snapshot and directories. After a failure, the next start removes the
+    /// rest.
     async fn remove_files(&self, id: &str) -> Result<()> {
         let store = Arc::clone(self.images.store());
         let directories = [self.config.data_dir(id), self.config.exec_dir(id)];
@@ -140,7 +144,8 @@ impl ContainerRemover {
         });
     }
 
-    /// Removes what no record names.
+    /// Removes the processes, snapshots and directories of containers that have no record. Whatever
+    /// cannot be listed stays until a later start.
     pub(crate) async fn remove_orphans(self: &Arc<Self>) -> Result<()> {
         let known: BTreeSet<_> =
             self.containers.all().iter().map(|container| container.id.clone()).collect();

@@ -3,6 +3,9 @@
 //! Deleting needs space too: a journal may have to grow, and a copy-on-write file system allocates
 //! for every change. The reserve is many files, so it holds inodes as well as blocks, and a container
 //! that still fills the disk gets only the part that one operation has freed.
+//!
+//! The reserve is best effort. If the free space cannot be read, the disk counts as not full, and
+//! the operation that needed room reports its own error.
 
 use crate::background::cleanup;
 use crate::directory::{make_directory, names_in};
@@ -106,6 +109,7 @@ impl Reserve {
         let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
         let attempt = rustix::fs::open(&self.data_root, flags, Mode::RUSR)
             .and_then(|file| fallocate(file, FallocateFlags::empty(), 0, ROOM_PARTS * PART_BYTES));
+        // Little space is free, so any failure of the attempt counts as a full disk.
         attempt.is_err() || space.free_inodes < ROOM_PARTS
     }
 
@@ -116,6 +120,7 @@ impl Reserve {
             return;
         }
 
+        // Parts that cannot be listed are not freed, which the warning below shows.
         let parts = names_in(&self.directory);
         let count = (parts.len() as u64).saturating_sub(kept_parts).min(ROOM_PARTS);
         for name in parts.iter().take(count as usize) {
@@ -168,7 +173,8 @@ impl Reserve {
 
         for number in 0..space.reserve_parts() {
             let path = self.directory.join(number.to_string());
-            // A crash may have left a part without its blocks.
+            // A part is allocated again unless it is known to be complete: a crash may have left it
+            // without its blocks.
             if path.metadata().is_ok_and(|part| part.len() == PART_BYTES) {
                 continue;
             }

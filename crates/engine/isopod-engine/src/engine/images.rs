@@ -15,8 +15,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 impl Engine {
-    /// Builds an image. Mistakes in the request and in the Dockerfile are the error; what goes
-    /// wrong later is in the stream.
+    /// Builds an image. A mistake in the request or the Dockerfile is returned as the error. Later
+    /// failures are reported in the stream.
     pub async fn build_image(
         self: &Arc<Self>,
         request: BuildImage,
@@ -146,8 +146,8 @@ impl Engine {
         self.images.was_pulled(reference, id)
     }
 
-    /// Removes images without a name, or with `dangling=false` all that no container was made
-    /// of, and frees what they held. The only copy of an image that a cluster needs stays.
+    /// Removes images without a name, or with `dangling=false` all that no container uses,
+    /// and frees their layers. The only copy of an image that a cluster needs stays.
     pub async fn prune_images(&self, filters: &Filters) -> Result<ImagesPruned> {
         self.reserve.make_room().await;
         self.images.prune_images(filters).await
@@ -190,7 +190,7 @@ impl Engine {
         self.images.inspect_distribution(reference, auth).await
     }
 
-    /// Docker's search asks Docker Hub's web site, not a registry; there is nothing like it.
+    /// Always fails: registries have no search, and isopod does not ask Docker Hub's web site.
     pub async fn search_images(&self, term: &str) -> Result<()> {
         self.images.search_images(term).await
     }

@@ -80,7 +80,7 @@ pub struct Engine {
 /// The settings of an engine that are not part of [`Config`].
 #[derive(Clone, Debug, Default)]
 pub struct OpenOptions {
-    /// The directories of CDI specifications. None means the usual ones.
+    /// The directories of CDI specifications. An empty list means the defaults.
     pub cdi_directories: Vec<PathBuf>,
     /// Whether the administrator writes all firewall rules.
     pub without_firewall_rules: bool,
@@ -97,7 +97,7 @@ impl Engine {
         Self::open_with(config, OpenOptions::default()).await
     }
 
-    /// Like [`Self::open`], with directories of CDI specifications. None means the usual ones.
+    /// Like [`Self::open`], with directories of CDI specifications. An empty list means the defaults.
     ///
     /// # Errors
     ///

@@ -57,7 +57,7 @@ impl Engine {
         self.networks.set_overlay_driver(driver);
     }
 
-    /// Gives a running container the interface of its pod, unless it has that one. This is for a pod
+    /// Gives a running container the interface of its pod, unless it has it already. This is for a pod
     /// that comes after the container's start, as after a reboot or a change of its networks.
     #[doc(hidden)]
     pub async fn refresh_overlay(self: &Arc<Self>, container_id: &str) -> Result<()> {
@@ -83,7 +83,7 @@ impl Engine {
         self.networks.prune_networks(filters).await
     }
 
-    /// Returns the name servers of a container that names none.
+    /// Returns the name servers of a container without `--dns`.
     #[doc(hidden)]
     pub fn name_servers(&self) -> Vec<IpAddr> {
         self.networks.name_servers()

@@ -20,13 +20,13 @@ impl Engine {
         self.volumes.volumes(filters).await
     }
 
-    /// Removes a volume that no container has. With `force` one that does not exist is fine.
+    /// Removes a volume that no container uses. With `force`, a missing volume is no error.
     pub async fn remove_volume(&self, name: &str, force: bool) -> Result<()> {
         self.reserve.make_room().await;
         self.volumes.remove_volume(name, force).await
     }
 
-    /// Removes volumes that no container has: anonymous ones, with the filter `all=true` also
+    /// Removes volumes that no container uses: anonymous ones, with the filter `all=true` also
     /// those with a name.
     pub async fn prune_volumes(&self, filters: &Filters) -> Result<Pruned> {
         self.reserve.make_room().await;

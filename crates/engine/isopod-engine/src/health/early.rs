@@ -21,10 +21,11 @@ pub(super) const UNHEALTHY_LIMIT: Duration = Duration::from_secs(600);
 #[derive(Debug)]
 pub(super) struct EarlyChecks {
     checks: u32,
-    /// The successes in a row, and the number that makes the container healthy.
+    /// The successes in a row.
     successes: u32,
+    /// The successes in a row that make the container healthy.
     needed_successes: u32,
-    /// Its process, if it may run a temporary server first.
+    /// The container's process, if it may run a temporary server first.
     initializing_pid: Option<u32>,
 }
 
@@ -46,7 +47,8 @@ impl EarlyChecks {
             return None;
         }
 
-        // Dependents start once a container without a route is healthy, so that must last a second.
+        // A container's dependents start once it is healthy, so it must keep passing for a second:
+        // three checks, `LONGEST_PAUSE` apart.
         Some(Self { needed_successes: 3, initializing_pid, ..routed })
     }
 
@@ -61,7 +63,8 @@ impl EarlyChecks {
     /// Takes a result into account. Returns whether it makes the container healthy. Blocks briefly.
     pub(super) fn note(&mut self, has_passed: bool) -> bool {
         self.checks = self.checks.saturating_add(1);
-        // In doubt, the regular checks decide.
+        // A temporary server listens only locally. If the sockets cannot be read, this success does
+        // not count, and the regular checks decide.
         let is_temporary = |pid| listens_only_locally(pid).unwrap_or(true);
         let counts = has_passed && !self.initializing_pid.is_some_and(is_temporary);
         self.successes = if counts { self.successes + 1 } else { 0 };

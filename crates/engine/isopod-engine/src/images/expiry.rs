@@ -1,9 +1,12 @@
 //! Removes the images of releases that no rollback can reach any more.
 //!
-//! `holds.json` names only the images of kept releases, so the engine remembers what it has named:
-//! the journal has an empty record `released-image/ID` for each. Such an image goes once its tag has
-//! moved on and nothing holds or uses it. An image that had no name during its release is not
-//! recorded: its compose file calls it by its ID, and would be left without it.
+//! An application's `holds.json` lists only the images of the releases that it still keeps. To
+//! recognize the images of older releases, the engine writes an empty journal record
+//! `released-image/ID` for each image that it sees listed. A recorded image is removed once it has
+//! lost its tag and nothing holds or uses it.
+//!
+//! An image that had no name during its release is not recorded, because its compose file refers
+//! to it by ID and would break without it.
 
 use super::ImageService;
 use super::holds::Holds;
@@ -17,11 +20,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const PREFIX: &str = "released-image/";
-/// The file that exists until a restore has finished. Meanwhile it replaces containers and holds.
+/// The file that exists while a backup is restored. A restore replaces containers and holds, so an
+/// image may only seem unused meanwhile.
 const RESTORE_MARK: &str = "backup/restoring";
 
 impl ImageService {
-    /// Records the images that releases hold now. An image that is missed only stays.
+    /// Records the images that releases hold now. A failure is only logged: an unrecorded image
+    /// never expires, which costs nothing but space.
     pub(crate) async fn record_released_images(self: &Arc<Self>) {
         let service = Arc::clone(self);
         if let Err(error) = blocking(move || service.record_held()).await {
@@ -46,6 +51,7 @@ impl ImageService {
         blocking(move || service.remove_expired()).await
     }
 
+    /// Records each held image that has a name in any of its stored forms (see `Images::forms`).
     fn record_held(&self) -> Result<()> {
         let holds = AppHolds::read(&self.config.data_root);
         let mut batch = Batch::new();
@@ -70,12 +76,14 @@ impl ImageService {
         let records = self.journal.scan(PREFIX);
         let mut unheld = BTreeSet::from_iter(records.iter().map(|(key, _)| &key[PREFIX.len()..]));
         unheld.retain(|id| !holds.applications.has_image(id));
+
+        // If the mark cannot be checked, a restore is assumed, so that nothing is removed.
         let is_restoring = self.config.data_root.join(RESTORE_MARK).try_exists().unwrap_or(true);
         if unheld.is_empty() || is_restoring {
             return Ok(BTreeSet::new());
         }
 
-        // An image stays if any of its forms is wanted.
+        // The list has an entry for each stored form of an ID. The image stays if any is wanted.
         let images = self.store.list()?;
         let uses = self.image_uses();
         let containers = self.containers.all();

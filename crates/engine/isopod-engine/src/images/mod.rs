@@ -1,6 +1,6 @@
 //! Images as users see them: names in docker's short form, pulls and pushes with progress,
-//! archives, lists, removal. The store and the registry client do the work; this knows when
-//! each is to be asked, and in which words docker says what happens.
+//! archives, lists, removal. The store and the registry client do the work. This module
+//! calls them, and reports progress and errors in Docker's wording.
 
 mod archives;
 mod budget;

@@ -35,35 +35,18 @@ fn look_up(passwd: &str, group: &str, user: &str, extra: &[String]) -> Result<Us
         None => (user, None),
     };
     let user = if user.is_empty() { "0" } else { user };
-    let entry = passwd
-        .lines()
-        .map(fields)
-        .find(|fields| fields[0] == user)
-        .or_else(|| passwd.lines().map(fields).find(|fields| fields[2] == user));
-    let number = user.parse::<u32>().ok().filter(|id| i32::try_from(*id).is_ok());
-    let (uid, mut gid, name) = match (&entry, number) {
-        (Some(entry), _) => (id(entry[2])?, id(entry[3])?, Some(entry[0])),
-        (None, Some(uid)) => (uid, 0, None),
-        (None, None) if user.parse::<i64>().is_ok() => {
-            return Err(Error::invalid("uids and gids must be in range 0-2147483647"));
-        }
-        (None, None) => {
-            return Err(Error::invalid(format_args!(
-                "unable to find user {user}: no matching entries in passwd file"
-            )));
-        }
-    };
+    let Account { uid, mut gid, name } = find_account(passwd, user)?;
 
     let mut additional_gids = Vec::new();
     match own_group {
         Some(own_group) => gid = group_id(group, own_group)?,
         None => {
             // Without an explicit group, the user also gets the groups that list it as a member.
-            for fields in group.lines().map(fields) {
-                let lists =
-                    name.is_some_and(|name| fields[3].split(',').any(|member| member == name));
-                if lists {
-                    additional_gids.push(id(fields[2])?);
+            for [_, _, other_gid, members] in group.lines().map(fields) {
+                let is_member =
+                    name.is_some_and(|name| members.split(',').any(|member| member == name));
+                if is_member {
+                    additional_gids.push(id(other_gid)?);
                 }
             }
         }
@@ -77,6 +60,34 @@ fn look_up(passwd: &str, group: &str, user: &str, extra: &[String]) -> Result<Us
     let mut seen = std::collections::BTreeSet::new();
     additional_gids.retain(|gid| seen.insert(*gid));
     Ok(User { uid, gid, additional_gids, ..User::default() })
+}
+
+/// A user's IDs, and its name if the passwd file has a line for it.
+struct Account<'a> {
+    uid: u32,
+    gid: u32,
+    name: Option<&'a str>,
+}
+
+/// Finds a user by name, or else by number. A number without a line gets the group root.
+fn find_account<'a>(passwd: &'a str, user: &str) -> Result<Account<'a>> {
+    let entries = || passwd.lines().map(fields);
+    let entry = entries()
+        .find(|[name, ..]| *name == user)
+        .or_else(|| entries().find(|[_, _, uid, _]| *uid == user));
+    if let Some([name, _, uid, gid]) = entry {
+        return Ok(Account { uid: id(uid)?, gid: id(gid)?, name: Some(name) });
+    }
+
+    match user.parse::<u32>() {
+        Ok(uid) if i32::try_from(uid).is_ok() => Ok(Account { uid, gid: 0, name: None }),
+        _ if user.parse::<i64>().is_ok() => {
+            Err(Error::invalid("uids and gids must be in range 0-2147483647"))
+        }
+        _ => Err(Error::invalid(format_args!(
+            "unable to find user {user}: no matching entries in passwd file"
+        ))),
+    }
 }
 
 fn group_id(group: &str, name: &str) -> Result<u32> {
@@ -98,13 +109,15 @@ fn id(text: &str) -> Result<u32> {
     })
 }
 
-/// The first four fields of a line; absent ones are empty.
+/// Returns the first four fields of a line; absent ones are empty. They are name, password, UID and
+/// GID in `passwd`, and name, password, GID and members in `group`.
 fn fields(line: &str) -> [&str; 4] {
     let mut parts = line.trim().splitn(7, ':');
     [(); 4].map(|()| parts.next().unwrap_or_default())
 }
 
-/// Reads a file of the container. One that is missing, or is no regular file, counts as empty.
+/// Reads a file of the container. It counts as empty if it is missing or no regular file, and
+/// with a warning if access is denied, so that such an image still starts.
 /// Any other failure is an error, since a numeric user without a line gets the group root.
 fn read(root: BorrowedFd<'_>, path: &str) -> Result<String> {
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
@@ -112,9 +125,13 @@ fn read(root: BorrowedFd<'_>, path: &str) -> Result<String> {
     let failed = || Error::io(format!("cannot read the container's /{path}"));
     let file = match openat2(root, path, flags, Mode::empty(), resolve) {
         Ok(fd) => std::fs::File::from(fd),
-        Err(
-            Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NXIO | Errno::NODEV | Errno::ACCESS,
-        ) => return Ok(String::new()),
+        Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NXIO | Errno::NODEV) => {
+            return Ok(String::new());
+        }
+        Err(Errno::ACCESS) => {
+            tracing::warn!("access to the container's /{path} is denied, so it counts as empty");
+            return Ok(String::new());
+        }
         Err(error) => return Err(failed()(error.into())),
     };
 

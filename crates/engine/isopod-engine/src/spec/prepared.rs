@@ -1,5 +1,6 @@
-//! Detached mounts that the engine opens for a container before its start. Its own process could
-//! not reach their sources, or would resolve a path that somebody may change meanwhile.
+//! Detached mounts that the engine opens for a container before its start. The container's own
+//! process could not reach their sources, or would resolve a path that somebody may change
+//! meanwhile.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -18,12 +19,12 @@ use crate::error::{Error, Result};
 
 const CLONE: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE.union(OpenTreeFlags::OPEN_TREE_CLOEXEC);
 
-/// The mount that a process has at a path, without those below it.
+/// Clones the mount that a process has at `path`, without the mounts below it.
 pub(crate) fn mount_of(pid: i32, path: &str) -> Result<OwnedFd> {
     let namespace = std::fs::File::open(format!("/proc/{pid}/ns/mnt"));
     let failed = || format!("share {path} of process {pid}");
     let namespace = namespace.map_err(Error::io(failed()))?;
-    aside(move || {
+    on_own_thread(move || {
         rustix::thread::move_into_link_name_space(
             namespace.as_fd(),
             Some(LinkNameSpaceType::Mount),
@@ -33,16 +34,16 @@ pub(crate) fn mount_of(pid: i32, path: &str) -> Result<OwnedFd> {
     .map_err(Error::io(failed()))
 }
 
-/// Opens a path below a directory, which links cannot lead out of.
+/// Clones the mount tree at `path` below `directory`. Links cannot lead out of the directory.
 pub(super) fn below(directory: &Path, path: &str) -> Result<OwnedFd> {
     let failed = || format!("cannot access path {}/{path}", directory.display());
     let opened = std::fs::File::open(directory).map_err(Error::io(failed()))?;
     clone_below(opened.as_fd(), path).map_err(Error::io(failed()))
 }
 
-/// Like [`below`], for a detached mount.
+/// Like [`below`], for a detached mount, which error messages call `shown`.
 pub(super) fn below_detached(mount: OwnedFd, shown: &str, path: &str) -> Result<OwnedFd> {
-    attached(&mount, |root| clone_below(root, path))
+    while_attached(&mount, |root| clone_below(root, path))
         .map_err(Error::io(format_args!("cannot access path {path} of {shown}")))
 }
 
@@ -57,7 +58,7 @@ pub(super) fn assemble(
     for (mount, prepared) in binds {
         trees.push((open_bind(&mount, prepared).map_err(io::Error::other)?, mount.destination));
     }
-    attached(root, |root| {
+    while_attached(root, |root| {
         for (tree, destination) in &trees {
             attach_below(root, destination, tree.as_fd()).map_err(io::Error::other)?;
         }
@@ -76,20 +77,23 @@ pub(super) fn assemble(
 
 /// Runs `work` while `mount` is attached in a private mount namespace. Before Linux 6.15, a detached
 /// mount can be neither cloned nor mounted upon.
-fn attached(
+fn while_attached(
     mount: &OwnedFd,
     work: impl FnOnce(BorrowedFd<'_>) -> io::Result<OwnedFd> + Send,
 ) -> io::Result<OwnedFd> {
-    aside(|| {
+    on_own_thread(|| {
         #[expect(deprecated, reason = "this flag does not touch the table of descriptors")]
         rustix::thread::unshare(UnshareFlags::NEWNS)?;
         let private = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
         rustix::mount::mount_change("/", private)?;
+
+        // `/proc` only serves as a mount point that is sure to exist. No other thread sees it covered.
         let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
         rustix::mount::move_mount(mount, c"", CWD, c"/proc", flags)?;
         rustix::mount::mount_change("/proc", private)?;
         let outcome = work(mount.as_fd());
-        // The namespace lasts a moment longer than its thread is waited for.
+
+        // Unmount explicitly, since the namespace outlives the join of its thread by a moment.
         rustix::mount::unmount("/proc", UnmountFlags::DETACH)?;
         outcome
     })

@@ -12,7 +12,7 @@ use tracing::Instrument;
 
 const FIRST_WAIT: Duration = Duration::from_millis(100);
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
-/// A container that ran so long starts over with the shortest wait.
+/// After a run of at least this length, the back-off starts again at [`FIRST_WAIT`].
 const GOOD_RUN: Duration = Duration::from_secs(10);
 /// Longest wait for dependencies: more than their own longest back-off.
 const DEPENDENCY_WAIT: Duration = Duration::from_secs(120);
@@ -61,14 +61,15 @@ impl TaskService {
         let record = container.record();
         let state = &record.state;
         let is_host_stopping = self.is_host_stopping();
+        let policy_restarts = wants_restart(
+            record.host.restart_policy,
+            exit_code,
+            state.stopped_by_user,
+            state.restart_count,
+        );
+
         let mut restarts = lock(&container.restart);
-        let wait = if !is_host_stopping
-            && wants_restart(
-                record.host.restart_policy,
-                exit_code,
-                state.stopped_by_user,
-                state.restart_count,
-            ) {
+        let wait = if policy_restarts && !is_host_stopping {
             Some(restarts.next_wait(lived))
         } else {
             restarts.failures = 0;
@@ -86,6 +87,7 @@ impl TaskService {
         let target = Arc::clone(container);
         let restart = async move {
             tokio::time::sleep(wait).await;
+            // Wait for the engine's recovery, during which addresses in use still count as free.
             drop(service.recovery.read().await);
             service.await_dependencies(&target).await;
             if target.status() != Status::Restarting || service.is_host_stopping() {
@@ -108,6 +110,7 @@ impl TaskService {
     async fn await_dependencies(&self, container: &Container) {
         let deadline = Instant::now() + DEPENDENCY_WAIT;
         for name in container.look(Record::dependencies) {
+            // A dependency that is gone cannot be waited for.
             let Ok(dependency) = self.containers.find(&name) else { continue };
             tracing::debug!(dependency = %dependency.id, status = dependency.status().as_str(), "checking a dependency");
             while dependency.status() == Status::Restarting && Instant::now() < deadline {
@@ -116,7 +119,7 @@ impl TaskService {
         }
     }
 
-    /// Ends a wait for a restart without changing the state.
+    /// Aborts a pending restart and resets the back-off, without changing the container's state.
     pub(super) fn forget_restart(&self, container: &Container) {
         let mut restarts = lock(&container.restart);
         if let Some(timer) = restarts.timer.take() {
@@ -125,7 +128,8 @@ impl TaskService {
         restarts.failures = 0;
     }
 
-    /// Ends a wait for a restart by the user's wish; `false` when there was none.
+    /// Cancels a pending restart and records the container as stopped by the user. Returns `false`
+    /// if no restart was pending.
     pub(crate) async fn cancel_restart(&self, container: &Container) -> Result<bool> {
         if container.status() != Status::Restarting {
             return Ok(false);

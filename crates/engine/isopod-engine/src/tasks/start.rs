@@ -41,13 +41,15 @@ impl TaskService {
     ) -> Result<()> {
         let by_user = started_by == StartedBy::User;
 
-        // This comes first, because the restore must be able to stop or remove the container.
+        // A restore of a backup can hold back starts (see `hold`). The permit is taken before the
+        // operation lock, because the restore needs that lock to stop or remove the container.
         let mounts = container.look(|record| record.mounts.clone());
         let _permit = hold::permit(&self.config.data_root, mounts).await?;
 
         let _operation = container.operation.lock().await;
         if by_user && !container.status().is_alive() {
-            // A restart policy does not wait: the interface follows once the node is ready.
+            // Only a user's start is checked against the overlay network. A restart goes ahead, and
+            // the container gets its overlay interface once the node is ready.
             self.networks.check_overlay(&container.record())?;
         }
 
@@ -66,8 +68,8 @@ impl TaskService {
             Err(error) => {
                 self.networks.release_network(container).await;
                 if !by_user && self.is_for_lack_of_space(&error).await {
-                    // Docker gives up after a failed start, so its containers stay down when the
-                    // space has returned. Nothing is committed: removals need the journal's room.
+                    // Unlike Docker, keep trying, so that the container returns once there is space.
+                    // The error is not committed, since removals need the journal's remaining room.
                     container.change(|record| record.state.error = error.full_message());
                     self.schedule_restart(container, FULL_DISK_WAIT);
                 } else {
@@ -131,7 +133,8 @@ impl TaskService {
 
         self.networks.refresh_linked(&container.id).await;
 
-        // It runs even so: the next engine learns it from the supervisor.
+        // The container runs even if the commit failed. The next engine then learns that from the
+        // supervisor.
         committed
     }
 

@@ -19,7 +19,7 @@ const STOP_ALL_ANNOTATION: &str = "isopod.io/stop-all-processes";
 
 impl TaskService {
     /// Asks a container to end, and kills it when it has not after `timeout_secs` (negative:
-    /// never). `None` takes what the container says. `NotModified` when it does not run.
+    /// never). With `None`, the container's own setting applies. `NotModified` when it does not run.
     pub(crate) async fn stop_container(
         self: &Arc<Self>,
         name: &str,
@@ -51,7 +51,8 @@ impl TaskService {
         traced(container.span(), "restart the container", async {
             let signal = signal.map(signal::parse).transpose()?;
 
-            // `--rm` spares this exit, but not the next one, however soon that comes.
+            // This exit must not trigger `--rm`. The hold ends before the start, so that the next
+            // exit does, however soon it comes.
             let hold = container.hold_auto_remove();
             self.stop(&container, signal, timeout_secs).await?;
             drop(hold);
@@ -76,45 +77,58 @@ impl TaskService {
                 Some(signal) if !signal.is_empty() => signal::parse(signal)?,
                 _ => Signal::KILL.as_raw(),
             };
-            let is_kill = number == Signal::KILL.as_raw();
-            let stops =
-                is_kill || container.record().stop_signal().is_ok_and(|stop| stop == number);
-
-            // Between two runs there is no process, but the next run can be called off.
-            if container.status() == Status::Restarting
-                && (!stops || self.cancel_restart(&container).await?)
-            {
-                return Ok(());
-            }
-            if !is_active(container.status()) {
-                return Err(cannot_kill(name, &Error::not_running(&container.id)));
-            }
-
-            let sent = if stops {
-                self.note_stop(&container).await?;
-                // It may have exited by itself since the check above.
-                if self.cancel_restart(&container).await? {
-                    return Ok(());
-                }
-                self.send_last_signal(&container, number).await
-            } else {
-                self.send_signal(&container, number).await
-            };
-            sent.map_err(|error| cannot_kill(name, &error))?;
-
-            // A paused process handles its signals when it runs again.
-            if stops && !is_kill {
-                let _operation = container.operation.lock().await;
-                if container.status() == Status::Paused {
-                    self.resume(&container).await?;
-                }
-            }
-            if is_kill {
-                self.await_end(&container, KILL_LIMIT).await?;
-            }
-            Ok(())
+            self.kill(&container, name, number).await
         })
         .await
+    }
+
+    /// Sends the signal `number` to a container, which error messages call `name`.
+    async fn kill(
+        self: &Arc<Self>,
+        container: &Arc<Container>,
+        name: &str,
+        number: i32,
+    ) -> Result<()> {
+        let is_kill = number == Signal::KILL.as_raw();
+        // An invalid stop signal matches no number.
+        let stops = is_kill || container.record().stop_signal().is_ok_and(|stop| stop == number);
+
+        // Between two runs there is no process. A stopping signal calls off the next run, and any
+        // other signal is dropped.
+        if container.status() == Status::Restarting {
+            if !stops {
+                return Ok(());
+            }
+            if self.cancel_restart(container).await? {
+                return Ok(());
+            }
+        }
+        if !is_active(container.status()) {
+            return Err(cannot_kill(name, &Error::not_running(&container.id)));
+        }
+
+        if !stops {
+            let sent = self.send_signal(container, number).await;
+            return sent.map_err(|error| cannot_kill(name, &error));
+        }
+
+        self.note_stop(container).await?;
+        // The container may have exited by itself since the check above.
+        if self.cancel_restart(container).await? {
+            return Ok(());
+        }
+        let sent = self.send_last_signal(container, number).await;
+        sent.map_err(|error| cannot_kill(name, &error))?;
+        if is_kill {
+            return self.await_end(container, KILL_LIMIT).await;
+        }
+
+        // A paused process handles its signals only when it runs again.
+        let _operation = container.operation.lock().await;
+        if container.status() == Status::Paused {
+            self.resume(container).await?;
+        }
+        Ok(())
     }
 
     /// Stops a container; `false` when there was nothing to stop.
@@ -134,6 +148,7 @@ impl TaskService {
         let record = container.record();
         let signal = match signal {
             Some(signal) => signal,
+            // An invalid stop signal must not make a container impossible to stop.
             None => record.stop_signal().unwrap_or(Signal::TERM.as_raw()),
         };
         let timeout = timeout_secs

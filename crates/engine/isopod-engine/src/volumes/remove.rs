@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 impl VolumeService {
-    /// Removes a volume that no container has. With `force` one that does not exist is fine.
+    /// Removes a volume that no container uses. With `force`, a missing volume is no error.
     pub(crate) async fn remove_volume(&self, name: &str, force: bool) -> Result<()> {
         let _removal = self.removal_locks.get(name).lock_owned().await;
         let Some(volume) = self.find_here_or_in_plugins(name).await else {
@@ -98,7 +98,7 @@ impl VolumeService {
         self.discard_volumes(vec![volume.name.clone()], Batch::new()).await
     }
 
-    /// Removes volumes, and in the same commit what else is in the batch.
+    /// Removes volumes. Their records are deleted in one commit with the changes in `batch`.
     pub(crate) async fn discard_volumes(&self, names: Vec<String>, mut batch: Batch) -> Result<()> {
         // Move the files aside first, so that a failure of any later step can be undone.
         let mut moved = Vec::with_capacity(names.len());
@@ -139,7 +139,8 @@ impl VolumeService {
         }
         crate::failpoint::reach("volume.unrecorded");
 
-        // The name of a volume that stayed in place must not be created again before its files are gone.
+        // On a full disk a directory may not have been moved aside. Its name stays locked until its
+        // files are deleted, or a new volume of that name would lose its files too.
         let mut name_guards = Vec::new();
         for (name, _) in moved.iter().filter(|(name, path)| *path == self.directory(name)) {
             name_guards.push(self.name_lock(name).lock_owned().await);
@@ -186,7 +187,8 @@ impl VolumeService {
         }
     }
 
-    /// Moves the directory of a volume that has a record to its place. The next start tries again.
+    /// Moves the directory of a volume that has a record to its place. After a failure, the
+    /// engine's next start tries again.
     fn move_into_place(&self, from: &Path, name: &str) {
         if let Err(error) = std::fs::rename(from, self.directory(name)) {
             tracing::warn!(volume = %name, %error, "failed to restore the volume's directory");
@@ -214,9 +216,11 @@ impl VolumeService {
     /// Empties the staging area and the trash. A volume that has a record, but no directory, is moved
     /// into place.
     fn restore_or_delete_moved(&self, known: &BTreeMap<String, Volume>) {
-        let aside = [STAGE, TRASH].map(|place| std::fs::read_dir(self.root.join(place)));
-        for entry in aside.into_iter().flatten().flatten().flatten() {
+        let aside = [STAGE, TRASH].map(|place| entries_in(&self.root.join(place)));
+        for entry in aside.into_iter().flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
+            // If `exists` fails, the move is tried. That is safe: a rename replaces no directory
+            // that has files.
             if known.contains_key(&name) && !self.directory(&name).exists() {
                 self.move_into_place(&entry.path(), &name);
             } else {
@@ -231,7 +235,7 @@ impl VolumeService {
             return;
         }
 
-        for entry in std::fs::read_dir(&self.root).into_iter().flatten().flatten() {
+        for entry in entries_in(&self.root) {
             let name = entry.file_name().to_string_lossy().into_owned();
             if ![STAGE, TRASH].contains(&name.as_str()) && !known.contains_key(&name) {
                 // These fail unless the directory is empty, so no user's files are lost by a guess.
@@ -240,6 +244,18 @@ impl VolumeService {
             }
         }
     }
+}
+
+/// Lists a directory for the cleanup at the engine's start. A failure is only logged: the entries
+/// stay as they are, and the next start tries again.
+fn entries_in(directory: &Path) -> Vec<std::fs::DirEntry> {
+    let listed: std::io::Result<Vec<_>> = std::fs::read_dir(directory).and_then(Iterator::collect);
+    listed.unwrap_or_else(|error| {
+        if error.kind() != std::io::ErrorKind::NotFound {
+            tracing::warn!(path = %directory.display(), %error, "failed to list a directory of volumes");
+        }
+        Vec::new()
+    })
 }
 
 /// Deletes the directories of volumes whose records are gone.
