@@ -133,10 +133,14 @@ impl Observed {
 impl Opaque {
     fn decode(key: Key, json: &Value) -> Self {
         let metadata = ObjectMeta::from_json(member(json, "metadata"));
-        let metadata = metadata.unwrap_or_else(|_| ObjectMeta {
-            uid: json.uid().to_owned(),
-            resource_version: json.revision().to_string(),
-            ..ObjectMeta::named(&key.namespace, &key.name)
+        let metadata = metadata.unwrap_or_else(|error| {
+            let object = json.key();
+            tracing::warn!(kind = key.kind, %object, "ignoring most metadata: {error}");
+            ObjectMeta {
+                uid: json.uid().to_owned(),
+                resource_version: json.revision().to_string(),
+                ..ObjectMeta::named(&key.namespace, &key.name)
+            }
         });
         Self { kind: key.kind, metadata }
     }
@@ -217,6 +221,8 @@ pub(crate) fn has_digest(kind: &str) -> bool {
     kind == core::ConfigMap::KIND || kind == core::Secret::KIND
 }
 
+/// Returns the digest of a ConfigMap's or Secret's data.
+///
 /// Workloads store this digest, so a change of the formula would roll them all out.
 pub(crate) fn content_digest(json: &Value) -> String {
     if let Some(digest) = member(json, DIGEST_MEMBER).as_str() {

@@ -84,7 +84,7 @@ impl Planned<'_> {
         self
     }
 
-    /// Makes the write whatever becomes of the earlier ones.
+    /// Makes the write even if an earlier write of the plan has failed.
     pub(crate) fn even_after_failure(mut self) -> Self {
         if let Some(write) = &mut self.write {
             write.needs_success = false;
@@ -92,7 +92,8 @@ impl Planned<'_> {
         self
     }
 
-    /// Skips the write if an earlier one fails, which is the default except for a status.
+    /// Skips the write if an earlier write fails. That is the default, except for the status of
+    /// an object other than a pod.
     pub(crate) fn after_success(mut self) -> Self {
         if let Some(write) = &mut self.write {
             write.needs_success = true;
@@ -137,7 +138,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns the answer, or `None` if it is outstanding. A run with an outstanding query has no
-    /// other effect. An answer that is no `T` counts as a failure.
+    /// other effect. An answer that does not decode as `T` counts as a failure.
     pub(crate) fn ask<T: Json>(&mut self, query: Query) -> Option<Result<T, Failure>> {
         let decode = |answer: &Value| {
             let malformed = |error| Failure { code: 0, message: format!("in the answer, {error}") };
@@ -221,7 +222,7 @@ impl Plan<'_> {
             return self.nothing();
         }
 
-        // The version is in the patch because only one side has it.
+        // Clearing the old `resourceVersion` puts it into the patch, where it is a precondition.
         let mut unversioned = old.clone();
         unversioned.meta_mut().resource_version.clear();
         match merge_patch(&unversioned, &new) {
@@ -315,6 +316,7 @@ impl Plan<'_> {
         self.write(Verb::Delete, object.cache_key(), "", options.to_json())
     }
 
+    /// Plans a request. An empty `subresource` means the object itself.
     pub(crate) fn write(
         &mut self,
         verb: Verb,
@@ -323,6 +325,7 @@ impl Plan<'_> {
         body: Value,
     ) -> Planned<'_> {
         let Some(collection) = self.cache.collection(&key.kind) else {
+            tracing::debug!("cannot write {} {}: the kind is unknown", key.kind, key.name);
             return self.nothing();
         };
         let name = if verb == Verb::Create { "" } else { &key.name };
@@ -331,8 +334,10 @@ impl Plan<'_> {
             path = format!("{path}/{subresource}");
         }
 
-        // An owner's status must show a failure, so it is written after one too.
-        let needs_success = subresource != STATUS || key.kind == "Pod";
+        // An owner's status must show a failure, so it is written after one too. A pod's status is
+        // no such report: the controllers write it as a step, for example before a deletion.
+        let reports_outcome = subresource == STATUS && key.kind != "Pod";
+        let needs_success = !reports_outcome;
         self.writes.push(Write {
             verb,
             key,

@@ -13,7 +13,7 @@ use crate::change::{Change, keys};
 use crate::controller::Controller;
 use crate::object::Typed;
 use crate::plan::Plan;
-use crate::{Cache, Key, SECOND, pods};
+use crate::{Cache, Key, Millis, SECOND, pods};
 
 pub(crate) const CLAIM_PROTECTION: Controller<Claim> =
     Controller::new("pvc-protection-controller", release_claim)
@@ -37,6 +37,8 @@ pub(crate) const EPHEMERAL: Controller<Pod> =
 
 const CLAIM_FINALIZER: &str = "kubernetes.io/pvc-protection";
 const VOLUME_FINALIZER: &str = "kubernetes.io/pv-protection";
+/// The pause before the API server is asked again whether a pod uses a claim.
+const RECHECK_DELAY: Millis = 5 * SECOND;
 
 message! {
     struct PodList {
@@ -57,15 +59,18 @@ fn pods_of_deleted_claim(cache: &Cache, change: &Change<'_>) -> Vec<Key> {
     }
 }
 
-fn release_claim<'a>(plan: &mut Plan<'a>, claim: &'a Claim) {
+/// Whether a pod keeps a claim from being deleted.
+fn blocks_deletion(pod: &Pod, claim: &Claim) -> bool {
+    if pod.node_name().is_none() {
+        return false;
+    }
     // A pod that has shut down may be waiting for its ephemeral claim to go first.
-    let uses = |pod: &Pod| {
-        let is_shut_down = pod.metadata.deletion_grace_period_seconds == Some(0);
-        pod.node_name().is_some()
-            && pod
-                .claims()
-                .any(|own| own.name == claim.name() && !(own.is_ephemeral && is_shut_down))
-    };
+    let is_shut_down = pod.metadata.deletion_grace_period_seconds == Some(0);
+    pod.claims().any(|own| own.name == claim.name() && !(own.is_ephemeral && is_shut_down))
+}
+
+fn release_claim<'a>(plan: &mut Plan<'a>, claim: &'a Claim) {
+    let uses = |pod: &Pod| blocks_deletion(pod, claim);
     if plan.cache.pods_using(claim.namespace(), claim.name()).into_iter().any(uses) {
         return;
     }
@@ -76,7 +81,11 @@ fn release_claim<'a>(plan: &mut Plan<'a>, claim: &'a Claim) {
         Some(Ok(list)) if !list.items.iter().any(uses) => {
             plan.remove_finalizer(claim, CLAIM_FINALIZER);
         }
-        _ => plan.wake(plan.now + 5 * SECOND),
+        Some(Err(failure)) => {
+            tracing::warn!("cannot list the pods that may use the claim: {}", failure.message);
+            plan.wake(plan.now + RECHECK_DELAY);
+        }
+        Some(Ok(_)) | None => plan.wake(plan.now + RECHECK_DELAY),
     }
 }
 

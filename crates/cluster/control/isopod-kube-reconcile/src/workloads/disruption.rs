@@ -51,7 +51,9 @@ fn triggers(cache: &Cache, change: &Change<'_>) -> Vec<Key> {
 }
 
 fn replicas(workload: &dyn Object) -> Option<i64> {
-    None.or_else(|| workload.downcast::<Deployment>()?.spec.replicas)
+    workload
+        .downcast::<Deployment>()
+        .and_then(|deployment| deployment.spec.replicas)
         .or_else(|| workload.downcast::<ReplicaSet>()?.spec.replicas)
         .or_else(|| workload.downcast::<ReplicationController>()?.spec.replicas)
         .or_else(|| workload.downcast::<StatefulSet>()?.spec.replicas)
@@ -144,14 +146,19 @@ fn expected_pods(
     Ok(sizes.values().sum())
 }
 
-/// Returns the UID and the size of a pod's workload.
+/// Returns the UID and the size of a pod's workload. Without them, the budget allows no disruption.
 fn scale_of(plan: &mut Plan<'_>, pod: &Pod, reference: &OwnerReference) -> Option<(String, i64)> {
     let cache = plan.cache;
     let kind = kind_name(&reference.api_version, &reference.kind);
     if !SCALABLE.contains(&kind.as_str()) {
         let path = cache.collection(&kind)?.path(pod.namespace(), &reference.name);
-        let scale: Scale = plan.ask(Query::Get(format!("{path}/scale")))?.ok()?;
-        return Some((scale.metadata.uid, scale.spec.replicas));
+        return match plan.ask::<Scale>(Query::Get(format!("{path}/scale")))? {
+            Ok(scale) => Some((scale.metadata.uid, scale.spec.replicas)),
+            Err(failure) => {
+                tracing::warn!("cannot read {path}/scale: {}", failure.message);
+                None
+            }
+        };
     }
 
     // During a rollout, only the Deployment knows the size that its ReplicaSets add up to.
@@ -162,7 +169,8 @@ fn scale_of(plan: &mut Plan<'_>, pod: &Pod, reference: &OwnerReference) -> Optio
     Some((workload.uid().to_owned(), replicas(workload)?))
 }
 
-/// The kubelet's own condition stays, since it ends the pod without deleting it.
+/// Returns the condition `DisruptionTarget` of a pod that is still active. A condition that the
+/// kubelet has set never goes stale, because the kubelet ends a pod without deleting it.
 fn stale_target(pod: &Pod) -> Option<&Condition> {
     let target = pod.status.conditions.get(ConditionType::DisruptionTarget)?;
     (target.is_true() && target.reason != "TerminationByKubelet" && pod.is_active())
