@@ -21,8 +21,8 @@ use crate::{CONTROLLERS, Cache, HelmOptions, Key, Limits, Millis, SECOND, Settin
 
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
-/// The time that a write without an answer gets to appear in the cache.
-const UNANSWERED_DELAY: Millis = 2 * SECOND;
+/// The time that a write with an unknown outcome gets to appear in the cache.
+const UNKNOWN_OUTCOME_DELAY: Millis = 2 * SECOND;
 /// A barrier ends after this time, in case the store went back to an older revision.
 const BARRIER_MAX: Millis = 300 * SECOND;
 /// A change of the wall clock from this size on makes the waiting tasks run again.
@@ -58,24 +58,31 @@ pub enum Work {
     Writes(Vec<Write>, Vec<Event>),
 }
 
+/// A write that the cache must show before its task runs again.
 #[derive(Debug)]
 enum Barrier {
+    /// A write that gave an object of this kind this revision.
     Revision(String, u64),
     /// A deletion, whose answer need not have a revision, of the object with this UID.
     Deletion(Key, String),
 }
 
+/// The scheduling state of a task.
 #[derive(Debug, Default)]
 struct State {
     is_queued: bool,
     queued_at: Millis,
+    /// Whether the driver has yet to report on the task's requests.
     is_running: bool,
     /// Whether something changed that the last run has not seen.
     is_dirty: bool,
     timer: Option<Millis>,
+    /// The earliest time of the next run, even if something changes.
     not_before: Millis,
     barriers: Vec<Barrier>,
+    /// The time at which the barriers expire.
     barriers_end: Millis,
+    /// The number of consecutive runs in which a write failed.
     failures: u32,
     last_failure: Option<(Verb, Failure)>,
     answers: Vec<(Query, Answer)>,
@@ -106,6 +113,7 @@ pub struct Manager {
     limits: Limits,
     helm: Option<HelmOptions>,
     cache: Cache,
+    /// The revision that the cache has reached, by kind.
     revisions: HashMap<String, u64>,
     tasks: HashMap<Task, State>,
     queue: VecDeque<Task>,
@@ -113,6 +121,7 @@ pub struct Manager {
     workers: Vec<Workers>,
     workers_max: usize,
     timers: BTreeSet<(Millis, Task)>,
+    /// The tasks that wait for a barrier.
     blocked: BTreeSet<Task>,
     queue_log: QueueLog,
     clock_offset: Millis,
@@ -294,23 +303,16 @@ impl Manager {
 
         let mut events = Vec::new();
         let mut delay = None;
-        let backoff =
-            Backoff::doubled(BACKOFF_MIN, BACKOFF_MAX, state.failures).as_millis() as Millis;
         for (write, answer) in results {
-            let fill = |event: Option<Event>, text: &str| {
-                event.map(|event| Event { message: event.message.replace("{}", text), ..event })
-            };
             match answer {
                 Ok(object) => {
                     state.barriers.extend(barrier(&write, &object));
-                    events.extend(fill(write.on_success, object.name()));
+                    events.extend(fill_message(write.on_success, object.name()));
                 }
                 Err(failure) => {
-                    let is_unanswered = failure.code == 0 || failure.code >= 500;
-                    let wait = if is_unanswered { backoff.max(UNANSWERED_DELAY) } else { backoff };
-                    delay = delay.max(Some(wait));
+                    delay = delay.max(Some(retry_delay(&failure, state.failures)));
                     if !is_lost_race(write.verb, &failure) {
-                        events.extend(fill(write.on_failure, &failure.message));
+                        events.extend(fill_message(write.on_failure, &failure.message));
                         state.last_failure = Some((write.verb, failure));
                     }
                 }
@@ -319,22 +321,30 @@ impl Manager {
 
         state.failures = if delay.is_some() { state.failures.saturating_add(1) } else { 0 };
         if let Some(delay) = delay {
-            // A change may cut the back-off short, but not the wait for an unanswered write.
-            state.not_before = now + delay.min(UNANSWERED_DELAY);
-            let time = state.timer.map_or(now + delay, |timer| timer.min(now + delay));
-            let is_dirty = state.is_dirty;
-            self.set_timer(&task, Some(time));
-            if !is_dirty {
-                return events;
-            }
-        } else if !state.is_dirty && state.barriers.is_empty() {
+            self.back_off(task, delay, now);
+        } else if state.is_dirty || !state.barriers.is_empty() {
+            self.enqueue(task);
+        } else {
             self.forget_if_idle(&task);
-            return events;
         }
-        self.enqueue(task);
         events
     }
 
+    /// Schedules the retry of a task whose write has failed.
+    fn back_off(&mut self, task: Task, delay: Millis, now: Millis) {
+        let state = self.tasks.entry(task.clone()).or_default();
+        // A change may cut a long back-off short, but not the wait for an unknown outcome.
+        state.not_before = now + delay.min(UNKNOWN_OUTCOME_DELAY);
+        let time = state.timer.map_or(now + delay, |timer| timer.min(now + delay));
+        let is_dirty = state.is_dirty;
+
+        self.set_timer(&task, Some(time));
+        if is_dirty {
+            self.enqueue(task);
+        }
+    }
+
+    /// Stores an object's new version, or its deletion, and queues the tasks that this affects.
     fn change(&mut self, key: &Key, observed: Option<Observed>) {
         let new = observed.as_ref().map(|observed| observed.object.clone());
         let old = self.cache.replace(key, observed);
@@ -395,6 +405,7 @@ impl Manager {
         }
     }
 
+    /// Runs a task's reconciler once. Returns the requests that it has planned, if any.
     fn run(&mut self, task: &Task, now: Millis) -> Option<Work> {
         self.blocked.remove(task);
         let controller = CONTROLLERS[task.controller];
@@ -437,6 +448,18 @@ impl Manager {
 
         state.memory = remembered.map(|state| Memory { uid: subject.uid().to_owned(), state });
         state.answers.clear();
+        self.conclude_run(task, writes, events, wake_at)
+    }
+
+    /// Ends a run that has no open query: returns its writes, or else lets the task rest.
+    fn conclude_run(
+        &mut self,
+        task: &Task,
+        writes: Vec<Write>,
+        events: Vec<Event>,
+        wake_at: Option<Millis>,
+    ) -> Option<Work> {
+        let state = self.tasks.get_mut(task).expect("a running task has a state");
         let State { is_running, is_dirty, .. } = *state;
         if !is_running {
             state.failures = 0;
@@ -462,8 +485,24 @@ impl Manager {
     }
 }
 
+/// Returns the pause after a failed write, which doubles with each earlier run that failed.
+fn retry_delay(failure: &Failure, failed_runs: u32) -> Millis {
+    let backoff = Backoff::doubled(BACKOFF_MIN, BACKOFF_MAX, failed_runs).as_millis() as Millis;
+    // Without an answer, or after a server error, the write may still have taken effect.
+    let is_outcome_unknown = failure.code == 0 || failure.code >= 500;
+    if is_outcome_unknown { backoff.max(UNKNOWN_OUTCOME_DELAY) } else { backoff }
+}
+
+/// Replaces the `{}` in an Event's message with `text`.
+fn fill_message(event: Option<Event>, text: &str) -> Option<Event> {
+    event.map(|event| Event { message: event.message.replace("{}", text), ..event })
+}
+
+/// Returns the barrier for a write that succeeded, if there is something to wait for.
 fn barrier(write: &Write, answer: &Value) -> Option<Barrier> {
     if write.verb == Verb::Delete {
+        // The body was encoded from `DeleteOptions`, so it decodes. The deletion of a whole
+        // collection names no UID, and gets no barrier.
         let uid = DeleteOptions::from_json(&write.body).ok()?.preconditions?.uid?;
         return Some(Barrier::Deletion(write.key.clone(), uid));
     }

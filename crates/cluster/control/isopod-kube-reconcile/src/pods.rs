@@ -13,6 +13,8 @@ use crate::plan::Plan;
 
 /// The most pods that one run creates or deletes.
 pub(crate) const BURST: usize = 500;
+/// The annotation of a pod that must never run beside its successor.
+pub(crate) const SINGLETON: &str = "isopod.io/singleton";
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
 /// Returns the time at which the pod last became ready, or stopped being so.
@@ -109,8 +111,6 @@ pub(crate) fn sort_for_deletion(pods: &mut [&Pod]) {
         created: Reverse(pod.created()),
     });
 }
-
-pub(crate) const SINGLETON: &str = "isopod.io/singleton";
 
 /// Reports whether a pod must never run beside its successor.
 pub(crate) fn is_singleton(pod: &Pod) -> bool {

@@ -20,6 +20,7 @@ pub(crate) const MIRRORING: Controller<Endpoints> =
 const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
 /// The most addresses of one subset that are mirrored.
 const ADDRESSES_MAX: usize = 1000;
+/// The annotations that a slice does not inherit.
 const NOT_MIRRORED: [&str; 2] = [
     "endpoints.kubernetes.io/last-change-trigger-time",
     "kubectl.kubernetes.io/last-applied-configuration",
@@ -37,9 +38,10 @@ fn triggers(_: &Cache, change: &Change<'_>) -> Vec<Key> {
 
 fn reconcile<'a>(plan: &mut Plan<'a>, endpoints: &'a Endpoints) {
     let service = plan.cache.object::<Service>(endpoints.namespace(), endpoints.name());
-    let is_mirrored = service.is_some_and(|service| !is_managed(service))
-        && endpoints.label("endpointslice.kubernetes.io/skip-mirror") != Some("true")
-        && endpoints.annotation("control-plane.alpha.kubernetes.io/leader").is_none();
+    let has_opted_out = endpoints.label("endpointslice.kubernetes.io/skip-mirror") == Some("true");
+    let is_leader_lock = endpoints.annotation("control-plane.alpha.kubernetes.io/leader").is_some();
+    let is_mirrored =
+        service.is_some_and(|service| !is_managed(service)) && !has_opted_out && !is_leader_lock;
 
     let mut annotations = endpoints.metadata.annotations.clone();
     annotations.retain(|key, _| !NOT_MIRRORED.contains(&key));

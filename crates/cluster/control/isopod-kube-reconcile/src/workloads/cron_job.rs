@@ -24,6 +24,8 @@ pub(crate) const CRON_JOB: Controller<CronJob> = Controller::new("cronjob-contro
     );
 
 const SCHEDULED_TIME: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
+/// The label of an object that belongs to a compose project.
+const PROJECT_LABEL: &str = "isopod.io/project";
 
 /// A scheduled time that is due.
 struct Run {
@@ -39,17 +41,7 @@ fn reconcile<'a>(plan: &mut Plan<'a>, cron: &'a CronJob) {
     let (finished, mut active): (Vec<&Job>, Vec<&Job>) =
         jobs.iter().partition(|job| finished_at(job).is_some());
     active.retain(|job| is_scheduled(cron, job));
-
-    for job in finished.iter().filter(|job| is_recorded(cron, job)) {
-        let is_complete = job.status.conditions.is_true(ConditionType::Complete);
-        let outcome = if is_complete { ConditionType::Complete } else { ConditionType::Failed };
-        let message = format!("Saw completed job: {}, condition: {outcome}", job.name());
-        plan.report("SawCompletedJob", message);
-    }
-    for gone in cron.status.active.iter().filter(|own| jobs.iter().all(|job| job.uid() != own.uid))
-    {
-        plan.report("MissingJob", format!("Active job went missing: {}", gone.name));
-    }
+    report_ended_jobs(plan, cron, &jobs, &finished);
 
     let mut status = cron.status.clone();
     status.active = active.iter().map(|job| job.reference()).collect();
@@ -63,11 +55,30 @@ fn reconcile<'a>(plan: &mut Plan<'a>, cron: &'a CronJob) {
 
     // A Job may be pruned only after the status has recorded its time.
     plan.set_status(cron, &status).after_success();
+    prune_history(plan, cron, &finished);
+}
+
+/// Records an Event for each Job that the status lists as active, but that has finished or is gone.
+fn report_ended_jobs(plan: &mut Plan<'_>, cron: &CronJob, jobs: &[&Job], finished: &[&Job]) {
+    for job in finished.iter().filter(|job| is_recorded(cron, job)) {
+        let is_complete = job.status.conditions.is_true(ConditionType::Complete);
+        let outcome = if is_complete { ConditionType::Complete } else { ConditionType::Failed };
+        let message = format!("Saw completed job: {}, condition: {outcome}", job.name());
+        plan.report("SawCompletedJob", message);
+    }
+    for gone in cron.status.active.iter().filter(|own| jobs.iter().all(|job| job.uid() != own.uid))
+    {
+        plan.report("MissingJob", format!("Active job went missing: {}", gone.name));
+    }
+}
+
+/// Deletes the finished Jobs that exceed the history limits.
+fn prune_history(plan: &mut Plan<'_>, cron: &CronJob, finished: &[&Job]) {
     for (outcome, limit) in [
         (ConditionType::Complete, cron.spec.successful_jobs_history_limit),
         (ConditionType::Failed, cron.spec.failed_jobs_history_limit),
     ] {
-        let mut history = finished.clone();
+        let mut history = finished.to_vec();
         history.retain(|job| job.status.conditions.is_true(outcome.clone()));
         for job in beyond_limit(&history, limit) {
             delete(plan, job);
@@ -75,6 +86,7 @@ fn reconcile<'a>(plan: &mut Plan<'a>, cron: &'a CronJob) {
     }
 }
 
+/// Returns whether the status lists a Job as active.
 fn is_recorded(cron: &CronJob, job: &Job) -> bool {
     cron.status.active.iter().any(|own| own.uid == job.uid())
 }
@@ -134,8 +146,10 @@ fn due_run(plan: &mut Plan<'_>, cron: &CronJob) -> Option<Run> {
 /// Returns a CronJob's times. When the clocks change, Kubernetes skips or repeats a daily run. A
 /// compose project's job runs once, as on an engine.
 fn timetable(cron: &CronJob, schedule: Schedule, zone: Tz) -> Timetable {
+    let is_of_project = cron.label(PROJECT_LABEL).is_some();
+    // The caller has parsed `schedule` from the same text, so it is a valid fallback.
     match Timetable::parse_crontab(&cron.spec.schedule.0, zone.name()) {
-        Ok(crontab) if cron.label("isopod.io/project").is_some() => crontab,
+        Ok(crontab) if is_of_project => crontab,
         _ => Timetable::new(schedule, zone),
     }
 }
@@ -180,7 +194,7 @@ mod tests {
     fn only_a_projects_job_runs_on_the_day_that_skips_its_time() {
         let midnight_s =
             DateTime::parse_from_rfc3339("2026-03-29T00:00:00+01:00").unwrap().timestamp();
-        for (label, runs) in [("app", false), ("isopod.io/project", true)] {
+        for (label, runs) in [("app", false), (PROJECT_LABEL, true)] {
             let mut cron = CronJob::default();
             cron.metadata.labels.insert(label, "shop");
             cron.spec.schedule.0 = "30 2 * * *".into();

@@ -156,11 +156,11 @@ fn pod_for(set: &DaemonSet, template: &PodTemplateSpec, node: &str) -> core::Pod
 
 fn slots<'a>(cache: &'a Cache, template: &PodTemplateSpec, mut owned: Vec<&'a Pod>) -> Slots<'a> {
     let rules = NodeRules::of_template(&template.spec);
-    let named = &template.spec.node_name;
+    let named_node = &template.spec.node_name;
     let mut slots = Slots::new();
     for node in cache.every::<Node>() {
         let is_selected =
-            (named.is_empty() || named == node.name()) && rules.accepts(&node.metadata);
+            (named_node.is_empty() || named_node == node.name()) && rules.accepts(&node.metadata);
         let tolerates = |effect| rules.untolerated(&node.spec.taints, &[effect]).next().is_none();
         let may_stay = is_selected && tolerates(TaintEffect::NoExecute);
         let should_run = may_stay && tolerates(TaintEffect::NoSchedule);
@@ -172,7 +172,7 @@ fn slots<'a>(cache: &'a Cache, template: &PodTemplateSpec, mut owned: Vec<&'a Po
     for pod in owned {
         let pinned = || node_pinned_by(pod.spec.affinity.as_ref()?.node_affinity.as_ref()?);
         let node = pod.node_name().or_else(pinned).unwrap_or_default();
-        // A node that exists but does not fit its type keeps its pod.
+        // A Node that could not be decoded has no slot yet. It still exists, so its pod stays.
         let unlisted = || Slot { may_stay: cache.has::<Node>("", node), ..Slot::default() };
         slots.entry(node).or_insert_with(unlisted).pods.push(pod);
     }
@@ -205,41 +205,44 @@ fn changes<'a>(
     let mut changes = Changes::default();
     let mut outdated = Vec::new();
     for (&node, slot) in slots {
-        let undeleted = slot.pods.iter().copied().filter(|pod| !pod.is_terminating());
         if !slot.may_stay {
-            changes.surplus.extend(undeleted);
+            changes.surplus.extend(slot.pods.iter().copied().filter(|pod| !pod.is_terminating()));
             continue;
         }
 
-        let (mut ended, live): (Vec<&Pod>, Vec<&Pod>) =
-            undeleted.partition(|pod| pod.is_terminal());
-        ended.retain(|pod| plan.has_date_passed(pod.created().millis() + REPLACEMENT_DELAY));
-        changes.surplus.extend(ended);
+        let live = changes.remove_ended(plan, slot);
         let (new, old): (Vec<&Pod>, Vec<&Pod>) =
             live.into_iter().partition(|pod| !is_rolling || pod.label(REVISION_LABEL) == hash);
+        // A node keeps at most one new pod and one old pod.
         changes.surplus.extend(new.iter().skip(1).chain(old.iter().skip(1)));
 
         // A node in the middle of an update draws on the budget: without a surge while it has no
-        // available pod, and with one while it has two pods.
+        // available pod, and with a surge while it has two pods.
         let mut is_available = |pod| pods::is_available(plan, pod, set.spec.min_ready_seconds);
-        match (new.first().copied(), old.first().copied()) {
-            (None, None) if slot.should_run => {
+        let is_mid_update = match (new.first().copied(), old.first().copied()) {
+            (None, None) => {
                 let may_overlap = surge > 0 && slot.pods.iter().all(|pod| pod.is_terminating());
-                if slot.pods.is_empty() || may_overlap {
+                if slot.should_run && (slot.pods.is_empty() || may_overlap) {
                     changes.missing.push(node);
                 }
-                budget -= i64::from(surge == 0);
+                slot.should_run && surge == 0
             }
-            (None, None) => {}
-            (Some(new), None) => budget -= i64::from(surge == 0 && !is_available(new)),
-            (Some(new), Some(old)) if surge == 0 || is_available(new) || !old.is_ready() => {
-                changes.surplus.push(old);
+            (Some(new), None) => surge == 0 && !is_available(new),
+            (Some(new), Some(old)) => {
+                let is_superseded = surge == 0 || is_available(new) || !old.is_ready();
+                if is_superseded {
+                    changes.surplus.push(old);
+                }
+                !is_superseded
             }
-            (Some(_), Some(_)) => budget -= 1,
             (None, Some(pod)) => {
                 let surges = surge > 0 && slot.should_run;
                 outdated.push(Outdated { node, pod, is_available: is_available(pod), surges });
+                false
             }
+        };
+        if is_mid_update {
+            budget -= 1;
         }
     }
 
@@ -248,6 +251,17 @@ fn changes<'a>(
 }
 
 impl<'a> Changes<'a> {
+    /// Marks a node's ended pods as surplus once [`REPLACEMENT_DELAY`] has passed. Returns the pods
+    /// that have neither ended nor been deleted.
+    fn remove_ended(&mut self, plan: &mut Plan<'_>, slot: &Slot<'a>) -> Vec<&'a Pod> {
+        let undeleted = slot.pods.iter().copied().filter(|pod| !pod.is_terminating());
+        let (mut ended, live): (Vec<&Pod>, Vec<&Pod>) =
+            undeleted.partition(|pod| pod.is_terminal());
+        ended.retain(|pod| plan.has_date_passed(pod.created().millis() + REPLACEMENT_DELAY));
+        self.surplus.extend(ended);
+        live
+    }
+
     /// Replaces all outdated pods that are unavailable, and then others while the budget lasts.
     fn replace_outdated(&mut self, mut outdated: Vec<Outdated<'a>>, mut budget: i64) {
         outdated.sort_by_key(|own| own.is_available);

@@ -99,11 +99,11 @@ fn scale(
     spec: &Spec<'_>,
     conditions: &mut Conditions,
 ) -> Option<Counts> {
-    let mut active = claim::<Pod>(plan, set)?;
+    let owned = claim::<Pod>(plan, set)?;
     let is_ending = |pod: &Pod| !pod.is_active() && !pod.is_terminal();
-    let awaits_singleton = active.iter().any(|pod| pods::is_singleton(pod) && is_ending(pod));
-    let terminating = pods::count(&active, is_ending);
-    active.retain(|pod| pod.is_active());
+    let awaits_singleton = owned.iter().any(|pod| pods::is_singleton(pod) && is_ending(pod));
+    let terminating = pods::count(&owned, is_ending);
+    let mut active: Vec<&Pod> = owned.into_iter().filter(|pod| pod.is_active()).collect();
     let wanted = match set.is_terminating() {
         true => active.len(),
         false => spec.replicas.unwrap_or_default().max(0) as usize,

@@ -57,9 +57,11 @@ fn with_job(name: &str, labels: Value, phase: &str) -> [Value; 2] {
 struct Scenario {
     duration_s: i64,
     taints: Value,
-    /// Each reports whether something happens in a second.
+    /// Whether node `a` renews its Lease in the given second.
     a_renews: fn(i64) -> bool,
+    /// The same for node `b`, the witness.
     b_renews: fn(i64) -> bool,
+    /// Whether the API server fails in the given second.
     api_is_down: fn(i64) -> bool,
     /// The seconds by which the wall clock has been set ahead.
     clock_offset_s: fn(i64) -> i64,

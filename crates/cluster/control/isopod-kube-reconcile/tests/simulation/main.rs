@@ -20,15 +20,19 @@ use server::Server;
 use world::simulate;
 
 fn template(image: &str) -> Value {
-    json!({"metadata": {"labels": {"app": "x"}}, "spec": {"containers": [{"name": "c", "image": image, "envFrom": [{"configMapRef": {"name": "x"}}]}]}})
+    let container =
+        json!({"name": "c", "image": image, "envFrom": [{"configMapRef": {"name": "x"}}]});
+    json!({"metadata": {"labels": {"app": "x"}}, "spec": {"containers": [container]}})
 }
 
 fn object(api_version: &str, kind: &str, spec: Value) -> Value {
-    json!({"apiVersion": api_version, "kind": kind, "metadata": {"namespace": "n", "name": "x"}, "spec": spec})
+    let metadata = json!({"namespace": "n", "name": "x"});
+    json!({"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec})
 }
 
 fn workload(kind: &str, mut spec: Value) -> Value {
-    (spec["selector"], spec["template"]) = (json!({"matchLabels": {"app": "x"}}), template("v1"));
+    spec["selector"] = json!({"matchLabels": {"app": "x"}});
+    spec["template"] = template("v1");
     object(if kind == "Job" { "batch/v1" } else { "apps/v1" }, kind, spec)
 }
 
@@ -69,6 +73,7 @@ fn a_deployment_rolls_within_its_bounds_and_its_service_follows() {
         ));
         world.settle(60);
         assert_eq!(ever_created(&world.server, "Pod"), 4, "no surplus pod");
+
         world.invariant = |server| assert!(ready(server) >= 3, "too few ready pods");
         world.patch(&key, upgrade("broken"));
         world.settle(700);
@@ -76,10 +81,12 @@ fn a_deployment_rolls_within_its_bounds_and_its_service_follows() {
             world.server.objects[&key].condition("Progressing").unwrap()["reason"],
             "ProgressDeadlineExceeded"
         );
+
         world.patch(&key, upgrade("v1"));
         world.settle(60);
         world.patch(&key, upgrade("v2"));
         world.settle(60);
+
         let (server, deployment) = (&world.server, &world.server.objects[&key]);
         assert_eq!(images(server), ["v2"; 4]);
         assert_eq!(deployment.annotation("deployment.kubernetes.io/revision"), Some("4"));
@@ -131,6 +138,7 @@ fn recreate_never_mixes_versions_and_deletion_follows_its_policy() {
         world.patch(&key, upgrade("v2"));
         world.settle(60);
         assert_eq!(images(&world.server), ["v2"; 2]);
+
         for (policy, left) in [("Orphan", 2), ("Foreground", 0), ("Background", 0)] {
             world.server.delete(&key, &json!({"propagationPolicy": policy})).unwrap();
             world.settle(60);
@@ -147,17 +155,22 @@ fn a_stateful_set_keeps_its_order_and_its_claims() {
     simulate(|world| {
         let claim =
             json!({"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"]}});
-        let spec = json!({"replicas": 3, "volumeClaimTemplates": [claim], "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}});
+        let spec = json!({"replicas": 3, "volumeClaimTemplates": [claim],
+            "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}});
         world.invariant =
             |server| assert!(server.list("Pod").len() - ready(server) <= 1, "two pods are down");
         let key = world.create(workload("StatefulSet", spec));
         world.settle(60);
-        world.patch(&key, json!({"spec": {"template": template("v2"), "updateStrategy": {"rollingUpdate": {"partition": 1}}}}));
+
+        let strategy = json!({"rollingUpdate": {"partition": 1}});
+        world
+            .patch(&key, json!({"spec": {"template": template("v2"), "updateStrategy": strategy}}));
         world.settle(60);
         assert_eq!(
             (images(&world.server), ever_created(&world.server, "Pod")),
             (vec!["v1", "v2", "v2"], 5)
         );
+
         world.patch(&key, json!({"spec": {"replicas": 1}}));
         world.settle(60);
         assert_eq!(
@@ -197,14 +210,19 @@ fn a_daemon_set_rolls_one_node_at_a_time_and_nodes_get_distinct_ranges() {
     simulate(|world| {
         let key = world.create(workload("DaemonSet", json!({})));
         world.settle(60);
+
         world.invariant = |server| assert!(ready(server) >= 2 && live(server).len() <= 3);
         world.patch(&key, upgrade("v2"));
         world.settle(60);
         assert_eq!((images(&world.server), ever_created(&world.server, "Pod")), (vec!["v2"; 3], 6));
+
         world.invariant = |server| assert!(ready(server) >= 3 && live(server).len() <= 4);
-        world.patch(&key, json!({"spec": {"template": template("v3"), "updateStrategy": {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}}}));
+        let strategy = json!({"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}});
+        world
+            .patch(&key, json!({"spec": {"template": template("v3"), "updateStrategy": strategy}}));
         world.settle(60);
         assert_eq!(images(&world.server), ["v3"; 3]);
+
         let ranges: BTreeSet<_> =
             world.server.list("Node").iter().map(|node| node["spec"]["podCIDR"].text()).collect();
         assert_eq!(ranges, ["10.42.0.0/24", "10.42.1.0/24", "10.42.2.0/24"].into());
@@ -245,6 +263,7 @@ fn an_indexed_job_gives_up_on_one_index_and_expires() {
             ]),
             json!(["0,2,3", "1", 3])
         );
+
         world.settle(1000);
         assert!(world.server.list("Pod").is_empty() && world.server.list("Job").is_empty());
     });
@@ -255,7 +274,10 @@ fn a_cron_job_runs_each_time_once() {
     simulate(|world| {
         world.fate = |_| "Succeeded";
         let job = workload("Job", json!({}));
-        world.create(object("batch/v1", "CronJob", json!({"schedule": "0 * * * *", "successfulJobsHistoryLimit": 1, "jobTemplate": {"spec": job["spec"]}})));
+        let spec = json!({"schedule": "0 * * * *", "successfulJobsHistoryLimit": 1,
+            "jobTemplate": {"spec": job["spec"]}});
+        world.create(object("batch/v1", "CronJob", spec));
+
         for _ in 0..3 {
             world.server.now += 3_600_000;
             world.settle(60);
@@ -285,19 +307,20 @@ fn a_changed_config_map_causes_one_rollout() {
 #[test]
 fn one_volume_serves_one_claim_and_is_released_with_it() {
     simulate(|world| {
-        let volume = world.create(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "v"}, "spec": {"capacity": {"storage": "1Gi"}}}));
+        let volume = world.create(json!({"apiVersion": "v1", "kind": "PersistentVolume",
+            "metadata": {"name": "v"}, "spec": {"capacity": {"storage": "1Gi"}}}));
         for name in ["x", "y"] {
-            world.create(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"namespace": "n", "name": name}}));
+            world.create(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+                "metadata": {"namespace": "n", "name": name}}));
         }
         world.settle(60);
-        let claims = world.server.list("PersistentVolumeClaim");
-        let [bound] =
-            claims.into_iter().filter(|own| own["status"]["phase"] == "Bound").collect::<Vec<_>>()
-                [..]
-        else {
-            panic!("not one bound claim")
-        };
-        world.server.delete(&isopod_kube_reconcile::Key::of(bound), &Value::Null).unwrap();
+
+        let mut bound = world.server.list("PersistentVolumeClaim");
+        bound.retain(|claim| claim["status"]["phase"] == "Bound");
+        assert_eq!(bound.len(), 1);
+
+        let claim = isopod_kube_reconcile::Key::of(bound[0]);
+        world.server.delete(&claim, &Value::Null).unwrap();
         world.settle(60);
         assert_eq!(world.server.objects[&volume]["status"]["phase"], "Released");
     });
@@ -316,11 +339,13 @@ fn nodes_keep_their_pods_while_most_are_down() {
         world.create(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "d"}}));
         world.patch(&key("a"), ready("True"));
         world.settle(5);
+
         for name in ["b", "c", "d"] {
             world.patch(&key(name), ready("Unknown"));
         }
         world.settle(60);
         assert_eq!(evicting(&world.server), 0);
+
         world.patch(&key("b"), ready("True"));
         world.settle(60);
         assert_eq!(evicting(&world.server), 2);

@@ -1,4 +1,6 @@
 //! Objects that do not fit their types, and fields that the controllers once ignored.
+//!
+//! Also the fixtures with which other tests drive a manager by hand.
 
 use std::sync::Arc;
 

@@ -10,9 +10,15 @@ use super::metrics::amount;
 use crate::{Millis, SECOND};
 
 /// The longest stabilization window that the API allows.
-const MEMORY: Millis = 3600 * SECOND;
+const WINDOW_MAX: Millis = 3600 * SECOND;
 const SCALE_DOWN_WINDOW_S: i64 = 300;
 const DEFAULT_TOLERANCE: f64 = 0.1;
+
+#[derive(Clone, Copy)]
+enum Direction {
+    Up,
+    Down,
+}
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct History {
@@ -22,12 +28,13 @@ pub(super) struct History {
     changes: Log,
 }
 
+/// Numbers of pods, each with the time at which it was recorded.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Log(Vec<(Millis, i64)>);
 
 impl Log {
     fn push(&mut self, amount: i64, now: Millis) {
-        self.0.retain(|(time, _)| *time > now - MEMORY);
+        self.0.retain(|(time, _)| *time > now - WINDOW_MAX);
         self.0.push((now, amount));
     }
 
@@ -56,9 +63,9 @@ impl History {
             self.proposals.push(current, now);
         }
 
-        let window = |is_up| rules(behavior, is_up)?.stabilization_window_seconds;
-        let up_s = window(true).unwrap_or(0);
-        let down_s = window(false).unwrap_or(SCALE_DOWN_WINDOW_S);
+        let window = |direction| rules(behavior, direction)?.stabilization_window_seconds;
+        let up_s = window(Direction::Up).unwrap_or(0);
+        let down_s = window(Direction::Down).unwrap_or(SCALE_DOWN_WINDOW_S);
         let floor = self.proposals.within(up_s, now).fold(proposed, i64::min);
         let ceiling = self.proposals.within(down_s, now).fold(proposed, i64::max);
         self.proposals.push(proposed, now);
@@ -75,14 +82,18 @@ impl History {
         now: Millis,
     ) -> i64 {
         let sign = (desired - current).signum();
-        let rules = rules(behavior, sign > 0);
+        let direction = if sign > 0 { Direction::Up } else { Direction::Down };
+        let rules = rules(behavior, direction);
+
         let steps = rules.into_iter().flat_map(|rules| &rules.policies).map(|policy| {
             let start = current - self.changes.within(policy.period_seconds, now).sum::<i64>();
             let allowed = match policy.r#type {
+                // A percentage is rounded up.
                 Some(ScalingPolicyType::Percent) => (start * policy.value + 99) / 100,
                 _ => policy.value,
             };
-            (allowed + sign * (start - current)).max(0)
+            let already_moved = sign * (current - start);
+            (allowed - already_moved).max(0)
         });
         let step = match rules.and_then(|rules| rules.select_policy.as_ref()) {
             Some(SelectPolicy::Disabled) => Some(0),
@@ -98,13 +109,16 @@ impl History {
 
 /// Returns the ratios of usage to target at which nothing is scaled.
 pub(super) fn tolerated_ratios(behavior: Option<&Behavior>) -> RangeInclusive<f64> {
-    let tolerance = |is_up| {
-        let own = rules(behavior, is_up).and_then(|rules| rules.tolerance.as_ref());
+    let tolerance = |direction| {
+        let own = rules(behavior, direction).and_then(|rules| rules.tolerance.as_ref());
         own.map_or(DEFAULT_TOLERANCE, amount)
     };
-    (1.0 - tolerance(false))..=(1.0 + tolerance(true))
+    (1.0 - tolerance(Direction::Down))..=(1.0 + tolerance(Direction::Up))
 }
 
-fn rules(behavior: Option<&Behavior>, is_up: bool) -> Option<&HPAScalingRules> {
-    if is_up { behavior?.scale_up.as_deref() } else { behavior?.scale_down.as_deref() }
+fn rules(behavior: Option<&Behavior>, direction: Direction) -> Option<&HPAScalingRules> {
+    match direction {
+        Direction::Up => behavior?.scale_up.as_deref(),
+        Direction::Down => behavior?.scale_down.as_deref(),
+    }
 }

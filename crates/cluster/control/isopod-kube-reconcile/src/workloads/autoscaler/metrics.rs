@@ -28,6 +28,10 @@ use crate::{Millis, SECOND, pods};
 const CPU_INITIALIZATION: Millis = 300 * SECOND;
 /// A pod that has been unready since this soon after its start has never been ready.
 const INITIAL_READINESS_DELAY: Millis = 30 * SECOND;
+/// Keeps a floating-point error from rounding a whole percentage down to the one below.
+const PERCENT_EPSILON: f64 = 1e-6;
+/// Keeps a floating-point error from rounding a whole number of pods up to the next.
+const REPLICAS_EPSILON: f64 = 1e-9;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Proposal {
@@ -117,6 +121,7 @@ pub(super) fn propose(
     scale: &Scale,
     status: &mut HorizontalPodAutoscalerStatus,
 ) -> Result<Proposal, Error> {
+    // A selector that does not parse is reported like a missing one, as `InvalidSelector`.
     let selector = scale.status.selector.parse::<LabelSelector>().ok();
     let selector = selector.filter(|own| !own.is_empty()).ok_or(Error::NoSelector)?;
     let pods = plan.cache.in_namespace::<Pod>(autoscaler.namespace());
@@ -130,33 +135,38 @@ pub(super) fn propose(
         tolerated_ratios: tolerated_ratios(autoscaler.spec.behavior.as_deref()),
     };
 
-    let mut highest = None;
+    let mut highest: Option<Proposal> = None;
     let mut failure = None;
     status.current_metrics.clear();
     for metric in &autoscaler.spec.metrics {
-        let mut shown = MetricStatus { r#type: metric.r#type.clone(), ..MetricStatus::default() };
-        match target.evaluate(plan, metric, &mut shown) {
+        let mut reported =
+            MetricStatus { r#type: metric.r#type.clone(), ..MetricStatus::default() };
+        match target.evaluate(plan, metric, &mut reported) {
             Ok(proposal) => highest = highest.max(Some(proposal)),
             Err(error) => {
-                shown.r#type = Some(MetricSourceType::from(""));
+                // The entry of a failed metric keeps its place in the list, but is empty.
+                reported.r#type = Some(MetricSourceType::from(""));
                 failure.get_or_insert(error);
             }
         }
-        status.current_metrics.push(shown);
+        status.current_metrics.push(reported);
     }
 
     // A metric that cannot be read might be the one that forbids scaling down.
-    let highest = highest.filter(|own| failure.is_none() || own.replicas >= target.replicas);
-    highest.ok_or(failure.unwrap_or(Error::NoMetrics))
+    match (highest, failure) {
+        (Some(proposal), Some(error)) if proposal.replicas < target.replicas => Err(error),
+        (Some(proposal), _) => Ok(proposal),
+        (None, failure) => Err(failure.unwrap_or(Error::NoMetrics)),
+    }
 }
 
 impl Target<'_> {
-    /// Reads one metric, and puts its value into `shown`.
+    /// Reads one metric, and puts its value into `reported`.
     fn evaluate(
         &self,
         plan: &mut Plan<'_>,
         spec: &MetricSpec,
-        shown: &mut MetricStatus,
+        reported: &mut MetricStatus,
     ) -> Result<Proposal, Error> {
         let MetricSpec {
             r#type: _,
@@ -175,7 +185,7 @@ impl Target<'_> {
             let Reading { replicas, current } =
                 self.read_resource(plan, &source.name, None, &source.target).map_err(failed)?;
             let name = source.name.clone();
-            shown.resource = Some(Box::new(ResourceMetricStatus { name, current, other }));
+            reported.resource = Some(Box::new(ResourceMetricStatus { name, current, other }));
             replicas
         } else if let Some(source) = container_resource {
             let container = source.container.clone();
@@ -183,26 +193,26 @@ impl Target<'_> {
             let Reading { replicas, current } = reading.map_err(failed)?;
             let name = source.name.clone();
             let status = ContainerResourceMetricStatus { name, container, current, other };
-            shown.container_resource = Some(Box::new(status));
+            reported.container_resource = Some(Box::new(status));
             replicas
         } else if let Some(source) = pods {
             let Reading { replicas, current } =
                 self.read_pods(plan, &source.metric, &source.target).map_err(failed)?;
             let metric = source.metric.clone();
-            shown.pods = Some(Box::new(PodsMetricStatus { metric, current, other }));
+            reported.pods = Some(Box::new(PodsMetricStatus { metric, current, other }));
             replicas
         } else if let Some(source) = object {
             let Reading { replicas, current } = self.read_object(plan, source).map_err(failed)?;
             let metric = source.metric.clone();
             let described_object = source.described_object.clone();
             let status = ObjectMetricStatus { metric, described_object, current, other };
-            shown.object = Some(Box::new(status));
+            reported.object = Some(Box::new(status));
             replicas
         } else if let Some(source) = external {
             let Reading { replicas, current } =
                 self.read_external(plan, &source.metric, &source.target).map_err(failed)?;
             let metric = source.metric.clone();
-            shown.external = Some(Box::new(ExternalMetricStatus { metric, current, other }));
+            reported.external = Some(Box::new(ExternalMetricStatus { metric, current, other }));
             replicas
         } else {
             return Err(Error::NoMetrics);
@@ -292,8 +302,8 @@ impl Target<'_> {
 
     /// Evaluates a metric that each pod has.
     ///
-    /// The known readings give the direction. Pods without one are then assumed to argue against
-    /// it, and the result counts only if the direction holds even so.
+    /// The known readings say whether to scale up or down. Pods without a reading are then given
+    /// the usage that most opposes that step. If this reverses the direction, nothing is scaled.
     fn average(&self, shares: &[Share], percent: Option<i64>) -> Result<Reading, ReadError> {
         let known = Sum::of(shares, |share| match share.usage {
             Usage::Known(used) => Some(used),
@@ -317,7 +327,8 @@ impl Target<'_> {
             _ => self.replicas,
         };
 
-        let utilization = |percent| (percent as f64 * known.used / known.allowed + 1e-6) as i64;
+        let utilization =
+            |percent| (percent as f64 * known.used / known.allowed + PERCENT_EPSILON) as i64;
         let current = MetricValueStatus {
             average_value: Some(quantity(known.used / known.pods as f64)),
             average_utilization: percent.map(utilization),
@@ -344,12 +355,13 @@ impl Target<'_> {
         Ok(Reading { replicas, current })
     }
 
+    /// Returns the replicas that meet the target, if `pods` now run at `ratio` times the target.
     fn scaled(&self, ratio: f64, pods: i64) -> i64 {
-        // Without pods, any demand needs one, however close it is to the target.
+        // The tolerance does not apply at zero replicas, where any demand needs a pod.
         if self.replicas > 0 && self.tolerated_ratios.contains(&ratio) {
             self.replicas
         } else {
-            ((ratio * pods as f64 - 1e-9).ceil() as i32).into()
+            ((ratio * pods as f64 - REPLICAS_EPSILON).ceil() as i32).into()
         }
     }
 }
@@ -406,8 +418,8 @@ fn sampled_usage(sample: &PodMetrics, resource: &str, container: Option<&str>) -
     total
 }
 
-/// The CPU that a pod burns while it starts says nothing about the load. That of a pod which has
-/// become unready later does: overload may be the very cause.
+/// Whether a pod is still starting, so that its CPU use says nothing about the load. A pod that
+/// became unready later does count, because overload may be the cause.
 fn is_warming_up(pod: &Pod, now: Millis) -> bool {
     match (pod.status.start_time, pods::readiness_changed(pod)) {
         _ if pod.is_ready() => false,
@@ -428,9 +440,9 @@ fn request(pod: &Pod, resource: &str, container: Option<&str>) -> Result<f64, Re
         return Ok(amount(request));
     }
 
-    // The containers of a pod with requests of its own need not all have one.
-    let has_own = pod.spec.resources.as_ref().is_some_and(|own| !own.requests.is_empty());
-    if has_own && container.is_none() {
+    // If a pod has pod-level requests, some of its containers may lack a request.
+    let has_pod_requests = pod.spec.resources.as_ref().is_some_and(|own| !own.requests.is_empty());
+    if has_pod_requests && container.is_none() {
         let requests =
             pod.lasting_containers().filter_map(|own| own.resources.requests.get(resource));
         if let Some(total) = requests.map(amount).reduce(|sum, own| sum + own) {
@@ -444,9 +456,9 @@ fn request(pod: &Pod, resource: &str, container: Option<&str>) -> Result<f64, Re
         return Err(ReadError::NoContainer { container: name.into(), pod: pod.name().into() });
     }
 
-    let meant =
+    let selected =
         pod.lasting_containers().filter(|own| container.is_none_or(|name| name == own.name));
-    let requests = meant.map(|own| {
+    let requests = selected.map(|own| {
         own.resources.requests.get(resource).map(amount).ok_or_else(|| ReadError::NoRequest {
             resource: resource.to_owned(),
             container: own.name.clone(),
@@ -495,6 +507,7 @@ pub(super) fn amount(quantity: &Quantity) -> f64 {
     quantity.nanos() as f64 / 1e9
 }
 
+/// Converts an amount to whole thousandths. A number with the suffix `m` always parses.
 fn quantity(amount: f64) -> Quantity {
     format!("{}m", (amount * 1000.0).round() as i64).parse().unwrap_or_default()
 }

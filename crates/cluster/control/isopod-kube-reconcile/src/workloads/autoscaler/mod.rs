@@ -27,8 +27,9 @@ const SCALED_TO_ZERO: &str = "ScaledToZero";
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct State {
-    /// The spec of the last evaluation. Only a change of it brings the next one forward.
+    /// The spec of the last evaluation. A changed spec is evaluated at once, before `due`.
     spec: Option<HorizontalPodAutoscalerSpec>,
+    /// The time of the next periodic evaluation.
     due: Millis,
     history: History,
     /// Stands in for [`SCALED_TO_ZERO`] if the status could not be written after the scale.
@@ -75,7 +76,7 @@ fn reconcile<'a>(plan: &mut Plan<'a>, autoscaler: &'a HorizontalPodAutoscaler, s
             Error::Metrics(error) => (ScalingActive, error.reason()),
         };
         evaluation.plan.warn(reason, error.to_string());
-        evaluation.set(r#type, false, reason, &error.to_string());
+        evaluation.set_condition(r#type, false, reason, &error.to_string());
     }
 
     let status = evaluation.status;
@@ -92,13 +93,14 @@ impl Evaluation<'_, '_> {
             .ok_or_else(|| Error::Scale(format!("no matches for kind {:?}", target.kind)))?;
 
         let path = format!("{}/scale", collection.path(&key.namespace, &key.name));
+        // While the answer is outstanding, this run has no effect, and is repeated.
         let Some(scale) = self.plan.ask::<Scale>(Query::Get(path)) else {
             return Ok(());
         };
         let scale = scale.map_err(|failure| Error::Scale(failure.message))?;
         self.status.current_replicas = scale.spec.replicas;
         let message = "the HPA controller was able to get the target's current scale";
-        self.set(AbleToScale, true, "SucceededGetScale", message);
+        self.set_condition(AbleToScale, true, "SucceededGetScale", message);
 
         self.state.has_scaled_to_zero &= scale.spec.replicas == 0;
         if self.state.has_scaled_to_zero {
@@ -116,21 +118,29 @@ impl Evaluation<'_, '_> {
     fn decide(&mut self, scale: &Scale) -> Result<Decision, Error> {
         let current = scale.spec.replicas;
         let decision = |replicas, cause: &str| Ok(Decision { replicas, cause: cause.to_owned() });
-        if current == 0 && !self.status.conditions.is_true(SCALED_TO_ZERO.into()) {
+        let is_stopped_by_user =
+            current == 0 && !self.status.conditions.is_true(SCALED_TO_ZERO.into());
+        if is_stopped_by_user {
             let message = "scaling is disabled since the replica count of the target is zero";
-            self.set(ScalingActive, false, "ScalingDisabled", message);
+            self.set_condition(ScalingActive, false, "ScalingDisabled", message);
             return decision(0, "");
-        } else if current > self.most() {
-            return decision(self.most(), "Current number of replicas above Spec.MaxReplicas");
-        } else if current < self.least() {
-            return decision(self.least(), "Current number of replicas below Spec.MinReplicas");
+        } else if current > self.max_replicas() {
+            return decision(
+                self.max_replicas(),
+                "Current number of replicas above Spec.MaxReplicas",
+            );
+        } else if current < self.min_replicas() {
+            return decision(
+                self.min_replicas(),
+                "Current number of replicas below Spec.MinReplicas",
+            );
         }
 
         let metrics::Proposal { replicas, metric } =
             metrics::propose(self.plan, self.autoscaler, scale, &mut self.status)?;
         let message =
             format!("the HPA was able to successfully calculate a replica count from {metric}");
-        self.set(ScalingActive, true, "ValidMetricFound", &message);
+        self.set_condition(ScalingActive, true, "ValidMetricFound", &message);
 
         let stable = self.stabilize(current, replicas);
         let desired = self.limit(current, stable);
@@ -157,33 +167,33 @@ impl Evaluation<'_, '_> {
                  recommendation",
             ),
         };
-        self.set(AbleToScale, true, reason, message);
+        self.set_condition(AbleToScale, true, reason, message);
         stable
     }
 
     fn limit(&mut self, current: i64, stable: i64) -> i64 {
         let behavior = self.autoscaler.spec.behavior.as_deref();
         let reachable = self.state.history.limit_rate(behavior, current, stable, self.plan.now);
-        let desired = reachable.min(self.most()).max(self.least());
+        let desired = reachable.min(self.max_replicas()).max(self.min_replicas());
 
         let (reason, predicate) = match desired.cmp(&stable) {
             Ordering::Equal => {
                 let message = "the desired count is within the acceptable range";
-                self.set(ScalingLimited, false, "DesiredWithinRange", message);
+                self.set_condition(ScalingLimited, false, "DesiredWithinRange", message);
                 return desired;
             }
-            Ordering::Less if desired == self.most() => {
+            Ordering::Less if desired == self.max_replicas() => {
                 ("TooManyReplicas", "more than the maximum replica count")
             }
             Ordering::Less => ("ScaleUpLimit", "increasing faster than the maximum scale rate"),
-            Ordering::Greater if desired == self.least() => {
+            Ordering::Greater if desired == self.min_replicas() => {
                 ("TooFewReplicas", "less than the minimum replica count")
             }
             Ordering::Greater => {
                 ("ScaleDownLimit", "decreasing faster than the maximum scale rate")
             }
         };
-        self.set(
+        self.set_condition(
             ScalingLimited,
             true,
             reason,
@@ -192,6 +202,9 @@ impl Evaluation<'_, '_> {
         desired
     }
 
+    /// Plans the write of the new size. The status claims success, and is written only if the write
+    /// succeeds. The history does not learn the outcome, so a failed write counts towards the rate
+    /// limits until their period has passed.
     fn rescale(&mut self, target: Key, mut scale: Scale, Decision { replicas, cause }: Decision) {
         self.state.history.record_change(replicas - scale.spec.replicas, self.plan.now);
         scale.spec.replicas = replicas;
@@ -204,7 +217,7 @@ impl Evaluation<'_, '_> {
         self.status.last_scale_time = Some(self.plan.time());
         let message =
             format!("the HPA controller was able to update the target scale to {replicas}");
-        self.set(AbleToScale, true, "SucceededRescale", &message);
+        self.set_condition(AbleToScale, true, "SucceededRescale", &message);
         self.set_scaled_to_zero(replicas == 0);
     }
 
@@ -214,18 +227,18 @@ impl Evaluation<'_, '_> {
             false => ("NotScaledToZero", "the HPA controller did not scale the workload to zero"),
         };
         self.state.has_scaled_to_zero = holds;
-        self.set(SCALED_TO_ZERO.into(), holds, reason, message);
+        self.set_condition(SCALED_TO_ZERO.into(), holds, reason, message);
     }
 
-    fn least(&self) -> i64 {
+    fn min_replicas(&self) -> i64 {
         self.autoscaler.spec.min_replicas.unwrap_or(1)
     }
 
-    fn most(&self) -> i64 {
+    fn max_replicas(&self) -> i64 {
         self.autoscaler.spec.max_replicas
     }
 
-    fn set(&mut self, r#type: ConditionType, holds: bool, reason: &str, message: &str) {
+    fn set_condition(&mut self, r#type: ConditionType, holds: bool, reason: &str, message: &str) {
         let mut condition = Condition::new(r#type, holds, reason, message);
         condition.observed_generation = self.autoscaler.metadata.generation;
         self.status.conditions.set(condition, self.plan.time());

@@ -62,18 +62,20 @@ pub(super) fn update(plan: &mut Plan<'_>, family: &Family<'_>) {
     plan.set_status(deployment, &status);
 }
 
-/// Returns `None` if the set's status was written by a release that does not count these pods.
+/// Returns the number of a set's terminating pods, which is 0 for a set that has no status yet.
+/// Returns `None` if the status was written by a release that does not count these pods.
 fn terminating(set: &ReplicaSet) -> Option<i64> {
     let is_new = set.status.observed_generation == 0;
     set.status.terminating_replicas.or(is_new.then_some(0))
 }
 
-/// Starts the progress deadline, or records why the ReplicaSet could not be created.
+/// Starts the progress deadline, or records why the ReplicaSet could not be created. The error
+/// replaces `{}` in `failure_template`.
 pub(super) fn record_creation(
     plan: &mut Plan<'_>,
     deployment: &Deployment,
     name: &str,
-    failed: &str,
+    failure_template: &str,
 ) {
     if progress_deadline(deployment).is_none() {
         return;
@@ -81,7 +83,7 @@ pub(super) fn record_creation(
 
     let mut status = deployment.status.clone();
     if let Some((Verb::Create, failure)) = plan.last_failure {
-        let message = failed.replace("{}", &failure.message);
+        let message = failure_template.replace("{}", &failure.message);
         let condition = Condition::new(Progressing, false, CREATE_ERROR, &message);
         set_if_changed(&mut status, condition, plan.time());
         plan.set_status(deployment, &status);
@@ -99,6 +101,7 @@ fn progress_deadline(deployment: &Deployment) -> Option<Millis> {
     (seconds < i64::from(i32::MAX)).then(|| seconds * SECOND)
 }
 
+/// Updates the condition Progressing.
 fn track_progress(
     plan: &mut Plan<'_>,
     family: &Family<'_>,
@@ -108,7 +111,7 @@ fn track_progress(
     let deployment = family.deployment;
     let now = plan.time();
     let before = deployment.status.conditions.get(Progressing);
-    let reason = before.map_or("", |condition| &condition.reason);
+    let last_reason = before.map_or("", |condition| &condition.reason);
     let subject = match family.new {
         Some(new) => format!("ReplicaSet {:?}", new.name()),
         None => format!("Deployment {:?}", deployment.name()),
@@ -120,29 +123,31 @@ fn track_progress(
         |reason, message| Condition::new(Progressing, ConditionStatus::Unknown, reason, message);
 
     if deployment.spec.paused {
-        if reason != TIMED_OUT {
+        if last_reason != TIMED_OUT {
             set_if_changed(status, unknown(PAUSED, "Deployment is paused"), now);
         }
         return;
     }
     if is_complete(family) {
         let complete = progress(true, COMPLETE, "has successfully progressed");
+        // The message names the ReplicaSet, so it differs after each rollout.
         if before.is_none_or(|before| before.message != complete.message) {
             set(status, complete, now);
         }
         return;
     }
     // After a rollout has completed, a pod that fails does not start the deadline again.
-    if reason == COMPLETE && family.new.is_some() && status.replicas == status.updated_replicas {
+    let has_only_updated_pods = family.new.is_some() && status.replicas == status.updated_replicas;
+    if last_reason == COMPLETE && has_only_updated_pods {
         return;
     }
 
-    if reason == PAUSED {
+    if last_reason == PAUSED {
         set(status, unknown("DeploymentResumed", "Deployment is resumed"), now);
-    } else if has_advanced(&deployment.status, status) || reason == COMPLETE {
+    } else if has_advanced(&deployment.status, status) || last_reason == COMPLETE {
         set(status, progress(true, "ReplicaSetUpdated", "is progressing"), now);
     } else if let Some(new) = family.new
-        && (reason.is_empty() || reason == CREATE_ERROR)
+        && (last_reason.is_empty() || last_reason == CREATE_ERROR)
     {
         let message = format!("Found new replica set {:?}", new.name());
         set(status, Condition::new(Progressing, true, "FoundNewReplicaSet", &message), now);

@@ -10,7 +10,10 @@ use crate::change::{Change, keys};
 use crate::controller::Controller;
 use crate::object::Typed;
 use crate::plan::{Live, Plan};
-use crate::{Cache, Key, SECOND};
+use crate::{Cache, Key, Millis, SECOND};
+
+/// The time that the cache gets to show a Job which the API server already has.
+const CACHE_DELAY: Millis = 10 * SECOND;
 
 /// Releases the pods that no Job will count any more.
 pub(crate) const RELEASE: Controller<Pod> =
@@ -38,7 +41,7 @@ fn release<'a>(plan: &mut Plan<'a>, pod: &'a Pod) {
     {
         match plan.read_metadata(&Job::key_of(pod.namespace(), &owner.name)) {
             Live::Found(live) if live.uid() == owner.uid => {
-                return plan.wake(plan.now + 10 * SECOND);
+                return plan.wake(plan.now + CACHE_DELAY);
             }
             Live::Found(_) | Live::Missing => {}
             Live::Unknown => return,

@@ -36,6 +36,8 @@ const NAME: &str = "job-controller";
 const FINALIZER: &str = "batch.kubernetes.io/job-tracking";
 const INDEX: &str = "batch.kubernetes.io/job-completion-index";
 const FAILURE_COUNT: &str = "batch.kubernetes.io/job-index-failure-count";
+/// The length to which the API server cuts a `generateName`.
+const NAME_PREFIX_MAX: usize = 58;
 
 /// The Event that a change of the status causes.
 enum Transition {
@@ -58,6 +60,7 @@ pub(super) fn finished_at(job: &Job) -> Option<Millis> {
     Some(end.last_transition_time.map_or(0, Time::millis))
 }
 
+/// Whether another controller manages the Job.
 fn is_foreign(job: &Job) -> bool {
     job.spec.managed_by.as_ref().is_some_and(|name| name != "kubernetes.io/job-controller")
 }
@@ -117,7 +120,10 @@ fn reconcile<'a>(plan: &mut Plan<'a>, job: &'a Job) {
         plan.remove_finalizer(pod, FINALIZER);
     }
     if verdict.is_some() {
-        return active.into_iter().for_each(|pod| pods::delete(plan, pod));
+        for pod in active {
+            pods::delete(plan, pod);
+        }
+        return;
     }
 
     let changes = changes(plan, &tally, &owned, &active);
@@ -193,6 +199,21 @@ fn track_suspension(job: &Job, status: &mut JobStatus, now: Time) -> Option<Tran
     Some(transition)
 }
 
+/// Returns the number of pods that should be active.
+fn wanted_pods(tally: &Tally<'_>, active: &[&Pod]) -> usize {
+    let job = tally.job;
+    if is_suspended(job) {
+        return 0;
+    }
+    let remaining = match job.spec.completions {
+        Some(completions) => completions - tally.succeeded,
+        // Once a pod of a work queue has succeeded, the others only finish.
+        None if tally.succeeded > 0 => active.len() as i64,
+        None => i64::MAX,
+    };
+    remaining.min(job.spec.parallelism.unwrap_or_default()).max(0) as usize
+}
+
 fn changes<'a>(
     plan: &mut Plan<'_>,
     tally: &Tally<'_>,
@@ -200,50 +221,64 @@ fn changes<'a>(
     active: &[&'a Pod],
 ) -> Changes<'a> {
     let job = tally.job;
-    let wanted = match job.spec.completions {
-        _ if is_suspended(job) => 0,
-        Some(completions) => completions - tally.succeeded,
-        // Once a pod of a work queue has succeeded, the others only finish.
-        None if tally.succeeded > 0 => active.len() as i64,
-        None => i64::MAX,
-    };
-    let wanted = wanted.min(job.spec.parallelism.unwrap_or_default()).max(0) as usize;
+    let wanted = wanted_pods(tally, active);
 
     // The most valuable pods stay, and at most one for each open index.
     let mut ranked = active.to_vec();
     pods::sort_for_deletion(&mut ranked);
     let mut taken = BTreeSet::new();
-    let is_needed = |pod: &&Pod| {
-        !is_indexed(job)
-            || index_of(job, pod)
-                .is_some_and(|index| !tally.is_settled(index) && taken.insert(index))
-    };
-    let (mut kept, mut surplus): (Vec<&Pod>, Vec<&Pod>) =
-        ranked.into_iter().rev().partition(is_needed);
+    let mut kept = Vec::new();
+    let mut surplus = Vec::new();
+    for pod in ranked.into_iter().rev() {
+        if !is_indexed(job) {
+            kept.push(pod);
+        } else if let Some(index) = index_of(job, pod)
+            && !tally.is_settled(index)
+            && !taken.contains(&index)
+        {
+            taken.insert(index);
+            kept.push(pod);
+        } else {
+            surplus.push(pod);
+        }
+    }
     surplus.extend(kept.split_off(wanted.min(kept.len())));
 
+    // A pod that is replaced only once it has ended keeps its place, and its index, until then.
     let leaving = owned.iter().filter(|pod| failures::waits_for_failure(job) && is_stopping(pod));
     taken.extend(leaving.clone().filter_map(|pod| index_of(job, pod)));
     let room = wanted.saturating_sub(active.len() + leaving.count()).min(BURST);
+    Changes { missing: missing_pods(plan, tally, owned, &taken, room), surplus }
+}
+
+/// Returns up to `room` pods whose back-off has passed, for indexes that are not `taken`.
+fn missing_pods(
+    plan: &mut Plan<'_>,
+    tally: &Tally<'_>,
+    owned: &[&Pod],
+    taken: &BTreeSet<i64>,
+    room: usize,
+) -> Vec<Option<i64>> {
+    let job = tally.job;
     if room == 0 {
-        return Changes { missing: Vec::new(), surplus };
+        return Vec::new();
     }
 
-    // With a limit for each index, each has its own back-off.
+    // With `backoffLimitPerIndex`, each index has its own back-off, and the Job has none.
     let is_per_index = job.spec.backoff_limit_per_index.is_some();
-    let is_backing_off = !is_per_index && !plan.has_date_passed(failures::retry_time(owned));
-    let missing = if is_backing_off {
-        Vec::new()
-    } else if is_indexed(job) {
-        let open =
-            (0..index_bound(job)).filter(|own| !taken.contains(own) && !tally.is_settled(*own));
-        let due = open
-            .filter(|own| tally.retries.get(own).is_none_or(|it| plan.has_date_passed(it.time)));
-        due.take(room).map(Some).collect()
-    } else {
-        vec![None; room]
-    };
-    Changes { missing, surplus }
+    if !is_per_index && !plan.has_date_passed(failures::retry_time(owned)) {
+        return Vec::new();
+    }
+    if !is_indexed(job) {
+        return vec![None; room];
+    }
+
+    let open =
+        (0..index_bound(job)).filter(|index| !taken.contains(index) && !tally.is_settled(*index));
+    let due = open.filter(|index| {
+        tally.retries.get(index).is_none_or(|retry| plan.has_date_passed(retry.time))
+    });
+    due.take(room).map(Some).collect()
 }
 
 fn new_pod(tally: &Tally<'_>, index: Option<i64>) -> core::Pod {
@@ -252,10 +287,10 @@ fn new_pod(tally: &Tally<'_>, index: Option<i64>) -> core::Pod {
     pod.metadata.finalizers.push(FINALIZER.to_owned());
     let Some(index) = index else { return pod };
 
-    // The server cuts a prefix to 58 characters, which must not remove the index.
+    // The Job's name is shortened here, so that the server does not cut off the index.
     let suffix = format!("-{index}-");
     let metadata = &mut pod.metadata;
-    metadata.generate_name = format!("{:.*}{suffix}", 58 - suffix.len(), job.name());
+    metadata.generate_name = format!("{:.*}{suffix}", NAME_PREFIX_MAX - suffix.len(), job.name());
     metadata.annotations.insert(INDEX, index.to_string());
     metadata.labels.insert(INDEX, index.to_string());
     metadata.annotations.remove(FAILURE_COUNT);

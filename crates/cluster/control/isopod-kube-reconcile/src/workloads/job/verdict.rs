@@ -12,6 +12,9 @@ use super::{index_bound, is_suspended};
 use crate::SECOND;
 use crate::plan::Plan;
 
+const DEFAULT_BACKOFF_LIMIT: i64 = 6;
+
+// The reasons for which a Job fails.
 const BACKOFF_LIMIT: &str = "BackoffLimitExceeded";
 const DEADLINE: &str = "DeadlineExceeded";
 const FAILED_INDEXES: &str = "FailedIndexes";
@@ -66,11 +69,12 @@ fn failure(
 /// With the restart policy `OnFailure` a pod never fails, so its restarts count instead.
 fn exceeds_backoff_limit(tally: &Tally<'_>, active: &[&Pod]) -> bool {
     let spec = &tally.job.spec;
-    let limit = spec.backoff_limit.unwrap_or(6);
+    let limit = spec.backoff_limit.unwrap_or(DEFAULT_BACKOFF_LIMIT);
     let statuses = active.iter().flat_map(|pod| container_statuses(pod));
     let restarts: i64 = statuses.map(|own| own.restart_count).sum();
-    let restarts_count = spec.template.spec.restart_policy == Some(RestartPolicy::OnFailure);
-    tally.failed > limit || (restarts_count && restarts >= limit.max(1))
+    let restarts_in_place = spec.template.spec.restart_policy == Some(RestartPolicy::OnFailure);
+    // A limit of 0 is exceeded by the first restart, and not before it.
+    tally.failed > limit || (restarts_in_place && restarts >= limit.max(1))
 }
 
 fn is_past_deadline(plan: &mut Plan<'_>, job: &Job, status: &JobStatus) -> bool {

@@ -52,12 +52,14 @@ fn triggers(cache: &Cache, change: &Change<'_>) -> Vec<Key> {
     } else if change.is::<ControllerRevision>() {
         change.controllers::<StatefulSet>(cache)
     } else if change.is::<PersistentVolumeClaim>() {
+        // A set's claims are named `TEMPLATE-SET-ORDINAL`. A false match only costs a run.
         keys(sets().filter(|set| change.name().contains(set.name())))
     } else {
         Vec::new()
     }
 }
 
+/// Returns the ordinal in a pod name of the form `SET-ORDINAL`, written without sign or padding.
 fn ordinal(set: &StatefulSet, pod_name: &str) -> Option<i64> {
     let digits = pod_name.strip_prefix(set.name())?.strip_prefix('-')?;
     digits.parse::<u32>().ok().filter(|number| number.to_string() == digits).map(i64::from)
