@@ -37,12 +37,12 @@ struct Controller<'a> {
     pods: TypedInformer<Pod>,
     /// The time since which a standby, by group and seat, has been neither current nor catching up.
     degraded_since: BTreeMap<(String, u64), Instant>,
-    /// The last Event of each waiting claim, by its UID.
+    /// The last warning of each waiting claim, by the claim's UID, so that none is repeated.
     warnings: BTreeMap<String, String>,
     has_namespace: bool,
 }
 
-/// Runs the controller. It watches only claims and records until it finds one of its own.
+/// Runs the controller. It is idle until the cluster has a record or a replicated claim.
 pub async fn run(client: &Client, recorder: &Recorder) -> Infallible {
     let all = Query::default;
     let groups = group::watch(client);
@@ -126,6 +126,7 @@ impl Controller<'_> {
         });
     }
 
+    /// Returns the groups whose records could be decoded. The watch has logged the others.
     fn readable_groups(&self) -> Vec<Group> {
         self.groups
             .list()
@@ -134,17 +135,14 @@ impl Controller<'_> {
             .collect()
     }
 
+    /// Updates a group's roles, size and volumes in its record.
     async fn update(&mut self, group: &Group) -> Result<()> {
         let mut record = group.record.clone();
         if record.is_deleted {
-            if record.reports.keys().all(|node| self.health(node) == Health::Removed) {
-                let version = &group.metadata.resource_version;
-                let options = json!({"preconditions": {"resourceVersion": version}});
-                self.client.delete(&Resource::SECRETS, &group::key(group.id()), &options).await?;
-            }
-            return Ok(());
+            return self.delete_record_if_unused(group).await;
         }
 
+        // Every standby gets a time here. The next pass forgets it again unless it is degraded.
         let standby = (group.id().to_owned(), record.roles.standby.seat);
         let since = *self.degraded_since.entry(standby).or_insert_with(Instant::now);
         let mut spares = self.candidates();
@@ -165,6 +163,17 @@ impl Controller<'_> {
         self.swap(group, record).await
     }
 
+    /// Deletes the record of a deleted group, once no node of the cluster reports a copy.
+    async fn delete_record_if_unused(&self, group: &Group) -> Result<()> {
+        if group.record.reports.keys().all(|node| self.health(node) == Health::Removed) {
+            let version = &group.metadata.resource_version;
+            let options = json!({"preconditions": {"resourceVersion": version}});
+            self.client.delete(&Resource::SECRETS, &group::key(group.id()), &options).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores a record if it differs, on condition that nobody else has changed the group.
     async fn swap(&self, group: &Group, record: Record) -> Result<()> {
         if record != group.record {
             tracing::debug!(group = group.title(), roles = ?record.roles, volumes = ?record.volumes);

@@ -19,11 +19,13 @@ pub(crate) const NAMESPACE: &str = "isopod-replicas";
 pub(crate) const PRIMARY_LABEL_PREFIX: &str = "replicas.isopod.io/";
 /// The TCP ports of groups. A group's port is also its DRBD minor.
 pub const PORTS: std::ops::RangeInclusive<u16> = 7700..=7799;
-/// The low bits of an epoch, in which the protocol counts. Only a person raises the others.
+/// The number of low bits of an epoch that the protocol increments. The higher bits rise only when
+/// an administrator promotes a copy.
 pub(crate) const COUNTER_BITS: u32 = 24;
-/// The most that a copy's metadata can track.
+/// The largest size of a group, which is all that a copy's DRBD metadata can track.
 pub(crate) const MAX_BYTES: u64 = 1 << 40;
-/// The same on every node, whatever its data directory.
+/// The directory through which pods reach volumes. It is the same on every node, whatever its
+/// data directory, because a PersistentVolume has only one path.
 pub(crate) const RUN_DIRECTORY: &str = "/run/isopod-replicas";
 /// The directory of the volumes in a group's file system.
 pub(crate) const VOLUMES: &str = "volumes";
@@ -47,7 +49,7 @@ pub(crate) struct Record {
     pub(crate) version: u32,
     /// The namespace of its claims.
     pub(crate) namespace: String,
-    /// Its name in that namespace, which is empty for the claims without one.
+    /// The group's name in that namespace. It is empty for the group of claims that name no group.
     pub(crate) name: String,
     pub(crate) port: u16,
     /// The key from which the peers derive DRBD's shared secret.
@@ -57,9 +59,9 @@ pub(crate) struct Record {
     pub(crate) size_bytes: u64,
     /// The size to grow to, once both members have reserved it.
     pub(crate) desired_bytes: u64,
-    /// Once this is set, nothing formats the device.
+    /// Whether the device has its file system. Once this is set, nothing formats the device.
     pub(crate) is_formatted: bool,
-    /// The members delete their copies. A record that is only missing deletes nothing.
+    /// Whether the members are to delete their copies. A missing record deletes nothing.
     pub(crate) is_deleted: bool,
     /// The volumes by the names of their PersistentVolumes.
     pub(crate) volumes: BTreeMap<String, VolumeState>,
@@ -83,7 +85,7 @@ pub(crate) enum VolumeState {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
     pub(crate) reserved_bytes: u64,
-    /// Whether its copy could be mounted, however stale.
+    /// Whether the member's copy could be mounted, however stale it is.
     pub(crate) is_complete: bool,
     pub(crate) problem: Option<String>,
 }
@@ -132,7 +134,8 @@ impl Record {
         }
     }
 
-    /// The ID binds a record to its namespace, so a member cannot point it at other claims.
+    /// Returns the start of the group's ID. It ties the record to its namespace and name, so that
+    /// a member cannot point the record at other claims by editing those.
     fn id_prefix(&self) -> String {
         short_hash(&format!("{}/{}", self.namespace, self.name))
     }

@@ -37,7 +37,8 @@ pub const CLASS: &str = "replicated";
 pub const GROUP_LABEL: &str = "isopod.io/replica-group";
 /// The annotation of a Node that has drbd-utils: `ready`, or what else it lacks.
 const SUPPORT_ANNOTATION: &str = "isopod.io/replication";
-/// The provisioner of that class. A cluster may have had another class of the same name.
+/// The provisioner of [`CLASS`]. Claims are recognized by their provisioner, because a cluster may
+/// have had another class of the same name.
 #[doc(hidden)]
 pub const PROVISIONER: &str = "isopod.io/replicated";
 const CLAIM_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
@@ -78,8 +79,14 @@ fn at<E: Into<std::io::Error>>(
     move |error| isopod_base::files::FileError::at(action, path)(error.into()).into()
 }
 
+/// Decodes an object. A value that does not fit its type is logged and left out, so that the object
+/// does not count as missing.
 fn decode<K: Kind>(json: serde_json::Value) -> K {
-    decode_lossy(&json).0
+    let (object, errors) = decode_lossy::<K>(&json);
+    for error in errors {
+        tracing::warn!("ignoring a value of {} {}: {error}", K::KIND, object.name());
+    }
+    object
 }
 
 /// Returns whether a claim asks for a replicated volume, or has one.

@@ -1,4 +1,4 @@
-//! A node's part: a thread for each group of which it has a copy, or is to get one.
+//! The agent on a node. It runs a thread for each group of which the node has or needs a copy.
 
 mod drbd;
 mod filesystem;
@@ -46,7 +46,7 @@ struct Host {
     runtime: tokio::runtime::Handle,
 }
 
-/// Keeps this node's copies. It does nothing until the cluster has a replicated claim.
+/// Keeps this node's copies. A node that has never had a copy first waits for a replicated claim.
 pub async fn run(
     client: Client,
     options: NodeOptions,
@@ -73,6 +73,7 @@ pub async fn run(
     loop {
         workers.retain(|_, thread| !thread.is_finished());
         for group in host.groups.list() {
+            // The watch has logged a record that cannot be read.
             let Ok(group) = &*group else { continue };
             if workers.contains_key(group.id()) || !host.is_involved_in(group) {
                 continue;

@@ -1,4 +1,4 @@
-//! A claim's way into a group, to its PersistentVolume, and out again.
+//! Provisioning: adds claims to groups, and creates, grows and deletes their PersistentVolumes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,15 +19,15 @@ use super::{Controller, log};
 use crate::group::{MAX_BYTES, PORTS, Record, VolumeState};
 use crate::{Error, Group, Result, check_nodes, decode, is_replicated};
 
-/// The labels that name a claim's group, of which the first that it has counts.
+/// The labels that name a claim's group, in order of precedence.
 const GROUP_LABELS: [&str; 2] = [crate::GROUP_LABEL, "isopod.io/project"];
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 const STORAGE: &str = "storage";
-/// The smallest group, of which ext4's journal takes a sixteenth.
+/// The smallest size of a group. ext4's journal takes a sixteenth of it.
 const MIN_BYTES: u64 = 64 << 20;
 
 impl Controller<'_> {
-    /// Enters each waiting claim into its group, and tells it what it waits for.
+    /// Adds each unbound claim to its group. A claim that is refused gets an Event with the reason.
     pub(super) async fn admit_claims(&mut self) {
         let mut claims = self.claims.list();
         claims.retain(|it| {
@@ -57,22 +57,22 @@ impl Controller<'_> {
         }
 
         let groups = self.readable_groups();
-        let own = groups.iter().filter(|it| it.record.namespace == claim.namespace());
-        let mut own = own.filter(|it| !it.record.is_deleted);
-        if let Some(group) = own.clone().find(|group| group.has_volume(&volume_name(claim))) {
-            let has_problem = group.record.reports.values().any(|it| it.problem.is_some());
-            return if has_problem {
-                Err(Error::Refused(group.problems().join("; ")))
-            } else {
-                Ok(())
-            };
+        let mut in_namespace = groups.iter().filter(|group| {
+            group.record.namespace == claim.namespace() && !group.record.is_deleted
+        });
+        if let Some(group) =
+            in_namespace.clone().find(|group| group.has_volume(&volume_name(claim)))
+        {
+            // The claim was admitted earlier, and waits for the nodes.
+            return check_reports(group);
         }
 
         if let Some(field) = unsupported(&claim.spec, &self.class_of(claim).await?) {
             return Err(Error::Refused(format!("a replicated volume does not support {field}")));
         }
+
         let name = GROUP_LABELS.iter().find_map(|label| claim.label(label)).unwrap_or_default();
-        let existing = own.find(|group| group.record.name == name);
+        let existing = in_namespace.find(|group| group.record.name == name);
         let mut record = match existing {
             Some(group) => group.record.clone(),
             None => self.place(claim, name, &groups)?,
@@ -82,9 +82,14 @@ impl Controller<'_> {
             return Err(Error::Refused("a group's claims may request 1Ti in all".into()));
         }
 
-        if let Some(group) = existing {
-            return self.swap(group, record).await;
+        match existing {
+            Some(group) => self.swap(group, record).await,
+            None => self.create_group(record, claim).await,
         }
+    }
+
+    /// Stores the record of a new group, with the size that its first claim requests.
+    async fn create_group(&self, mut record: Record, claim: &PersistentVolumeClaim) -> Result<()> {
         record.size_bytes = self.requested_bytes(&record);
         record.desired_bytes = record.size_bytes;
         let secret = Group::new(record, claim.uid()).encode();
@@ -133,14 +138,15 @@ impl Controller<'_> {
         Ok(())
     }
 
-    /// The cache may predate a change of the reclaim policy, and deleted data does not come back.
+    /// Reports whether a volume's data is to be deleted. The API server must confirm that, because
+    /// the cache may predate a change of the reclaim policy, and deleted data does not come back.
     async fn is_to_be_deleted(&self, name: &str) -> Result<bool> {
         let key = Key::new("", name);
-        if !self.volumes.get(&key).is_some_and(|volume| is_due(&volume)) {
+        if !self.volumes.get(&key).is_some_and(|volume| is_reclaimable(&volume)) {
             return Ok(false);
         }
         let volume = self.client.find(&Resource::PERSISTENT_VOLUMES, &key).await?;
-        Ok(volume.is_some_and(|volume| is_due(&decode(volume))))
+        Ok(volume.is_some_and(|volume| is_reclaimable(&decode(volume))))
     }
 
     /// Creates and grows a group's PersistentVolumes.
@@ -161,6 +167,7 @@ impl Controller<'_> {
         Ok(())
     }
 
+    /// Raises the capacity of a volume and of its claim to the size that the claim requests.
     async fn record_growth(&self, volume: &str, claim: &PersistentVolumeClaim) -> Result<()> {
         let Some(size) = claim.spec.resources.requests.get(STORAGE) else { return Ok(()) };
         if claim.status.capacity.get(STORAGE).is_some_and(|old| old.units() >= size.units()) {
@@ -177,7 +184,9 @@ impl Controller<'_> {
     /// Deletes the released PersistentVolumes whose data is no longer kept.
     pub(super) async fn delete_volumes(&self) -> Result<()> {
         let groups = self.groups.list();
-        for volume in self.volumes.list().iter().filter(|it| objects::is_own(it) && is_due(it)) {
+        for volume in
+            self.volumes.list().iter().filter(|it| objects::is_own(it) && is_reclaimable(it))
+        {
             let is_kept = groups.iter().any(|group| match &**group {
                 Ok(group) => {
                     group.record.volumes.get(volume.name()) == Some(&VolumeState::Published)
@@ -204,7 +213,7 @@ impl Controller<'_> {
         named.filter(|(name, _)| record.volumes.contains_key(name)).collect()
     }
 
-    /// Returns the sum of the claims' requests, in whole MiB.
+    /// Returns the sum of the claims' requests, at least [`MIN_BYTES`] and rounded up to a MiB.
     fn requested_bytes(&self, record: &Record) -> u64 {
         let claims = self.claims_of(record);
         let sizes = claims.values().filter_map(|claim| claim.spec.resources.requests.get(STORAGE));
@@ -219,8 +228,16 @@ impl Controller<'_> {
     }
 }
 
+/// Fails with a group's problems if one of its members reports any.
+fn check_reports(group: &Group) -> Result<()> {
+    if group.record.reports.values().any(|report| report.problem.is_some()) {
+        return Err(Error::Refused(group.problems().join("; ")));
+    }
+    Ok(())
+}
+
 /// Reports whether a volume is released, and its reclaim policy deletes it.
-fn is_due(volume: &PersistentVolume) -> bool {
+fn is_reclaimable(volume: &PersistentVolume) -> bool {
     volume.status.phase == Some(VolumePhase::Released)
         && volume.spec.persistent_volume_reclaim_policy == Some(ReclaimPolicy::Delete)
 }

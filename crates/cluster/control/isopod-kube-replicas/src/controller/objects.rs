@@ -17,8 +17,9 @@ use crate::{CLASS, Group, PROVISIONER, Result};
 /// The value of a primary's label.
 pub(super) const PRIMARY: &str = "primary";
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
-/// The group of every node's add-ons.
+/// The RBAC group as which the add-ons on every node authenticate.
 const ADDONS: &str = "system:isopod-network";
+const FIELD_MANAGER: &str = NAMESPACE;
 const RBAC: &str = "rbac.authorization.k8s.io";
 const RBAC_V1: &str = "rbac.authorization.k8s.io/v1";
 const ROLES: Resource = Resource::fixed(RBAC_V1, "Role", "roles", true);
@@ -48,9 +49,9 @@ pub(super) async fn create_namespace(client: &Client) -> Result<()> {
         "roleRef": {"apiGroup": RBAC, "kind": "Role", "name": ADDONS},
         "subjects": [{"apiGroup": RBAC, "kind": "Group", "name": ADDONS}]});
 
-    client.apply(&Resource::NAMESPACES, &namespace, NAMESPACE).await?;
-    client.apply(&ROLES, &role, NAMESPACE).await?;
-    client.apply(&ROLE_BINDINGS, &binding, NAMESPACE).await?;
+    client.apply(&Resource::NAMESPACES, &namespace, FIELD_MANAGER).await?;
+    client.apply(&ROLES, &role, FIELD_MANAGER).await?;
+    client.apply(&ROLE_BINDINGS, &binding, FIELD_MANAGER).await?;
     Ok(())
 }
 

@@ -14,7 +14,8 @@ use crate::group::{self, PRIMARY_LABEL_PREFIX};
 use crate::{Group, Result};
 
 impl Controller<'_> {
-    /// Gives each primary the label that its volumes' node affinity names, and no other node.
+    /// Puts each group's label on its primary, and removes it from all other nodes. The node
+    /// affinity of the group's volumes selects that label.
     pub(super) async fn label_nodes(&self) -> Result<()> {
         let groups = self.readable_groups();
         for node in self.nodes.list() {
@@ -23,6 +24,7 @@ impl Controller<'_> {
                 let Some(id) = label.strip_prefix(PRIMARY_LABEL_PREFIX) else { continue };
                 let is_outdated = match self.groups.get(&group::key(id)).as_deref() {
                     Some(Ok(group)) => group.primary() != node.name(),
+                    // An unreadable record may still name this node.
                     Some(Err(_)) => false,
                     None => true,
                 };
@@ -44,8 +46,8 @@ impl Controller<'_> {
         Ok(())
     }
 
-    /// Deletes the pods on a former primary at once, since they cannot write, and stops those on a
-    /// primary that hands over.
+    /// Deletes the pods on a former primary at once, since they cannot write. During a planned
+    /// handover, also deletes the pods on the primary, with their grace period.
     pub(super) async fn move_pods(&self, group: &Group) -> Result<()> {
         let is_handing_over = group.record.roles.handover == Some(Handover::Planned);
         for pod in self.pods_of(group).iter().filter(|pod| !pod.spec.node_name.is_empty()) {
@@ -61,6 +63,7 @@ impl Controller<'_> {
         Ok(())
     }
 
+    /// Reports whether the group has pods, and all of them are on the primary and not terminating.
     pub(super) fn are_pods_settled(&self, group: &Group) -> bool {
         let pods = self.pods_of(group);
         let stays = |pod: &Arc<Pod>| pod.spec.node_name == group.primary() && !pod.is_terminating();

@@ -16,11 +16,19 @@ use crate::{Error, Group, Result, at};
 
 const STATUS: &str = "/proc/drbd";
 const HELPER_PARAMETER: &str = "/sys/module/drbd/parameters/usermode_helper";
-/// Its status lets a resync begin, and leaves IO frozen after `fence-peer`.
+/// The program that DRBD runs for its handlers. The exit status 0 lets a resync begin, and leaves
+/// IO frozen after `fence-peer`.
 const HELPER: &str = "/bin/true";
-/// drbd-utils needs them, and the host OS lacks them. `/var/lock` may be a link to the first.
+/// The directories that drbd-utils needs and the host OS lacks. `/run/lock` comes first, because
+/// `/var/lock` may be a link to it.
 const UTILS_DIRECTORIES: [&str; 3] = ["/run/lock", "/var/lock", "/var/lib/drbd"];
 const WRITE_THROUGH: &str = "write through";
+/// The extension of the run file that holds the ID of the group which uses a minor.
+const OWNER_FILE: &str = "owner";
+/// The extension of the run file that holds a [`Link`].
+const LINK_FILE: &str = "link-1";
+/// The hexadecimal digits of a shared secret. DRBD takes at most 63 characters.
+const SECRET_DIGITS: usize = 48;
 const DRBD_MAJOR: u32 = 147;
 const SECTOR_BYTES: u64 = 512;
 
@@ -58,8 +66,9 @@ pub(super) struct Link {
     pub(super) peer: IpAddr,
 }
 
-/// Loads the module, and takes its calls to user space away from `drbdadm`.
+/// Loads the kernel modules, and makes DRBD run [`HELPER`] in place of `drbdadm`.
 pub(super) fn prepare_kernel() -> Result<()> {
+    // A path that cannot be inspected counts as missing, since loading a module twice is harmless.
     if !Path::new(STATUS).exists() {
         run("modprobe", &["drbd"])?;
     }
@@ -113,6 +122,7 @@ impl Drbd {
         format!("{DRBD_MAJOR}:{}", self.minor)
     }
 
+    /// Returns the device's state, or `None` if the kernel does not have the device.
     pub(super) fn observe(&self) -> Result<Option<Device>> {
         let status = read_optional(Path::new(STATUS))?.unwrap_or_default();
         let Some((_, line)) = devices(&status).find(|(minor, _)| *minor == u32::from(self.minor))
@@ -121,7 +131,7 @@ impl Drbd {
         };
 
         // A group whose record has vanished keeps running, and its port may be given out again.
-        if read_optional(&self.run_file("owner"))?.as_ref() != Some(&self.id) {
+        if read_optional(&self.run_file(OWNER_FILE))?.as_ref() != Some(&self.id) {
             let message = format!("{} belongs to another group; reboot the node", self.path());
             return Err(Error::Refused(message));
         }
@@ -143,7 +153,7 @@ impl Drbd {
     /// Configures the device, without a connection.
     pub(super) fn up(&self, data: &Path, metadata: &Path) -> Result<()> {
         fs::create_dir_all(RUN_DIRECTORY).map_err(at("create", Path::new(RUN_DIRECTORY)))?;
-        files::replace_volatile(&self.run_file("owner"), self.id.as_bytes(), 0o600)?;
+        files::replace_volatile(&self.run_file(OWNER_FILE), self.id.as_bytes(), 0o600)?;
         run("drbdsetup", &["new-resource", &self.resource()])?;
         run("drbdsetup", &["new-minor", &self.resource(), &self.minor.to_string(), "0"])?;
 
@@ -159,7 +169,8 @@ impl Drbd {
         Ok(())
     }
 
-    /// Keeps flushes from the device, whose disk must then make every write durable by itself.
+    /// Stops the kernel from sending flushes to the device. The backing disk must then make every
+    /// write durable by itself.
     ///
     /// DRBD 8.4 never completes an empty flush that is on the local disk when IO freezes: `mod_rq_state`
     /// holds it back, and the thaw looks only at the transfer log, which has no empty requests.
@@ -175,19 +186,21 @@ impl Drbd {
         run("drbdsetup", &["down", &self.resource()])
     }
 
+    /// Returns the settings of the last connection, if there was one since the node booted.
     pub(super) fn link(&self) -> Result<Option<Link>> {
-        let path = self.run_file("link-1");
+        let path = self.run_file(LINK_FILE);
         let link = read_optional(&path)?.map(|text| serde_json::from_str(&text));
         link.transpose().map_err(at("read", &path))
     }
 
+    /// Connects to the peer. With `discards`, this copy gives up its own changes in a split brain.
     pub(super) fn connect(&self, link: Link, key: &str, discards: bool) -> Result<()> {
         let encoded = serde_json::to_vec(&link).expect("it has no map");
-        files::replace_volatile(&self.run_file("link-1"), &encoded, 0o600)?;
+        files::replace_volatile(&self.run_file(LINK_FILE), &encoded, 0o600)?;
 
-        // DRBD takes at most 63 characters.
+        // The secret includes the epoch, so only nodes that agree on the roles connect.
         let secret = Digest::sha256(format!("{}:{key}", link.epoch).as_bytes());
-        let secret = format!("--shared-secret={}", &secret.hex()[..48]);
+        let secret = format!("--shared-secret={}", &secret.hex()[..SECRET_DIGITS]);
         let resource = self.resource();
         let [own, peer] = self.endpoints(link);
         let mut arguments = [&["connect", &resource, &own, &peer, &secret], NET_OPTIONS].concat();
@@ -213,7 +226,7 @@ impl Drbd {
         if is_done()? { Ok(()) } else { result }
     }
 
-    /// Tells the loop devices below it that their file has grown.
+    /// Tells the backing loop devices that their file has grown.
     pub(super) fn refresh_backing_size(&self) -> Result<()> {
         let slaves = self.sysfs().join("slaves");
         for entry in fs::read_dir(&slaves).map_err(at("list", &slaves))? {
@@ -255,7 +268,7 @@ impl Drbd {
     }
 }
 
-/// Returns each device's minor, and its line from the connection's state on.
+/// Returns each device's minor, and the rest of its line after `cs:`.
 fn devices(status: &str) -> impl Iterator<Item = (u32, &str)> {
     status.lines().filter_map(|line| {
         let (minor, state) = line.split_once(": cs:")?;
@@ -272,6 +285,7 @@ fn parse(line: &str) -> Option<Device> {
     }
     let (role, peer_role) = words.next()?.strip_prefix("ro:")?.split_once('/')?;
     let (disk, peer_disk) = words.next()?.strip_prefix("ds:")?.split_once('/')?;
+    // The first of the flags is `s` while IO is suspended, and `r` while it runs.
     let is_frozen = words.last()?.starts_with('s');
 
     let connection = match (state, parse_role(peer_role)) {
