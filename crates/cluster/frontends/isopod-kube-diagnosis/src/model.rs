@@ -224,7 +224,8 @@ views! {
     struct CommonStatus { conditions: Vec<Condition>, }
 }
 
-/// Seconds since the epoch; 0 if the time is missing.
+/// Seconds since the epoch. A time that is missing or malformed is 0, so that the rest of its
+/// object can still be diagnosed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Time(pub(crate) i64);
 
@@ -374,7 +375,7 @@ impl Object {
         &self.metadata.namespace
     }
 
-    /// Returns `pod/web`.
+    /// Returns the kind and name as kubectl writes them, such as `pod/web`.
     pub(crate) fn label(&self) -> String {
         format!("{}/{}", self.kind.to_lowercase(), self.name())
     }
@@ -383,6 +384,7 @@ impl Object {
         self.metadata.deletion_timestamp.is_some()
     }
 
+    /// Returns the UID of the owner that controls the object.
     pub(crate) fn controller(&self) -> Option<&str> {
         let owner = self.metadata.owner_references.iter().find(|owner| owner.controller)?;
         Some(&owner.uid)
@@ -392,14 +394,17 @@ impl Object {
         self.conditions.iter().find(|condition| condition.kind == kind)
     }
 
+    /// Returns whether the condition of this type, such as `Ready`, has the status `True`.
     pub(crate) fn is(&self, kind: &str) -> bool {
         self.condition(kind).is_some_and(|condition| condition.status == "True")
     }
 
+    /// Returns a problem of this object, from its description and the advice for it.
     pub(crate) fn problem(&self, problem: impl Into<String>, advice: impl Into<String>) -> Problem {
         self.has(Cause::new(problem, advice))
     }
 
+    /// Returns the problem that this object has because of `cause`.
     pub(crate) fn has(&self, cause: Cause) -> Problem {
         Problem { namespace: self.namespace().to_owned(), ..cause.of(self.label()) }
     }
@@ -424,7 +429,7 @@ impl Pod {
         self.all_containers().flat_map(|container| &container.ports)
     }
 
-    /// Returns the number of a port, if it is one or the pod declares its name.
+    /// Returns a port's number, or `None` for a name that no container of the pod declares.
     pub(crate) fn resolve(&self, port: &Port) -> Option<u16> {
         match port {
             Port::Number(number) => Some(*number),
@@ -444,11 +449,14 @@ impl Pod {
 impl Workload {
     /// Returns the ready and the desired number of pods, unless the kind runs to completion.
     pub(crate) fn readiness(&self) -> Option<(i64, i64)> {
-        let daemons =
-            self.status.desired_number_scheduled.map(|all| (self.status.number_ready, all));
-        daemons.or(self.spec.replicas.map(|all| (self.status.ready_replicas, all)))
+        // Only a DaemonSet has this field, and it has no `replicas`.
+        if let Some(desired) = self.status.desired_number_scheduled {
+            return Some((self.status.number_ready, desired));
+        }
+        self.spec.replicas.map(|desired| (self.status.ready_replicas, desired))
     }
 
+    /// Returns the labels of the pod template, which a CronJob has within its Job template.
     pub(crate) fn pod_labels(&self) -> &Labels {
         let own = &self.spec.template.metadata.labels;
         if own.is_empty() { &self.spec.job_template.spec.template.metadata.labels } else { own }
@@ -465,7 +473,8 @@ impl ServicePort {
     }
 }
 
-/// Copies a value without its null members, which Go writes for empty lists and times.
+/// Copies a value without its null members, which Go writes for empty lists and times. It also
+/// leaves out `managedFields`, which no diagnosis reads.
 fn without_nulls(value: &Value) -> Value {
     match value {
         Value::Object(members) => members

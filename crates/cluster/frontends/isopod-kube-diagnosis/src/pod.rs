@@ -102,7 +102,7 @@ impl Cluster {
 
         let condition = pod.object.condition("PodScheduled");
         let message = &condition.filter(|scheduled| scheduled.status == "False")?.message;
-        // The rest only says why preemption would not help.
+        // The end of the message only says why preemption would not help.
         let message = message.split(" preemption: ").next().unwrap_or(message);
         if message.contains(NODE_AFFINITY)
             && let Some(problem) = self.lost_volume(pod)
@@ -110,16 +110,28 @@ impl Cluster {
             return Some(problem);
         }
 
-        // A node that is down has a taint. A pod that tolerated it would be placed there.
-        let lost_node = self.all("Node").find(|node| !node.is("Ready"));
-        let remedies = SCHEDULING.iter().filter(|(phrase, _)| message.contains(phrase));
-        let mut advice = String::from_iter(remedies.map(|(phrase, advice)| match lost_node {
-            Some(node) if *phrase == TAINT => format!("{} ", lost_node_advice(node.name())),
-            None if *phrase == TAINT => format!("{advice} {}", self.taint_summary()),
-            _ => format!("{advice} "),
-        }));
-        advice += &format!("{} shows the nodes.", self.kubectl(pod.object, "describe nodes"));
+        let advice = self.scheduling_advice(pod.object, message);
         Some(pod.object.problem(format!("the pod cannot be scheduled: {message}"), advice))
+    }
+
+    /// Returns the remedy for each reason that the scheduler's message gives.
+    fn scheduling_advice(&self, pod: &Object, message: &str) -> String {
+        let lost_node = self.all("Node").find(|node| !node.is("Ready"));
+
+        let mut advice = String::new();
+        for (phrase, remedy) in SCHEDULING {
+            if !message.contains(phrase) {
+                continue;
+            }
+            advice += &match lost_node {
+                // A node that is down has a taint too. A toleration is no remedy for that taint,
+                // because the pod would then be placed on that node.
+                Some(node) if phrase == TAINT => format!("{} ", lost_node_advice(node.name())),
+                None if phrase == TAINT => format!("{remedy} {}", self.taint_summary()),
+                _ => format!("{remedy} "),
+            };
+        }
+        format!("{advice}{} shows the nodes.", self.kubectl(pod, "describe nodes"))
     }
 
     /// Returns a sentence with the taints that keep pods out, which the scheduler does not name.
@@ -144,6 +156,7 @@ impl Cluster {
     fn lost_volume(&self, pod: Typed<'_, Pod>) -> Option<Problem> {
         let is_lost = |name: &str| match self.find("Node", "", name) {
             Some(node) => !node.is("Ready"),
+            // A Node that is not found has been deleted only if all Nodes were listed.
             None => self.complete_kinds.contains("Node"),
         };
         let (claim, node) = self.claims_of(pod).find_map(|claim| {

@@ -1,4 +1,4 @@
-//! From an object to its dependents: conditions, refused creations and stuck deletions.
+//! Diagnoses an object and its dependents: conditions, refused creations and stuck deletions.
 
 use isopod_diagnosis::Problem;
 
@@ -11,6 +11,8 @@ const DEPTH_MAX: usize = 4;
 const STUCK_AFTER_S: i64 = 30;
 
 impl Cluster {
+    /// Returns the problems of an object and its dependents. `depth` is the number of owners that
+    /// were followed to reach the object.
     pub(crate) fn examine(&self, object: &Object, depth: usize) -> Vec<Problem> {
         let mut problems = if object.is_terminating() {
             self.termination(object)
@@ -39,22 +41,26 @@ impl Cluster {
         problems
     }
 
+    /// Returns the dependents whose problems are also problems of their owner.
     fn relevant_dependents(&self, owner: &Object) -> Vec<&Object> {
         let mut dependents = self.dependents(owner);
         if owner.is_terminating() {
             return dependents;
         }
 
-        // A Job that has completed may have failed pods, and pods that are leaving are no fault.
-        dependents
-            .retain(|it| !owner.is("Complete") && (!it.is_terminating() || self.is_stuck(it)));
-        // A pod that has ended, as by eviction, is history once it has been replaced.
-        let readiness = owner.workload().and_then(|workload| workload.readiness());
-        if readiness.is_some_and(|(ready, desired)| ready >= desired) {
+        // A Job that has completed may have failed pods from earlier attempts.
+        if owner.is("Complete") {
+            return Vec::new();
+        }
+
+        // A deletion that is under way is no fault.
+        dependents.retain(|it| !it.is_terminating() || self.is_stuck(it));
+        // A pod that has ended, as by eviction, no longer matters once it has been replaced.
+        if has_all_pods_ready(owner) {
             dependents.retain(|it| it.pod().is_none_or(|pod| !pod.has_ended()));
         }
         if owner.kind == "CronJob" {
-            // The last result stands until a newer run has one.
+            // Only the newest finished Job counts, and the Jobs that were created after it.
             let finished = dependents.iter().filter(|job| job.is("Complete") || job.is("Failed"));
             let latest = finished.map(|job| job.metadata.creation_timestamp).max();
             dependents.retain(|job| Some(job.metadata.creation_timestamp) >= latest);
@@ -62,10 +68,12 @@ impl Cluster {
         dependents
     }
 
+    /// Returns whether an object's deletion is overdue by more than [`STUCK_AFTER_S`].
     pub(crate) fn is_stuck(&self, object: &Object) -> bool {
         object.metadata.deletion_timestamp.is_some_and(|due| self.now_s - due.0 > STUCK_AFTER_S)
     }
 
+    /// Reports a workload with fewer ready pods than it should have.
     fn shortfall(&self, object: &Object) -> Option<Problem> {
         let (ready, desired) = object.workload()?.readiness()?;
         self.checks(&["ready replicas", "quotas"]);
@@ -106,13 +114,13 @@ impl Cluster {
         Some(object.problem(format!("{kind} is {status}: {message}"), advice))
     }
 
-    /// Reports a refusal for the kinds that record it only as an Event.
+    /// Reports that the API server refused to create a dependent, for the kinds that record this
+    /// only as an Event.
     fn refused_creation(&self, object: &Object) -> Option<Problem> {
-        let readiness = object.workload().and_then(|workload| workload.readiness());
-        let is_whole = readiness.is_some_and(|(ready, desired)| ready >= desired);
+        // A later `SuccessfulCreate` supersedes a `FailedCreate`.
         let last = self.last_event(object, |event| event.reason.ends_with("Create"))?;
-        // The condition `ReplicaFailure` reports the same refusal.
-        if last.reason != "FailedCreate" || is_whole || object.is("ReplicaFailure") {
+        let is_reported_by_condition = object.is("ReplicaFailure");
+        if last.reason != "FailedCreate" || has_all_pods_ready(object) || is_reported_by_condition {
             return None;
         }
         Some(object.problem(&last.message, self.refusal_advice(object, &last.message)))
@@ -131,6 +139,7 @@ impl Cluster {
         }
     }
 
+    /// Reports what the deletion of an object waits for.
     fn termination(&self, object: &Object) -> Vec<Problem> {
         let mut problems = Vec::new();
         for finalizer in &object.metadata.finalizers {
@@ -152,6 +161,7 @@ impl Cluster {
             problems.push(object.problem(problem, advice));
         }
 
+        // A Namespace has conditions such as `NamespaceContentRemaining` while it is deleted.
         let blockers = object.conditions.iter().filter(|it| it.kind.starts_with("Namespace"));
         for blocker in blockers.filter(|it| it.status == "True") {
             let explain = format!("isopod explain{} -n {}", self.connection_flags, object.name());
@@ -168,4 +178,10 @@ impl Cluster {
         }
         problems
     }
+}
+
+/// Returns whether an object is a workload with as many ready pods as it should have.
+fn has_all_pods_ready(object: &Object) -> bool {
+    let readiness = object.workload().and_then(|workload| workload.readiness());
+    readiness.is_some_and(|(ready, desired)| ready >= desired)
 }
