@@ -1,20 +1,22 @@
 //! Annotations by which isopod's node and add-ons provide Docker's behaviour.
 //!
-//! Another Kubernetes ignores them. None gives a pod more of its node than its spec could ask for.
+//! Other Kubernetes distributions ignore them. No annotation gives a pod more access to its node
+//! than the pod's spec could ask for.
 
-/// On a Service: names in [`ZONE`], separated by spaces, without the namespace and the zone. It
-/// also counts on a pod that has a label with the same key.
+/// On a Service: names in [`ZONE`], separated by spaces, without the namespace and the zone. A
+/// pod can have this annotation too, if it also has a label with the same key.
 pub const DNS_NAMES: &str = "isopod.io/dns-names";
 /// On a Service: its cluster IP forwards every protocol and port.
 pub const ALL_PORTS: &str = "isopod.io/all-ports";
-/// On a pod: the user of containers without `runAsUser`, by its name in the image. With the
-/// suffix `.CONTAINER` it is that container's instead, and an empty value is the image's user.
+/// On a pod: the user of containers without `runAsUser`, by its name in the image. The key
+/// `isopod.io/user.CONTAINER` overrides it for one container. An empty value means the image's user.
 pub const USER: &str = "isopod.io/user";
 /// On a pod: the signal that stops its containers.
 pub const STOP_SIGNAL: &str = "isopod.io/stop-signal";
 /// On a pod: `VOLUME=UID:GID` for Secret and ConfigMap volumes, separated by spaces.
 pub const FILE_OWNERS: &str = "isopod.io/file-owners";
-/// On a pod: a JSON array of the mount paths that get the image's files while they are empty.
+/// On a pod: a JSON array of mount paths. An empty volume at such a path is filled with the files
+/// that the image has there.
 pub const POPULATE: &str = "isopod.io/populate";
 /// On a pod: a container that ends by itself is not restarted, and the pod stays `Running`.
 pub const RUN_ONCE: &str = "isopod.io/run-once";
@@ -29,13 +31,14 @@ pub const SERVED_URLS: &str = "isopod.io/served-urls";
 /// On a pod: a JSON array of its containers' resource limits, each with `name`, `soft` and `hard`.
 #[doc(hidden)]
 pub const ULIMITS: &str = "isopod.io/ulimits";
-/// On a pod: the most processes of each container, within the node's limit for the pod.
+/// On a pod: the maximum number of processes per container, within the node's limit for pods.
 #[doc(hidden)]
 pub const PIDS_LIMIT: &str = "isopod.io/pids-limit";
 /// On a pod: names, separated by spaces, that its `/etc/hosts` has for the node's address.
 #[doc(hidden)]
 pub const HOST_GATEWAY: &str = "isopod.io/host-gateway";
-/// On a pod: its node stops it when it cannot reach the API, before another node starts it.
+/// On a pod: a node that cannot reach the API stops the pod, before another node starts its
+/// replacement.
 #[doc(hidden)]
 pub const SINGLETON: &str = "isopod.io/singleton";
 

@@ -21,10 +21,14 @@ use crate::{
     network_label, placement, stated,
 };
 
+/// Docker's default.
 const STOP_GRACE_PERIOD: Duration = Duration::from_secs(10);
-/// A resolver uses three servers, and the first is the cluster's.
+/// The number of a container's own name servers that are kept. A resolver uses only three servers,
+/// and the first is the cluster's.
 const DNS_SERVERS_MAX: usize = 2;
 
+/// Translates a workload's container to a pod template. Settings that a pod cannot have are added
+/// to `omissions`.
 pub(crate) fn template(workload: &Workload, omissions: &mut Vec<Omission>) -> PodTemplateSpec {
     let Container {
         image,
@@ -101,7 +105,7 @@ pub(crate) fn template(workload: &Workload, omissions: &mut Vec<Omission>) -> Po
         host_network: workload.host_network,
         host_pid: *host_pid,
         host_ipc: *host_ipc,
-        // The pause process then is PID 1, and reaps.
+        // In a shared PID namespace the pause process is PID 1, and reaps zombies as an init does.
         share_process_namespace: (*init && !host_pid).then_some(true),
         dns_config: stated(dns_config(workload, dns, omissions)),
         security_context: stated(security_context(workload, groups, sysctls, omissions)),
@@ -140,7 +144,7 @@ fn init_containers(
     for (index, hook) in hooks.iter().enumerate() {
         let name = format!("{}-init-{index}", workload.object_name);
 
-        // Without an annotation of its own, it would run as the main container's user.
+        // Without an annotation of its own, the hook would run as the main container's user.
         let user = user_name(&hook.user, omissions);
         if user.is_some() || annotations.contains_key(USER) {
             annotations.insert(format!("{USER}.{name}"), user.unwrap_or_default());
@@ -156,7 +160,7 @@ fn init_containers(
 /// Returns the user of `USER[:GROUP]` if it is a name, for which a pod's spec has no field.
 fn user_name<'a>(user: &'a str, omissions: &mut Vec<Omission>) -> Option<&'a str> {
     let (name, group) = user.split_once(':').unwrap_or((user, ""));
-    // A user's own group is its primary group in nearly every image.
+    // A group with the user's name is no omission: nearly every image makes it the primary group.
     if !group.is_empty() && numeric_id(group).is_none() && group != name {
         omissions.push(Omission::new(Field::User, format!("the group {group:?} must be a number")));
     }
@@ -202,8 +206,12 @@ fn dns_config(workload: &Workload, dns: &Dns, omissions: &mut Vec<Omission>) -> 
         omissions.push(Omission::new(Field::Dns, reason));
     }
 
-    let own = workload.networks.iter().map(|it| network_domain(&workload.namespace, &it.network));
+    let network_domains =
+        workload.networks.iter().map(|it| network_domain(&workload.namespace, &it.network));
     let domains = searches.iter().map(|it| it.trim_end_matches('.').to_ascii_lowercase());
+    // No query for a name in a malformed domain could succeed, so nothing is lost without it.
+    let domains = domains.filter(|it| is_resolvable(it));
+
     let option = |text: &String| {
         let parts = text.split_once(':');
         PodDNSConfigOption {
@@ -214,7 +222,7 @@ fn dns_config(workload: &Workload, dns: &Dns, omissions: &mut Vec<Omission>) -> 
     };
     PodDNSConfig {
         nameservers: servers.iter().take(DNS_SERVERS_MAX).map(api_address).collect(),
-        searches: own.chain(domains.filter(|it| is_resolvable(it))).collect(),
+        searches: network_domains.chain(domains).collect(),
         options: options.iter().map(option).collect(),
         ..Default::default()
     }
