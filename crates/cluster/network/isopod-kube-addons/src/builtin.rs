@@ -96,6 +96,7 @@ impl BuiltIn {
     /// Creates the object, and retries until the server has it.
     pub(crate) async fn install(&self, client: &Client) {
         let Self { resource, key, json, existing } = self;
+        // The queue only provides the back-off between attempts.
         let queue = started_queue();
         loop {
             queue.next().await;
@@ -133,7 +134,8 @@ pub(crate) async fn uninstall(client: &Client, resource: &Resource, key: &Key) {
     }
 }
 
-/// Returns a port of a built-in Service. Its target is the default, and the slices have the real one.
+/// Returns a port of a built-in Service. `targetPort` has its default value, and the Service's
+/// EndpointSlices name the port that is really used.
 pub(crate) fn service_port(name: &str, protocol: Protocol, number: u16) -> ServicePort {
     ServicePort {
         name: name.into(),

@@ -135,12 +135,12 @@ impl EdgeOptions {
     }
 }
 
-/// Runs the process of the Ingress proxy, which must have one thread so far.
+/// Runs the process of the Ingress proxy. Call it before the process starts a second thread.
 pub fn ingress_worker() -> std::io::Result<()> {
     isopod_proxy::run_worker()
 }
 
-/// Runs the process of cluster DNS, which must have one thread so far.
+/// Runs the process of cluster DNS. Call it before the process starts a second thread.
 pub fn dns_worker() -> std::io::Result<()> {
     dns::run_worker()
 }

@@ -36,7 +36,7 @@ const NODE_PATH: &str = "nodePath";
 const NODE_PATH_ANNOTATION: &str = "isopod.io/node-path";
 /// The name of the size among resources.
 const STORAGE: &str = "storage";
-/// Measuring a directory reads all of its inodes, so it is rare.
+/// Measuring a directory reads all of its inodes, so the interval is long.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(600);
 
 type Result<T> = std::result::Result<T, StorageError>;
@@ -144,8 +144,8 @@ fn watch(context: &Context, queue: &WorkQueue<Job>) {
         if is_new_here && let Some(directory) = volume.annotation(NODE_PATH_ANNOTATION) {
             on_volume.add(Job::Mount(directory.into()));
         }
-        if change.object().status.phase == Some(VolumePhase::Released) {
-            on_volume.add(Job::Reclaim(change.object().key()));
+        if volume.status.phase == Some(VolumePhase::Released) {
+            on_volume.add(Job::Reclaim(volume.key()));
         }
     });
 }
@@ -189,6 +189,7 @@ fn directory_of(context: &Context, volume: &PersistentVolume) -> PathBuf {
     parent.unwrap_or(&context.options.storage_directory).join(volume.name())
 }
 
+/// Deletes a released volume of this node and its data, if its reclaim policy says so.
 async fn reclaim(context: &Context, key: &Key) -> Result<()> {
     // The cache may predate a change of the reclaim policy, and deleted data does not come back.
     let found = context.client.find(&Resource::PERSISTENT_VOLUMES, key).await?;
@@ -201,7 +202,11 @@ async fn reclaim(context: &Context, key: &Key) -> Result<()> {
 
     let directory = directory_of(context, &volume);
     let path = volume.spec.local.as_ref().map(|local| Path::new(&local.path));
-    if !key.name.starts_with("pvc-") || path != Some(&directory.join(DATA)) {
+    // Whoever creates a volume can set its annotations. So data is deleted only if the volume also
+    // has the name and the path that the provisioner would have given it.
+    let has_provisioned_name = key.name.starts_with("pvc-");
+    let has_provisioned_path = path == Some(&directory.join(DATA));
+    if !has_provisioned_name || !has_provisioned_path {
         let message =
             format!("The volume is not in {}; delete its data yourself", directory.display());
         context.events.warning(&volume.reference(), "VolumeFailedDelete", &message);

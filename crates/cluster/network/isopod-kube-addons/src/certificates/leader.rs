@@ -1,5 +1,5 @@
 //! The work of the server that holds the Lease: it tells the issuer what the Ingresses need, and
-//! publishes what comes of that.
+//! publishes the outcomes. [`super::orders`] explains the marks with which users ask for renewals.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -85,7 +85,8 @@ pub(super) async fn issue_while_needed(
     }
 }
 
-/// Watches for a certificate that is deleted, and for a DNS provider that a wildcard may have lacked.
+/// Sets `is_stale` when a certificate is deleted or the DNS providers change. A new provider may
+/// allow the order of a wildcard that has failed so far.
 fn watch_store(
     client: &Client,
     queue: &WorkQueue<()>,
@@ -125,6 +126,7 @@ impl Leader<'_> {
         }
     }
 
+    /// Sends the issuer the current demand, and publishes the orders if they have changed.
     async fn update(&mut self, hosts: Hosts, marks: &Marks) -> Result<(), Cause> {
         if self.published.is_none() {
             self.take_over(marks).await?;
@@ -135,7 +137,7 @@ impl Leader<'_> {
         demand.supplied_wildcards = self.supplied_wildcards(&hosts).await;
         demand.retries = lock(self.orders).pending(marks);
         demand.hosts = hosts;
-        if self.is_stale.swap(false, Ordering::Relaxed) || self.is_news(&demand) {
+        if self.is_stale.swap(false, Ordering::Relaxed) || self.has_changed(&demand) {
             self.demands.send_replace(Some(demand));
         }
 
@@ -148,7 +150,7 @@ impl Leader<'_> {
 
     /// Returns whether a demand differs from the last one. Retries that have been completed since
     /// do not count as a difference.
-    fn is_news(&self, demand: &Demand) -> bool {
+    fn has_changed(&self, demand: &Demand) -> bool {
         self.demands.borrow().as_ref().is_none_or(|last| {
             last.hosts != demand.hosts
                 || last.supplied_wildcards != demand.supplied_wildcards
@@ -156,7 +158,8 @@ impl Leader<'_> {
         })
     }
 
-    /// Reads the last issuer's orders. An earlier version kept none, and has acted on every mark.
+    /// Continues from the orders that the previous leader published. If there are none, all current
+    /// marks count as fulfilled: earlier versions acted on marks without publishing them.
     async fn take_over(&mut self, marks: &Marks) -> Result<(), Cause> {
         self.published = Orders::read(self.client).await?;
         let orders = self.published.clone();
@@ -176,20 +179,21 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Returns the user's own wildcard certificate of each host that takes one. Among the Ingresses
-    /// of one wildcard, the oldest chooses.
+    /// Returns, by host, the wildcard certificates that users have supplied in Secrets. If several
+    /// Ingresses supply a valid one for a host, that of the oldest Ingress is used.
     async fn supplied_wildcards(&mut self, hosts: &Hosts) -> BTreeMap<String, Certificate> {
         let mut ingresses = ingress::served(self.context);
         ingresses.sort_by_key(|ingress| ingress.created());
-        let named = wildcard_offers(&ingresses, hosts);
-        self.wildcards.retain(|key, _| named.iter().any(|(_, secret)| secret == key));
+        let offers = wildcard_offers(&ingresses, hosts);
+        self.wildcards.retain(|key, _| offers.iter().any(|(_, secret)| secret == key));
 
         let mut supplied = BTreeMap::new();
-        for (host, key) in named {
+        for (host, key) in offers {
             let Some(secret) = self.secret(key).await else { continue };
-            let [chain, key] =
+            let [chain, private_key] =
                 ["tls.crt", "tls.key"].map(|name| secret_text(&secret, name).unwrap_or_default());
-            let certificate = Certificate::new(Vec::from_iter(wildcard_of(&host)), chain, key);
+            let certificate =
+                Certificate::new(Vec::from_iter(wildcard_of(&host)), chain, private_key);
             // The Ingress controller reports a Secret that cannot be used.
             if certificate.check_hosts().is_ok() {
                 supplied.entry(host).or_insert(certificate);
@@ -233,10 +237,11 @@ fn record_event(context: &Context, host: &str, outcome: &Outcome) {
     }
 }
 
-/// Returns each host with the Secrets of the wildcards that it may take. `ingresses` must be sorted
-/// by age, because a host belongs to the oldest one that names it.
+/// Returns pairs of a host and a Secret with a wildcard certificate that the host may use.
+/// `ingresses` must be sorted by age, because a host belongs to the oldest Ingress that names it.
 ///
-/// Anyone can store a self-signed wildcard, so that of another namespace never replaces an order.
+/// Anyone can store a self-signed wildcard certificate. So a Secret of another namespace is offered
+/// only to a host that has no ACME CA to order from.
 fn wildcard_offers(ingresses: &[Arc<Ingress>], hosts: &Hosts) -> Vec<(String, Key)> {
     let mut owners = BTreeMap::new();
     for ingress in ingresses {

@@ -32,11 +32,14 @@ pub(crate) async fn run(context: Arc<Context>, acme: Option<AcmeOptions>) -> Res
     let on_change = queue.clone();
     ingress::on_placement_change(&context, move || on_change.add(())).await;
 
-    // It must create a namespace and Secrets, which no narrower role can be limited to.
+    // The issuer creates a namespace and Secrets. RBAC cannot limit `create` to certain names, so
+    // the issuer uses the client that may write any object.
     let client = &server.manifests_client;
-    // The identity outlasts a new address, so that a restart takes its own Lease back at once.
-    let place = server.kubeconfig.display().to_string();
-    let identity = format!("{}_{}", context.node_name(), Digest::sha256(place.as_bytes()).short());
+    // The identity does not depend on the server's address, so a server that restarts with another
+    // address takes its own Lease back at once.
+    let kubeconfig = server.kubeconfig.display().to_string();
+    let digest = Digest::sha256(kubeconfig.as_bytes());
+    let identity = format!("{}_{}", context.node_name(), digest.short());
     let lease = Key::new("kube-system", LEASE);
 
     let mut term = LeaseTerm::default();
@@ -50,12 +53,13 @@ pub(crate) async fn run(context: Arc<Context>, acme: Option<AcmeOptions>) -> Res
             next = leadership.hold() => term = next,
             () = leader::issue_while_needed(&context, client, acme.as_ref(), &queue) => {}
         }
-        // A round may have been cut short.
+        // Losing the Lease may have cancelled a round that had taken the queue's only key.
         queue.done(&());
     }
 }
 
-/// Returns the hosts with their CAs. Among the Ingresses of one host, the oldest chooses.
+/// Returns the hosts that need certificates with their ACME options, and the hosts' renewal marks.
+/// If several Ingresses name a host, the oldest takes precedence.
 fn wanted_hosts(context: &Context, acme: Option<&AcmeOptions>) -> (Hosts, Marks) {
     let mut ingresses = ingress::served(context);
     ingresses.sort_by_key(|ingress| ingress.created());

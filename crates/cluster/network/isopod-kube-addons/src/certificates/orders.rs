@@ -1,7 +1,9 @@
 //! The exchange between commands and the issuer, which may run on any server.
 //!
-//! A command asks with an annotation of the Ingress, a [`Renewal`]. The issuer answers in a
-//! ConfigMap, the [`Orders`], which also carry the requests that it has fulfilled to its successor.
+//! A command requests a [`Renewal`] by annotating an Ingress. The annotation's value is called a
+//! mark, for example `retry-0123456789ab for hosts a.test,b.test`. The issuer acts once on each new
+//! mark, and answers in a ConfigMap, the [`Orders`]. From these the next issuer also learns which
+//! marks have been acted on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,7 +46,7 @@ pub struct Orders {
 /// A request to order the certificates of some hosts at once.
 pub struct Renewal {
     hosts: BTreeSet<String>,
-    /// The start of its marks, which differs from that of every earlier request.
+    /// The prefix of this request's marks, which is unique.
     serial: String,
 }
 
@@ -57,8 +59,9 @@ impl Orders {
     pub async fn read(client: &Client) -> Result<Option<Self>, Error> {
         let key = Key::new(CERTIFICATES_NAMESPACE, NAME);
         let found = client.find(&Resource::CONFIG_MAPS, &key).await?;
-        let map = found.and_then(|object| ConfigMap::from_json(&object).ok());
-        let orders = map.and_then(|map| serde_json::from_str::<Self>(map.data.get(KEY)?).ok());
+        let map = found.and_then(|object| or_warn(&key, ConfigMap::from_json(&object)));
+        let orders =
+            map.and_then(|map| or_warn(&key, serde_json::from_str::<Self>(map.data.get(KEY)?)));
         Ok(orders.filter(|orders| orders.version == VERSION))
     }
 
@@ -100,7 +103,7 @@ impl Orders {
 }
 
 impl Renewal {
-    /// Returns a request. One that `replaces` also orders certificates that are not due.
+    /// Returns a request. With `replaces`, it also orders certificates that are not due.
     pub fn new(hosts: BTreeSet<String>, replaces: bool) -> Self {
         let kind = if replaces { FORCE } else { "retry" };
         Self { hosts, serial: format!("{kind}-{}", &isopod_base::id::full()[..12]) }
@@ -120,7 +123,7 @@ impl Renewal {
         Ok(())
     }
 
-    /// Returns whether the issuer has yet to act on it for a host.
+    /// Returns whether the issuer has yet to act on this request for a host.
     pub fn is_pending(&self, orders: &Orders, host: &str) -> bool {
         let is_own = |mark: &String| mark.starts_with(&self.serial);
         self.hosts.contains(host) && !orders.marks.get(host).is_some_and(is_own)
@@ -139,8 +142,9 @@ fn replaces(mark: &str) -> bool {
 
 /// Returns a host's automatic certificate.
 pub async fn certificate(client: &Client, host: &str) -> Result<Option<Issued>, Error> {
-    let found = client.find(&Resource::SECRETS, &secrets::certificate_key(host)).await?;
-    let secret = found.and_then(|object| Secret::from_json(&object).ok());
+    let key = secrets::certificate_key(host);
+    let found = client.find(&Resource::SECRETS, &key).await?;
+    let secret = found.and_then(|object| or_warn(&key, Secret::from_json(&object)));
     Ok(secret.as_ref().and_then(secrets::read_certificate))
 }
 
@@ -173,8 +177,17 @@ pub async fn set_dns_provider(client: &Client, zone: &str, settings: &str) -> Re
 pub async fn private_ca(client: &Client) -> Result<Option<String>, Error> {
     let key = Key::new(CERTIFICATES_NAMESPACE, secrets::PRIVATE_CA);
     let found = client.find(&Resource::CONFIG_MAPS, &key).await?;
-    let map = found.and_then(|object| ConfigMap::from_json(&object).ok());
+    let map = found.and_then(|object| or_warn(&key, ConfigMap::from_json(&object)));
     Ok(map.and_then(|map| map.data.get("ca.crt").cloned()))
+}
+
+/// Returns a decoded object, or logs that it is malformed and treats it as missing. The error is
+/// not logged, because it may quote a Secret's data.
+fn or_warn<T, E>(key: &Key, decoded: Result<T, E>) -> Option<T> {
+    if decoded.is_err() {
+        tracing::warn!("ignoring {key}, which cannot be decoded");
+    }
+    decoded.ok()
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ const MANAGER: &str = "isopod-certificates";
 /// The Secret in `kube-system` with the keys of the account and the private CA, which no node reads.
 const STATE: &str = "isopod-certificate-issuer";
 const STATE_KEY: &str = "state.json";
-/// The Secret there with a key for each zone that has a DNS provider.
+/// The Secret in `kube-system` with a key for each zone that has a DNS provider.
 const DNS_PROVIDERS: &str = "isopod-dns-providers";
 /// The number of ACME orders that run at once. Each has a Secret for its challenge.
 const PARALLEL_ORDERS: usize = 4;
@@ -38,7 +38,8 @@ const VERSION_ANNOTATION: &str = "proxy.isopod.io/version";
 const VERSION: &str = "1";
 /// A longer host would not fit the name of a Secret.
 const HOST_BYTES_MAX: usize = 240;
-/// How long the nodes get to learn of a challenge. One whose port 80 is closed never shows that.
+/// The longest wait for all nodes to serve a challenge. The order then goes on anyway, because a
+/// node whose port 80 is closed to this server never answers.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(15);
 const PROPAGATION_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -63,7 +64,7 @@ pub(super) fn dns_providers_key() -> Key {
     Key::new("kube-system", DNS_PROVIDERS)
 }
 
-/// Returns the certificate in one of the namespace's Secrets.
+/// Returns the certificate in a Secret of [`CERTIFICATES_NAMESPACE`], if it holds one.
 pub(crate) fn read_certificate(secret: &Secret) -> Option<Issued> {
     let host = secret.annotation(HOST_ANNOTATION)?;
     let issuer = secret.annotation(ISSUER_ANNOTATION)?;
@@ -75,9 +76,14 @@ pub(crate) fn read_certificate(secret: &Secret) -> Option<Issued> {
     ))
 }
 
-/// Returns the challenge in one of the namespace's Secrets.
+/// Returns the challenge in a Secret of [`CERTIFICATES_NAMESPACE`], if it holds one. The Secret of a
+/// withdrawn challenge holds `null`.
 pub(crate) fn read_challenge(secret: &Secret) -> Option<Challenge> {
-    serde_json::from_str(&secret_text(secret, CHALLENGE_KEY)?).ok()?
+    let text = secret_text(secret, CHALLENGE_KEY)?;
+    serde_json::from_str::<Option<Challenge>>(&text).unwrap_or_else(|error| {
+        tracing::warn!(%error, "ignoring the malformed challenge in Secret {}", secret.name());
+        None
+    })
 }
 
 impl Store for SecretStore<'_> {
@@ -153,7 +159,11 @@ impl Store for SecretStore<'_> {
         }
         Box::pin(async move {
             let everywhere = wait_until_answered(addresses, challenge);
-            tokio::time::timeout(PROPAGATION_TIMEOUT, everywhere).await.unwrap_or(Ok(()))
+            let answered = tokio::time::timeout(PROPAGATION_TIMEOUT, everywhere).await;
+            if answered.is_err() {
+                tracing::debug!("going on with an order whose challenge not every node has served");
+            }
+            answered.unwrap_or(Ok(()))
         })
     }
 }
@@ -169,7 +179,7 @@ impl SecretStore<'_> {
     }
 }
 
-/// Writes an object of the namespace, which is created when it is first needed.
+/// Writes an object in [`CERTIFICATES_NAMESPACE`], and creates that namespace if it is missing.
 pub(super) async fn publish(
     client: &Client,
     resource: &Resource,
@@ -202,7 +212,7 @@ pub(super) fn read_dns_providers(secret: &Secret) -> BTreeMap<String, String> {
     zones.collect()
 }
 
-/// Asks each serving node for the challenge, since the CA may reach any and asks only once.
+/// Asks each serving node for the challenge, since the CA may reach any node and asks only once.
 async fn wait_until_answered(nodes: Vec<IpAddr>, challenge: Challenge) -> Result<()> {
     let client = isopod_http::Client::new(&isopod_http::Options::default())?;
     for address in nodes {

@@ -14,7 +14,9 @@ use simple_dns::Packet;
 
 pub(super) const ANNOTATION: &str = "isopod.io/dns-names";
 const SUFFIX: &str = ".isopod.internal";
-const SHARED: &str = ".kube-public.";
+/// The end of an annotated name in a network that namespaces share. Such a name has its namespace.
+const SHARED_SUFFIX: &str = ".kube-public.";
+/// The informer's index of objects by [`names_of`].
 pub(super) const INDEX: &str = "network-name";
 
 /// Returns whether a lowercase name is in the zone.
@@ -22,10 +24,10 @@ pub(super) fn contains(name: &str) -> bool {
     name.ends_with(SUFFIX)
 }
 
-/// Returns the names of a Service or a pod.
+/// Returns the fully qualified names in the annotation of a Service or a pod.
 pub(super) fn names_of<T: Meta>(object: &T) -> Vec<String> {
     let names = object.annotation(ANNOTATION).unwrap_or_default().split_whitespace();
-    let in_full = |name: &str| match name.ends_with(SHARED) {
+    let in_full = |name: &str| match name.ends_with(SHARED_SUFFIX) {
         true => format!("{}{SUFFIX}", name.trim_end_matches('.')),
         false => format!("{name}.{}{SUFFIX}", object.namespace()),
     };
@@ -34,6 +36,9 @@ pub(super) fn names_of<T: Meta>(object: &T) -> Vec<String> {
 
 /// Returns the network domains that a pod's resolver at 127.0.0.11 added to a query as additional
 /// records, and the query without them.
+///
+/// Returns `None` if there are none, or if the query is malformed. The caller then handles the
+/// query as it is.
 pub(super) fn take_domains(query: &[u8]) -> Option<(Vec<String>, Vec<u8>)> {
     let mut packet = Packet::parse(query).ok()?;
     let added = packet.additional_records.extract_if(.., |it| contains(&it.name.to_string()));
