@@ -74,7 +74,7 @@ pub fn automatic_hosts(ingress: &Ingress) -> Vec<String> {
         return Vec::new();
     }
 
-    // A host with a Secret of its own keeps that.
+    // A host for which `spec.tls` names a Secret uses the certificate in that Secret.
     let spec = Spec::of(ingress);
     let has_secret =
         |host: &str| spec.certificates.iter().any(|entry| entry.hosts.iter().any(|it| it == host));

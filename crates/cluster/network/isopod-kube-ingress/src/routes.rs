@@ -17,6 +17,9 @@ use crate::spec::{CertificateSource, Path, PathKind, PortReference, ServiceBacke
 const HTTPS_PORT: u16 = 443;
 /// The annotation of a Service with the namespaces whose Ingresses it may authenticate.
 const SHARE_WITH: &str = "proxy.isopod.io/share-with";
+/// The characters at which the literal prefix of a path pattern ends.
+const METACHARACTERS: [char; 8] = ['(', '[', '\\', '.', '*', '?', '+', '{'];
+const HIGHEST_PRIORITY: i64 = i64::MAX;
 
 /// A fault in an Ingress, to be reported as an Event.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,7 +65,8 @@ impl Routes {
         routes
     }
 
-    /// Returns the backend for a request. `host` is lowercase and has no port.
+    /// Returns the backend for a request, or `None` if no route matches or the route belongs to a
+    /// faulty Ingress. `host` is lowercase and has no port.
     pub fn backend(&self, host: &str, path: &str, is_tls: bool) -> Option<&Backend> {
         let routes = &self.config.routes;
         let (router, backends) = self
@@ -95,6 +99,7 @@ impl Routes {
         }
     }
 
+    /// Returns a route for each path of an Ingress, or the fault for which it cannot be served.
     fn routes_of(
         &mut self,
         ingress: &Ingress,
@@ -142,7 +147,8 @@ impl Routes {
 
     /// Returns the endpoints of the Service that `forward-auth` names.
     ///
-    /// Visitors see its refusals, so a Service of another namespace must agree to that.
+    /// The proxy passes that Service's refusals on to visitors, so an Ingress could expose its
+    /// responses. A Service of another namespace must therefore consent with [`SHARE_WITH`].
     fn authenticator_endpoints(
         &mut self,
         ingress: &Ingress,
@@ -222,7 +228,8 @@ impl Routes {
         Some(resolved)
     }
 
-    /// Keeps the paths of a faulty Ingress, so that no other rule leads to its backends unguarded.
+    /// Reports a faulty Ingress, and adds routes that refuse the requests for its paths. Otherwise
+    /// a broader rule could take those requests to the same backends without this Ingress's guards.
     fn refuse(&mut self, ingress: &Ingress, spec: &Spec<'_>, fault: &Fault) {
         self.report(ingress, fault.reason(), format!("The Ingress is not served: {fault}"));
 
@@ -234,10 +241,11 @@ impl Routes {
         for path in &spec.paths {
             let (matcher, priority) = match path_match(path, annotations.has_patterns(), false) {
                 Ok(matcher) => (matcher, annotations.priority()),
-                // An invalid pattern closes every path that starts with its literal prefix.
+                // The requests that an invalid pattern was meant for are unknown, so every path
+                // with its literal prefix is closed, whatever other rules say.
                 Err(_) => {
-                    let mut pieces = path.text.split(['(', '[', '\\', '.', '*', '?', '+', '{']);
-                    (PathMatch::Text(pieces.next().unwrap_or_default().to_owned()), Some(i64::MAX))
+                    let prefix = path.text.split(METACHARACTERS).next().unwrap_or_default();
+                    (PathMatch::Text(prefix.to_owned()), Some(HIGHEST_PRIORITY))
                 }
             };
             let mut route = Route::new(ingress.key().to_string(), path.host, matcher);
