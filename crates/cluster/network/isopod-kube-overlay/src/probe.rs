@@ -57,14 +57,17 @@ pub struct PodPath {
     pub error: Option<String>,
 }
 
-/// Probes a peer's TCP `ports` and its pod network. The first port is tried in both.
+/// Probes a peer's TCP `ports` and its pod network.
+///
+/// The first port must be one that every node serves, and is also tried across the pod network.
+/// The other ports are those of a server.
 pub fn probe(backend: Backend, own: &Member, peer: &Member, ports: &[u16]) -> Path {
     let overhead = (backend != Backend::None).then(|| backend.overhead(own.addresses[0]));
     probe_with(overhead, own, peer, ports, None)
 }
 
-/// Like [`probe`], for the WireGuard backend. The ports of a server, which follow the first, are
-/// tried at the address that it has `advertised` before its own.
+/// Like [`probe`], for the WireGuard backend. A server's ports are first tried at its `advertised`
+/// address, and at its node address only if they are not open there.
 #[doc(hidden)]
 pub fn probe_wireguard(
     own: &Member,
@@ -85,7 +88,8 @@ pub fn probe_replication(peer: &Member, port: u16, uses_wireguard: bool) -> (u16
     (port, connect(address, port))
 }
 
-/// Probes the pod network only if the `overhead` of its packets is known.
+/// Probes a peer's ports and its pod network. `overhead` is the number of bytes that the tunnel adds
+/// to a packet. It is `None` with a CNI plugin, whose pod network is not probed.
 fn probe_with(
     overhead: Option<u32>,
     own: &Member,
