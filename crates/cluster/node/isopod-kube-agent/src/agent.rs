@@ -74,6 +74,7 @@ impl Agent {
     ) -> Result<Arc<Self>, Error> {
         let runtime = Runtime::connect(&options.runtime_endpoint).await;
         let machine = Machine::read(&options);
+        // The option decides only if the runtime does not report its cgroup driver.
         let systemd = runtime.uses_systemd().await.unwrap_or(options.systemd_cgroups);
         let cgroups = Cgroups::new(&options.cgroup_root, systemd, options.pod_pids_max)?;
         let on_node = Query::with_fields(format!("spec.nodeName={}", options.node_name));

@@ -91,6 +91,7 @@ pub(crate) async fn delete_pod(
         ..DeleteOptions::default()
     };
     match client.delete(&Resource::PODS, key, &options.to_json()).await {
+        // A conflict means that the name belongs to another pod, so this one is gone too.
         Err(error) if !error.is_not_found() && !error.is_conflict() => Err(error),
         _ => Ok(()),
     }

@@ -91,7 +91,7 @@ pub(crate) fn container_resources(
         Some(_) => linux.memory_swap_limit_in_bytes = linux.memory_limit_in_bytes,
         None => {}
     }
-    // As with the kubelet, a container does not go on without a process that ran out of memory.
+    // As with the kubelet, an OOM kill of one process kills the whole container.
     if agent.cgroups.has_v2_memory() {
         linux.unified.insert("memory.oom.group".to_owned(), "1".to_owned());
     }

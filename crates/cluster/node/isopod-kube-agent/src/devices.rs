@@ -98,16 +98,18 @@ impl Devices {
         }
     }
 
-    /// Corrects the amounts against which pods are admitted.
+    /// Sets each device resource in `allocatable` to the amount against which pods are admitted.
     pub(crate) fn adjust(&self, allocatable: &mut Amounts) {
         let pools = lock(&self.pools).clone();
         for (name, pool) in pools {
             if pool.plugin.is_none() && !pool.is_abandoned() {
-                // The plugin is probably restarting, so the pod waits for it.
+                // The plugin is probably restarting. Admission does not check an extended resource
+                // that is not listed, so the pod is admitted and then waits for the plugin.
                 allocatable.remove(&name);
                 continue;
             }
-            // A device that fails while a pod holds it must not take a second one off the count.
+            // A held device counts even if it has failed. Admission subtracts its holder's request,
+            // which would otherwise use up a healthy device as well.
             let mut usable = self.held(&name);
             usable.extend(pool.healthy);
             allocatable.insert(name, i64::try_from(usable.len()).unwrap_or(i64::MAX));
@@ -160,7 +162,8 @@ impl Devices {
         Ok(())
     }
 
-    /// Takes a plugin's next list, or `None` at its end. Returns false if it has been replaced.
+    /// Records a plugin's latest list of healthy devices, or with `None` that it has disconnected.
+    /// Returns false, and changes nothing, if the plugin no longer serves its resource.
     fn update(&self, plugin: &Arc<Plugin>, healthy: Option<BTreeSet<String>>) -> bool {
         let mut pools = lock(&self.pools);
         let is_current =
@@ -181,7 +184,7 @@ impl Devices {
 /// health in the statuses of pods.
 pub(crate) async fn report(agent: Arc<Agent>) {
     loop {
-        // A change and the interval both start the next report.
+        // The next report is due after a change or after the interval, so a timeout is no error.
         timeout(REPORT_INTERVAL, agent.devices.changed.notified()).await.ok();
         let holders = Vec::from_iter(lock(&agent.devices.allocations).keys().cloned());
         holders.iter().filter_map(|uid| agent.worker(uid)).for_each(|worker| worker.publish());

@@ -23,18 +23,22 @@ use crate::runtime::CallError;
 use crate::worker::{Worker, span_of};
 use crate::{describe, node, static_pods};
 
+/// The time between two searches for the leftovers of deleted pods.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// The longest wait at the start for the API's list of pods, which has the mirror pods.
 const MIRROR_PATIENCE: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The grace period for the containers of a deleted pod, whose own period is no longer known.
 const ORPHAN_GRACE_S: i64 = 2;
 
 pub(crate) async fn run(agent: Arc<Agent>) -> Infallible {
-    // Static pods do not wait for the API, but an adopted one takes its status from its mirror.
+    // A static pod that already runs takes its status from its mirror pod. The wait is short,
+    // because static pods must also start without the API.
     timeout_at(Instant::now() + MIRROR_PATIENCE, agent.pods.synced()).await.ok();
     let mut next_sweep = Instant::now();
     let mut classes = QosCgroups::default();
     loop {
-        // Without both lists, a pod that is missing from them has not been deleted.
+        // A missing pod counts as deleted only once the API's pods and the static pods are known.
         let knows_pods = agent.pods.is_synced() || agent.is_revoked.load(Ordering::Relaxed);
         let is_complete = knows_pods && lock(&agent.static_pods).is_some();
         dispatch(&agent, is_complete).await;
@@ -48,7 +52,7 @@ pub(crate) async fn run(agent: Arc<Agent>) -> Infallible {
             let swept = is_complete && sweep(&agent).await;
             next_sweep = Instant::now() + if swept { SWEEP_INTERVAL } else { RETRY_PAUSE };
         }
-        // A change and the time of the sweep both start the next round.
+        // The next round is due after a change or for the next sweep, so a timeout is no error.
         timeout_at(next_sweep, agent.pods_changed.notified()).await.ok();
     }
 }
@@ -64,12 +68,16 @@ fn desired_pods(agent: &Agent) -> Vec<Pod> {
     pods
 }
 
+/// Starts or updates the worker of each pod. If the list of pods `is_complete`, it also removes the
+/// pods that are not in that list.
 async fn dispatch(agent: &Arc<Agent>, is_complete: bool) {
     let pods = desired_pods(agent);
     let uids: HashSet<_> = pods.iter().map(Pod::uid).collect();
     let workers = agent.all_workers();
-    for worker in workers.iter().filter(|worker| is_complete && !uids.contains(worker.uid())) {
-        worker.remove();
+    if is_complete {
+        for worker in workers.iter().filter(|worker| !uids.contains(worker.uid())) {
+            worker.remove();
+        }
     }
 
     let mut new = Vec::new();
@@ -105,11 +113,16 @@ async fn admit(agent: &Agent, pod: &Pod) -> Result<(), Reason> {
     let check = || with_admission(agent, pod, |node| node.admit(pod));
     let mut verdict = check();
     // The scheduler may have seen a newer Node than the informer has.
-    if verdict.is_err()
-        && let Ok(node) = agent.client.get(&Resource::NODES, &agent.node_key()).await
-    {
-        agent.nodes.observe(node);
-        verdict = check();
+    if verdict.is_err() {
+        match agent.client.get(&Resource::NODES, &agent.node_key()).await {
+            Ok(node) => {
+                agent.nodes.observe(node);
+                verdict = check();
+            }
+            Err(error) => {
+                tracing::warn!("cannot read the Node before rejecting a pod: {}", describe(&error));
+            }
+        }
     }
     if let Err(why) = verdict {
         agent.pod_event(pod, "", EventType::Warning, &why.reason, &why.message);
@@ -125,6 +138,7 @@ async fn admit(agent: &Agent, pod: &Pod) -> Result<(), Reason> {
     Ok(())
 }
 
+/// Runs an admission check of `pod` against the node's resources and its other pods.
 fn with_admission(
     agent: &Agent,
     pod: &Pod,
@@ -209,9 +223,8 @@ async fn adopt_orphans(agent: &Arc<Agent>) -> Result<(), CallError> {
     for uid in PodDirectory::list(&agent.options.root_directory) {
         found.insert(uid.clone(), ObjectMeta { uid, ..ObjectMeta::default() });
     }
-    for pod in
-        agent.runtime.sandboxes(None).await?.into_iter().filter_map(|sandbox| sandbox.metadata)
-    {
+    let sandboxes = agent.runtime.sandboxes(None).await?;
+    for pod in sandboxes.into_iter().filter_map(|sandbox| sandbox.metadata) {
         let metadata =
             ObjectMeta { uid: pod.uid.clone(), ..ObjectMeta::named(&pod.namespace, &pod.name) };
         found.insert(pod.uid, metadata);

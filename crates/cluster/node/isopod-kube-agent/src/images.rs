@@ -95,6 +95,16 @@ struct Search<'a> {
     policy: PullPolicy,
 }
 
+/// The result of a successful pull.
+struct Pulled {
+    /// The image's ID.
+    id: String,
+    /// The login that the registry accepted.
+    login: Option<v1::AuthConfig>,
+    /// The time spent waiting for other pulls.
+    waited: Duration,
+}
+
 impl Images {
     pub(crate) fn new(options: &Options) -> Self {
         Self {
@@ -120,7 +130,7 @@ pub(crate) async fn ensure(
         worker.warning(container, "InspectFailed", &message);
         Reason::new("InvalidImageName", message)
     })?;
-    let search = Search { worker, pod, container, text, reference, policy: policy.clone() };
+    let search = Search { worker, pod, container, text, reference, policy };
 
     let waiting = failures.0.get(&search.reference).filter(|it| it.next_attempt > Instant::now());
     if let Some(failure) = waiting {
@@ -135,16 +145,17 @@ pub(crate) async fn ensure(
         _ => search.fail(failures, &error, true),
     })?;
     if let Some(image) = search.present(is_current_copy).await? {
-        // Docker Hub may have a stranger's image under the name of one that a node has built.
+        // A node's build is not refreshed from Docker Hub, where a stranger may own its name.
         let is_own = is_current_copy && search.is_on_docker_hub();
         let is_tag = !text.contains('@');
-        if policy == PullPolicy::IfNotPresent && is_swarm_task(sandbox) && is_tag && !is_own {
+        let is_swarm_default = search.policy == PullPolicy::IfNotPresent && is_swarm_task(sandbox);
+        if is_swarm_default && is_tag && !is_own {
             return Ok(search.refresh(sandbox).await.unwrap_or(image));
         }
         return Ok(image);
     }
 
-    if policy == PullPolicy::Never {
+    if search.policy == PullPolicy::Never {
         let message = format!("Container image {text:?} is not present with pull policy of Never");
         worker.warning(container, "ErrImageNeverPull", &message);
         return Err(Reason::new("ErrImageNeverPull", message));
@@ -157,7 +168,7 @@ pub(crate) async fn ensure(
 }
 
 /// Returns whether a pod runs a swarm's task. Docker pulls a tag before each task, and falls back on
-/// the node's image; no pull policy says that.
+/// the node's image. No pull policy of Kubernetes has that behaviour.
 fn is_swarm_task(sandbox: &v1::PodSandboxConfig) -> bool {
     let is_in_swarm = sandbox.metadata.as_ref().is_some_and(|it| it.namespace == "swarm");
     is_in_swarm && sandbox.annotations.contains_key("isopod.io/swarm-task")
@@ -168,13 +179,14 @@ impl Search<'_> {
         repository(self.text).starts_with("docker.io/")
     }
 
-    /// Asks the other nodes before any pull. Returns whether the name is now a current copy that
-    /// takes the place of the registry's image.
+    /// Asks the other nodes before any pull. Returns whether this node now has a current copy of
+    /// another node's build, which takes the place of the registry's image.
     async fn ask_nodes_first(&self) -> Result<bool, Error> {
         if self.policy == PullPolicy::Never {
             return Ok(false);
         }
-        // Any name without a host counts as Docker Hub's, so there a build on a node comes first.
+        // With `Always`, the registry takes precedence over the nodes. Docker Hub is the exception,
+        // because every name without a host belongs to it, including those of local builds.
         if self.policy == PullPolicy::Always && !self.is_on_docker_hub() {
             self.ask_nodes(Stage::BeforeRegistry).await?;
             return Ok(false);
@@ -194,6 +206,8 @@ impl Search<'_> {
         None
     }
 
+    /// Reports a failed pull or copy, and starts or prolongs the back-off. `is_outdated` forbids
+    /// running the node's image meanwhile.
     fn fail(&self, failures: &mut PullFailures, error: &Error, is_outdated: bool) -> Reason {
         let error = describe(error);
         self.worker.warning(
@@ -220,17 +234,19 @@ impl Search<'_> {
         }
     }
 
-    /// Returns the image on this node, if the pod may run it without a pull.
+    /// Returns the image on this node, if the pod may run it without a pull. `is_current_copy`
+    /// says that the image is an up-to-date copy of another node's build.
     async fn present(&self, is_current_copy: bool) -> Result<Option<v1::Image>, Reason> {
         let markers = &self.worker.agent.images.markers;
         let image = self.image(&self.reference).await;
         let image = image.map_err(|error| Reason::new("ImageInspectError", describe(&error)))?;
         let Some(image) = image else { return Ok(None) };
-        let is_enough = self.policy != PullPolicy::Always
+        // `Always` asks for a pull, unless the image does not come from a registry.
+        let satisfies_policy = self.policy != PullPolicy::Always
             || is_current_copy
             || is_local(&image, &self.reference)
-            || self.is_on_docker_hub() && self.was_built_here().await;
-        if !is_enough {
+            || (self.is_on_docker_hub() && self.was_built_here().await);
+        if !satisfies_policy {
             return Ok(None);
         }
         if markers.is_private(&image.id) && !markers.admits(&image.id, &self.logins().await) {
@@ -245,15 +261,23 @@ impl Search<'_> {
         Ok(Some(image))
     }
 
-    /// Returns whether isopod's engine has the name for an image that was built, tagged or loaded
-    /// there. It gives each image a digest, so [`is_local`] cannot tell.
+    /// Returns whether the image was built, tagged or loaded in this node's isopod engine. That
+    /// engine gives every image a digest, so [`is_local`] cannot tell.
     async fn was_built_here(&self) -> bool {
         let mut images = self.worker.agent.runtime.images();
         let described = call(images.isopod_describe_image(image_spec(&self.reference))).await;
-        described.is_ok_and(|image| image.origin.is_none())
+        match described {
+            Ok(image) => image.origin.is_none(),
+            // This is the usual answer: the engine describes only the images that it shares, and
+            // other runtimes lack the call.
+            Err(error) => {
+                tracing::debug!(image = self.text, "not taking the image for a build: {error}");
+                false
+            }
+        }
     }
 
-    /// Takes a better image from another node. Returns whether the name is now a current copy.
+    /// Takes a better image from another node. Returns whether this node now has a current copy.
     async fn ask_nodes(&self, stage: Stage) -> Result<bool, Error> {
         let agent = &self.worker.agent;
         let text = self.text;
@@ -292,7 +316,7 @@ impl Search<'_> {
         let began = Instant::now();
 
         self.worker.normal(self.container, "Pulling", &format!("Pulling image {:?}", self.text));
-        let (id, login, waited) = match self.pull(sandbox).await {
+        let Pulled { id, login, waited } = match self.pull(sandbox).await {
             Ok(pulled) => pulled,
             Err(error) => return self.copy_after_failed_pull(error, before.is_some()).await,
         };
@@ -328,7 +352,13 @@ impl Search<'_> {
         has_image: bool,
     ) -> Result<v1::Image, Error> {
         match self.ask_nodes(Stage::AfterRegistry { has_image }).await {
-            Ok(true) => self.present(true).await.ok().flatten().ok_or(error),
+            Ok(true) => match self.present(true).await {
+                Ok(image) => image.ok_or(error),
+                Err(reason) => {
+                    tracing::warn!(image = self.text, "cannot use the copy: {}", reason.message);
+                    Err(error)
+                }
+            },
             Ok(false) => Err(error),
             Err(other) => Err(Error::Nowhere(Box::new([error, other]))),
         }
@@ -347,11 +377,9 @@ impl Search<'_> {
         self.worker.normal(self.container, "Pulled", &message);
     }
 
-    /// Tries each matching login. Returns the image's ID, the login and the time spent in the queue.
-    async fn pull(
-        &self,
-        sandbox: &v1::PodSandboxConfig,
-    ) -> Result<(String, Option<v1::AuthConfig>, Duration), Error> {
+    /// Pulls the image with each matching login until one succeeds, or without a login if none
+    /// matches.
+    async fn pull(&self, sandbox: &v1::PodSandboxConfig) -> Result<Pulled, Error> {
         let mut logins = Vec::from_iter(self.logins().await.into_iter().map(Some));
         if logins.is_empty() {
             logins.push(None);
@@ -370,7 +398,9 @@ impl Search<'_> {
                 sandbox_config: Some(sandbox.clone()),
             };
             match agent.runtime.images().pull_image(pull_request(&agent.options, request)).await {
-                Ok(response) => return Ok((response.into_inner().image_ref, login, waited)),
+                Ok(response) => {
+                    return Ok(Pulled { id: response.into_inner().image_ref, login, waited });
+                }
                 Err(status) => errors.push(status.into()),
             }
         }
@@ -423,14 +453,12 @@ pub(crate) async fn collect(agent: &Agent, bytes: u64) -> Result<u64, CallError>
     }
 
     let mut unused = Vec::new();
-    for image in
-        call(agent.runtime.images().list_images(v1::ListImagesRequest::default())).await?.images
-    {
+    let listed = call(agent.runtime.images().list_images(v1::ListImagesRequest::default())).await?;
+    for image in listed.images {
+        // An image without a marker is not the agent's.
         let Some(last_use) = agent.images.markers.last_use(&image.id) else { continue };
-        if image.pinned
-            || agent.images.markers.is_claimed(&image.id, &image.repo_tags)
-            || image.repo_digests.iter().chain([&image.id]).any(|name| used.contains(name))
-        {
+        let is_used = image.repo_digests.iter().chain([&image.id]).any(|name| used.contains(name));
+        if image.pinned || agent.images.markers.is_claimed(&image.id, &image.repo_tags) || is_used {
             agent.images.markers.touch(&image.id);
         } else if last_use.elapsed().is_ok_and(|age| age >= MINIMUM_AGE) {
             unused.push((last_use, image.id, image.size));

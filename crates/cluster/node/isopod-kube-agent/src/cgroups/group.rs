@@ -1,4 +1,8 @@
 //! Reads the cgroup of a pod or of one of its containers.
+//!
+//! A cgroup vanishes when its container ends, which may happen during any read. So a cgroup that
+//! cannot be read counts as absent: its metrics are left out or zero, and a resize of its pod is
+//! not checked against the memory in use.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -53,7 +57,11 @@ impl Group {
         if self.paths.groups.is_empty() {
             return None;
         }
-        Manager::load(&self.paths).ok()?.stats().ok()
+        let stats = Manager::load(&self.paths).and_then(|group| group.stats());
+        if let Err(error) = &stats {
+            tracing::debug!(cgroup = %self.path.display(), %error, "cannot read the statistics");
+        }
+        stats.ok()
     }
 
     /// Returns the memory in use, without the inactive files that the kernel can drop.
@@ -63,11 +71,12 @@ impl Group {
         Some(memory.usage.usage.saturating_sub(*inactive?))
     }
 
-    /// Returns the processes in it and below it.
+    /// Returns the IDs of the processes in this cgroup and its descendants.
     pub(crate) fn processes(&self) -> Vec<i32> {
         Manager::load(&self.paths).and_then(|group| group.processes(true)).unwrap_or_default()
     }
 
+    /// Returns the number of processes that the OOM killer has ended, or 0 if that is unknown.
     pub(crate) fn oom_kills(&self) -> u64 {
         let file = if self.paths.mode == Mode::V2 { "memory.events" } else { "memory.oom_control" };
         let text = self.paths.of("memory").and_then(|it| fs::read_to_string(it.join(file)).ok());

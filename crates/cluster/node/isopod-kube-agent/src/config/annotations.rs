@@ -11,7 +11,8 @@ use crate::handlers;
 
 pub(crate) const HASH: &str = "io.kubernetes.container.hash";
 pub(crate) const CRASHES: &str = "dev.isopod.container.crashes";
-/// The number of restarts of all containers before this one's start. It is left out if it is zero.
+/// The number of times that the pod had restarted all of its containers together when this container
+/// started. The annotation is left out if the number is zero.
 pub(crate) const EPOCH: &str = "dev.isopod.container.epoch";
 /// The container's effective `resources` as JSON. They are compared by amount, never as text.
 pub(crate) const RESOURCES: &str = "dev.isopod.container.resources";

@@ -27,13 +27,16 @@ use crate::volumes::Volumes;
 use crate::worker::Worker;
 use crate::{blocking, sources};
 
+/// The longest wait for the first list of Services, from which a container gets variables.
 const SERVICES_PATIENCE: Duration = Duration::from_secs(5);
 
-/// The processors' counts of thermal events, by which one container can watch another's load.
+/// The processors' counts of thermal events. They are masked, because with them one container could
+/// watch another's load.
 static THERMAL_COUNTERS: LazyLock<Vec<String>> = LazyLock::new(|| {
-    let processors = fs::read_dir("/sys/devices/system/cpu").into_iter().flatten().flatten();
-    let counters = processors.map(|processor| processor.path().join("thermal_throttle"));
-    counters.filter(|path| path.exists()).map(|path| path.display().to_string()).collect()
+    thermal_counters().unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot find the thermal counters, so containers can read them");
+        Vec::new()
+    })
 });
 
 /// The inputs of one container's configuration.
@@ -129,7 +132,7 @@ impl ContainerRequest<'_> {
 
         self.devices.iter().for_each(|edits| edits.apply(&mut config));
         super::docker::apply(pod, spec, &mut config)?;
-        // With these, a file has the same owner in the pod as on the node.
+        // With ID-mapped mounts, a file has the same owner in the pod as on the node.
         for mount in &mut config.mounts {
             mount.uid_mappings.clone_from(&self.users.uids);
             mount.gid_mappings.clone_from(&self.users.gids);
@@ -174,11 +177,10 @@ impl ContainerRequest<'_> {
     fn security(&self) -> Result<v1::LinuxContainerSecurityContext, Error> {
         let Self { pod, spec, image, .. } = *self;
         let options = &self.worker.agent.options;
-        let app_armor = fs::read("/sys/module/apparmor/parameters/enabled").unwrap_or_default();
         let host = security::Host {
             seccomp_directory: &options.root_directory.join("seccomp"),
             seccomp_default: options.seccomp_default,
-            has_app_armor: app_armor.starts_with(b"Y"),
+            has_app_armor: has_app_armor(),
             masked_paths: &THERMAL_COUNTERS,
         };
         let mut context =
@@ -327,8 +329,8 @@ impl ContainerRequest<'_> {
         })
     }
 
-    /// Adds what a stock manifest needs on a node whose directories are elsewhere. `mounts` has one
-    /// entry for each of the container's `volumeMounts`.
+    /// Adds the mounts that a manifest written for the kubelet's usual host paths needs on a node
+    /// with other paths. `mounts` has one entry for each of the container's `volumeMounts`.
     fn add_stock_paths(&self, mounts: &mut Vec<v1::Mount>) -> Result<(), FileError> {
         let paths = StockPaths::new(&self.worker.agent.options);
         let mut companions = Vec::new();
@@ -361,18 +363,12 @@ impl ContainerRequest<'_> {
         mounts: &[v1::Mount],
     ) -> Result<(), isopod_kube_volumes::Error> {
         for inner in mounts {
-            let below = |outer: &v1::Mount| {
-                let rest = Path::new(&inner.container_path).strip_prefix(&outer.container_path);
-                rest.ok().filter(|rest| !rest.as_os_str().is_empty())
-            };
-            let enclosing = mounts.iter().filter_map(|outer| Some((outer, below(outer)?)));
-            let Some((outer, path)) = enclosing.min_by_key(|(_, path)| path.components().count())
-            else {
-                continue;
-            };
+            let Some((outer, path)) = enclosing_mount(inner, mounts) else { continue };
 
             let volume = Path::new(&outer.host_path);
             if self.volumes.is_projected(volume) {
+                // A source that cannot be examined gets a file as its mount point. If that is the
+                // wrong type, the runtime's mount fails and reports it.
                 let is_directory = inner.image.is_some() || Path::new(&inner.host_path).is_dir();
                 isopod_kube_volumes::create_mount_point(volume, path, is_directory)?;
             }
@@ -419,6 +415,39 @@ impl ContainerRequest<'_> {
     }
 }
 
+/// Returns whether the kernel has AppArmor enabled. If the flag cannot be read, the answer is no.
+/// That is safe, because a container that asks for a profile is then refused.
+fn has_app_armor() -> bool {
+    fs::read("/sys/module/apparmor/parameters/enabled").is_ok_and(|flag| flag.starts_with(b"Y"))
+}
+
+/// Returns the `thermal_throttle` directory of each processor that has one.
+fn thermal_counters() -> std::io::Result<Vec<String>> {
+    let mut counters = Vec::new();
+    for entry in fs::read_dir("/sys/devices/system/cpu")? {
+        let path = entry?.path().join("thermal_throttle");
+        // Most entries have no such directory, and some are files. What the agent cannot see in
+        // sysfs, a container cannot see either.
+        if path.exists() {
+            counters.push(path.display().to_string());
+        }
+    }
+    Ok(counters)
+}
+
+/// Returns the innermost mount that `inner` lies below, and the path of `inner` within that mount.
+fn enclosing_mount<'a>(
+    inner: &'a v1::Mount,
+    mounts: &'a [v1::Mount],
+) -> Option<(&'a v1::Mount, &'a Path)> {
+    let target = Path::new(&inner.container_path);
+    let enclosing = mounts.iter().filter_map(|outer| {
+        let rest = target.strip_prefix(&outer.container_path).ok()?;
+        (!rest.as_os_str().is_empty()).then_some((outer, rest))
+    });
+    enclosing.min_by_key(|(_, rest)| rest.components().count())
+}
+
 /// Returns the source of a mount for an image volume.
 fn image_source(volume: &str, image: &v1::ImageSpec, subpath: &str) -> Result<v1::Mount, Error> {
     // The API server cannot check what a `subPathExpr` expands to.
@@ -437,6 +466,7 @@ fn image_source(volume: &str, image: &v1::ImageSpec, subpath: &str) -> Result<v1
 
 /// Writes a file in place, because running containers may have it mounted.
 fn write(path: PathBuf, content: &str, mode: u32) -> Result<PathBuf, FileError> {
+    // A file that cannot be read is written again, and that write reports any lasting fault.
     let is_current = fs::metadata(&path).is_ok_and(|it| it.len() == content.len() as u64)
         && fs::read(&path).is_ok_and(|old| old == content.as_bytes());
     fs::create_dir_all(path.parent().unwrap_or(&path))

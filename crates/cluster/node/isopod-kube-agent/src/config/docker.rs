@@ -14,7 +14,7 @@ const USER: &str = "isopod.io/user";
 pub(super) const STOP_SIGNAL: &str = "isopod.io/stop-signal";
 const FILE_OWNERS: &str = "isopod.io/file-owners";
 const HOST_GATEWAY: &str = "isopod.io/host-gateway";
-/// The engine reads this one from the container.
+/// The agent only copies this annotation to the container, where the engine reads it.
 const POPULATE: &str = "isopod.io/populate";
 
 /// Adds the user's name, the stop signal and the mounts to populate.
@@ -56,6 +56,7 @@ pub(super) fn gateway_hosts(pod: &Pod, node_ips: &[String]) -> String {
     names.flat_map(|name| node_ips.iter().map(move |ip| format!("{ip}\t{name}\n"))).collect()
 }
 
+/// Parses a signal as Docker does: by number, or by name with or without `SIG`.
 fn signal(name: &str) -> Option<v1::Signal> {
     const BY_NUMBER: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT \
          STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS";
@@ -63,6 +64,7 @@ fn signal(name: &str) -> Option<v1::Signal> {
         Ok(number) => BY_NUMBER.split(' ').nth(number.checked_sub(1)?)?,
         Err(_) => name.trim_start_matches("SIG"),
     };
+    // CRI spells `SIGRTMIN+1` as `SIGRTMINPLUS1`.
     v1::Signal::from_str_name(&format!("SIG{}", name.replace('+', "PLUS").replace('-', "MINUS")))
 }
 
@@ -71,6 +73,15 @@ fn file_owner(pod: &Pod, volume: &Path) -> Option<(u32, u32)> {
     let name = volume.file_name()?.to_str()?;
     let mut entries = pod.annotation(FILE_OWNERS)?.split_whitespace();
     let owner = entries.find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='))?;
+
+    let ids = parse_owner(owner);
+    if ids.is_none() {
+        tracing::warn!(volume = name, owner, "ignoring an owner in {FILE_OWNERS}: not UID:GID");
+    }
+    ids
+}
+
+fn parse_owner(owner: &str) -> Option<(u32, u32)> {
     let (uid, gid) = owner.split_once(':')?;
     Some((uid.parse().ok()?, gid.parse().ok()?))
 }

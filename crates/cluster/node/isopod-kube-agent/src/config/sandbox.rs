@@ -22,6 +22,7 @@ const UPSTREAM_FILES: [&str; 3] = [
     "/run/dnsmasq/resolv.conf",
 ];
 
+/// Returns the CRI configuration of a pod's sandbox.
 pub(crate) fn sandbox(
     worker: &Worker,
     pod: &Pod,
@@ -31,16 +32,7 @@ pub(crate) fn sandbox(
     let agent = &worker.agent;
     let spec = pod.spec();
     let domain = &agent.options.cluster_domain;
-    let cluster_dns: Vec<_> = agent.options.cluster_dns.iter().map(ToString::to_string).collect();
-    let resolver =
-        pod.resolver(host_resolver(&agent.options, spec.host_network), &cluster_dns, domain);
-    let is_inherited = spec.dns_policy != Some(DnsPolicy::None) && !spec.host_network;
-    if is_inherited && !resolver.servers.is_empty() && is_stub(&resolver) {
-        let message = "The node's name server is on its loopback interface, which this pod cannot \
-            reach. Name a file with other servers in --resolv-conf";
-        worker.warning("", "UnreachableNameserver", message);
-    }
-    let Resolver { servers, searches, options } = resolver;
+    let Resolver { servers, searches, options } = pod_resolver(worker, pod);
 
     let mut labels = BTreeMap::from_iter(pod.meta().labels.clone());
     labels.extend(pod_labels(pod));
@@ -75,15 +67,33 @@ pub(crate) fn sandbox(
     })
 }
 
+/// Returns a pod's resolver settings, and warns if the pod cannot reach the servers that it inherits.
+fn pod_resolver(worker: &Worker, pod: &Pod) -> Resolver {
+    let options = &worker.agent.options;
+    let spec = pod.spec();
+    let cluster_dns: Vec<_> = options.cluster_dns.iter().map(ToString::to_string).collect();
+    let host = host_resolver(options, spec.host_network);
+    let resolver = pod.resolver(host, &cluster_dns, &options.cluster_domain);
+
+    let is_inherited = spec.dns_policy != Some(DnsPolicy::None) && !spec.host_network;
+    let is_stub = !resolver.servers.is_empty() && !has_remote_server(&resolver);
+    if is_inherited && is_stub {
+        let message = "The node's name server is on its loopback interface, which this pod cannot \
+            reach. Name a file with other servers in --resolv-conf";
+        worker.warning("", "UnreachableNameserver", message);
+    }
+    resolver
+}
+
 /// Returns the mapping of a port that is published on the node.
 fn port_mapping(port: &ContainerPort) -> Option<v1::PortMapping> {
-    // Probes and Services refer to the name.
+    // Only probes and Services use the name.
     let ContainerPort { host_port, container_port, protocol, host_ip, name: _, other: _ } = port;
     let protocol = match protocol {
         None | Some(Protocol::Tcp) => v1::Protocol::Tcp,
         Some(Protocol::Udp) => v1::Protocol::Udp,
         Some(Protocol::Sctp) => v1::Protocol::Sctp,
-        // It must not open the TCP port in its place.
+        // An unknown protocol gets no mapping, so that no TCP port is opened in its place.
         Some(Protocol::Other(_)) => return None,
     };
     Some(v1::PortMapping {
@@ -101,14 +111,14 @@ fn host_resolver(options: &Options, on_host: bool) -> Resolver {
         return read(path);
     }
     let host = read(Path::new("/etc/resolv.conf"));
-    if on_host || !is_stub(&host) {
+    if on_host || has_remote_server(&host) {
         return host;
     }
     let mut upstreams = UPSTREAM_FILES.iter().map(|path| read(Path::new(path)));
-    upstreams.find(|resolver| !is_stub(resolver)).unwrap_or(host)
+    upstreams.find(has_remote_server).unwrap_or(host)
 }
 
-/// Returns whether all of a resolver's servers are on the loopback interface.
-fn is_stub(resolver: &Resolver) -> bool {
-    resolver.servers.iter().all(|server| server.starts_with("127.") || server == "::1")
+/// Returns whether a resolver has a server that is not on the loopback interface.
+fn has_remote_server(resolver: &Resolver) -> bool {
+    resolver.servers.iter().any(|server| !server.starts_with("127.") && server != "::1")
 }

@@ -25,11 +25,13 @@ impl Markers {
     pub(super) fn touch(&self, id: &str) {
         let file = fs::File::options().append(true).open(self.path(id));
         // An image that the agent has not pulled has no marker.
-        file.and_then(|file| file.set_modified(SystemTime::now())).ok();
+        if_present(id, file.and_then(|file| file.set_modified(SystemTime::now())));
     }
 
+    /// Returns the time of an image's last use. An image without a readable marker has none, and
+    /// so is never collected.
     pub(super) fn last_use(&self, id: &str) -> Option<SystemTime> {
-        fs::metadata(self.path(id)).and_then(|marker| marker.modified()).ok()
+        if_present(id, fs::metadata(self.path(id)).and_then(|marker| marker.modified()))
     }
 
     pub(super) fn remove(&self, id: &str) {
@@ -57,13 +59,16 @@ impl Markers {
         tags.len() > 1 && !tags.iter().all(|tag| self.has_name(id, tag))
     }
 
+    /// Returns whether the agent has given an image this name. If the list cannot be read, the name
+    /// counts as a user's, which errs towards keeping the image.
     fn has_name(&self, id: &str, reference: &str) -> bool {
         let name = full_name(reference);
-        fs::read_to_string(self.names_path(id)).is_ok_and(|text| text.lines().any(|it| it == name))
+        let names = if_present(id, fs::read_to_string(self.names_path(id)));
+        names.is_some_and(|text| text.lines().any(|it| it == name))
     }
 
-    /// Records that a login, or nobody in particular, obtained an image. `is_new` says that the
-    /// node did not have it before.
+    /// Records that an image was obtained, with a login or without. `is_new` says that the node
+    /// did not have the image before.
     pub(super) fn record(
         &self,
         id: &str,
@@ -71,8 +76,10 @@ impl Markers {
         is_new: bool,
     ) -> io::Result<()> {
         let known = self.logins(id)?;
-        let exists = self.last_use(id).is_some();
-        let is_public = known.is_empty() && (exists || !is_new);
+        let has_marker = self.last_use(id).is_some();
+        // A later pull with a login does not make a public image private. An image is public if
+        // its marker is empty, or if the node had it before the agent first pulled it.
+        let is_public = known.is_empty() && (has_marker || !is_new);
         let is_known_login = login.is_some_and(|login| known.contains(&hash(id, login)));
         if is_public || is_known_login {
             self.touch(id);
@@ -110,6 +117,19 @@ impl Markers {
             Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).lines().map(str::to_owned).collect()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             Err(error) => Err(error),
+        }
+    }
+}
+
+/// Returns the result of an access to an image's marker files, or `None` if the access failed. A
+/// file may well be missing, so only other failures are logged.
+fn if_present<T>(id: &str, result: io::Result<T>) -> Option<T> {
+    match result {
+        Ok(value) => Some(value),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(error) => {
+            tracing::warn!(%error, image = id, "cannot access the image's marker");
+            None
         }
     }
 }
