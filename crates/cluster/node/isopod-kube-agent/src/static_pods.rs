@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use isopod_base::lock;
 use isopod_kube_client::Resource;
@@ -22,16 +22,36 @@ use crate::{api, describe, node};
 
 const RESCAN_INTERVAL: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The time after the agent's start for which an unreadable manifest holds back all static pods.
+const READ_PATIENCE: Duration = Duration::from_secs(10);
 /// The time for a file to be written completely after its first change.
 const SETTLE_PAUSE: Duration = Duration::from_millis(100);
 /// The limit on writing mirror pods, which holds up the dispatcher.
 const MIRROR_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The state of the manifest files.
+#[derive(Default)]
+struct Manifests {
+    /// The last good pod of each file.
+    pods: BTreeMap<PathBuf, Pod>,
+    /// The current warning about each file, which is not repeated.
+    warnings: HashMap<PathBuf, Warning>,
+}
+
+/// An Event about a manifest.
+#[derive(PartialEq)]
+struct Warning {
+    reason: &'static str,
+    message: String,
+}
+
 /// Reads the manifests at start and after each change. A broken file keeps its last good pod,
 /// and a directory that cannot be listed keeps them all.
 ///
 /// Nothing is published before the first listing has succeeded. An empty list would make the
-/// dispatcher remove the static pods of the previous agent, with their data.
+/// dispatcher remove the static pods of the previous agent, with their data. For the same reason
+/// the first list waits for a manifest that cannot be read. That wait ends after [`READ_PATIENCE`],
+/// so that a single file cannot keep the other static pods from starting.
 pub(crate) async fn follow(agent: Arc<Agent>) {
     let publish = |pods| {
         *lock(&agent.static_pods) = Some(pods);
@@ -39,9 +59,9 @@ pub(crate) async fn follow(agent: Arc<Agent>) {
     };
     let Some(directory) = &agent.options.static_pod_directory else { return publish(Vec::new()) };
 
-    let mut pods = BTreeMap::<PathBuf, Pod>::new();
-    // The last warning about each file, which is not repeated.
-    let mut warnings = HashMap::new();
+    let started = Instant::now();
+    let mut manifests = Manifests::default();
+    let mut has_published = false;
     let mut has_failed = false;
     loop {
         // The directory is only a convenience: while it is missing, there are no static pods.
@@ -61,24 +81,42 @@ pub(crate) async fn follow(agent: Arc<Agent>) {
         };
         has_failed = false;
 
-        pods.retain(|path, _| files.contains(path));
-        for path in &files {
-            let warning = load(path, &agent.options.node_name, &mut pods);
-            let earlier = warnings.insert(path.clone(), warning.clone()).flatten();
-            if let Some((reason, message)) = warning.filter(|it| earlier.as_ref() != Some(it)) {
-                tracing::warn!("{message}");
-                agent.node_event(EventType::Warning, reason, &message);
-            }
+        let may_wait = !has_published && started.elapsed() < READ_PATIENCE;
+        if may_wait && files.iter().any(|path| manifest::is_unreadable(path)) {
+            tokio::time::sleep(RETRY_PAUSE).await;
+            continue;
         }
-        warnings.retain(|path, _| files.contains(path));
-
-        // Of several files with one pod name, such as an editor's backup, the first counts.
-        let mut names = HashSet::new();
-        let in_order = files.iter().filter_map(|path| pods.get(path));
-        publish(in_order.filter(|pod| names.insert(pod.key())).cloned().collect());
+        manifests.update(&agent, &files);
+        publish(manifests.unique_pods());
+        has_published = true;
 
         watch.changed(RESCAN_INTERVAL).await;
         tokio::time::sleep(SETTLE_PAUSE).await;
+    }
+}
+
+impl Manifests {
+    /// Reads `files`, forgets all others, and reports each warning that is new.
+    fn update(&mut self, agent: &Agent, files: &[PathBuf]) {
+        self.pods.retain(|path, _| files.contains(path));
+        let earlier = std::mem::take(&mut self.warnings);
+        for path in files {
+            let Some(warning) = load(path, &agent.options.node_name, &mut self.pods) else {
+                continue;
+            };
+            if earlier.get(path) != Some(&warning) {
+                tracing::warn!("{}", warning.message);
+                agent.node_event(EventType::Warning, warning.reason, &warning.message);
+            }
+            self.warnings.insert(path.clone(), warning);
+        }
+    }
+
+    /// Returns the pods. Of several files with one pod name, such as an editor's backup, the first
+    /// by file name counts.
+    fn unique_pods(&self) -> Vec<Pod> {
+        let mut names = HashSet::new();
+        self.pods.values().filter(|pod| names.insert(pod.key())).cloned().collect()
     }
 }
 
@@ -106,12 +144,8 @@ fn visible_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Adds a file's pod, and returns the reason and message of a warning about it.
-fn load(
-    path: &Path,
-    node_name: &str,
-    pods: &mut BTreeMap<PathBuf, Pod>,
-) -> Option<(&'static str, String)> {
+/// Adds a file's pod, and returns a warning if the file is unusable or has unknown fields.
+fn load(path: &Path, node_name: &str, pods: &mut BTreeMap<PathBuf, Pod>) -> Option<Warning> {
     let file = path.display();
     match manifest::read(path, node_name) {
         Ok(manifest::Manifest { pod, unknown_fields }) => {
@@ -120,12 +154,13 @@ fn load(
                 return None;
             }
             let fields = unknown_fields.join(", ");
-            Some(("IgnoredFields", format!("The static pod in {file} runs without: {fields}")))
+            let message = format!("The static pod in {file} runs without: {fields}");
+            Some(Warning { reason: "IgnoredFields", message })
         }
         Err(error) => {
             let message =
                 format!("Cannot use the static pod manifest {file}: {}", describe(&error));
-            Some(("InvalidStaticPod", message))
+            Some(Warning { reason: "InvalidStaticPod", message })
         }
     }
 }
@@ -176,6 +211,8 @@ mod tests {
         let unreadable = directory.path().join("loop");
         std::os::unix::fs::symlink(&unreadable, &unreadable).unwrap();
 
+        assert!(manifest::is_unreadable(&unreadable));
+        assert!(!manifest::is_unreadable(&directory.path().join("missing")));
         assert!(visible_files(&unreadable).is_err());
         assert_eq!(visible_files(directory.path()).unwrap(), [unreadable]);
         assert!(visible_files(&directory.path().join("missing")).unwrap().is_empty());

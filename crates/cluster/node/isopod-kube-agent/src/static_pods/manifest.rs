@@ -1,5 +1,6 @@
 //! Turns a manifest file into a pod, as the API server would: defaulted and validated.
 
+use std::io::ErrorKind;
 use std::path::Path;
 
 use isopod_base::Digest;
@@ -44,10 +45,21 @@ pub(super) enum Error {
 }
 
 pub(super) fn read(path: &Path, node_name: &str) -> Result<Manifest, Error> {
+    parse(&read_text(path)?, node_name)
+}
+
+/// Returns whether an IO error hides the content of a file that exists.
+pub(super) fn is_unreadable(path: &Path) -> bool {
+    let Err(Error::Read(error)) = read_text(path) else { return false };
+    // `InvalidData` means that the content was read, and is not UTF-8.
+    !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData)
+}
+
+fn read_text(path: &Path) -> Result<String, Error> {
     if std::fs::metadata(path)?.len() > MANIFEST_MAX_BYTES {
         return Err(Error::TooLarge);
     }
-    parse(&std::fs::read_to_string(path)?, node_name)
+    Ok(std::fs::read_to_string(path)?)
 }
 
 fn parse(text: &str, node_name: &str) -> Result<Manifest, Error> {
