@@ -1,7 +1,7 @@
 //! The agent's settings.
 
 use std::collections::BTreeMap;
-use std::fs::{DirBuilder, File};
+use std::fs::{DirBuilder, File, TryLockError};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -14,6 +14,10 @@ use isopod_kube_types::{Json, Map, Quantity, decode_lossy};
 use serde_json::Value;
 
 use crate::Error;
+
+/// An agent that was just killed needs a moment to exit, so its lock is tried for two seconds.
+const LOCK_ATTEMPTS: u32 = 100;
+const LOCK_PAUSE: Duration = Duration::from_millis(20);
 
 /// The sysctls that the kubelet's `--protect-kernel-defaults` checks.
 const KERNEL_DEFAULTS: [(&str, &str); 6] = [
@@ -167,7 +171,7 @@ impl Options {
     }
 
     /// Returns the sysctls, as `NAME=VALUE`, that `protect_kernel_defaults` wants and the kernel
-    /// does not have. The agent itself never changes them.
+    /// does not have. One that cannot be read counts as missing. The agent never changes them.
     pub fn missing_kernel_defaults(&self) -> Vec<String> {
         if !self.protect_kernel_defaults {
             return Vec::new();
@@ -199,14 +203,18 @@ impl Options {
         for name in ["pods", "plugins", "plugins_registry"] {
             create(&self.root_directory.join(name), 0o750)?;
         }
+
         let path = self.root_directory.join("agent.lock");
         let file = File::create(&path).map_err(FileError::at("create", &path))?;
-        // An agent that was just killed needs a moment to exit.
-        for _ in 0..100 {
-            if file.try_lock().is_ok() {
-                return Ok(file);
+        for _ in 0..LOCK_ATTEMPTS {
+            match file.try_lock() {
+                Ok(()) => return Ok(file),
+                Err(TryLockError::WouldBlock) => {}
+                Err(TryLockError::Error(error)) => {
+                    return Err(Error::File(FileError::at("lock", &path)(error)));
+                }
             }
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            tokio::time::sleep(LOCK_PAUSE).await;
         }
         Err(Error::Locked(self.root_directory.clone()))
     }
