@@ -90,7 +90,7 @@ pub enum Error {
 /// Runs the agent. It waits for the runtime and the API server as long as they are down.
 pub async fn run(client: Client, mut options: Options) -> Result<Infallible, Error> {
     let _lock = options.claim_root_directory().await?;
-    // Only pods with `mountPropagation` depend on it, so the node runs without.
+    // Only pods with `mountPropagation` need a shared mount, so a failure does not stop the node.
     if let Err(error) = isopod_kube_volumes::make_shared(&options.root_directory) {
         tracing::warn!("mounts will not propagate to pods: {}", isopod_base::chain(&error));
     }
@@ -145,14 +145,15 @@ fn read_host_file(path: &std::path::Path) -> String {
     })
 }
 
-/// Deletes a file that may be missing. One that stays costs only its space, so a failure is logged.
+/// Deletes a file that may be missing. A leftover only takes space, so a failure is just logged.
 fn remove_file(path: &std::path::Path) {
     log_leftover(path, std::fs::remove_file(path));
 }
 
 /// Logs a failure to delete something that the agent no longer needs.
 fn log_leftover(path: &std::path::Path, removal: std::io::Result<()>) {
-    if let Some(error) = removal.err().filter(|error| error.kind() != std::io::ErrorKind::NotFound)
+    if let Err(error) = removal
+        && error.kind() != std::io::ErrorKind::NotFound
     {
         tracing::warn!(path = %path.display(), %error, "cannot delete a leftover");
     }

@@ -41,8 +41,8 @@ const USUAL_LEASE: LeaseTiming = LeaseTiming {
     interval: Duration::from_secs(10),
     timeout: Duration::from_secs(10),
 };
-/// The timing while the node runs pods of a compose project, which move when the Lease expires. It
-/// outlasts the change to another server.
+/// The timing while the node runs pods of a compose project, which move when the Lease expires.
+/// The duration is still long enough for the agent to switch to another API server.
 const SHORT_LEASE: LeaseTiming = LeaseTiming {
     duration_s: 13,
     interval: Duration::from_secs(2),
@@ -84,7 +84,8 @@ fn initial_node(agent: &Agent) -> Node {
     ]);
     metadata.labels.extend(&options.node_labels);
     metadata.annotations.insert("volumes.kubernetes.io/controller-managed-attach-detach", "true");
-    // A kubelet or an earlier isopod lacks these, and nobody may then count on what they promise.
+    // These announce features that a kubelet or an earlier isopod lacks. Controllers and commands
+    // check them before they rely on the feature.
     metadata.annotations.insert("isopod.io/stops-singletons", "true");
     metadata.annotations.insert("isopod.io/takes-data-paths", "true");
     node
@@ -119,15 +120,8 @@ pub(crate) async fn report(agent: Arc<Agent>) {
             tracing::info!("the cluster was restored from a snapshot that lacks this Node");
             is_registered = false;
         }
-        // Like the kubelet, the agent registers only when it starts. A Node that came back by itself
-        // would have lost its cordon, and would get pods while its machine is being retired.
         if is_registered && agent.node().is_none() {
-            tracing::warn!(
-                "the Node was deleted; restart isopod on this machine to register again"
-            );
-            while agent.node().is_none() {
-                agent.node_changed.notified().await;
-            }
+            wait_while_deleted(&agent).await;
         }
 
         let update = async {
@@ -157,6 +151,17 @@ pub(crate) async fn report(agent: Arc<Agent>) {
     }
 }
 
+/// Waits until someone else creates the deleted Node again.
+///
+/// Like the kubelet, the agent registers only when it starts. A Node that came back by itself
+/// would have lost its cordon, and would get pods while its machine is being retired.
+async fn wait_while_deleted(agent: &Agent) {
+    tracing::warn!("the Node was deleted; restart isopod on this machine to register again");
+    while agent.node().is_none() {
+        agent.node_changed.notified().await;
+    }
+}
+
 /// Creates the Node, or gives the existing one the configured labels.
 async fn register(agent: &Arc<Agent>, existing: Option<&Node>) -> Result<Node, Error> {
     let node = initial_node(agent);
@@ -175,6 +180,7 @@ async fn register(agent: &Arc<Agent>, existing: Option<&Node>) -> Result<Node, E
         let patch = merge_patch(existing, &updated).unwrap_or_else(|| serde_json::json!({}));
         agent.client.patch(&Resource::NODES.path(&agent.node_key()), Patch::Merge, &patch).await?
     } else {
+        // Pods from an earlier Node of this name may have addresses outside the new pod CIDR.
         let earlier = agent.runtime.sandboxes(None).await.unwrap_or_else(|error| {
             tracing::warn!("cannot check the addresses of the pods that run already: {error}");
             Vec::new()
@@ -195,7 +201,7 @@ struct LeaseTiming {
     duration_s: i64,
     /// The pause between two renewals.
     interval: Duration,
-    /// The time that one may take.
+    /// The time limit of a renewal.
     timeout: Duration,
 }
 

@@ -1,6 +1,6 @@
 //! The other nodes of the cluster, and connections to their APIs over mutual TLS.
 //!
-//! A kubelet's identity may see only its own Node, so this uses that of the node's add-ons.
+//! A kubelet's identity may see only its own Node, so this uses the identity of the node's add-ons.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,8 @@
 //! Stops the pods that must never run twice, while the node cannot renew its Lease.
 //!
-//! The controllers start such a pod elsewhere 45 s after they have seen the last renewal. The
-//! patience counts from before that was sent, so with the poll and the grace period 9 s are spare.
+//! The controllers start such a pod, a singleton, elsewhere 45 s after they have seen the last
+//! renewal. This node counts from the time at which it sent that renewal: it waits 25 s, notices
+//! that within 1 s, and gives the pod 10 s to stop. That leaves a margin of 9 s.
 
 mod watchdog;
 
@@ -18,39 +19,46 @@ use isopod_kube_types::Meta;
 use isopod_kube_types::core::{NodeSelectorOperator, PodSpec};
 use tokio::time::{sleep, timeout};
 
-use self::watchdog::Handover;
 pub use self::watchdog::watch_singletons;
+use self::watchdog::{Handover, Standing};
 use crate::agent::Agent;
 use crate::peers::Peers;
 use crate::runtime::{CallError, Runtime};
 use crate::worker::Worker;
 
-/// `isopod_kube_workload::extension` describes it.
+/// The annotation that marks a singleton: see `isopod_kube_workload::extension`.
 const SINGLETON: &str = "isopod.io/singleton";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// It outlasts an election, and the restart of a server.
+/// The time without a renewal after which singletons are stopped. It is longer than a leader
+/// election or the restart of a server.
 const PATIENCE: Duration = Duration::from_secs(25);
-/// The agent before this one may have used up its patience.
+/// The least time that a new agent gets for its first renewal, even if [`PATIENCE`] has run out.
 const PATIENCE_AT_START: Duration = Duration::from_secs(10);
+/// The pause after the runtime has failed to stop the singletons.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
 const GRACE_MAX_S: i64 = 10;
 
+/// Stops the singletons whenever the Lease is overdue, unless this is the cluster's only node.
 pub(crate) async fn fence_singletons(agent: Arc<Agent>) {
     let mut handover = Handover::new(&agent.options);
     let mut deadline = Instant::now() + handover.patience_left().max(PATIENCE_AT_START);
     let mut is_alone = handover.was_alone();
     loop {
         sleep(POLL_INTERVAL).await;
-        is_alone = agent.peers.as_ref().and_then(Peers::count).map_or(is_alone, |nodes| nodes == 1);
+        if let Some(nodes) = agent.peers.as_ref().and_then(Peers::count) {
+            is_alone = nodes == 1;
+        }
         let renewed = *lock(&agent.lease_renewed);
         if let Some(renewed) = renewed {
             deadline = renewed + PATIENCE;
-            handover.publish((!is_alone).then_some(renewed));
+            handover.publish(if is_alone { Standing::Alone } else { Standing::Renewed(renewed) });
         }
         if is_alone || Instant::now() < deadline {
             continue;
         }
 
-        // The workers go on by themselves, and cannot report before the API is back.
+        // An eviction returns only after a status write, which hangs without the API. The workers
+        // go on stopping their pods after the timeout.
         let workers = agent.all_workers();
         timeout(POLL_INTERVAL, join_all(workers.iter().map(|worker| stop(worker)))).await.ok();
 
@@ -58,7 +66,7 @@ pub(crate) async fn fence_singletons(agent: Arc<Agent>) {
         let is_unattended = |uid: &str| agent.worker(uid).is_none();
         if let Err(error) = stop_sandboxes(&agent.runtime, is_unattended).await {
             tracing::warn!("cannot stop the pods that must not run twice: {error}");
-            sleep(PATIENCE_AT_START).await;
+            sleep(RETRY_PAUSE).await;
         }
     }
 }
@@ -75,7 +83,8 @@ async fn stop(worker: &Worker) {
     }
 }
 
-/// Returns a pod's annotations for its sandbox, where the singleton's marks only one to be stopped.
+/// Returns a pod's annotations for its sandbox. [`SINGLETON`] stays only if the pod must be fenced,
+/// since [`stop_sandboxes`] has no spec and goes by that annotation alone.
 pub(crate) fn sandbox_annotations(pod: &Pod) -> BTreeMap<String, String> {
     let mut annotations = BTreeMap::from_iter(pod.meta().annotations.clone());
     if !is_fenced(pod) {
@@ -88,8 +97,10 @@ fn is_fenced(pod: &Pod) -> bool {
     pod.annotation(SINGLETON) == Some("true") && !pod.is_static() && !is_tied_to_node(pod.spec())
 }
 
-/// The controllers move no such pod off a silent node, so stopping it would only take a
-/// database down with each outage of the API. `cluster replace` demands that its machine is off.
+/// Returns whether a pod is pinned to a host name or uses a claim.
+///
+/// The controllers move no such pod off a silent node, so stopping it would only take a database
+/// down with each outage of the API. `cluster replace` demands that the old machine is off.
 fn is_tied_to_node(pod: &PodSpec) -> bool {
     let required =
         pod.affinity.as_ref().and_then(|it| it.node_affinity.as_ref()?.required.as_ref());

@@ -20,7 +20,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(super) struct Generation {
     id: Option<String>,
-    /// The Node's version at that time. A restore gives every object another.
+    /// The Node's `resourceVersion` at that time. A restore changes that of every object.
     node_version: String,
 }
 
@@ -32,7 +32,8 @@ impl Generation {
             return Ok(());
         }
 
-        // The cached Node may be from before a restore, so a new generation must be seen to have it.
+        // The cached Node may be from before a restore. So a new generation is noted only after
+        // the server has confirmed that the Node exists in it.
         let id = fetch(agent).await?;
         if id.is_some() && id != self.id {
             if agent.client.find(&Resource::NODES, &agent.node_key()).await?.is_none() {
@@ -65,7 +66,14 @@ struct Answer {
 /// Returns `None` if the server has no generation, or refuses this node, as after its deletion.
 async fn fetch(agent: &Agent) -> Result<Option<String>, Error> {
     match agent.client.send(Method::GET, PATH, &Value::Null).await {
-        Ok(answer) => Ok(Answer::deserialize(answer).ok().and_then(|it| it.generation)),
+        Ok(answer) => match Answer::deserialize(answer) {
+            Ok(answer) => Ok(answer.generation),
+            // Without a generation a missing Node counts as deleted, which is the cautious reading.
+            Err(error) => {
+                tracing::debug!(%error, "cannot decode the store's generation");
+                Ok(None)
+            }
+        },
         Err(error) if matches!(error.code(), 401 | 403 | 404) => Ok(None),
         Err(error) => Err(error),
     }

@@ -114,7 +114,7 @@ impl FileSystem {
 /// Counts the lines `cpu0`, `cpu1` and so on of `/proc/stat`. The line `cpu` is their sum.
 fn count_cpus(statistics: &str) -> u64 {
     let is_one_cpu = |line: &&str| line.starts_with("cpu") && !line.starts_with("cpu ");
-    // Without the file, there is still the one that runs this.
+    // If the file could not be read, the machine still has at least one CPU.
     statistics.lines().filter(is_one_cpu).count().max(1) as u64
 }
 
@@ -141,7 +141,7 @@ fn meminfo_bytes(meminfo: &str, field: &str) -> u64 {
     kib.unwrap_or(0) * 1024
 }
 
-/// Returns the number of process IDs that are free, and that of all.
+/// Returns the free and the total number of process IDs.
 pub(super) fn pids() -> Option<(u64, u64)> {
     let limit = |name| read(&format!("/proc/sys/kernel/{name}")).parse::<u64>().ok();
     let capacity = limit("pid_max")?.min(limit("threads-max")?);

@@ -37,6 +37,7 @@ impl Shortage {
     }
 }
 
+/// Runs the housekeeping every [`INTERVAL`], and keeps the node's pressure conditions current.
 pub(crate) async fn relieve_pressure(agent: Arc<Agent>) {
     let mut last_crossed = BTreeMap::new();
     let mut collected_at = Instant::now();
@@ -72,7 +73,9 @@ pub(crate) async fn relieve_pressure(agent: Arc<Agent>) {
         }
         if collected_at.elapsed() >= IMAGE_GC_INTERVAL {
             collected_at = Instant::now();
-            collect_images(&agent, image_fs().unwrap_or_default()).await;
+            if let Some(disk) = image_fs() {
+                collect_images(&agent, disk).await;
+            }
         }
         enforce_storage_limits(&agent).await;
         logs::rotate_all(&agent).await;
@@ -80,6 +83,7 @@ pub(crate) async fn relieve_pressure(agent: Arc<Agent>) {
     }
 }
 
+/// Returns the thresholds that are crossed. A signal that cannot be measured causes no eviction.
 fn find_shortages(agent: &Agent, images: Option<FileSystem>) -> Vec<Shortage> {
     let node = FileSystem::at(&agent.options.root_directory);
     let crossed = agent.options.eviction_thresholds.iter().filter_map(|threshold| {
@@ -120,6 +124,7 @@ async fn container_stats(agent: &Agent) -> Vec<v1::ContainerStats> {
     })
 }
 
+/// Removes unused images down to the low threshold, if the disk's usage is above the high one.
 async fn collect_images(agent: &Agent, disk: FileSystem) {
     let (high, low) = agent.options.image_gc_percent;
     let used = disk.capacity_bytes.saturating_sub(disk.available_bytes);
@@ -171,18 +176,21 @@ async fn evict_one(agent: &Agent, shortage: &Shortage) {
     }
 }
 
-/// Spares a pod that could run nowhere else when the disk is short. The node's taint would keep its
-/// successor pending, so the eviction would be an outage that lasts until someone frees space.
+/// Returns whether a pod may be evicted for a shortage.
 ///
-/// The exception is a pod whose own files are the shortage, since it can then start here again. A
-/// project's pod is spared even then, as it is on the engine.
+/// When the disk is short, a pod that could run nowhere else is spared. The node's taint would keep
+/// its successor pending, so the eviction would be an outage that lasts until someone frees space.
+///
+/// The exception is a pod whose own files cause the shortage, since its successor can then start
+/// here. A compose project's pod is spared even then, as its container would be without a cluster.
 async fn is_worth_evicting(agent: &Agent, shortage: &Shortage, pod: &Pod, used: u64) -> bool {
     if !shortage.is_of_disk() {
         return true;
     }
-    // Without peers this is another cluster's node, which evicts as the kubelet does.
+    // An agent without peers has joined a cluster that is not isopod's, and evicts like a kubelet.
     let Some(peers) = &agent.peers else { return true };
-    if pod.label(PROJECT_LABEL).is_none() && used >= shortage.minimum - shortage.available {
+    let causes_shortage = used >= shortage.minimum - shortage.available;
+    if causes_shortage && pod.label(PROJECT_LABEL).is_none() {
         return true;
     }
 
@@ -193,7 +201,10 @@ async fn is_worth_evicting(agent: &Agent, shortage: &Shortage, pod: &Pod, used: 
             tracing::debug!(pod = pod.describe(), "cannot read the pod's volumes: {error}");
             return false;
         }
-        Err(_) => return false,
+        Err(_) => {
+            tracing::debug!(pod = pod.describe(), "reading the pod's volumes has timed out");
+            return false;
+        }
     };
     let nodes = peers.nodes().await;
     let mut others = nodes.iter().filter(|node| node.name() != agent.options.node_name);
@@ -249,7 +260,7 @@ fn storage_limit(container: &ContainerSpec) -> Option<Quantity> {
     container.resources.limits.get("ephemeral-storage").copied().filter(|limit| limit.units() >= 0)
 }
 
-/// A tmpfs enforces its size by itself.
+/// Returns the `sizeLimit` of an emptyDir on disk. A tmpfs enforces its size by itself.
 fn size_limit(volume: &Volume) -> Option<Quantity> {
     let on_disk = volume.empty_dir.as_ref().filter(|source| source.medium.is_empty())?;
     on_disk.size_limit.filter(|limit| limit.units() > 0)

@@ -26,6 +26,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(300);
 /// The node stays Ready this long without its runtime, which is enough for a restart.
 const RUNTIME_PATIENCE: Duration = Duration::from_secs(30);
 const IMAGES_MAX: usize = 50;
+const NAMES_PER_IMAGE_MAX: usize = 5;
 /// The longest time between two lists of the images, as in the kubelet's image cache.
 const IMAGES_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -93,8 +94,20 @@ impl Reporter {
             problem = Some("node is shutting down".into());
         }
 
+        self.update_status(agent, node, problem.as_deref()).await?;
+        Ok(problem.is_none())
+    }
+
+    /// Writes the status if it has changed or a heartbeat is due. `problem` keeps the node from
+    /// being ready.
+    async fn update_status(
+        &mut self,
+        agent: &Agent,
+        node: &Node,
+        problem: Option<&str>,
+    ) -> Result<(), Error> {
         let now = to_time(Timestamp::now());
-        let own = conditions(&lock(&agent.pressure), problem.as_deref());
+        let own = conditions(&lock(&agent.pressure), problem);
         let mut updated = node.clone();
         set_facts(agent, &mut updated.status);
         for condition in &own {
@@ -125,11 +138,12 @@ impl Reporter {
         }
 
         record_transitions(agent, node, own);
-        Ok(problem.is_none())
+        Ok(())
     }
 
     async fn write(&mut self, agent: &Agent, node: &Node, updated: &Node) -> Result<(), Error> {
-        // An update from a stale Node would be refused for its labels, and not as a conflict.
+        // This patches, since an update from a stale Node would be refused for changing its labels,
+        // and not as a conflict.
         let written = api::patch_status(&agent.client, &Resource::NODES, node, updated).await?;
         let (stored, _) = decode_lossy::<Node>(&written);
         self.server_drops_fields = stored.status.other != updated.status.other
@@ -190,21 +204,24 @@ impl Reporter {
         let request = network_request(&agent.options, &cidrs, mtu);
         match call_within(RUNTIME_PATIENCE, runtime.pods().update_runtime_config(request)).await {
             Ok(_) => self.configured = (cidrs, mtu),
+            // `check_runtime` goes on to report a runtime that is down.
             Err(error) if error.code() == isopod_cri::Code::Unavailable => {}
             Err(error) => tracing::warn!("the runtime refuses the pod CIDR {cidrs}: {error}"),
         }
     }
 }
 
-/// Returns the MTU of pods, if the node knows its pod network.
+/// Returns the MTU of pods. `None` leaves it to the runtime: the node does not know its pod
+/// network, or cannot read its interface in this round.
 fn pod_mtu(options: &Options) -> Option<u32> {
     let backend = options.network_backend?;
     let address = *options.node_ips.first()?;
-    if options.wireguard {
-        isopod_kube_overlay::wireguard::pod_mtu(address).ok()
+    let mtu = if options.wireguard {
+        isopod_kube_overlay::wireguard::pod_mtu(address)
     } else {
-        backend.pod_mtu(address).ok()
-    }
+        backend.pod_mtu(address)
+    };
+    mtu.inspect_err(|error| tracing::warn!(%error, "cannot determine the MTU of pods")).ok()
 }
 
 /// Returns the request for the pod CIDRs. The settings that CRI has no field for are its metadata.
@@ -330,14 +347,22 @@ fn quantity(name: &str, amount: i64) -> Quantity {
 }
 
 /// Returns the largest images, for the scheduler's locality score and for `up --cluster`.
+/// Returns `None` if the runtime fails, and the Node then keeps its last list.
 async fn images(agent: &Agent) -> Option<Vec<ContainerImage>> {
     let listed = call(agent.runtime.images().list_images(v1::ListImagesRequest::default())).await;
+    let listed = listed.inspect_err(|error| tracing::debug!("cannot list the images: {error}"));
     let mut images = listed.ok()?.images;
     images.retain(|image| !image.repo_tags.is_empty() || !image.repo_digests.is_empty());
     images.sort_by_key(|image| std::cmp::Reverse(image.size));
 
     let entry = |image: &v1::Image| ContainerImage {
-        names: image.repo_digests.iter().chain(&image.repo_tags).take(5).cloned().collect(),
+        names: image
+            .repo_digests
+            .iter()
+            .chain(&image.repo_tags)
+            .take(NAMES_PER_IMAGE_MAX)
+            .cloned()
+            .collect(),
         size_bytes: i64::try_from(image.size).unwrap_or(i64::MAX),
         ..ContainerImage::default()
     };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::stream;
 use http::StatusCode;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Frame;
@@ -60,9 +60,16 @@ pub(super) async fn image(agent: &Agent, parameters: &Parameters) -> Result<Resp
     Ok(Response::new(StreamBody::new(frames).boxed_unsync()))
 }
 
-/// Serves `/paths`: the probes of the nodes that follow this one by name. `api-port` is also tried
-/// on servers, and so is the Raft port if this node serves it. Each `api-address` is one that a
-/// server advertises.
+/// Serves `/paths`: probes the nodes that follow this one by name, wrapping around at the end.
+///
+/// Each node's kubelet port is tried, and on servers the Raft port if this node serves it too.
+/// The parameters are:
+///
+/// - `api-port`: a further port to try on servers.
+/// - `replication-port`: the port of volume replication, to try on each node.
+/// - `api-address`: an address that a server advertises. It may be repeated.
+///
+/// A value that does not parse is ignored, which only leaves out its probe.
 pub(super) async fn paths(agent: &Agent, parameters: &Parameters) -> Result<Paths, Refusal> {
     let unavailable = |reason: &str| Refusal::new(StatusCode::CONFLICT, reason);
     let member = |node: &Node| Member::of(&NodeView::from(node));
@@ -73,16 +80,18 @@ pub(super) async fn paths(agent: &Agent, parameters: &Parameters) -> Result<Path
     nodes.retain(|node| member(node).is_some());
     let position = nodes.iter().position(|node| node.name() == agent.options.node_name);
     nodes.rotate_left(position.ok_or_else(|| unavailable("the node has no address or pod range"))?);
+    let own_node = &nodes[0];
+    let others = &nodes[1..];
 
     let api_port = parameters.all("api-port").next().and_then(|text| text.parse::<u16>().ok());
     let replication_port = parameters.all("replication-port").find_map(|text| text.parse().ok());
     let is_server = |node: &Node| node.label(SERVER_LABEL).is_some();
     let backend = agent.options.network_backend.unwrap_or(isopod_kube_overlay::Backend::None);
     let raft = TcpStream::connect((agent.options.node_ips[0], RAFT_PORT));
-    let has_raft = is_server(&nodes[0]) && matches!(timeout(LOCAL_TIMEOUT, raft).await, Ok(Ok(_)));
+    let has_raft = is_server(own_node) && matches!(timeout(LOCAL_TIMEOUT, raft).await, Ok(Ok(_)));
 
-    let start = |node: &Arc<Node>| {
-        let own = member(&nodes[0])?;
+    let start_probe = |node: &Arc<Node>| {
+        let own = member(own_node)?;
         let peer = member(node)?;
         let mut ports = vec![kubelet_port(node)];
         if is_server(node) {
@@ -106,8 +115,14 @@ pub(super) async fn paths(agent: &Agent, parameters: &Parameters) -> Result<Path
             path
         }))
     };
-    let probes = Vec::from_iter(nodes[1..].iter().take(PROBES_MAX).filter_map(start));
-    let paths: Vec<_> =
-        stream::iter(probes).filter_map(|it| async { it.await.ok() }).collect().await;
+    let probes = Vec::from_iter(others.iter().take(PROBES_MAX).filter_map(start_probe));
+
+    let mut paths = Vec::new();
+    for task in probes {
+        match task.await {
+            Ok(path) => paths.push(path),
+            Err(error) => tracing::warn!(%error, "the probe of a node has no result"),
+        }
+    }
     Ok(Paths { paths })
 }

@@ -17,7 +17,10 @@ use crate::Options;
 use crate::runtime::Runtime;
 
 const VERSION: u32 = 1;
-/// An agent that runs has begun by then. With the poll and the grace period, 5 s are spare.
+/// The pause after the singletons have been stopped, since the file then stays overdue.
+const RECHECK_PAUSE: Duration = Duration::from_secs(10);
+/// The age of the last renewal at which the watchdog acts. A working agent has begun to stop the
+/// singletons by then. After the poll and the grace period, 5 s of the controllers' 45 s are left.
 const STOP_AFTER_S: u64 = PATIENCE.as_secs() + 3;
 
 /// The file's content.
@@ -25,39 +28,63 @@ const STOP_AFTER_S: u64 = PATIENCE.as_secs() + 3;
 struct Record {
     version: u32,
     runtime_endpoint: PathBuf,
-    /// The machine's uptime at the last renewal. The only node has none, since no pod can leave it.
+    /// The machine's uptime at the last renewal. It is `None` on a cluster's only node, whose pods
+    /// cannot start elsewhere.
     renewed_s: Option<u64>,
+}
+
+/// The state of the node that the agent notes in the file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// The cluster has no other node.
+    Alone,
+    /// The time of the Lease's last renewal.
+    Renewed(Instant),
 }
 
 /// The agent's side of the file.
 pub(super) struct Handover<'a> {
     options: &'a Options,
-    published: Option<Instant>,
+    published: Option<Standing>,
 }
 
 /// Stops the node's singletons whenever the file shows that its Lease is long overdue.
 pub async fn watch_singletons(file: PathBuf) -> Infallible {
-    // The file may be from before a downgrade, and the new agent starts beside this process.
+    // The file may be stale, as after a downgrade. The agent that starts beside this process gets
+    // time to replace it.
     sleep(PATIENCE_AT_START).await;
     loop {
         sleep(POLL_INTERVAL).await;
         let Some(record) = Record::read(&file).filter(Record::is_overdue) else { continue };
 
         let runtime = Runtime::connect(&record.runtime_endpoint).await;
-        // The runtime may have taken long to answer.
+        // The runtime may take long to answer, so the file is read again for each sandbox.
         let is_overdue = |_: &str| Record::read(&file).is_some_and(|it| it.is_overdue());
         match stop_sandboxes(&runtime, is_overdue).await {
-            Ok(()) => sleep(PATIENCE_AT_START).await,
+            Ok(()) => sleep(RECHECK_PAUSE).await,
             Err(error) => tracing::warn!("cannot stop the pods that must not run twice: {error}"),
         }
     }
 }
 
 impl Record {
-    /// Returns nothing until an agent of this release has renewed its Lease.
+    /// Returns `None` until an agent of this release has renewed its Lease.
+    ///
+    /// An unreadable file gives `None` too: it is no evidence of an overdue Lease, and the agent
+    /// replaces it at each renewal. The file is polled each second, so that is logged at `debug`.
     fn read(file: &Path) -> Option<Self> {
-        let record: Self = serde_json::from_slice(&std::fs::read(file).ok()?).ok()?;
-        (record.version == VERSION).then_some(record)
+        match Self::try_read(file) {
+            Ok(record) => (record.version == VERSION).then_some(record),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => {
+                tracing::debug!(file = %file.display(), %error, "cannot read the last renewal");
+                None
+            }
+        }
+    }
+
+    fn try_read(file: &Path) -> io::Result<Self> {
+        Ok(serde_json::from_slice(&std::fs::read(file)?)?)
     }
 
     fn write(&self, file: &Path) -> io::Result<()> {
@@ -73,8 +100,7 @@ impl Record {
 
 impl<'a> Handover<'a> {
     pub(super) fn new(options: &'a Options) -> Self {
-        // No renewal has this time, so the first state is published whatever it is.
-        Self { options, published: Some(Instant::now()) }
+        Self { options, published: None }
     }
 
     /// Reports whether the agent before this one was on the cluster's only node.
@@ -90,28 +116,32 @@ impl<'a> Handover<'a> {
         PATIENCE.saturating_sub(Duration::from_secs(uptime_s().saturating_sub(renewed_s)))
     }
 
-    /// Notes the last renewal, or with `None` that the node is alone.
-    pub(super) fn publish(&mut self, renewed: Option<Instant>) {
+    /// Writes the file if the standing has changed. After a failure, the next change tries again.
+    pub(super) fn publish(&mut self, standing: Standing) {
         let Some(file) = &self.options.renewal_file else { return };
-        if self.published == renewed {
+        if self.published == Some(standing) {
             return;
         }
 
+        let renewed_s = match standing {
+            Standing::Alone => None,
+            Standing::Renewed(time) => Some(uptime_s().saturating_sub(time.elapsed().as_secs())),
+        };
         let record = Record {
             version: VERSION,
             runtime_endpoint: self.options.runtime_endpoint.clone(),
-            renewed_s: renewed.map(|time| uptime_s().saturating_sub(time.elapsed().as_secs())),
+            renewed_s,
         };
-        self.published = renewed;
+        self.published = Some(standing);
         if let Err(error) = record.write(file) {
             tracing::warn!("singletons would outlive this agent: {}", crate::describe(&error));
             // The old record would have them killed on a healthy node.
-            std::fs::remove_file(file).ok();
+            crate::log_leftover(file, std::fs::remove_file(file));
         }
     }
 }
 
-/// Unlike an [`Instant`], it means the same to another process.
+/// Returns the machine's uptime, which unlike an [`Instant`] can be passed to another process.
 fn uptime_s() -> u64 {
     clock_gettime(ClockId::Boottime).tv_sec.unsigned_abs()
 }
