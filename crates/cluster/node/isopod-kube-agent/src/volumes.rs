@@ -53,6 +53,8 @@ const REPUBLISH_INTERVAL: Duration = Duration::from_secs(60);
 /// Pods of one namespace with the same value here share their `emptyDir` named [`GROUP_VOLUME`].
 const GROUP_ANNOTATION: &str = "isopod.io/pod-group";
 pub(crate) const GROUP_VOLUME: &str = "group";
+/// The symlink to the current files of a projected volume. It exists once they have been written.
+const DATA_LINK: &str = "..data";
 
 /// The volumes of one pod.
 #[derive(Default)]
@@ -78,7 +80,8 @@ pub(crate) struct Volume {
     pub(crate) is_owned: bool,
     /// It is a raw block device.
     pub(crate) is_block: bool,
-    /// Its CSI driver may ask for `requiresRepublish`, so each set-up of the pod's volumes repeats it.
+    /// Its CSI driver has `requiresRepublish`, or may have it, so the volume is set up again each
+    /// time that the pod's volumes are.
     may_need_republish: bool,
 }
 
@@ -107,8 +110,11 @@ impl Volumes {
 
     /// Returns whether a path is that of a volume whose files only the agent writes.
     pub(crate) fn is_projected(&self, path: &std::path::Path) -> bool {
-        let is_it = |volume: &Volume| volume.path == path && volume.is_owned && volume.is_read_only;
-        self.ready.values().any(is_it) && path.join("..data").is_symlink()
+        let is_candidate =
+            |volume: &Volume| volume.path == path && volume.is_owned && volume.is_read_only;
+        // An error means no. The agent then creates no mount points in the volume, and the runtime
+        // reports a mount that lacks one.
+        self.ready.values().any(is_candidate) && path.join(DATA_LINK).is_symlink()
     }
 
     /// Sets up what is missing, and updates projected content. Failures become Events.
@@ -127,6 +133,7 @@ impl Volumes {
             has_failed = true;
             worker.warning("", "FailedMount", &describe(&error));
         }
+
         let mut awaits_path = false;
         let mut beyond_limit = Vec::new();
         for volume in &used {
@@ -166,7 +173,8 @@ impl Volumes {
         self.failures += 1;
     }
 
-    /// Plans the next set-up after a success, for when a credential or a CSI volume needs one.
+    /// Plans the next set-up after a success: when a credential is due, or a CSI volume must be
+    /// published again.
     fn schedule_refresh(&mut self) {
         let is_republished = self.ready.values().any(|volume| volume.may_need_republish);
         let republish_at = is_republished.then(|| Instant::now() + REPUBLISH_INTERVAL);

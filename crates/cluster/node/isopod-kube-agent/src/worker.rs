@@ -185,8 +185,8 @@ impl Worker {
         let refusal = if is_resize { admit_resize(pod).err() } else { None };
         let granted = if refusal.is_some() { unresized } else { pod.clone() };
 
-        let is_news = self.state().progress.resize_pending != refusal;
-        if is_news && let Some(why) = &refusal {
+        let is_new_refusal = self.state().progress.resize_pending != refusal;
+        if is_new_refusal && let Some(why) = &refusal {
             let message = resize::event_message(pod, &why.reason, &why.message);
             self.warning("", &format!("Resize{}", why.reason), &message);
         } else if is_resize && refusal.is_none() {
@@ -223,7 +223,8 @@ impl Worker {
         }
     }
 
-    /// Fails the pod, without waiting for its containers to stop.
+    /// Fails the pod, without waiting for its containers to stop. With `disrupted`, the pod gets
+    /// the condition `DisruptionTarget`.
     pub(crate) fn fail(&self, why: Reason, grace_s: i64, disrupted: bool) {
         self.state().fail(why, disrupted);
         self.terminate(grace_s);

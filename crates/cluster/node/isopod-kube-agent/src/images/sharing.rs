@@ -65,13 +65,13 @@ pub(super) enum Stage {
 /// The state of an image's name after [`update`].
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// It is no copy, or its original is gone.
+    /// The name refers to no copy from another node, or the copy's original is gone.
     Unshared,
-    /// It is a copy, and no node has a better one.
+    /// The name refers to a copy, and no node has a better image.
     Current,
-    /// It was just copied from this node.
+    /// The image was just copied from the named node.
     Copied(String),
-    /// It was built here, but other nodes use the older build of this trusted node.
+    /// The image was built here, but other nodes use the older build of the named, trusted node.
     Outranked(String),
 }
 
@@ -84,6 +84,7 @@ struct Offer {
 }
 
 impl Offer {
+    /// A copy is trusted only if both its holder and the node that it came from are.
     fn new(node: &Arc<Node>, image: v1::SharedImage) -> Self {
         let is_trusted = is_trusted(node) && image.origin.as_ref().is_none_or(|it| it.is_trusted);
         Self { node: Arc::clone(node), image, is_trusted }
@@ -94,15 +95,26 @@ impl Offer {
         self.image.origin.as_ref().map_or(self.node.name(), |origin| &origin.node)
     }
 
+    /// Returns whether the image was copied to its holder, and not built there.
+    fn is_copy(&self) -> bool {
+        self.image.origin.is_some()
+    }
+
+    /// Returns whether this offer should take the name from this node's `own` image.
     fn replaces(&self, own: &Self) -> bool {
         let is_newer = self.image.named_at > own.image.named_at;
         self.image.id != own.image.id
             && match (self.is_trusted, own.is_trusted) {
                 (false, true) => false,
-                // A newer build of the machine's own user stays.
-                (true, false) => is_newer || own.image.origin.is_some(),
+                // An untrusted copy always gives way. A newer build made on this machine stays.
+                (true, false) => is_newer || own.is_copy(),
                 _ => is_newer,
             }
+    }
+
+    /// Returns whether other nodes prefer this offer to this node's `own` image, for its trust.
+    fn outranks(&self, own: &Self) -> bool {
+        self.is_trusted && !own.is_trusted && self.image.id != own.image.id
     }
 }
 
@@ -117,7 +129,8 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
     };
     // Other runtimes lack the calls that describe and copy an image.
     let is_engine = agent.runtime.version.runtime_name.starts_with("isopod");
-    if !is_engine || reference.contains('@') {
+    let is_by_digest = reference.contains('@');
+    if !is_engine || is_by_digest {
         return Ok(Outcome::Unshared);
     }
     let own = own_offer(agent, &own_node, reference).await?;
@@ -151,17 +164,26 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
             && !is_withdrawn(offer)
     });
 
-    offers.sort_by_key(|offer| std::cmp::Reverse((offer.is_trusted, offer.image.named_at)));
     let own = own.as_ref().filter(|own| !is_withdrawn(own));
+    take_best(agent, peers, reference, offers, own).await
+}
+
+/// Copies the best offer if it replaces this node's `own` image. Trust counts first, then age.
+async fn take_best(
+    agent: &Agent,
+    peers: &Peers,
+    reference: &str,
+    mut offers: Vec<Offer>,
+    own: Option<&Offer>,
+) -> Result<Outcome, Error> {
+    offers.sort_by_key(|offer| std::cmp::Reverse((offer.is_trusted, offer.image.named_at)));
     match (offers.first(), own) {
         (Some(best), own) if own.is_none_or(|own| best.replaces(own)) => {
             let holders = offers.iter().filter(|offer| offer.image.id == best.image.id);
             copy(agent, peers, reference, best, holders.map(|offer| &offer.node).collect()).await
         }
-        (_, Some(own)) if own.image.origin.is_some() => Ok(Outcome::Current),
-        (Some(best), Some(own))
-            if best.is_trusted && !own.is_trusted && best.image.id != own.image.id =>
-        {
+        (_, Some(own)) if own.is_copy() => Ok(Outcome::Current),
+        (Some(best), Some(own)) if best.outranks(own) => {
             Ok(Outcome::Outranked(best.origin().to_owned()))
         }
         _ => Ok(Outcome::Unshared),
@@ -187,6 +209,7 @@ async fn own_offer(
         }
     };
 
+    // This node believes its own record of a copy's origin, even if other nodes do not trust it.
     let mut offer = Offer::new(node, image);
     offer.is_trusted |= offer.image.origin.as_ref().is_some_and(|origin| origin.is_trusted);
     Ok(Some(offer))
@@ -213,7 +236,9 @@ fn candidates(
         let name = super::repository(reference) + super::split(reference).1;
         others.sort_by_cached_key(|node| {
             let mut names = node.status.images.iter().flat_map(|it| &it.names);
-            (own.is_none_or(|own| own.origin() != node.name()), !names.any(|it| *it == name))
+            let is_origin = own.is_some_and(|own| own.origin() == node.name());
+            let lists_image = names.any(|it| *it == name);
+            std::cmp::Reverse((is_origin, lists_image))
         });
         trusted.extend(others.into_iter().take(UNTRUSTED_MAX));
     }

@@ -162,7 +162,8 @@ impl Request<'_> {
         }
         self.call_publish(&plugin, request).await?;
 
-        // A driver writes an inline volume's files again at each call. A claim's are the pod's.
+        // A driver writes an inline volume's files again at each call. The files of a claim belong
+        // to the pod once it runs, so their group is changed only at the start.
         let has_new_files = consumer.occasion == Occasion::Start || !record.is_persistent();
         if has_new_files && !capabilities.applies_group && self.takes_fs_group(&driver) {
             consumer.apply_fs_group(&volume).await?;
@@ -226,7 +227,7 @@ impl Request<'_> {
             secrets: secrets(agent, self.stage_secret.clone()).await?,
             volume_context: self.attributes.clone().into_iter().collect(),
         };
-        let is_first_call = !staging.exists();
+        let is_first_call = !staging.try_exists()?;
         std::fs::create_dir_all(staging)?;
 
         let outcome = plugin.stage(request).await;
@@ -270,15 +271,19 @@ impl Request<'_> {
         context
     }
 
+    /// Returns whether the driver's `fsGroupPolicy` lets the agent apply the pod's `fsGroup`.
     fn takes_fs_group(&self, driver: &CSIDriverSpec) -> bool {
+        if is_block(self.persistent) {
+            return false;
+        }
         let modes = self.persistent.map_or(&[][..], |spec| &spec.access_modes);
         let has_one_node = |mode: &AccessMode| {
             matches!(mode, AccessMode::ReadWriteOnce | AccessMode::ReadWriteOncePod)
         };
         match driver.fs_group_policy {
-            _ if is_block(self.persistent) => false,
             Some(FsGroupPolicy::None) => false,
             Some(FsGroupPolicy::File) => true,
+            // The default, `ReadWriteOnceWithFSType`. An inline volume has no access modes.
             _ => !self.fs_type.is_empty() && (modes.is_empty() || modes.iter().any(has_one_node)),
         }
     }
@@ -424,9 +429,11 @@ pub(super) async fn unpublish_all(worker: &Worker) -> Result<(), Error> {
         }
 
         let staging = record.staging(root);
-        let users = records(root).filter(|other| other.staging(root) == staging).count();
+        let is_last_user =
+            records(root).filter(|other| other.staging(root) == staging).count() == 1;
         // A mount whose server or FUSE daemon is gone cannot be inspected, and must still be undone.
-        if users == 1 && staging.try_exists().unwrap_or(true) {
+        let may_be_staged = || staging.try_exists().unwrap_or(true);
+        if is_last_user && may_be_staged() {
             let outcome = plugin()?.unstage(&record.volume_handle, &staging).await;
             unless_gone(outcome, &staging)?;
             remove_staging(&staging);
@@ -453,5 +460,11 @@ fn unless_gone(outcome: Result<(), isopod_kube_volumes::Error>, path: &Path) -> 
 /// Removes a staging directory if it is empty, with the folder that holds only `globalmount`.
 fn remove_staging(staging: &Path) {
     let levels = if staging.ends_with("globalmount") { 2 } else { 1 };
-    staging.ancestors().take(levels).for_each(|directory| drop(std::fs::remove_dir(directory)));
+    for directory in staging.ancestors().take(levels) {
+        // A directory that stays does no harm: the next `NodeStageVolume` uses it again.
+        if let Err(error) = std::fs::remove_dir(directory) {
+            let path = directory.display();
+            tracing::debug!(%path, %error, "cannot remove a staging directory");
+        }
+    }
 }

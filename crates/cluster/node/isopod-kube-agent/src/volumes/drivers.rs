@@ -32,8 +32,14 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 /// The least `nodeAllocatableUpdatePeriodSeconds`, and the interval at which that field is read.
 const UPDATE_PERIOD_MIN: Duration = Duration::from_secs(10);
 
-/// A registration socket's path, inode and modification time. A restarted plugin has a new one.
-type Socket = (PathBuf, u64, i64);
+/// The identity of a registration socket. A restarted plugin has a new socket at the same path.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Socket {
+    path: PathBuf,
+    inode: u64,
+    /// The nanoseconds of the modification time, since an inode number may be used again.
+    mtime_ns: i64,
+}
 
 #[derive(Default)]
 pub(crate) struct Drivers {
@@ -71,6 +77,8 @@ impl RegistrationError {
     fn is_temporary(&self) -> bool {
         match self {
             Self::NoNode => true,
+            // No answer at all (0), expired credentials, a Node or CSINode that is missing or has
+            // just changed, throttling, or a server error.
             Self::Api(error) => matches!(error.code(), 0 | 401 | 404 | 409 | 429 | 500..),
             _ => false,
         }
@@ -142,7 +150,8 @@ pub(crate) async fn register_plugins(agent: Arc<Agent>) {
                 tokio::time::timeout(REGISTRATION_TIMEOUT, register(&agent, &socket)).await;
             if let Err(error) = result.map_err(RegistrationError::from).flatten() {
                 let error = describe(&error);
-                tracing::debug!(socket = %socket.0.display(), "cannot register a plugin: {error}");
+                let path = socket.path.display();
+                tracing::debug!(socket = %path, "cannot register a plugin: {error}");
                 is_settled = false;
             }
             // A registration that has timed out may still have added the driver.
@@ -150,7 +159,12 @@ pub(crate) async fn register_plugins(agent: Arc<Agent>) {
                 tokio::spawn(follow_limit(agent.clone(), driver.name.clone(), socket));
             }
         }
-        is_published = is_published || publish(&agent).await.is_ok();
+        if !is_published {
+            match publish(&agent).await {
+                Ok(()) => is_published = true,
+                Err(error) => tracing::debug!("cannot write the CSINode: {}", describe(&error)),
+            }
+        }
 
         if is_settled && is_published {
             backoff.reset();
@@ -175,27 +189,49 @@ fn sockets(directory: &Path) -> io::Result<Vec<Socket>> {
             metadata => metadata?,
         };
         if metadata.file_type().is_socket() {
-            sockets.push((entry.path(), metadata.ino(), metadata.mtime_nsec()));
+            sockets.push(Socket {
+                path: entry.path(),
+                inode: metadata.ino(),
+                mtime_ns: metadata.mtime_nsec(),
+            });
         }
     }
     Ok(sockets)
 }
 
+/// Registers the plugin at a socket, and tells its registrar the result.
 async fn register(agent: &Agent, socket: &Socket) -> Result<(), RegistrationError> {
-    let registrar = Plugin::new(&socket.0)?;
+    let registrar = Plugin::new(&socket.path)?;
     let info = registrar.info().await?;
-    let result = async {
-        let driver = connect(agent, &socket.0, info).await?;
-        lock(&agent.drivers.registered).insert(socket.clone(), driver);
-        publish(agent).await.inspect_err(|_| drop(lock(&agent.drivers.registered).remove(socket)))
-    };
-    let result = result.await;
+    let result = add_driver(agent, socket, info).await;
 
-    // node-driver-registrar exits when a failure is reported, perhaps before it answers.
+    // node-driver-registrar exits when it is told of a failure, so it is not told of a temporary
+    // one. It may exit before it answers, so the error of the notification means nothing.
     if !result.as_ref().is_err_and(RegistrationError::is_temporary) {
         registrar.notify(result.as_ref().err().map(describe)).await.ok();
     }
-    result.inspect(|()| agent.all_workers().iter().for_each(|worker| worker.refresh_inputs()))
+    result?;
+
+    for worker in agent.all_workers() {
+        worker.refresh_inputs();
+    }
+    Ok(())
+}
+
+/// Adds a driver and publishes it. If that fails, the driver is removed again.
+async fn add_driver(
+    agent: &Agent,
+    socket: &Socket,
+    info: PluginInfo,
+) -> Result<(), RegistrationError> {
+    let driver = connect(agent, &socket.path, info).await?;
+    lock(&agent.drivers.registered).insert(socket.clone(), driver);
+
+    let published = publish(agent).await;
+    if published.is_err() {
+        lock(&agent.drivers.registered).remove(socket);
+    }
+    published
 }
 
 async fn connect(
@@ -206,11 +242,8 @@ async fn connect(
     if info.kind != "CSIPlugin" {
         return Err(RegistrationError::UnsupportedType(info.kind));
     }
-    if !info
-        .supported_versions
-        .iter()
-        .any(|version| version.trim_start_matches('v').starts_with("1."))
-    {
+    let is_version_1 = |version: &String| version.trim_start_matches('v').starts_with("1.");
+    if !info.supported_versions.iter().any(is_version_1) {
         return Err(RegistrationError::UnsupportedVersion);
     }
     let endpoint = if info.endpoint.is_empty() { socket } else { Path::new(&info.endpoint) };

@@ -13,7 +13,7 @@ use isopod_kube_volumes::{File, Medium, Payload, create_volume, write_payload};
 
 use super::certificates::{Certificates, Credential};
 use super::tokens::Tokens;
-use super::{Consumer, Error, Volume, trust_bundles};
+use super::{Consumer, DATA_LINK, Error, Volume, trust_bundles};
 use crate::config::docker;
 use crate::{api, blocking, sources};
 
@@ -105,7 +105,8 @@ impl<'a> Projection<'a> {
         Some(Self { consumer, sources, default_mode, is_on_disk: spec.config_map.is_some(), path })
     }
 
-    /// Returns the volume if it has content.
+    /// Returns the volume if it has content. One that cannot be inspected counts as having none,
+    /// which only keeps it from becoming ready in this set-up.
     pub(super) fn volume(&self) -> Option<Volume> {
         let volume = Volume {
             path: self.path.clone(),
@@ -113,7 +114,7 @@ impl<'a> Projection<'a> {
             is_owned: true,
             ..Volume::default()
         };
-        self.path.join("..data").exists().then_some(volume)
+        self.path.join(DATA_LINK).exists().then_some(volume)
     }
 
     pub(super) async fn write(

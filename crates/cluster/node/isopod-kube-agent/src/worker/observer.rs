@@ -174,7 +174,10 @@ async fn read_container(
     Ok(container)
 }
 
-/// Converts CRI's account of a container. A leftover of a deleted pod has no spec.
+/// Converts CRI's listing and status of a container. A leftover of a deleted pod has no spec.
+///
+/// A container that this agent did not create, such as a kubelet's, lacks the agent's annotations.
+/// If one is missing or does not parse, a counter is zero and the resources are those of the spec.
 pub(super) fn to_run(
     listed: v1::Container,
     status: v1::ContainerStatus,
@@ -222,10 +225,10 @@ async fn termination_message(
 ) -> String {
     let mut message = Vec::new();
     let path = config::termination_log(&worker.directory, &container.name, container.attempt);
+    // A message that cannot be read stays empty, and the exit code is still reported.
     if let Ok(mut file) = std::fs::File::open(path) {
         let length = file.metadata().map_or(0, |metadata| metadata.len());
         let start = file.seek(SeekFrom::Start(length.saturating_sub(MESSAGE_MAX_BYTES)));
-        // A message that cannot be read stays empty, and the exit code is still reported.
         start.and_then(|_| file.take(MESSAGE_MAX_BYTES).read_to_end(&mut message)).ok();
     }
 

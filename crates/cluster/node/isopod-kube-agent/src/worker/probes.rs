@@ -22,9 +22,10 @@ const EARLY_PAUSE: Duration = Duration::from_millis(25);
 /// The pause after an early try is at least this multiple of its duration, up to a limit.
 const REST_FACTOR: u32 = 3;
 const REST_MAX: Duration = Duration::from_secs(5);
-/// The longest pause between the early tries of a compose project's pod, for which a release and
-/// its visitors wait, and the age up to which it gets them.
+/// The longest pause between the early tries of a compose project's pod. It is short because a
+/// release and the site's visitors wait for that pod.
 const PROJECT_PAUSE_MAX: Duration = Duration::from_millis(500);
+/// The age up to which a compose project's container gets early tries.
 const PROJECT_EARLY_TIME: Duration = Duration::from_secs(600);
 /// The time that a database gets to initialize its data: Docker's default until the first check.
 const INITIALIZATION_TIME: Duration = Duration::from_secs(30);
@@ -201,7 +202,13 @@ impl Probes {
             let began = Instant::now();
             let outcome = self.try_once(probe, checks_from_outside).await;
             let passed = has_passed(&outcome);
-            if is_early && (!passed || schedule.is_awaited && self.may_initialize_data().await) {
+            // An early failure never counts, and neither does an early pass that may be premature.
+            let is_ignored = match (is_early, passed) {
+                (false, _) => false,
+                (true, false) => true,
+                (true, true) => schedule.is_awaited && self.may_initialize_data().await,
+            };
+            if is_ignored {
                 schedule.retry_early(began.elapsed());
                 continue;
             }
@@ -262,15 +269,20 @@ impl Probes {
     }
 
     /// Returns whether a probe may have met the temporary server that initializes a database.
+    ///
+    /// Such a server runs only at the first start, writes to a volume, and listens only locally.
+    /// A TCP probe connects to the pod's address, and so cannot have reached it.
     async fn may_initialize_data(&self) -> bool {
-        let opens_port = self.spec.startup_probe.as_ref().is_some_and(|it| it.tcp_socket.is_some());
+        let has_tcp_probe =
+            self.spec.startup_probe.as_ref().is_some_and(|it| it.tcp_socket.is_some());
         let has_storage = self.spec.volume_mounts.iter().any(|mount| !mount.read_only);
         let is_new =
             self.is_first_run && self.started_at.elapsed_at(Timestamp::now()) < INITIALIZATION_TIME;
-        is_new && has_storage && !opens_port && reachability::is_only_local(&self.id).await
+        is_new && has_storage && !has_tcp_probe && reachability::is_only_local(&self.id).await
     }
 
-    /// Returns whether the container was paused.
+    /// Waits while the container is paused, and returns whether it was. If the runtime does not
+    /// answer, the container counts as not paused, so that probing goes on.
     async fn wait_while_paused(&self) -> bool {
         let mut was_paused = false;
         loop {

@@ -14,7 +14,7 @@ use crate::describe;
 
 const SERVED_PORTS: &str = "isopod.io/served-ports";
 const SERVED_URLS: &str = "isopod.io/served-urls";
-/// The time that the proxy gives the probe of a release.
+/// The time limit of a request. It equals the one with which the proxy probes a release.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the reason why the container with this ID must get no request yet.
@@ -42,7 +42,7 @@ pub(super) async fn fault(worker: &Worker, id: &str) -> Option<String> {
     None
 }
 
-/// Returns whether the container with this ID has a server, and none that another pod could reach.
+/// Returns whether the container with this ID listens, but only where no other pod can reach it.
 pub(super) async fn is_only_local(id: &str) -> bool {
     let id = id.to_owned();
     let read = move || listens_only_locally(Processes::scan().pid(&id)?).ok();
@@ -50,6 +50,9 @@ pub(super) async fn is_only_local(id: &str) -> bool {
     matches!(tokio::task::spawn_blocking(read).await, Ok(Some(true)))
 }
 
+/// Returns a fault if the container listens on one of `ports` only at a loopback address.
+///
+/// This only adds to the pod's probe, so a port that cannot be parsed or inspected is no fault.
 async fn port_fault(id: &str, ports: &str) -> Option<String> {
     let id = id.to_owned();
     let read = move || Processes::scan().observe(&id, []).listeners;
@@ -65,7 +68,7 @@ async fn port_fault(id: &str, ports: &str) -> Option<String> {
     })
 }
 
-/// Sends the request that the proxy would to the pod's own address.
+/// Requests `url` from the pod's own address as the proxy would, and returns the HTTP status.
 async fn status(worker: &Worker, address: &str, url: &str) -> Result<u16, String> {
     let wanted = Url::parse(url).map_err(|error| describe(&error))?;
     let scheme = if url.starts_with("https:") { "https" } else { "http" };

@@ -27,9 +27,9 @@ impl PodCgroup {
     ) -> Result<(), StepError> {
         let limit = pod.cgroup_limits().memory_bytes;
         let is_new = self.0.is_none_or(|old| old.memory_bytes != limit);
-        let is_own = pod.pod_level_limits().contains_key("memory");
+        let is_pod_level = pod.pod_level_limits().contains_key("memory");
         if is_new
-            && is_own
+            && is_pod_level
             && observed.ready_sandbox().is_some()
             && let Some(limit_bytes) = limit.map(i64::unsigned_abs)
             && let Some(used_bytes) = cgroups.of_pod(pod).working_set_bytes()
@@ -42,11 +42,12 @@ impl PodCgroup {
 
     /// Returns the limits within which containers can grow and shrink in any order.
     ///
-    /// A limit that is only the containers' sum is lifted. One of the pod itself is the higher of
+    /// A limit that is only the containers' sum is lifted. A pod-level limit is the higher of
     /// the old and the new, since cgroup v1 refuses a CPU quota below that of a child.
     fn during_resize(&self, pod: &Pod) -> CgroupLimits {
         let own = pod.pod_level_limits();
         let new = pod.cgroup_limits();
+        // After a restart of the agent the old CPU quota is unknown, so it counts as unlimited.
         let old = self.0.unwrap_or(CgroupLimits { cpu_quota_us: None, ..new });
         let higher = |name: &str, old: Option<i64>, new: Option<i64>| {
             own.contains_key(name).then_some(old?.max(new?))
@@ -114,12 +115,14 @@ async fn check_memory_usage(worker: &Worker, run: &Container, limit: i64) -> Res
         Err(source) if lowers_memory_limit(&run.resources, limit) => {
             return Err(StepError::MemoryUnknown { container, source });
         }
+        // A limit that does not shrink cannot fall below the usage.
         Err(_) => None,
     };
 
     let limit_bytes = limit.unsigned_abs();
     if let Some(usage) = stats.and_then(|stats| stats.memory?.working_set_bytes)
-        && (1..=usage.value).contains(&limit_bytes)
+        && limit_bytes > 0
+        && limit_bytes <= usage.value
     {
         return Err(StepError::MemoryInUse { container, limit_bytes, used_bytes: usage.value });
     }
