@@ -74,7 +74,8 @@ impl Record {
         self.write()
     }
 
-    /// Returns whether the volume must be unpublished before the record goes.
+    /// Returns whether the volume must be unpublished before the record goes. If the mark cannot be
+    /// inspected, the answer is yes, which is safe because `NodeUnpublishVolume` is idempotent.
     #[doc(hidden)]
     pub fn may_be_published(&self) -> bool {
         !self.directory.join(UNPUBLISHED_MARK).exists()
@@ -83,10 +84,11 @@ impl Record {
     /// Notes durably that `NodePublishVolume` is about to be called.
     #[doc(hidden)]
     pub fn mark_published(&self) -> Result<(), Error> {
-        if self.may_be_published() {
+        let mark = self.directory.join(UNPUBLISHED_MARK);
+        // A mark that stayed by mistake would keep the volume from ever being unpublished.
+        if !crate::directory::exists(&mark)? {
             return Ok(());
         }
-        let mark = self.directory.join(UNPUBLISHED_MARK);
         fs::remove_file(&mark).map_err(at("remove", &mark))?;
         Ok(files::sync_directory(&self.directory)?)
     }
@@ -119,14 +121,19 @@ impl Record {
             fs::remove_dir(shared).ok();
         }
 
-        // Without its marks, a record that a crash left would name other paths. So it goes
-        // first, and the removal of the tree reports a failure.
+        // The record goes before its marks: if a crash left it without `BLOCK_MARK`, it would name
+        // the wrong paths. If this removal fails, `remove_tree` tries again and reports the error.
         fs::remove_file(self.directory.join(FILE)).ok();
         crate::directory::remove_tree(&self.directory)
     }
 
+    /// Returns whether this is a raw block volume. If the mark cannot be inspected, the volume counts
+    /// as a file system, whose target lies in the same inaccessible directory.
     fn is_block(&self) -> bool {
-        self.directory.join(BLOCK_MARK).exists()
+        crate::directory::exists(&self.directory.join(BLOCK_MARK)).unwrap_or_else(|error| {
+            tracing::warn!("{}", isopod_base::chain(&error));
+            false
+        })
     }
 
     /// Returns the kubelet's folder for a step, `staging` or `publish`, of a raw block volume.
@@ -164,5 +171,25 @@ impl Record {
     /// Returns the volume's name in a Node's `volumesInUse`.
     pub fn unique_name(&self) -> String {
         format!("kubernetes.io/csi/{}^{}", self.driver_name, self.volume_handle)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_is_not_marked_as_published_while_its_mark_cannot_be_inspected() {
+        let directory = tempfile::tempdir().unwrap();
+        let mark = directory.path().join(UNPUBLISHED_MARK);
+        std::os::unix::fs::symlink(&mark, &mark).unwrap();
+        let record = Record {
+            driver_name: "driver".into(),
+            volume_handle: "handle".into(),
+            volume_lifecycle_mode: "Persistent".into(),
+            directory: directory.path().to_owned(),
+        };
+
+        assert!(record.mark_published().is_err());
     }
 }
