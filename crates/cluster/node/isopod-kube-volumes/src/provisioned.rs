@@ -16,7 +16,8 @@ use rustix::fs::{AtFlags, Mode, OFlags};
 pub const DATA: &str = "mount/data";
 const IMAGE: &str = "disk.img";
 
-/// Creates a volume under a temporary name and renames it, so that one that exists is complete.
+/// Creates a volume under a temporary name and renames it, so that a volume that exists is
+/// complete. An existing volume is only mounted.
 pub fn create(directory: &Path, bytes: Option<u64>) -> io::Result<()> {
     if directory.try_exists()? {
         return mount(directory);
@@ -42,7 +43,12 @@ pub fn create(directory: &Path, bytes: Option<u64>) -> io::Result<()> {
 /// Creates a volume's disk with `data` in it. Returns its root, a mount that is not attached yet.
 fn create_disk(directory: &Path, bytes: u64) -> io::Result<OwnedFd> {
     let created = Disk::at(directory.join("mount")).create_reserved(bytes);
-    let root = created.inspect_err(|_| drop(remove(directory)))?;
+    let root = created.inspect_err(|_| {
+        // The next `create` of this volume tries the removal again.
+        if let Err(error) = remove(directory) {
+            tracing::warn!("cannot remove {}: {error}", directory.display());
+        }
+    })?;
 
     rustix::fs::mkdirat(&root, "data", Mode::RWXU)?;
     rustix::fs::chmodat(&root, "data", Mode::from(0o777), AtFlags::empty())?;
@@ -59,8 +65,16 @@ fn create_plain(directory: &Path) -> io::Result<()> {
 }
 
 /// Returns the disk of a volume that has a size.
+///
+/// A volume that cannot be inspected counts as having a disk. Growing it then fails, whereas the
+/// expansion of a plain directory would be reported as done.
 pub fn disk(directory: &Path) -> Option<Disk> {
-    directory.join(IMAGE).exists().then(|| Disk::at(directory.join("mount")))
+    let image = directory.join(IMAGE);
+    let has_image = image.try_exists().unwrap_or_else(|error| {
+        tracing::warn!("cannot inspect {}: {error}", image.display());
+        true
+    });
+    has_image.then(|| Disk::at(directory.join("mount")))
 }
 
 /// Mounts a volume that has a size.
@@ -82,5 +96,20 @@ pub fn remove(directory: &Path) -> io::Result<()> {
     match fs::remove_dir_all(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_that_cannot_be_inspected_is_not_taken_for_a_plain_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        assert!(disk(directory.path()).is_none());
+
+        let image = directory.path().join(IMAGE);
+        std::os::unix::fs::symlink(&image, &image).unwrap();
+        assert!(disk(directory.path()).is_some());
     }
 }
