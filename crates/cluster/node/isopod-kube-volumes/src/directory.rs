@@ -54,7 +54,7 @@ impl PodDirectory {
             return Ok(());
         }
 
-        // Usually there is none. If one stays, creating the link fails.
+        // Usually there is no old link. If it cannot be removed, `symlink` fails and reports that.
         fs::remove_file(&link).ok();
         fs::create_dir_all(&folder)
             .and_then(|()| std::os::unix::fs::symlink(device, &link))
@@ -86,11 +86,13 @@ impl PodDirectory {
         folders.iter().try_for_each(|name| remove_tree(&self.0.join(name)))
     }
 
-    /// Removes the mount points of persistent data without entering them. The kernel refuses that
-    /// for one that was mounted after all, as by a `mount.nfs` that outlasted its pod.
+    /// Removes the mount points of persistent volumes with `rmdir`, which never enters them. It fails
+    /// if a volume was mounted after the unmounting, as by a `mount.nfs` that outlasted its pod.
     fn remove_mount_points(&self) -> Result<(), Error> {
         for plugin in [local::PLUGIN, device::STAGING, "nfs"] {
             for mount_point in entries(&self.volume(plugin, ""))? {
+                // Only `EBUSY` means a mount. After any other error, the caller's `remove_tree`
+                // removes the entry or reports why it cannot.
                 let removed = fs::remove_dir(&mount_point);
                 if removed.is_err_and(|error| error.kind() == ErrorKind::ResourceBusy) {
                     return Err(Error::StillMounted(mount_point));
@@ -138,7 +140,10 @@ pub(crate) fn remove_tree(path: &Path) -> Result<(), Error> {
 /// Creates a volume that anyone may write, unless it exists. With `fs_group`, new files in it
 /// belong to that group.
 pub fn create_volume(path: &Path, medium: Medium, fs_group: Option<u32>) -> Result<(), Error> {
-    let mode = if fs_group.is_some() { 0o2777 } else { 0o777 };
+    const SETGID: u32 = 0o2000;
+    const STICKY: u32 = 0o1000;
+
+    let mode = if fs_group.is_some() { 0o777 | SETGID } else { 0o777 };
     if !exists(path)? {
         // A pod may change the mode later, so it is set only once, before the volume appears.
         let new = path.with_added_extension("new~");
@@ -150,7 +155,7 @@ pub fn create_volume(path: &Path, medium: Medium, fs_group: Option<u32>) -> Resu
     }
     match medium {
         Medium::Memory { size_bytes } if !mounts::is_mount_point(path) => {
-            let mode = mode | 0o1000;
+            let mode = mode | STICKY;
             let gid = fs_group.unwrap_or(0);
             mounts::mount_tmpfs(path, &format!("size={size_bytes},mode={mode:o},gid={gid}"))
         }
