@@ -92,7 +92,8 @@ impl Admission<'_> {
         requests.find_map(|(name, requested)| {
             let used = used.get(&name).copied().unwrap_or(0);
             let capacity = match self.allocatable.get(&name) {
-                // An extended resource that the node lacks is managed at the cluster's level.
+                // Only extended resources have a domain in their name. If the node does not offer
+                // the resource at all, it is managed at the cluster's level.
                 None if name.contains('/') => return None,
                 capacity => capacity.copied().unwrap_or(0),
             };
@@ -101,8 +102,9 @@ impl Admission<'_> {
         })
     }
 
-    /// A node under pressure takes only critical pods. If it lacks only memory, it also takes those
-    /// that request some or tolerate the shortage. The rule is that of the kubelet's eviction manager.
+    /// Admits only critical pods to a node under pressure. If memory is the only pressure, it also
+    /// admits pods that are not BestEffort or that tolerate the memory-pressure taint. The rule is
+    /// that of the kubelet's eviction manager.
     fn check_pressure(&self, pod: &Pod) -> Result<(), Reason> {
         let taint = Taint {
             key: "node.kubernetes.io/memory-pressure".into(),
@@ -153,6 +155,9 @@ impl Admission<'_> {
 }
 
 /// Returns a sysctl's name with dots as separators.
+///
+/// As in sysctl.d(5), a name whose first separator is `/` has its slashes and dots swapped:
+/// `net/ipv4/conf/eth0.1/rp_filter` becomes `net.ipv4.conf.eth0/1.rp_filter`.
 pub fn sysctl_name(name: &str) -> String {
     if name.chars().find(|c| matches!(c, '.' | '/')) != Some('/') {
         return name.to_owned();

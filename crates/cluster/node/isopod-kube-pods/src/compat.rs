@@ -35,9 +35,9 @@ pub trait Fields {
     fn strings(&self, key: &str) -> Vec<String>;
     /// Returns a map of strings, such as labels.
     fn string_map(&self, key: &str) -> BTreeMap<String, String>;
-    /// Returns a quantity field.
+    /// Returns a quantity field, or `None` if it is missing or malformed.
     fn quantity(&self, key: &str) -> Option<Quantity>;
-    /// Returns an RFC 3339 time field.
+    /// Returns an RFC 3339 time field, or `None` if it is missing or malformed.
     fn time(&self, key: &str) -> Option<Timestamp>;
     /// Returns the first element of a list field whose `field` equals `value`.
     fn find(&self, key: &str, field: &str, value: &str) -> Option<&Value>;
@@ -241,7 +241,10 @@ pub struct Container {
     pub health: Health,
 }
 
-/// Copies a run between its two types, which differ only in `resources`.
+/// Converts between [`Container`] and [`typed::Container`].
+///
+/// `$resources` is the function that converts the field `resources`. `$absent` lists the fields
+/// that only the target has, which become `None`.
 macro_rules! convert_run {
     ($run:expr => $($target:ident)::+, $resources:expr $(, $absent:ident)*) => {{
         let run = $run;
@@ -327,7 +330,8 @@ impl Observation {
         let mut observed = self.typed(pod);
         observed.recall(pod, &decode(status));
 
-        // The recalled runs come first, and have no resources.
+        // `recall` has put the lost runs in front. Only those are converted back, so that the
+        // other runs keep their JSON as it is.
         observed.containers.truncate(observed.containers.len() - self.containers.len());
         let lost = observed.containers.into_iter();
         self.containers.splice(0..0, lost.map(|it| convert_run!(it => Container, |_| Value::Null)));
@@ -335,7 +339,8 @@ impl Observation {
 
     fn typed(&self, pod: &typed::Pod) -> typed::Observation {
         let mut containers = Vec::from_iter(self.containers.iter().map(Container::typed));
-        // Callers record only a container's own resources.
+        // Callers record only a container's own resources, but the typed code expects the pod-level
+        // limits in them too.
         containers.iter_mut().for_each(|it| it.resources = pod.effective_resources(&it.resources));
         typed::Observation { sandboxes: self.sandboxes.clone(), containers }
     }

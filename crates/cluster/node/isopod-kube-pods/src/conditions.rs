@@ -109,7 +109,7 @@ fn ended(status: &PodStatus) -> Verdict {
     Verdict::unmet(Reason::new(if succeeded { "PodCompleted" } else { "PodFailed" }, ""))
 }
 
-/// Returns the names of the containers that hold up a condition.
+/// Returns the names of the containers whose status fails `passes`, separated by spaces.
 fn lacking(
     input: &StatusInput<'_>,
     status: &PodStatus,
@@ -159,7 +159,7 @@ fn containers_ready(input: &StatusInput<'_>, status: &PodStatus) -> Verdict {
     Verdict::unmet(Reason::new("ContainersNotReady", message))
 }
 
-/// A pod is ready if its containers are, and if others have set the condition of each gate.
+/// A pod is ready if its containers are, and if the condition of each readiness gate is true.
 fn ready(input: &StatusInput<'_>, containers_ready: Verdict) -> Verdict {
     let closed = input.pod.spec().readiness_gates.iter().filter_map(|gate| {
         let kind = gate.condition_type.clone().unwrap_or_default();

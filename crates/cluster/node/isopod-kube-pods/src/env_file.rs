@@ -16,7 +16,7 @@ pub struct InvalidEnvFile {
 pub(crate) fn lookup(text: &str, key: &str) -> Result<Option<String>, InvalidEnvFile> {
     let mut lines = text.lines().zip(1..);
     while let Some((statement, line)) = lines.next() {
-        if is_comment(statement) {
+        if is_blank_or_comment(statement) {
             continue;
         }
 
@@ -49,7 +49,7 @@ fn value<'a>(rest: &'a str, next: impl Iterator<Item = &'a str>) -> Result<Strin
     let mut value = String::new();
     for line in std::iter::once(first).chain(next) {
         match line.split_once('\'') {
-            Some((last, after)) if is_comment(after) => return Ok(value + last),
+            Some((last, after)) if is_blank_or_comment(after) => return Ok(value + last),
             Some(_) => return Err("unexpected content after closing quote"),
             None => value.extend([line, "\n"]),
         }
@@ -57,7 +57,6 @@ fn value<'a>(rest: &'a str, next: impl Iterator<Item = &'a str>) -> Result<Strin
     Err("unclosed single quote")
 }
 
-/// Returns whether a text is blank or a comment.
-fn is_comment(text: &str) -> bool {
+fn is_blank_or_comment(text: &str) -> bool {
     matches!(text.trim_start_matches(BLANKS).chars().next(), None | Some('#'))
 }

@@ -38,7 +38,8 @@ pub type EnvFiles = BTreeMap<String, String>;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Environment(pub Vec<(String, String)>);
 
-/// A variable, or a file of the downward API, that has no value. The texts are the kubelet's.
+/// The reason why a variable or a downward API file has no value. Where the kubelet has the same
+/// error, the message is the kubelet's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs)] // The messages say it all.
 pub enum EnvironmentError {
@@ -143,7 +144,8 @@ impl Downward<'_> {
         for from in &spec.env_from {
             let Some(object) = Reference::whole(from) else { continue };
             for (key, value) in object.data(sources)?.into_iter().flatten() {
-                // Only `binaryData` can hold such bytes, and the kubelet takes no variables from it.
+                // A ConfigMap's value that is not UTF-8 must come from `binaryData`, from which the
+                // kubelet takes no variables.
                 if object.kind == SourceKind::ConfigMap && std::str::from_utf8(value).is_err() {
                     continue;
                 }
@@ -198,13 +200,18 @@ fn file_value(
 ) -> Result<Option<String>, EnvironmentError> {
     let FileKeySelector { volume_name, path, key, optional, other: _ } = selector;
     let file = format!("{volume_name}/{path}");
-    match files.get(&file).map(|text| env_file::lookup(text, key)) {
-        Some(Err(source)) => Err(EnvironmentError::FileSyntax { file, source }),
-        // The kubelet takes an empty value for a missing one.
-        Some(Ok(Some(value))) if !value.is_empty() => Ok(Some(value)),
-        _ if *optional == Some(true) => Ok(None),
-        Some(Ok(_)) => Err(EnvironmentError::FileKey { file, key: key.clone() }),
-        None => Err(EnvironmentError::NoFile(file)),
+    let is_optional = *optional == Some(true);
+    let Some(text) = files.get(&file) else {
+        return if is_optional { Ok(None) } else { Err(EnvironmentError::NoFile(file)) };
+    };
+
+    // A syntax error is reported even for an optional variable.
+    let value = env_file::lookup(text, key)
+        .map_err(|source| EnvironmentError::FileSyntax { file: file.clone(), source })?;
+    // The kubelet treats an empty value as missing.
+    match value.filter(|value| !value.is_empty()) {
+        None if !is_optional => Err(EnvironmentError::FileKey { file, key: key.clone() }),
+        value => Ok(value),
     }
 }
 
@@ -283,12 +290,14 @@ impl Environment {
         }
     }
 
+    /// Expands `text`, and adds the name of each undefined or empty variable to `missing`.
     fn expand_noting<'a>(&self, mut text: &'a str, missing: &mut Vec<&'a str>) -> String {
         let mut expanded = String::new();
         while let Some((before, rest)) = text.split_once('$') {
             expanded.push_str(before);
             let Some((name, after)) = rest.strip_prefix('(').and_then(|it| it.split_once(')'))
             else {
+                // This is no reference: `$$` becomes `$`, and any other `$` stays.
                 expanded.push('$');
                 text = rest.strip_prefix('$').unwrap_or(rest);
                 continue;

@@ -130,7 +130,7 @@ pub fn eviction_victim(signal: Signal, usage: &[(Pod, u64)]) -> Option<&Pod> {
 
 /// Returns whether another node could take a pod with these volumes, if it has the room.
 pub fn can_run_on(pod: &Pod, volumes: &[PersistentVolume], other: &Node) -> bool {
-    let is_open =
+    let is_schedulable =
         other.status.conditions.is_true(ConditionType::Ready) && !other.spec.unschedulable;
     let is_tolerated = other.spec.taints.iter().all(|taint| {
         taint.effect == Some(TaintEffect::PreferNoSchedule)
@@ -139,12 +139,12 @@ pub fn can_run_on(pod: &Pod, volumes: &[PersistentVolume], other: &Node) -> bool
     let is_reachable = |volume: &PersistentVolume| {
         match volume.spec.node_affinity.as_ref().and_then(|affinity| affinity.required.as_ref()) {
             Some(selector) => selector.matches(&other.metadata),
-            // Another node would show the pod an empty directory.
+            // A hostPath volume's data is on this node only.
             None => volume.spec.host_path.is_none(),
         }
     };
 
-    is_open
+    is_schedulable
         && is_tolerated
         && matches_node(pod, &other.metadata)
         && volumes.iter().all(is_reachable)

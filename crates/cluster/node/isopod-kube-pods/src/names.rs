@@ -7,8 +7,15 @@ use isopod_kube_types::core::{DnsPolicy, HostAlias, PodDNSConfig, PodDNSConfigOp
 pub use crate::compat::{hostname, hosts_file, uses_cluster_dns};
 use crate::pod::Pod;
 
+/// Kubernetes' limits on the name servers and the search domains of a pod.
 const NAMESERVERS_MAX: usize = 3;
 const SEARCHES_MAX: usize = 32;
+/// The longest DNS label, to which a short host name is cut.
+const LABEL_MAX_BYTES: usize = 63;
+/// The kernel's limit on a host name.
+const HOST_NAME_MAX: usize = 64;
+/// The end of the search domains that stand for a pod's Docker-style networks.
+const NETWORK_DOMAIN_SUFFIX: &str = ".isopod.internal";
 const STANDARD_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n\
     fe00::0\tip6-localnet\nfe00::0\tip6-mcastprefix\nfe00::1\tip6-allnodes\nfe00::2\tip6-allrouters\n";
 
@@ -52,6 +59,7 @@ impl Resolver {
         resolver
     }
 
+    /// Adds an option in place of any earlier option of the same name.
     fn set_option(&mut self, option: String) {
         self.options.retain(|known| known.split(':').next() != option.split(':').next());
         self.options.push(option);
@@ -80,8 +88,8 @@ impl Pod {
             self.spec().dns_config.as_deref().cloned().unwrap_or_default();
         resolver.servers = distinct(resolver.servers, nameservers, NAMESERVERS_MAX);
         resolver.searches = distinct(resolver.searches, searches, SEARCHES_MAX);
-        // The names of a pod's Docker-style networks come before all others.
-        resolver.searches.sort_by_key(|domain| !domain.ends_with(".isopod.internal"));
+        // The domains of the pod's networks come first. The sort is stable, and `false` sorts first.
+        resolver.searches.sort_by_key(|domain| !domain.ends_with(NETWORK_DOMAIN_SUFFIX));
 
         for PodDNSConfigOption { name, value, other: _ } in options {
             resolver.set_option(match value.filter(|value| !value.is_empty()) {
@@ -106,7 +114,7 @@ impl Pod {
         let (short, full) = self.host_names(domain);
         let wants_full = self.spec().set_hostname_as_fqdn == Some(true);
         match full {
-            Some(full) if wants_full && full.len() > 64 => Err(HostnameTooLong(full)),
+            Some(full) if wants_full && full.len() > HOST_NAME_MAX => Err(HostnameTooLong(full)),
             Some(full) if wants_full => Ok(full),
             _ => Ok(short),
         }
@@ -139,7 +147,8 @@ impl Pod {
         let spec = self.spec();
         let name = if spec.hostname.is_empty() { self.name() } else { &spec.hostname };
         let name = spec.hostname_override.as_deref().unwrap_or(name);
-        let short = name.get(..63).unwrap_or(name).trim_end_matches(['-', '.']).to_owned();
+        let short =
+            name.get(..LABEL_MAX_BYTES).unwrap_or(name).trim_end_matches(['-', '.']).to_owned();
 
         let full = (!spec.subdomain.is_empty() && spec.hostname_override.is_none())
             .then(|| format!("{short}.{}.{}.svc.{domain}", spec.subdomain, self.namespace()));
@@ -147,6 +156,7 @@ impl Pod {
     }
 }
 
+/// Joins two lists, drops duplicates, and keeps the first `limit` entries.
 fn distinct(first: Vec<String>, more: Vec<String>, limit: usize) -> Vec<String> {
     let mut seen = std::collections::HashSet::new();
     first.into_iter().chain(more).filter(|it| seen.insert(it.clone())).take(limit).collect()

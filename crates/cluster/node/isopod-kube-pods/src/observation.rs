@@ -191,7 +191,8 @@ impl Observation {
     }
 }
 
-/// Returns the run that a status names, as it ended or else as killed.
+/// Rebuilds an exited run from a container's status, or returns `None` if it never ran. If the
+/// status does not say how the run ended, it gets [`LOST_EXIT_CODE`].
 fn as_lost(spec: &ContainerSpec, reported: &ContainerStatus) -> Option<Container> {
     let (_, id) = reported.container_id.split_once("://")?;
     let mut lost = Container {

@@ -14,7 +14,8 @@ const BACKOFF_FIRST: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 /// A run of this length resets the back-off.
 const STABLE_RUN: Duration = Duration::from_secs(600);
-/// A container that loses its sandbox sooner than this after its start may have caused that.
+/// A container that ended with its sandbox, as in a reboot, restarts without a back-off if it
+/// started at least this long ago. A younger container may itself have brought the sandbox down.
 const SANDBOX_LOSS_MIN: Duration = Duration::from_secs(3);
 
 /// One step of a plan. The agent takes the steps in order, then observes and plans again.
@@ -114,7 +115,7 @@ pub fn plan(pod: &Pod, observed: &Observation, now: Timestamp) -> Vec<Step> {
     }
 
     let mut steps = garbage(observed);
-    let reached = progress(pod, observed);
+    let reached = furthest_started(pod, observed);
     let mut blocked = false;
     for (index, (role, spec)) in pod.containers().enumerate() {
         let passed = index < reached;
@@ -157,15 +158,16 @@ fn current<'a>(pod: &Pod, observed: &'a Observation, name: &str) -> Option<&'a C
     observed.current(name).filter(|run| !observed.is_superseded(pod, run))
 }
 
-/// Returns the position of the last container that has a [`current`] run. Initialization
-/// does not go back behind it.
-fn progress(pod: &Pod, observed: &Observation) -> usize {
+/// Returns the position of the last container that has a [`current`] run. The init containers and
+/// sidecars before it have done their part, and no longer hold up later containers.
+fn furthest_started(pod: &Pod, observed: &Observation) -> usize {
     let seen = pod.containers().enumerate().filter(|(_, (role, spec))| {
         *role != Role::Ephemeral && current(pod, observed, &spec.name).is_some()
     });
     seen.last().map_or(0, |(index, _)| index)
 }
 
+/// Returns the step that one container needs, if any.
 fn container_step(
     pod: &Pod,
     role: Role,
@@ -177,45 +179,84 @@ fn container_step(
     let start = |attempt, crashes| Some(Step::Start { name: name.to_owned(), attempt, crashes });
     let Some(run) = observed.latest(name) else { return start(0, 0) };
     let stop = |cause| Some(Step::Stop { id: run.id.clone(), cause });
-    let changed = run.hash != container_hash(spec);
-    let in_old_sandbox = observed.current(name).is_none();
-    let is_superseded = observed.is_superseded(pod, run);
 
     match run.state {
         State::Created => start(run.attempt, run.crashes),
         State::Unknown => stop(StopCause::Unknown),
-        State::Running if changed => stop(StopCause::SpecChanged),
+        State::Running if run.hash != container_hash(spec) => stop(StopCause::SpecChanged),
         State::Running => match run.health.failed {
             Some(kind) => stop(StopCause::Probe(kind)),
             None => resize_step(pod, spec, run),
         },
-        // A new sandbox has lost whatever an init container set up in the old one.
-        State::Exited if role == Role::Init && in_old_sandbox => start(run.attempt + 1, 0),
-        // Only the container that caused a restart of all has a back-off.
-        State::Exited if is_superseded && !run.restarts_all(pod) => start(run.attempt + 1, 0),
-        State::Exited if !is_superseded && !run.will_restart(pod, role) => None,
-        // A restart that the container did not cause needs no back-off.
-        State::Exited if changed || (run.health.replace && run.health.failed.is_none()) => {
-            start(run.attempt + 1, 0)
+        State::Exited => match restart_after(pod, role, spec, observed, run, now) {
+            Restart::Never => None,
+            Restart::AtOnce => start(run.attempt + 1, 0),
+            Restart::AfterBackOff => Some(start_or_back_off(name, run, now)),
+        },
+    }
+}
+
+/// Whether and when a container that has exited runs again.
+enum Restart {
+    Never,
+    /// The exit does not count as a crash, and the back-off is reset.
+    AtOnce,
+    AfterBackOff,
+}
+
+/// Decides on the restart of a container whose latest run, `run`, has exited.
+fn restart_after(
+    pod: &Pod,
+    role: Role,
+    spec: &ContainerSpec,
+    observed: &Observation,
+    run: &Container,
+    now: Timestamp,
+) -> Restart {
+    // A new sandbox has lost whatever an init container set up in the old sandbox.
+    let in_old_sandbox = observed.current(&spec.name).is_none();
+    if role == Role::Init && in_old_sandbox {
+        return Restart::AtOnce;
+    }
+
+    if observed.is_superseded(pod, run) {
+        // All containers restart, whatever their policy. Only the one that caused it backs off.
+        if !run.restarts_all(pod) {
+            return Restart::AtOnce;
         }
-        // It has ended with its sandbox, as in a reboot.
-        State::Exited if in_old_sandbox && run.started_at.elapsed_at(now) >= SANDBOX_LOSS_MIN => {
-            start(run.attempt + 1, 0)
-        }
-        // The clock has gone back, and the delay would last until it has caught up.
-        State::Exited if now.elapsed_at(run.finished_at) > BACKOFF_FIRST => {
-            start(run.attempt + 1, run.crashes + 1)
-        }
-        State::Exited => {
-            let stable = run.started_at.nanos() > 0
-                && run.started_at.elapsed_at(run.finished_at) >= STABLE_RUN;
-            let crashes = if stable { 0 } else { run.crashes };
-            let delay = backoff(crashes);
-            match delay.saturating_sub(run.finished_at.elapsed_at(now)) {
-                Duration::ZERO => start(run.attempt + 1, crashes + 1),
-                remaining => Some(Step::BackOff { name: name.to_owned(), delay, remaining }),
-            }
-        }
+    } else if !run.will_restart(pod, role) {
+        return Restart::Never;
+    }
+
+    // An exit that the container did not cause needs no back-off.
+    let spec_changed = run.hash != container_hash(spec);
+    let stopped_by_agent = run.health.replace && run.health.failed.is_none();
+    let lost_sandbox = in_old_sandbox && run.started_at.elapsed_at(now) >= SANDBOX_LOSS_MIN;
+    if spec_changed || stopped_by_agent || lost_sandbox {
+        Restart::AtOnce
+    } else {
+        Restart::AfterBackOff
+    }
+}
+
+/// Returns the start of the run after `run` if its back-off has passed, and otherwise the wait.
+fn start_or_back_off(name: &str, run: &Container, now: Timestamp) -> Step {
+    let start = |crashes| Step::Start { name: name.to_owned(), attempt: run.attempt + 1, crashes };
+
+    // An end in the future means that the clock was set back. The wait would then last until the
+    // clock has caught up.
+    let ends_in_future = now.elapsed_at(run.finished_at) > BACKOFF_FIRST;
+    if ends_in_future {
+        return start(run.crashes + 1);
+    }
+
+    let was_stable =
+        run.started_at.nanos() > 0 && run.started_at.elapsed_at(run.finished_at) >= STABLE_RUN;
+    let crashes = if was_stable { 0 } else { run.crashes };
+    let delay = backoff(crashes);
+    match delay.saturating_sub(run.finished_at.elapsed_at(now)) {
+        Duration::ZERO => start(crashes + 1),
+        remaining => Step::BackOff { name: name.to_owned(), delay, remaining },
     }
 }
 
@@ -241,8 +282,10 @@ fn resize_step(pod: &Pod, spec: &ContainerSpec, run: &Container) -> Option<Step>
     (!changed.is_empty()).then_some(Step::Resize { id })
 }
 
-/// Keeps two runs of each container, for `lastState` and `logs --previous`.
+/// Returns the steps that remove old runs, runs that never started, and old empty sandboxes. Two
+/// runs of each container stay, for `lastState` and `logs --previous`.
 fn garbage(observed: &Observation) -> Vec<Step> {
+    // A run without a sandbox was recalled from the status, and is not in the runtime.
     let known = observed.containers.iter().filter(|run| !run.sandbox_id.is_empty());
     let dead = known.filter(|run| {
         let is_old = observed.runs(&run.name).skip(2).any(|old| old.id == run.id);

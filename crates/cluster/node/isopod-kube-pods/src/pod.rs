@@ -12,6 +12,8 @@ use serde_json::Value;
 
 /// The priority from which a pod is critical, that of `system-cluster-critical`.
 const CRITICAL_PRIORITY: i64 = 2_000_000_000;
+/// The API's default for `terminationGracePeriodSeconds`.
+const DEFAULT_GRACE_PERIOD_S: i64 = 30;
 const RESTART_POLICY_ANNOTATION: &str = "isopod.io/restart-policy";
 
 /// The spec of a container of any role.
@@ -69,7 +71,8 @@ impl Pod {
     }
 
     fn new(object: core::Pod, unreadable: Vec<DecodeError>) -> Self {
-        let ephemeral_containers = object.spec.ephemeral_containers.iter().map(common).collect();
+        let ephemeral_containers =
+            object.spec.ephemeral_containers.iter().map(to_container_spec).collect();
         Self(Arc::new(Decoded { object, ephemeral_containers, unreadable }))
     }
 
@@ -114,7 +117,7 @@ impl Pod {
     }
 
     /// Returns whether the pod comes from a file on the node. Anyone can set the annotation, but
-    /// an object from the API has a version.
+    /// an object from the API has a `resourceVersion`.
     pub fn is_static(&self) -> bool {
         self.annotation(Self::SOURCE_ANNOTATION) == Some("file")
             && self.meta().resource_version.is_empty()
@@ -142,7 +145,7 @@ impl Pod {
     /// Returns the seconds that containers get to stop.
     pub fn grace_period_s(&self) -> i64 {
         let deletion = self.meta().deletion_grace_period_seconds;
-        deletion.or(self.spec().termination_grace_period_seconds).unwrap_or(30)
+        deletion.or(self.spec().termination_grace_period_seconds).unwrap_or(DEFAULT_GRACE_PERIOD_S)
     }
 
     /// Returns the pod's own security context.
@@ -174,7 +177,7 @@ impl Pod {
 }
 
 /// Returns the fields that an ephemeral container shares with the others.
-fn common(container: &EphemeralContainer) -> ContainerSpec {
+fn to_container_spec(container: &EphemeralContainer) -> ContainerSpec {
     let EphemeralContainer {
         name,
         image,

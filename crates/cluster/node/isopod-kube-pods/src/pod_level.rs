@@ -10,7 +10,7 @@ use crate::status::reported_status;
 
 impl Pod {
     /// Returns a container's resources with the pod's limits where it has none, as its cgroup has
-    /// them. A resize of the pod is therefore also one of such a container.
+    /// them. A change of a pod-level limit therefore resizes each container that lacks that limit.
     pub fn effective_resources(&self, own: &ResourceRequirements) -> ResourceRequirements {
         let mut effective = own.clone();
         for (name, limit) in self.spec().resources.iter().flat_map(|it| it.limits.iter()) {
@@ -45,7 +45,8 @@ impl Pod {
         let pod_level = self.reported_pod_level();
         let own = |spec: &ContainerSpec| {
             let mut reported = *reported_status(self.status(), &spec.name)?.resources.clone()?;
-            // A limit cannot be removed, so one that the spec lacks is the pod's.
+            // A resize cannot remove a limit. So a reported limit that the container's spec lacks
+            // comes from the pod level.
             reported.limits.retain(|name, _| spec.resources.limits.contains_key(name));
             Some(reported)
         };
@@ -69,14 +70,17 @@ impl Pod {
     pub(crate) fn total_resources(&self) -> ResourceRequirements {
         let overhead = to_amounts(&self.spec().overhead);
         let mut total = self.spec().resources.as_deref().cloned().unwrap_or_default();
-        for (list, mut sums) in
+        for (list, sums) in
             [(&mut total.requests, self.requests()), (&mut total.limits, self.limits())]
         {
-            sums.retain(|name, sum| {
-                *sum = sum.saturating_sub(overhead.get(name).copied().unwrap_or(0));
-                *sum > 0 && RESIZABLE.contains(&name.as_str()) && !list.contains_key(name)
-            });
-            list.extend(to_quantities(&sums));
+            let mut from_containers = Amounts::new();
+            for (name, sum) in sums {
+                let amount = sum.saturating_sub(overhead.get(&name).copied().unwrap_or(0));
+                if amount > 0 && RESIZABLE.contains(&name.as_str()) && !list.contains_key(&name) {
+                    from_containers.insert(name, amount);
+                }
+            }
+            list.extend(to_quantities(&from_containers));
         }
         total
     }

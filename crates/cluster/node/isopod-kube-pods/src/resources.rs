@@ -14,6 +14,17 @@ use crate::pod::{ContainerSpec, Pod, Role};
 /// The CFS period of every CPU limit.
 pub const CPU_PERIOD_US: i64 = 100_000;
 
+/// The shares of one whole CPU, and the range of shares that the kernel accepts.
+const SHARES_PER_CPU: i64 = 1024;
+const SHARES_MIN: i64 = 2;
+const SHARES_MAX: i64 = 262_144;
+/// The smallest CFS quota that the kernel accepts.
+const CPU_QUOTA_MIN_US: i64 = 1000;
+
+/// The kubelet's `oom_score_adj` for Guaranteed and for BestEffort pods.
+const OOM_GUARANTEED: i64 = -997;
+const OOM_BEST_EFFORT: i64 = 1000;
+
 /// The resources that can change while a pod runs.
 pub(crate) const RESIZABLE: [&str; 2] = ["cpu", "memory"];
 
@@ -47,9 +58,11 @@ impl CgroupLimits {
     pub fn new(requests: &Amounts, limits: &Amounts) -> Self {
         let limit = |name| limits.get(name).copied().filter(|amount| *amount > 0);
         let millicores = requests.get("cpu").copied().unwrap_or(0);
+        let shares = millicores.saturating_mul(SHARES_PER_CPU) / 1000;
+        let quota_us = limit("cpu").map(|it| it.saturating_mul(CPU_PERIOD_US / 1000));
         Self {
-            cpu_shares: (millicores.saturating_mul(1024) / 1000).clamp(2, 262_144),
-            cpu_quota_us: limit("cpu").map(|it| it.saturating_mul(CPU_PERIOD_US / 1000).max(1000)),
+            cpu_shares: shares.clamp(SHARES_MIN, SHARES_MAX),
+            cpu_quota_us: quota_us.map(|it| it.max(CPU_QUOTA_MIN_US)),
             memory_bytes: limit("memory"),
         }
     }
@@ -112,7 +125,9 @@ impl Pod {
     pub fn limits(&self) -> Amounts {
         let mut limits = self.peak(|resources| &resources.limits);
         limits.retain(|name, _| {
-            let has_limit = |it: &ResourceRequirements| to_amount(&it.limits, name) > Some(0);
+            let has_limit = |it: &ResourceRequirements| {
+                to_amount(&it.limits, name).is_some_and(|amount| amount > 0)
+            };
             let mut lasting = self.containers().filter(|(role, _)| *role != Role::Ephemeral);
             !matches!(name.as_str(), "cpu" | "memory")
                 || self.spec().resources.as_deref().is_some_and(has_limit)
@@ -164,7 +179,7 @@ impl Pod {
 
     /// Returns the settings of the pod's cgroup.
     pub fn cgroup_limits(&self) -> CgroupLimits {
-        // Not even its overhead gives such a pod a weight.
+        // A BestEffort pod gets the least weight, even if it has an overhead.
         let is_best_effort = self.status().qos_class == Some(QosClass::BestEffort);
         let requests = if is_best_effort { Amounts::new() } else { self.requests() };
         CgroupLimits::new(&requests, &self.limits())
@@ -216,12 +231,18 @@ impl Pod {
     /// Returns a container's `oom_score_adj`: the less memory it requests, the sooner it is killed.
     pub fn oom_score_adj(&self, spec: &ContainerSpec, node_memory_bytes: i64) -> i64 {
         let request = self.protected_memory_bytes(spec);
+        if self.spec().priority_class_name == "system-node-critical" {
+            return OOM_GUARANTEED;
+        }
+
         match self.qos() {
-            _ if self.spec().priority_class_name == "system-node-critical" => -997,
-            Qos::Guaranteed => -997,
-            Qos::BestEffort => 1000,
+            Qos::Guaranteed => OOM_GUARANTEED,
+            Qos::BestEffort => OOM_BEST_EFFORT,
             Qos::Burstable => {
-                (1000 - request.saturating_mul(1000) / node_memory_bytes.max(1)).clamp(3, 999)
+                // The kernel adds a process's share of the memory, in thousandths. So the bounds
+                // are a Guaranteed container that uses all memory, and an idle BestEffort one.
+                let requested_permille = request.saturating_mul(1000) / node_memory_bytes.max(1);
+                (1000 - requested_permille).clamp(1000 + OOM_GUARANTEED, OOM_BEST_EFFORT - 1)
             }
         }
     }

@@ -1,9 +1,9 @@
 //! Restart policies and rules, and the restart of all of a pod's containers.
 //!
 //! Each run records its epoch: the number of `RestartAllContainers` before it. An exit that matches
-//! such a rule begins the next epoch, and so supersedes all runs up to its own. They are killed, and
-//! the pod starts again from its first init container. The exit codes of the killed runs may match
-//! a rule too, but only name the same next epoch.
+//! such a rule begins the next epoch, which supersedes all runs of earlier epochs. Those runs are
+//! killed, and the pod starts again from its first init container. The exit code of a killed run
+//! may match a rule too. That causes no second restart, because it leads to the same next epoch.
 
 use isopod_kube_types::core::{ContainerRestartRule, RestartPolicy};
 
@@ -26,7 +26,7 @@ pub(crate) struct Rule<'a> {
 }
 
 impl<'a> Rule<'a> {
-    /// Returns `None` for a rule of a newer Kubernetes.
+    /// Returns `None` for a rule with an action, operator or field that this node does not know.
     pub(crate) fn parse(rule: &'a ContainerRestartRule) -> Option<Self> {
         let ContainerRestartRule { action, exit_codes, other } = rule;
         let condition = exit_codes.as_deref()?;
@@ -81,8 +81,8 @@ impl Container {
         }
     }
 
-    /// Returns whether its exit restarts all containers. A stop for a failed probe can do so, but
-    /// not one that the container did not cause, as for a resize.
+    /// Returns whether this run's exit restarts all containers. A stop for a failed probe counts as
+    /// the container's own exit. Other stops by the agent, as for a resize, do not.
     pub(crate) fn restarts_all(&self, pod: &Pod) -> bool {
         let is_own_exit = !self.health.replace || self.health.failed.is_some();
         self.state == State::Exited
@@ -101,8 +101,11 @@ impl Observation {
     /// Returns the epoch of the containers that start now.
     pub fn epoch(&self, pod: &Pod) -> u32 {
         let latest = pod.containers().filter_map(|(_, spec)| self.latest(&spec.name));
-        let next = |run: &Container| Some(run.epoch?.saturating_add(run.restarts_all(pod).into()));
-        latest.filter_map(next).max().unwrap_or(0)
+        let epoch_after = |run: &Container| {
+            let epoch = run.epoch?;
+            Some(if run.restarts_all(pod) { epoch.saturating_add(1) } else { epoch })
+        };
+        latest.filter_map(epoch_after).max().unwrap_or(0)
     }
 
     /// Returns whether a restart of all containers replaces this run. Ephemeral ones are left alone.

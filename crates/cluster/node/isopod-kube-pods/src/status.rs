@@ -16,7 +16,8 @@ use crate::plan::outcome;
 use crate::pod::{ContainerSpec, Pod, Role};
 use crate::pod_level::to_quantities;
 
-/// The kubelet's account of a container that the runtime no longer has.
+/// The exit code, reason and message that the kubelet reports for a container that the runtime no
+/// longer has.
 pub(crate) const LOST_EXIT_CODE: i32 = 137;
 pub(crate) const LOST_REASON: &str = "ContainerStatusUnknown";
 pub(crate) const LOST_MESSAGE: &str =
@@ -138,7 +139,8 @@ pub fn pod_status(input: &StatusInput<'_>) -> PodStatus {
     }
 
     // A rejected pod has no container statuses, so that kubectl shows the reason.
-    if progress.rejected || (is_terminal(previous) && previous.container_statuses.is_empty()) {
+    let was_rejected = is_terminal(previous) && previous.container_statuses.is_empty();
+    if progress.rejected || was_rejected {
         return status;
     }
 
@@ -157,6 +159,7 @@ pub fn pod_status(input: &StatusInput<'_>) -> PodStatus {
     status.ephemeral_container_statuses.sort_by(|a, b| a.name.cmp(&b.name));
 
     status.set_allocated_resources(to_quantities(&pod.requests()));
+    // Until a resize is complete, the status goes on showing the old resources.
     status.set_resources(match previous.resources() {
         Ok(Some(in_force)) if input.is_resizing() => Some(in_force),
         _ => Some(Box::new(pod.total_resources())),
@@ -187,7 +190,7 @@ pub fn merge_status(current: &PodStatus, owned: &PodStatus) -> PodStatus {
 }
 
 /// Returns whether the API has this status already. An older server drops the fields that it does
-/// not know, and their absence must not cause a write after each write.
+/// not know, and their absence must not make the agent write the status again and again.
 pub fn is_stored(ours: &PodStatus, stored: &PodStatus) -> bool {
     let mut expected = ours.clone();
     if stored.observed_generation == 0 {
@@ -199,7 +202,8 @@ pub fn is_stored(ours: &PodStatus, stored: &PodStatus) -> bool {
         }
     }
 
-    // These two are kept as JSON, in which equal amounts may be written differently.
+    // The pod-level `resources` and `allocatedResources` are kept as JSON in `other`, where equal
+    // amounts may be written differently. So they are compared in their parsed form.
     let totals = |status: &PodStatus| (status.resources(), status.allocated_resources());
     let has_totals = stored.resources() != Ok(None);
     if !has_totals || totals(ours) == totals(stored) {
@@ -251,10 +255,10 @@ fn phase(input: &StatusInput<'_>) -> PodPhase {
     if progress.stopped {
         // A success before a restart of all containers no longer counts.
         let epoch = observed.containers.iter().filter_map(|run| run.epoch).max();
-        let counts = |run: &Container| run.epoch.is_none() || run.epoch == epoch;
+        let is_in_last_epoch = |run: &Container| run.epoch.is_none() || run.epoch == epoch;
         let succeeded = progress.failure.is_none()
             && outcome(pod, observed) != Some(PodPhase::Failed)
-            && runs.all(|run| run.is_some_and(|run| run.exit_code == 0 && counts(run)));
+            && runs.all(|run| run.is_some_and(|run| run.exit_code == 0 && is_in_last_epoch(run)));
         return if succeeded { PodPhase::Succeeded } else { PodPhase::Failed };
     }
 
@@ -268,7 +272,8 @@ fn container_statuses(input: &StatusInput<'_>, roles: &[Role]) -> Vec<ContainerS
     let members = input.pod.containers().filter(|(role, _)| roles.contains(role));
     let mut statuses =
         Vec::from_iter(members.map(|(role, spec)| container_status(input, role, spec)));
-    // The status lives as long as the pod, and a list begins with room for four large entries.
+    // A collected `Vec` has room for at least four of these large entries, and the status lives as
+    // long as the pod.
     statuses.shrink_to_fit();
     statuses
 }
@@ -309,27 +314,57 @@ fn container_status(input: &StatusInput<'_>, role: Role, spec: &ContainerSpec) -
     }
 
     status.last_state = last_state(input, &spec.name, earlier, &status.container_id);
-    let obstacle = if progress.stopping { None } else { progress.waiting.get(&spec.name) };
-    status.state = match (latest, obstacle) {
+    if let Some(run) = latest
+        && let Some(state) = awaiting_restart(input, role, run, is_superseded)
+    {
+        status.state = state;
+        status.last_state = terminated(run, runtime);
+    } else {
+        status.state = current_state(input, role, &spec.name, latest);
+    }
+    status
+}
+
+/// Returns the reason for which the agent cannot start a container, unless the pod is stopping.
+fn obstacle<'a>(input: &StatusInput<'a>, name: &str) -> Option<&'a Reason> {
+    let progress: &'a Progress = input.progress;
+    if progress.stopping { None } else { progress.waiting.get(name) }
+}
+
+/// Returns the waiting state of a container whose latest run has exited, if its restart is held up.
+fn awaiting_restart(
+    input: &StatusInput<'_>,
+    role: Role,
+    run: &Container,
+    is_superseded: bool,
+) -> Option<ContainerState> {
+    if run.state != State::Exited {
+        return None;
+    }
+    match obstacle(input, &run.name) {
+        Some(why) if is_superseded || run.will_restart(input.pod, role) => {
+            Some(waiting(&why.reason, &why.message))
+        }
+        None if is_superseded => Some(waiting("RestartingAllContainers", RESTARTING_ALL_MESSAGE)),
+        _ => None,
+    }
+}
+
+/// Returns the state of a container that is not [`awaiting_restart`].
+fn current_state(
+    input: &StatusInput<'_>,
+    role: Role,
+    name: &str,
+    latest: Option<&Container>,
+) -> ContainerState {
+    match (latest, obstacle(input, name)) {
         (Some(run), _) if run.state == State::Running && !run.health.in_post_start => running(run),
-        (Some(run), Some(obstacle))
-            if run.state == State::Exited
-                && (is_superseded || run.will_restart(input.pod, role)) =>
-        {
-            status.last_state = terminated(run, runtime);
-            waiting(&obstacle.reason, &obstacle.message)
-        }
-        (Some(run), None) if run.state == State::Exited && is_superseded => {
-            status.last_state = terminated(run, runtime);
-            waiting("RestartingAllContainers", RESTARTING_ALL_MESSAGE)
-        }
-        (Some(run), _) if run.state == State::Exited => terminated(run, runtime),
-        (_, Some(obstacle)) => waiting(&obstacle.reason, &obstacle.message),
-        _ if progress.stopped && counts_as_lost(input, role, &spec.name) => lost(),
+        (Some(run), _) if run.state == State::Exited => terminated(run, input.runtime),
+        (_, Some(why)) => waiting(&why.reason, &why.message),
+        _ if input.progress.stopped && counts_as_lost(input, role, name) => lost(),
         _ if input.pod.spec().init_containers.is_empty() => waiting("ContainerCreating", ""),
         _ => waiting("PodInitializing", ""),
-    };
-    status
+    }
 }
 
 /// Returns the end of the run before the latest. If the runtime no longer has that run, the last

@@ -13,7 +13,7 @@ use isopod_kube_types::core::{DnsPolicy, PodSpec, RestartPolicy};
 use crate::pod::Pod;
 
 /// The Node's `status.declaredFeatures`, which must be sorted. The scheduler and the API server
-/// keep pods and resizes that need another away from the node.
+/// keep a pod or a resize away from the node if it needs a feature that is not listed.
 pub const DECLARED_FEATURES: [&str; 3] = [
     "InPlacePodLevelResourcesVerticalScaling",
     "InPlacePodVerticalScalingInitContainers",
@@ -27,7 +27,7 @@ const CONTROL_PLANE_FIELDS: [&str; 2] = ["evictionResponders", "schedulingGroup"
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Unsupported {
-    /// Those without which the pod would be less confined, or could not work.
+    /// The parts without which the pod would be less confined, or could not work.
     pub refused: Vec<String>,
     /// The paths of fields that the pod runs without.
     pub ignored: Vec<String>,
@@ -42,7 +42,7 @@ impl Pod {
         }
 
         found.pod(self.spec());
-        // A scheduler has met an extended resource with a claim, where no device plugin offers it.
+        // The scheduler creates this claim for an extended resource that no device plugin offers.
         if let Some(claim) = &self.status().extended_resource_claim_status {
             found.claim(&claim.resource_claim_name);
         }

@@ -56,15 +56,9 @@ impl Unsupported {
         let is_unknown =
             matches!(termination_message_policy, Some(TerminationMessagePolicy::Other(_)));
         self.ignore_if(is_unknown, path, "terminationMessagePolicy");
-        // A container can only name the claims of its pod, which are refused.
-        let ResourceRequirements { limits: _, requests: _, claims: _, other } = resources;
-        self.ignore_unknown(&format!("{path}.resources"), other);
 
-        for port in ports {
-            let is_unknown = matches!(port.protocol, Some(Protocol::Other(_)));
-            self.ignore_if(is_unknown && port.host_port > 0, path, "ports.hostPort");
-            self.ignore_unknown(&format!("{path}.ports"), &port.other);
-        }
+        self.resources(path, resources);
+        ports.iter().for_each(|port| self.port(path, port));
         for EnvFromSource { prefix: _, config_map_ref: _, secret_ref: _, other } in env_from {
             self.refuse_unknown(&format!("{path}.envFrom"), other);
         }
@@ -87,6 +81,18 @@ impl Unsupported {
         if let Some(context) = security_context {
             self.container_security(&format!("{path}.securityContext"), context);
         }
+    }
+
+    fn resources(&mut self, path: &str, resources: &ResourceRequirements) {
+        // A container can only name the claims of its pod, which are refused.
+        let ResourceRequirements { limits: _, requests: _, claims: _, other } = resources;
+        self.ignore_unknown(&format!("{path}.resources"), other);
+    }
+
+    fn port(&mut self, path: &str, port: &core::ContainerPort) {
+        let is_unknown = matches!(port.protocol, Some(Protocol::Other(_)));
+        self.ignore_if(is_unknown && port.host_port > 0, path, "ports.hostPort");
+        self.ignore_unknown(&format!("{path}.ports"), &port.other);
     }
 
     fn variable_source(&mut self, path: &str, source: &core::EnvVarSource) {
@@ -121,7 +127,7 @@ impl Unsupported {
         if let Some(MountPropagation::Other(mode)) = mount_propagation {
             self.refused.push(format!("{path}.mountPropagation: {mode}"));
         }
-        // Options of a mount, such as `bindMountOptions`, are guards.
+        // An unknown option of a mount, such as `bindMountOptions`, is likely to restrict access.
         self.refuse_unknown(&path, other);
     }
 
@@ -167,7 +173,7 @@ impl Unsupported {
             return;
         };
 
-        // Plain HTTP in its place could expose the headers.
+        // Falling back to plain HTTP for an unknown scheme could expose the headers.
         if let Some(UriScheme::Other(scheme)) = scheme {
             self.refused.push(format!("{path}.httpGet.scheme: {scheme}"));
         }

@@ -14,8 +14,10 @@ fn pod(policy: &str, names: &str) -> Pod {
         "s" => json!({"name": name, "restartPolicy": "Always", "startupProbe": {}}),
         _ => json!({"name": name, "readinessProbe": {}}),
     };
-    let (init, regular): (Vec<_>, Vec<_>) =
-        names.split(' ').map(spec).partition(|it| it["name"].as_str() >= Some("i"));
+    let (init, regular): (Vec<&str>, Vec<&str>) =
+        names.split(' ').partition(|name| name.starts_with(['i', 's']));
+    let init = Vec::from_iter(init.into_iter().map(spec));
+    let regular = Vec::from_iter(regular.into_iter().map(spec));
     super::pod(json!({"restartPolicy": policy, "initContainers": init, "containers": regular}))
 }
 
