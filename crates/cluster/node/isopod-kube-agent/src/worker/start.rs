@@ -21,7 +21,7 @@ use crate::stats::operations::runtime_call;
 use crate::volumes::Volumes;
 use crate::{api, describe, devices, handlers, logs};
 
-/// The time that a pod waits for the runtime's network before that is reported.
+/// The time that a pod waits for the runtime's network before it gets a `NetworkNotReady` Event.
 const NETWORK_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Holds what a pod's containers are started from.
@@ -129,7 +129,7 @@ impl<'a> Starter<'a> {
         let worker = self.worker;
         let (_, spec) = pod.container(name).ok_or(StepError::NoContainer)?;
         let sandbox = observed.ready_sandbox().ok_or(StepError::NoSandbox)?;
-        // An earlier agent may have run the sandbox.
+        // If the sandbox predates this agent's start, its configuration must be built again.
         let sandbox_config = match &self.sandbox {
             Some(config) => config.clone(),
             None => self.configure_sandbox(pod, sandbox.attempt).await?,
@@ -141,7 +141,7 @@ impl<'a> Starter<'a> {
         let allocated = worker.termination.interrupts(allocation).await;
         let devices = &allocated
             .ok_or(StepError::Terminating)?
-            .map_err(|error| self.refuse(name, "CreateContainerConfigError", error))?;
+            .map_err(|error| self.report(name, "CreateContainerConfigError", error))?;
 
         let volumes = &self.volumes;
         let request = ContainerRequest {
@@ -159,7 +159,7 @@ impl<'a> Starter<'a> {
         };
         let built = Box::pin(request.build()).await;
         let config =
-            built.map_err(|error| self.refuse(name, "CreateContainerConfigError", error))?;
+            built.map_err(|error| self.report(name, "CreateContainerConfigError", error))?;
 
         let request = v1::CreateContainerRequest {
             pod_sandbox_id: sandbox.id.clone(),
@@ -183,10 +183,10 @@ impl<'a> Starter<'a> {
         let created =
             call(runtime.create_container(request)).inspect(runtime_call("create_container")).await;
         let id =
-            created.map_err(|error| self.refuse(name, "CreateContainerError", error))?.container_id;
+            created.map_err(|error| self.report(name, "CreateContainerError", error))?.container_id;
         worker.normal(name, "Created", "Container created");
 
-        // The observer must not see it as started before its hook has run.
+        // The observer must not see the container as started before its postStart hook has run.
         let hook = spec.lifecycle.as_ref().and_then(|hooks| hooks.post_start.as_deref());
         worker.state().track(&id, Health { in_post_start: hook.is_some(), ..Health::default() });
 
@@ -195,7 +195,7 @@ impl<'a> Starter<'a> {
             call(runtime.start_container(request)).inspect(runtime_call("start_container")).await;
         if let Err(error) = started {
             worker.set_health(&id, |health| health.in_post_start = false);
-            return Err(self.refuse(name, "RunContainerError", error));
+            return Err(self.report(name, "RunContainerError", error));
         }
         worker.state().progress.waiting.remove(name);
         worker.normal(name, "Started", "Container started");
@@ -207,15 +207,15 @@ impl<'a> Starter<'a> {
         }
     }
 
-    /// Returns a container's own image, and those that it mounts by the names of their volumes.
+    /// Returns a container's own image, and the images that it mounts, keyed by volume name.
     async fn images(
         &mut self,
         pod: &Pod,
         spec: &ContainerSpec,
         sandbox: &v1::PodSandboxConfig,
     ) -> Result<(v1::Image, BTreeMap<String, v1::ImageSpec>), StepError> {
-        // An image that has failed comes first. A back-off is checked every few seconds, and the
-        // others would be pulled again each time.
+        // Images whose pull has failed come first. This function runs every few seconds during
+        // their back-off, and would otherwise pull the other images again each time.
         let mut requests = ImageRequest::all(pod, spec);
         requests.sort_by_key(|request| !self.pulls.contains(request.image));
 
@@ -263,6 +263,7 @@ impl<'a> Starter<'a> {
         Err(StepError::Image(why))
     }
 
+    /// Runs a postStart hook, and stops the container if the hook fails.
     async fn post_start(
         &self,
         pod: &Pod,
@@ -273,6 +274,7 @@ impl<'a> Starter<'a> {
         let worker = self.worker;
         let container = Container { id, name: spec.name.clone(), ..Container::default() };
         let hook = handlers::run_hook(worker, &container.id, spec, hook);
+        // A hook that the pod's termination cuts short has not failed.
         let result = worker.termination.interrupts(hook).await.unwrap_or(Ok(()));
 
         if let Err(error) = &result {
@@ -292,8 +294,8 @@ impl<'a> Starter<'a> {
         Ok(result?)
     }
 
-    /// Reports why a container did not start.
-    fn refuse(&self, name: &str, reason: &str, error: impl Into<StepError>) -> StepError {
+    /// Reports why a container did not start, in an Event and in its status. Returns the error.
+    fn report(&self, name: &str, reason: &str, error: impl Into<StepError>) -> StepError {
         let error = error.into();
         let message = describe(&error);
         self.worker.warning(name, "Failed", &format!("Error: {message}"));

@@ -16,14 +16,14 @@ pub(super) struct PodState {
     pub(super) is_removed: bool,
     /// The pod as it was last seen.
     desired: Pod,
-    /// The same with the resources that the node has granted.
+    /// The desired pod, but with the resources that the node has granted.
     allocated: Pod,
     /// The pod's cgroup has yet to get the resources that were granted last.
     is_resizing: bool,
     /// The runtime's state; `None` until it has answered.
     observed: Option<Observation>,
     status: PodStatus,
-    /// The state of each container that the runtime does not keep, by ID.
+    /// The facts about each container that only the agent knows, by container ID.
     tracked: HashMap<String, Tracked>,
 }
 
@@ -35,7 +35,8 @@ struct Tracked {
 }
 
 impl PodState {
-    /// Begins from the status that the API has. The resources in it are those that were granted.
+    /// Starts from the status that the API has. The resources that the pod's status reports count
+    /// as granted.
     pub(super) fn new(pod: Pod, status: PodStatus, rejection: Option<Reason>) -> Self {
         let rejected = rejection.is_some();
         Self {
@@ -62,7 +63,7 @@ impl PodState {
         &self.status
     }
 
-    /// Returns the runtime's own account, once it has answered.
+    /// Returns the last observation without the tracked facts, once the runtime has answered.
     pub(super) fn observed(&self) -> Option<&Observation> {
         self.observed.as_ref()
     }
@@ -78,7 +79,7 @@ impl PodState {
             || self.observed.iter().flat_map(|it| &it.sandboxes).any(|it| it.id == id)
     }
 
-    /// Returns whether this version of the pod is known, and has all its resources.
+    /// Returns whether this version of the pod was accepted, and was granted all its resources.
     pub(super) fn is_current(&self, pod: &Pod) -> bool {
         self.desired.is_clone_of(pod) && self.allocated.is_clone_of(pod)
     }
@@ -96,7 +97,9 @@ impl PodState {
         inputs_changed
     }
 
+    /// Returns whether the allocated resources are those of `pod`.
     fn has_resources_of(&self, pod: &Pod) -> bool {
+        // `with_resources_of` returns a clone exactly if it has nothing to replace.
         pod.with_resources_of(&self.allocated).is_clone_of(pod)
     }
 
@@ -105,7 +108,9 @@ impl PodState {
         self.progress.resize_error = None;
         // Another resize may have been granted meanwhile.
         let has_ended = self.is_resizing && self.has_resources_of(applied);
-        self.is_resizing &= !has_ended;
+        if has_ended {
+            self.is_resizing = false;
+        }
         has_ended
     }
 
@@ -122,7 +127,7 @@ impl PodState {
         self.progress.waiting.insert(name.to_owned(), why.clone()) != Some(why)
     }
 
-    /// Takes a listing of the runtime.
+    /// Stores a new observation, and starts or stops tracking the containers that came or went.
     pub(super) fn record(&mut self, mut observed: Observation) {
         observed.recall(&self.allocated, &self.status);
         for container in &observed.containers {
@@ -131,8 +136,8 @@ impl PodState {
             }
         }
 
-        // A container that was created after the listing is tracked, but not yet observed. So only
-        // those that an earlier listing had can be gone.
+        // Only containers of the previous observation are forgotten. A container that the agent
+        // created while the runtime was being listed is missing too, but must stay tracked.
         for old in self.observed.take().unwrap_or_default().containers {
             if observed.containers.iter().all(|container| container.id != old.id) {
                 self.tracked.remove(&old.id);
@@ -141,7 +146,8 @@ impl PodState {
         self.observed = Some(observed);
     }
 
-    /// A container from before the agent's start keeps its reported health and resources.
+    /// Returns the facts for a container from before the agent's start: the health and resources
+    /// that the pod's status reports.
     fn adopt(&self, container: &Container) -> Tracked {
         let reported = reported_status(&self.status, &container.name);
         let mut tracked = Tracked::default();
@@ -190,7 +196,8 @@ impl PodState {
             if let Some(resources) = tracked.resized.as_deref() {
                 container.resources = resources.clone();
             }
-            // The agent has stopped it, so it can be replaced even if the runtime stays unsure.
+            // The agent has stopped this container. It counts as exited, so that it is replaced
+            // even if the runtime goes on reporting an unknown state.
             if container.state == State::Unknown && tracked.health.replace {
                 container.state = State::Exited;
             }

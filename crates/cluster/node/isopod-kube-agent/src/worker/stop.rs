@@ -39,14 +39,14 @@ impl<'a> GracefulStop<'a> {
     /// All preStop hooks run at once. Sidecars get their signal last, in reverse order, because
     /// the containers that started after them may need them to the end.
     pub(super) async fn stop_all(&self, observed: &Observation) -> Result<(), CallError> {
-        let position = |container: &Container| {
+        let sidecar_index = |container: &Container| {
             let mut specs = self.pod.containers();
             specs.position(|(role, spec)| role == Role::Sidecar && spec.name == container.name)
         };
         let active = observed.containers.iter().filter(|container| container.is_active());
         let (mut sidecars, others): (Vec<_>, Vec<_>) =
-            active.partition(|container| position(container).is_some());
-        sidecars.sort_by_key(|container| Reverse(position(container)));
+            active.partition(|container| sidecar_index(container).is_some());
+        sidecars.sort_by_key(|container| Reverse(sidecar_index(container)));
 
         let prepare = |container| async move {
             let container: &Container = container;
@@ -81,6 +81,7 @@ impl<'a> GracefulStop<'a> {
         self.signal(container).await
     }
 
+    /// Records the `Killing` Event, and runs the preStop hook until the grace period ends at most.
     async fn pre_stop(&self, container: &Container, message: &str) {
         let name = &container.name;
         self.worker.normal(name, "Killing", message);
@@ -108,7 +109,8 @@ impl<'a> GracefulStop<'a> {
         let left_s = self.grace_s.saturating_sub_unsigned(self.began.elapsed().as_secs());
         let least_s = self.grace_s.clamp(1, SIGNAL_GRACE_S);
 
-        // The runtime keeps the time itself, but does not learn of a shorter grace period.
+        // The runtime sends SIGKILL itself after `left_s`, but does not learn if a later deletion
+        // shortens the grace period. This timer covers that case, and still allows `least_s`.
         let overdue = async {
             tokio::join!(self.expiry(), sleep(Duration::from_secs(least_s.unsigned_abs())));
         };
@@ -169,7 +171,9 @@ pub(super) async fn stop_for(
     let message =
         format!("Container {name} {what}{}", if restarts { ", will be restarted" } else { "" });
 
-    // With this mark, a container in an unknown state counts as exited. So it gets it afterwards.
+    // `replace` is set before the stop, so that the exit does not look like the container's own.
+    // A container in an unknown state is the exception: `replace` makes it count as exited, which
+    // is true only after the stop.
     let replace = |health: &mut Health| health.replace = restarts;
     if cause != StopCause::Unknown {
         worker.set_health(&container.id, replace);

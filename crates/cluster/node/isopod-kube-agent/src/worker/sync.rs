@@ -20,6 +20,7 @@ use crate::stats::operations;
 
 /// The longest sleep between two syncs.
 const IDLE: Duration = Duration::from_secs(300);
+/// The longest pause between two attempts to start a container that lacks its image.
 const IMAGE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Keeps a pod running until it ends by itself or must stop.
@@ -27,7 +28,7 @@ pub(super) struct Syncer<'a> {
     worker: &'a Arc<Worker>,
     starter: Starter<'a>,
     cgroup: PodCgroup,
-    /// The steps that have failed, by their subject.
+    /// The steps that have failed, by their [`retry_key`].
     retries: HashMap<String, Retry>,
     /// The time of the next sync, unless something wakes the loop sooner.
     alarm: Instant,
@@ -100,36 +101,30 @@ impl<'a> Syncer<'a> {
             tracing::debug!("the pod has run to its end, and no container restarts");
             return worker.terminate(pod.grace_period_s());
         }
-        if !self.check_deadline(&pod) {
+        if self.fail_if_past_deadline(&pod) {
             return;
         }
 
-        // The change may be the very thing that a failed step lacked.
+        // A changed spec, ConfigMap or Secret may fix a failed step, so all are due again.
         if inputs_changed {
             self.retries.clear();
         }
         let can_start = self.prepare(&pod, &observed, inputs_changed).await;
 
         for step in steps {
-            let subject = match &step {
-                _ if worker.termination.is_requested() => return,
+            if worker.termination.is_requested() {
+                return;
+            }
+            match &step {
                 Step::RunSandbox { .. } | Step::Start { .. } if !can_start => {
                     tracing::debug!(?step, "a step waits for the pod's volumes or its cgroup");
-                    continue;
                 }
                 Step::BackOff { name, delay, remaining } => {
                     self.back_off(&pod, name, *delay);
                     self.wake_by(Instant::now() + *remaining);
-                    continue;
                 }
-                Step::Finish | Step::RunSandbox { .. } => "sandbox".to_owned(),
-                Step::Start { name, .. } => format!("start {name}"),
-                Step::Resize { id } => format!("resize {id}"),
-                Step::Stop { id, .. } | Step::Remove { id } | Step::RemoveSandbox { id } => {
-                    id.clone()
-                }
-            };
-            self.take_when_due(subject, &step, &pod, &observed).await;
+                _ => self.take_when_due(&step, &pod, &observed).await,
+            }
         }
     }
 
@@ -157,15 +152,10 @@ impl<'a> Syncer<'a> {
         self.starter.volumes.are_ready
     }
 
-    /// Takes a step, unless one on the same subject has failed too recently.
-    async fn take_when_due(
-        &mut self,
-        subject: String,
-        step: &Step,
-        pod: &Pod,
-        observed: &Observation,
-    ) {
-        let earlier = self.retries.get(&subject).copied();
+    /// Takes a step, unless a step with the same [`retry_key`] has failed too recently.
+    async fn take_when_due(&mut self, step: &Step, pod: &Pod, observed: &Observation) {
+        let key = retry_key(step);
+        let earlier = self.retries.get(&key).copied();
         if let Some(Retry { due, .. }) = earlier.filter(|retry| retry.due > Instant::now()) {
             return self.wake_by(due);
         }
@@ -174,7 +164,7 @@ impl<'a> Syncer<'a> {
         let result = self.take(step, pod, observed).await;
         self.worker.invalidate();
         let Err(error) = result else {
-            self.retries.remove(&subject);
+            self.retries.remove(&key);
             return;
         };
         tracing::debug!(?step, "the step has failed: {}", error.for_log());
@@ -184,8 +174,9 @@ impl<'a> Syncer<'a> {
             if matches!(why.reason.as_str(), "ErrImagePull" | "ImagePullBackOff"));
         let limit = if awaits_image { IMAGE_CHECK_INTERVAL } else { IDLE };
         let failures = earlier.map_or(0, |retry| retry.failures) + 1;
+        // The pause is 400 ms after the first failure, and doubles with each further failure.
         let due = Instant::now() + retry_pause(failures + 1).min(limit);
-        self.retries.insert(subject, Retry { failures, due });
+        self.retries.insert(key, Retry { failures, due });
         self.wake_by(due);
     }
 
@@ -224,9 +215,10 @@ impl<'a> Syncer<'a> {
         }
     }
 
-    /// Fails the pod if `activeDeadlineSeconds` have passed, and returns whether it may go on.
-    fn check_deadline(&mut self, pod: &Pod) -> bool {
-        let Some(limit_s) = pod.spec().active_deadline_seconds else { return true };
+    /// Fails the pod and returns true if its `activeDeadlineSeconds` have passed. Otherwise sets
+    /// the alarm for the deadline.
+    fn fail_if_past_deadline(&mut self, pod: &Pod) -> bool {
+        let Some(limit_s) = pod.spec().active_deadline_seconds else { return false };
         let now = Timestamp::now();
         let started = self.worker.state().status().start_time.map_or(now, to_timestamp);
         let limit = Duration::from_secs(limit_s.unsigned_abs());
@@ -239,7 +231,7 @@ impl<'a> Syncer<'a> {
             self.worker.fail(why, pod.grace_period_s(), false);
         }
         self.wake_by(Instant::now() + left.min(IDLE));
-        !left.is_zero()
+        left.is_zero()
     }
 
     fn back_off(&self, pod: &Pod, name: &str, delay: Duration) {
@@ -254,5 +246,15 @@ impl<'a> Syncer<'a> {
             let message = format!("Back-off restarting failed container {name} in pod {pod}");
             self.worker.warning(name, "BackOff", &message);
         }
+    }
+}
+
+/// Returns the key under which a step's failures are counted. Steps with one key share a pause.
+fn retry_key(step: &Step) -> String {
+    match step {
+        Step::Finish | Step::RunSandbox { .. } => "sandbox".to_owned(),
+        Step::Start { name, .. } | Step::BackOff { name, .. } => format!("start {name}"),
+        Step::Resize { id } => format!("resize {id}"),
+        Step::Stop { id, .. } | Step::Remove { id } | Step::RemoveSandbox { id } => id.clone(),
     }
 }
