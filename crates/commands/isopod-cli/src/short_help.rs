@@ -2,7 +2,7 @@
 
 use isopod_command::Program;
 
-/// Commands, and what they are for. A build without one of them leaves it out.
+/// Commands, and what they are for. A command that this build lacks is left out.
 type Lines = &'static [(&'static [&'static str], &'static str)];
 
 const APPLICATION: Lines = &[
@@ -34,6 +34,7 @@ pub(crate) enum Request {
 }
 
 impl Request {
+    /// Recognizes a request in the arguments. Under the name `docker`, the help is Docker's.
     pub(crate) fn of(program: &str, words: &[String]) -> Option<Self> {
         match Vec::from_iter(words.iter().map(String::as_str))[..] {
             _ if program == "docker" => None,

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{component, host, join, pki, process};
 
-/// A server has this directory too, so an agent that becomes one keeps its name.
+/// A server has this directory too, so an agent that becomes a server keeps its name.
 const FILE: &str = "agent/identity.json";
 /// The certificates that have the node's name in a data directory of an earlier release.
 const NAMED_CERTIFICATES: [&str; 2] = ["server/pki/kubelet.crt", "agent/pki/kubelet.crt"];
@@ -22,7 +22,7 @@ const NAMED_CERTIFICATES: [&str; 2] = ["server/pki/kubelet.crt", "agent/pki/kube
 struct Identity {
     /// The node's name. A server without a node may have no valid one.
     name: Option<String>,
-    /// The address with which it has last reached its cluster, unless a flag chose that.
+    /// The address with which the machine last reached its cluster; `None` if a flag chose it.
     address: Option<IpAddr>,
 }
 
@@ -31,8 +31,8 @@ struct Identity {
 pub(crate) enum Evidence {
     /// The machine has reached other members of its cluster.
     Contact,
-    /// A server has started that needs no other. That succeeds with any address, so it does not
-    /// replace a remembered one, which may only be late.
+    /// A server has started without needing another member. That succeeds with any address, so it
+    /// does not replace a remembered address, which the machine may yet get from DHCP.
     Alone,
 }
 
@@ -90,7 +90,8 @@ pub(crate) fn confirmed_address(flags: &Parsed) -> Result<Option<IpAddr>> {
 /// Remembers the name and the address, now that the cluster has accepted them. A failure is only
 /// logged: a full disk must not keep the machine out of its cluster.
 pub(crate) fn confirm(flags: &Parsed, addresses: &[IpAddr], evidence: Evidence) {
-    // The contact may be due to a better address that has just arrived.
+    // If the machine would now choose other addresses, the contact may have come through those, and
+    // proves nothing about `addresses`. If it cannot tell, no new address is remembered either.
     let is_best = component::node_ips(flags).is_ok_and(|best| best == addresses);
     let address = if is_best { addresses.first().copied() } else { None };
     if let Err(error) = write(flags, address, evidence) {
@@ -110,6 +111,7 @@ fn write(flags: &Parsed, address: Option<IpAddr>, evidence: Evidence) -> Result<
         Evidence::Alone => earlier.or(present),
     };
 
+    // `node_name` fails only for an invalid name, which a server without a node may have.
     let identity = Identity { name: component::node_name(flags).ok(), address };
     if stored.as_ref() != Some(&identity) {
         std::fs::create_dir_all(data.join("agent"))?;

@@ -2,7 +2,8 @@
 //!
 //! A server's own default is the address of its default route. That is the public network on a
 //! cloud, and the same address on all machines behind the NAT of Vagrant or QEMU. So the addresses
-//! that the user has logged in by come first, and one that two machines share is never chosen.
+//! that the user has logged in by come first, and an address that two machines share is never
+//! chosen.
 
 use std::net::IpAddr;
 
@@ -43,7 +44,8 @@ pub(super) struct Network {
     pub(super) is_configured: bool,
     /// The address that the user has set, or that the machine has as a member.
     pub(super) fixed: Option<IpAddr>,
-    /// Whether it keeps its address as a member. That is unknown while the cluster does not answer.
+    /// Whether the machine is a member that must keep its address. If the cluster does not answer,
+    /// `fixed` may be `None` all the same.
     pub(super) is_member: bool,
 }
 
@@ -114,7 +116,8 @@ impl Network {
 }
 
 impl Address {
-    /// Parses `10.0.0.2/24`. The address of a point-to-point link has no prefix.
+    /// Parses `10.0.0.2/24`. The address of a point-to-point link has no prefix. It gets 128 bits, so
+    /// that in either family no other address is in its subnet.
     fn parse(interface: &str, text: &str) -> Option<Self> {
         let (ip, prefix) = text.split_once('/').unwrap_or((text, "128"));
         Some(Self {
@@ -125,7 +128,7 @@ impl Address {
     }
 
     /// Tests whether another address is in this one's subnet.
-    fn is_beside(&self, other: IpAddr) -> bool {
+    fn shares_subnet(&self, other: IpAddr) -> bool {
         let common_bits = match (self.ip, other) {
             (IpAddr::V4(own), IpAddr::V4(other)) => {
                 (own.to_bits() ^ other.to_bits()).leading_zeros()
@@ -153,27 +156,36 @@ pub(super) enum Choice {
 pub(super) fn choose(networks: &[Network]) -> Vec<Choice> {
     let machines = Vec::from_iter((0..networks.len()).map(|index| Candidates::of(networks, index)));
 
-    // All use one subnet if they can: that of the first server, of a login, or any other.
-    let anchors: Vec<IpAddr> = match networks.first().and_then(|first| first.fixed) {
-        Some(fixed) => vec![fixed],
-        None => machines.iter().filter_map(|it| it.network.fixed.or(it.login())).collect(),
-    };
-    let is_common = |anchor: &IpAddr| machines.iter().all(|it| it.beside(*anchor).is_some());
-    let common = match machines.first() {
-        Some(first) if anchors.is_empty() => {
-            first.default_address().into_iter().chain(first.ipv4()).find(is_common)
-        }
-        _ => anchors.iter().copied().find(is_common),
-    };
+    let common = common_subnet(&machines);
 
-    // Across subnets, newcomers follow a first server that uses its default route.
+    // Without a common subnet: if the first server is fixed to the address of its default route,
+    // the other machines prefer the addresses of their default routes too.
     let follows_default = networks
         .first()
         .is_some_and(|first| first.fixed.is_some() && first.fixed == first.default_address());
     machines.iter().map(|machine| machine.choose(common, follows_default)).collect()
 }
 
-/// A machine with the addresses that no other machine has.
+/// Returns an address in whose subnet every machine has a candidate, if there is such a subnet.
+fn common_subnet(machines: &[Candidates<'_>]) -> Option<IpAddr> {
+    let first = machines.first()?;
+    let is_common = |anchor: &IpAddr| machines.iter().all(|it| it.in_subnet_of(*anchor).is_some());
+
+    // A fixed address of the first server leaves no choice.
+    if first.network.fixed.is_some() {
+        return first.network.fixed.filter(is_common);
+    }
+
+    // The user has named the subnets of fixed addresses and of logins, so only those are tried.
+    let named = Vec::from_iter(machines.iter().filter_map(|it| it.network.fixed.or(it.login())));
+    if !named.is_empty() {
+        return named.into_iter().find(is_common);
+    }
+    first.default_address().into_iter().chain(first.ipv4()).find(is_common)
+}
+
+/// A machine with the addresses that no other machine has. An address on one of the
+/// [`LOCAL_INTERFACES`] counts only if it is that of the login or of the default route.
 struct Candidates<'a> {
     network: &'a Network,
     unique: Vec<&'a Address>,
@@ -182,13 +194,13 @@ struct Candidates<'a> {
 impl<'a> Candidates<'a> {
     fn of(networks: &'a [Network], index: usize) -> Self {
         let network = &networks[index];
-        let is_unique = |address: &&Address| {
+        let is_candidate = |address: &&Address| {
             let is_local = LOCAL_INTERFACES.iter().any(|name| address.interface.starts_with(name));
             let is_named = [network.login, network.default_address()].contains(&Some(address.ip));
             let holders = networks.iter().filter(|other| other.has(address.ip));
             (is_named || !is_local) && holders.count() == 1
         };
-        Self { network, unique: network.addresses.iter().filter(is_unique).collect() }
+        Self { network, unique: network.addresses.iter().filter(is_candidate).collect() }
     }
 
     fn choose(&self, common: Option<IpAddr>, follows_default: bool) -> Choice {
@@ -204,7 +216,7 @@ impl<'a> Candidates<'a> {
         let sole_ipv4 = if let [only] = ipv4[..] { Some(only) } else { None };
         let followed_default = if follows_default { self.default_address() } else { None };
         let by_preference = [
-            common.and_then(|anchor| self.beside(anchor)),
+            common.and_then(|anchor| self.in_subnet_of(anchor)),
             followed_default,
             self.login(),
             self.default_address(),
@@ -213,7 +225,8 @@ impl<'a> Candidates<'a> {
         by_preference.into_iter().flatten().next().map_or(Choice::Impossible, Choice::Address)
     }
 
-    /// Returns the login's address. A name may have led to IPv6, but a cluster's default is IPv4.
+    /// Returns the login's address. For a login by IPv6 it prefers the interface's IPv4 address: the
+    /// host name may have resolved to IPv6 by chance, and a cluster's default is IPv4.
     fn login(&self) -> Option<IpAddr> {
         let login = self.network.login?;
         let interface = self.network.interface_of(login)?;
@@ -230,8 +243,8 @@ impl<'a> Candidates<'a> {
     }
 
     /// Returns an address in the subnet of `anchor`.
-    fn beside(&self, anchor: IpAddr) -> Option<IpAddr> {
-        let near = self.unique.iter().filter(|address| address.is_beside(anchor));
+    fn in_subnet_of(&self, anchor: IpAddr) -> Option<IpAddr> {
+        let near = self.unique.iter().filter(|address| address.shares_subnet(anchor));
         let near = Vec::from_iter(near.map(|address| address.ip));
         let preferred = [self.login(), self.default_address()].into_iter().flatten();
         preferred.chain(near.iter().copied()).find(|ip| near.contains(ip))
