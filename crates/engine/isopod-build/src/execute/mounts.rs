@@ -13,7 +13,8 @@ use crate::plan::{Input, RunStep};
 use isopod_dockerfile::{IgnoreList, Mount, MountKind, Sharing};
 use isopod_images::snapshot::OverlayMount;
 use isopod_images::{MountOptions, Mounts as StoreMounts};
-use rustix::fs::{CWD, Gid, Mode, OFlags, Uid, chown, open};
+use rustix::fs::{CWD, Gid, Mode, OFlags, RenameFlags, Uid, chown, open, renameat_with};
+use rustix::io::Errno;
 use rustix::mount::{OpenTreeFlags, open_tree};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
@@ -87,9 +88,16 @@ pub(super) fn cache_name(mount: &Mount, input: Option<&Input>) -> String {
     key.finish()
 }
 
-/// Puts the directory of a cache mount in its place. If another build was faster, its own stays.
+/// Renames the new directory of a cache mount to `path`. If another step has created `path`
+/// meanwhile, that directory stays and `temporary` is deleted.
 pub(super) fn settle(temporary: &Path, path: &Path) -> std::io::Result<()> {
-    match std::fs::rename(temporary, path) {
+    // A plain rename replaces an empty directory, which the other step may have mounted already.
+    let renamed = match renameat_with(CWD, temporary, CWD, path, RenameFlags::NOREPLACE) {
+        // The file system or the kernel does not support the flag.
+        Err(Errno::INVAL | Errno::NOSYS) => std::fs::rename(temporary, path),
+        renamed => renamed.map_err(std::io::Error::from),
+    };
+    match renamed {
         Err(_) if path.exists() => std::fs::remove_dir_all(temporary),
         other => other,
     }
@@ -334,4 +342,26 @@ impl<'a> Mounts<'a> {
 pub(super) fn clone_tree(path: &Path) -> Result<OwnedFd, BuildError> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
     open_tree(CWD, path, flags).map_err(|error| BuildError::io("mount", path)(error.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use super::*;
+
+    #[test]
+    fn an_empty_cache_mount_is_not_replaced() -> std::io::Result<()> {
+        let root = tempfile::tempdir()?;
+        let [first, second, path] = ["first", "second", "mount"].map(|name| root.path().join(name));
+        std::fs::create_dir(&first)?;
+        std::fs::create_dir(&second)?;
+        let inode = first.metadata()?.ino();
+
+        settle(&first, &path)?;
+        settle(&second, &path)?;
+        assert_eq!(path.metadata()?.ino(), inode);
+        assert!(!second.try_exists()?);
+        Ok(())
+    }
 }
