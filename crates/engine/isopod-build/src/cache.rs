@@ -1,7 +1,7 @@
 //! The cache of steps' results, and the directories of cache mounts.
 //!
 //! The layers are in the image store, each held by a lease; this is the index over them, in a
-//! journal of its own. An entry whose layer is gone counts for nothing.
+//! journal of its own. An entry whose layer is gone is a cache miss.
 
 mod images;
 
@@ -20,7 +20,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 /// The cache's errors.
 #[derive(Debug, thiserror::Error)]
 pub enum CacheError {
-    /// Its journal.
+    /// The journal cannot be opened or written.
     #[error("cannot access the cache index at {}", path.display())]
     Journal {
         /// The path concerned.
@@ -29,10 +29,10 @@ pub enum CacheError {
         #[source]
         source: isopod_journal::Error,
     },
-    /// A lease in the store.
+    /// A lease in the image store cannot be changed.
     #[error("cannot update a lease in the image store")]
     Store(#[from] ContentError),
-    /// A file.
+    /// A directory of cache mounts cannot be created or removed.
     #[error("{}", path.display())]
     Io {
         /// The path concerned.
@@ -43,7 +43,7 @@ pub enum CacheError {
     },
 }
 
-/// A step that was done.
+/// The cached result of a step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheEntry {
     /// Its layer: blob, and diff id. Absent if it changed no file.
@@ -72,7 +72,7 @@ pub struct CacheUsage {
     pub description: String,
     /// Whether a build uses it now.
     pub in_use: bool,
-    /// Bytes.
+    /// The size in bytes.
     pub size: u64,
     /// The creation time.
     pub created: Timestamp,
@@ -107,9 +107,9 @@ impl PruneCache {
 /// The result of a prune.
 #[derive(Debug, Clone, Default)]
 pub struct Pruned {
-    /// Keys.
+    /// The IDs of the removed steps and cache mounts.
     pub ids: Vec<String>,
-    /// Bytes.
+    /// Their total size.
     pub bytes: u64,
 }
 
@@ -122,6 +122,7 @@ pub struct Cache {
     uses: Mutex<BTreeMap<String, (Timestamp, u64)>>,
     /// The number of holders of each cache mount that is in use.
     mounts: Mutex<BTreeMap<String, usize>>,
+    /// Notified when a cache mount loses its last holder.
     released: Condvar,
 }
 
@@ -165,6 +166,8 @@ impl Cache {
         self.read(key, &bytes)
     }
 
+    /// Decodes an entry, and applies its unflushed uses. A damaged entry is a cache miss, so the
+    /// step runs again and overwrites it.
     fn read(&self, key: &str, bytes: &[u8]) -> Option<CacheEntry> {
         let mut entry: CacheEntry = serde_json::from_slice(bytes).ok()?;
         if let Some(&(used, uses)) = self.uses().get(key) {
@@ -173,8 +176,8 @@ impl Cache {
         Some(entry)
     }
 
-    /// Records steps. Cache hits stay in memory until [`Cache::flush`], so a build that finds
-    /// everything in the cache writes nothing.
+    /// Records steps. An entry with `uses` above zero is a cache hit. Hits stay in memory until
+    /// [`Cache::flush`], so a build that finds everything in the cache writes nothing.
     pub(crate) fn put(&self, entries: &[(String, CacheEntry)]) -> Result<(), CacheError> {
         let mut batch = Batch::new();
         let mut noted = self.uses();
@@ -195,7 +198,8 @@ impl Cache {
         let noted = self.uses().clone();
         let entries = noted.keys().filter_map(|key| Some((key, self.step(key)?)));
         self.commit(entries.fold(Batch::new(), |batch, (key, entry)| put(batch, key, &entry)))?;
-        self.uses().retain(|key, use_of| noted.get(key) != Some(use_of));
+        // Hits that were noted during the commit stay for the next flush.
+        self.uses().retain(|key, latest| noted.get(key) != Some(latest));
         Ok(())
     }
 
@@ -203,12 +207,13 @@ impl Cache {
         lock(&self.uses)
     }
 
-    /// Returns the recorded digest of files in an immutable tree.
+    /// Returns the recorded digest of files in an immutable tree. A damaged record counts as
+    /// absent, so the digest is computed again.
     pub(crate) fn sum(&self, key: &str) -> Option<String> {
         String::from_utf8(self.journal.get(&format!("{SUM}{key}"))?.to_vec()).ok()
     }
 
-    /// Records such a digest.
+    /// Records a digest for [`Cache::sum`].
     pub(crate) fn put_sum(&self, key: &str, sum: &str) -> Result<(), CacheError> {
         self.commit(Batch::new().put(format!("{SUM}{key}"), sum.as_bytes().to_vec()))
     }
@@ -245,7 +250,7 @@ impl Cache {
         all
     }
 
-    /// Bytes of all layers.
+    /// Returns the size of all steps' layers. Damaged entries are skipped, as in [`Cache::list`].
     #[must_use]
     pub fn step_bytes(&self) -> u64 {
         let all = self.journal.scan(STEP);
@@ -254,19 +259,22 @@ impl Cache {
             .sum()
     }
 
+    /// Lists the cache mounts. Those that cannot be listed are logged, and are not pruned.
     fn mount_usage(&self) -> Vec<CacheUsage> {
         let held = self.lock();
-        let Ok(entries) = std::fs::read_dir(self.root.join("mounts")) else { return Vec::new() };
+        let directory = self.root.join("mounts");
+        let warn = |error: &std::io::Error| {
+            tracing::warn!(path = %directory.display(), %error, "cannot list the cache mounts");
+        };
+        let Ok(entries) = std::fs::read_dir(&directory).inspect_err(warn) else {
+            return Vec::new();
+        };
         entries
-            .flatten()
+            .filter_map(|entry| entry.inspect_err(warn).ok())
             .map(|entry| {
                 let id = entry.file_name().to_string_lossy().into_owned();
-                let time = entry
-                    .metadata()
-                    .and_then(|meta| meta.modified())
-                    .ok()
-                    .and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok())
-                    .map_or(Timestamp::now(), |age| Timestamp::from_nanos(age.as_nanos() as i128));
+                // A mount of unknown age counts as new, so it is pruned last.
+                let time = modified(&entry).unwrap_or_else(Timestamp::now);
                 CacheUsage {
                     kind: MOUNT_KIND,
                     description: format!("mount / from exec cache {id}"),
@@ -281,8 +289,8 @@ impl Cache {
             .collect()
     }
 
-    /// Removes the selected entries, the least recently used first. The layers go with the next
-    /// collection of the store.
+    /// Removes the selected entries, the least recently used first. Their layers are deleted by the
+    /// store's next garbage collection.
     pub fn prune(&self, images: &Images, what: &PruneCache) -> Result<Pruned, CacheError> {
         let mut all = self.list();
         all.sort_by_key(|usage| usage.used);
@@ -321,6 +329,7 @@ impl Cache {
         self.root.join("mounts").join(id)
     }
 
+    /// Removes a cache mount's directory. Returns `false` if a build holds it.
     fn remove_mount(&self, id: &str) -> Result<bool, CacheError> {
         let held = self.lock();
         if held.contains_key(id) {
@@ -390,6 +399,14 @@ impl Drop for HeldMount<'_> {
     }
 }
 
+fn modified(entry: &std::fs::DirEntry) -> Option<Timestamp> {
+    let time = entry.metadata().ok()?.modified().ok()?;
+    let since_epoch = time.duration_since(std::time::UNIX_EPOCH).ok()?;
+    Some(Timestamp::from_nanos(since_epoch.as_nanos() as i128))
+}
+
+/// Estimates a tree's disk usage. A running build may delete files during the walk, so entries that
+/// cannot be read are skipped. That can only make a prune remove less.
 fn tree_size(path: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     let mut size = 0;

@@ -1,4 +1,4 @@
-//! The steps that each image was built with, so that they can go with it.
+//! The steps that each image was built with, so that removing the image releases them.
 //!
 //! `image/<ID>` holds a JSON list of the keys of all stages' steps. An image's own layers would not
 //! do: most of a multi-stage build's cache is in no image.
@@ -23,16 +23,17 @@ impl Cache {
         known.retain(|step| self.journal.get(&format!("{STEP}{step}")).is_some());
         known.extend(steps.iter().cloned());
         let batch = Batch::new().put(key, serde_json::to_vec(&known).expect("plain data"));
-        // Steps whose record a power cut undoes are left to the budget.
+        // No sync is needed: if a power cut loses the record, its steps stay until they are pruned.
         self.journal
             .commit_unsynced(batch)
             .map_err(|source| CacheError::Journal { path: self.root.join("journal"), source })
     }
 
-    /// Gives up the steps of the `removed` images that no image in the store was built with, and
-    /// returns their number. The layers go with the next collection of the store.
+    /// Removes the steps of the `removed` images that no remaining image was built with, and
+    /// returns their number. Their layers are deleted by the store's next garbage collection.
     ///
-    /// Images that have gone in another way are forgotten, and their steps stay, as in Docker.
+    /// An image that is neither stored nor in `removed` loses its record, but its steps stay in the
+    /// cache, as in Docker.
     #[doc(hidden)]
     pub fn release_images(
         &self,

@@ -1,4 +1,4 @@
-//! The stages of a plan, several at once.
+//! Runs the stages of a plan in parallel, and publishes the resulting image.
 
 use super::cache_image::{StepKeys, forget_mounts, import_mounts, inline_record};
 use super::index::PlatformBuild;
@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-/// Stages that are built at once.
+/// The largest number of stages that are built at once.
 const WORKERS: usize = 16;
 /// The length of a cache key: a SHA-256 digest in hexadecimal.
 const KEY_DIGITS: usize = 64;
@@ -44,9 +44,9 @@ pub struct Builder {
 /// Directories of files to copy from.
 #[derive(Debug, Clone, Default)]
 pub struct Contexts {
-    /// The build's own.
+    /// The main build context.
     pub main: Option<PathBuf>,
-    /// Further ones by name.
+    /// The additional contexts of `--build-context`, by name.
     pub named: BTreeMap<String, PathBuf>,
 }
 
@@ -75,7 +75,7 @@ pub(super) struct Job<'a> {
     changed: Condvar,
 }
 
-/// The finished stages and those in progress.
+/// The progress of the stages. Both lists are indexed by stage number.
 struct Board {
     taken: Vec<bool>,
     done: Vec<Option<Finished>>,
@@ -83,7 +83,8 @@ struct Board {
 }
 
 impl Builder {
-    /// A builder over a store, its cache and its border.
+    /// Creates a builder. `border` supplies the engine's services, such as containers and
+    /// downloads.
     #[must_use]
     pub fn new(images: Images, cache: Arc<Cache>, border: Arc<dyn Sandboxes>) -> Self {
         Self { images, cache, border, is_classic: false, export: Arc::default() }
@@ -103,7 +104,7 @@ impl Builder {
         Self { export: Arc::new(export), ..self }
     }
 
-    /// Carries out a plan; blocks until it is done or given up.
+    /// Carries out a plan; blocks until the build succeeds, fails or is cancelled.
     pub fn build(
         &self,
         plan: &Arc<Plan>,
@@ -184,6 +185,7 @@ impl Builder {
         steps.result.extend(state.keys.iter().map(|(key, _)| key.clone()));
 
         let Some(sbom) = &self.export.sbom else { return Ok((state, Vec::new())) };
+        // The SBOM scanner is appended to the plan as its last stage.
         let scanner = job.result(plan.stages.len() - 1)?;
         steps.result.extend(scanner.keys.iter().map(|(key, _)| key.clone()));
         Ok((state, scans::read(&self.images, sbom, &scanner)?))
@@ -218,9 +220,10 @@ impl Builder {
         let steps: Vec<Value> = state
             .keys
             .iter()
-            .filter_map(|(key, layers)| {
+            .filter_map(|(key, layer_count)| {
                 let entry = self.cache.step(key)?;
-                let layer = entry.layer.as_ref().map(|_| layers - 1);
+                // A step's own layer, if it has one, is the last of those that exist after it.
+                let layer = entry.layer.as_ref().map(|_| layer_count - 1);
                 Some(inline_record(key, &entry, layer))
             })
             .collect();
@@ -231,6 +234,7 @@ impl Builder {
 /// Imports the steps of an image's inline cache, and its cache mounts. Returns the number of steps
 /// that were new.
 pub fn import_cache(cache: &Cache, images: &Images, image: &Image) -> Result<usize, BuildError> {
+    // An image without a readable inline cache only causes cache misses.
     let Ok(Value::Object(config)) = serde_json::from_slice(&image.config_bytes) else {
         return Ok(0);
     };
@@ -295,8 +299,9 @@ impl Job<'_> {
     pub(super) fn unpack(&self, image: &Image) -> Result<(), BuildError> {
         let Some(chain) = &image.chain else { return Ok(()) };
         if !self.transaction.has_snapshot(chain)? {
-            let again = self.builder.images.begin("unpack")?;
-            again.commit(&image.target, &image.config.platform, &[])?;
+            // Committing an image unpacks it, and no names are given, so no tag changes.
+            let unpacking = self.builder.images.begin("unpack")?;
+            unpacking.commit(&image.target, &image.config.platform, &[])?;
         }
         Ok(())
     }
@@ -323,7 +328,7 @@ impl Job<'_> {
             match outcome {
                 Ok(state) => board.done[number] = Some(Arc::new(state)),
                 Err(error) => {
-                    // The first failure is the one that counts.
+                    // The first failure counts, unless it only says that another stage has failed.
                     let replaces = matches!(board.failed, None | Some(BuildError::Elsewhere));
                     if replaces {
                         board.failed = Some(error);
@@ -358,7 +363,7 @@ impl Job<'_> {
     }
 }
 
-/// A directory that goes with the build. Most builds need none.
+/// A build's temporary directory. It is created on first use, and removed on drop.
 pub(super) struct Scratch(PathBuf);
 
 impl Scratch {
@@ -384,8 +389,8 @@ impl Drop for Scratch {
     }
 }
 
-/// Removes what builds of an engine that was killed left in a store and a scratch directory.
-/// No build may be at work.
+/// Removes the snapshots and temporary files that builds left behind when the engine was killed.
+/// Must not be called while a build runs.
 pub fn clean(images: &Images, scratch: &Path) {
     let snapshots = images.snapshots().list().unwrap_or_else(|error| {
         let error = isopod_base::chain(&error);
@@ -397,16 +402,26 @@ pub fn clean(images: &Images, scratch: &Path) {
             && snapshot.key.starts_with(PREFIX)
             && let Err(error) = images.snapshots().remove(&snapshot.key)
         {
-            tracing::warn!(snapshot = %snapshot.key, error = %isopod_base::chain(&error), "cannot remove a snapshot left by a build");
+            let error = isopod_base::chain(&error);
+            tracing::warn!(snapshot = %snapshot.key, %error, "cannot remove a snapshot left by a build");
         }
     }
     if let Err(error) = forget_mounts(images) {
         tracing::warn!(error = %isopod_base::chain(&error), "cannot remove a layer of cache mounts");
     }
-    // The directory itself stays, since a full disk may not have room for a new one.
-    for entry in std::fs::read_dir(scratch).into_iter().flatten().flatten() {
-        remove_scratch(&entry.path());
+    if let Err(error) = empty_scratch(scratch)
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
+        tracing::warn!(path = %scratch.display(), %error, "cannot list the files left by builds");
     }
+}
+
+/// Keeps the directory itself, since a full disk may not have room for a new one.
+fn empty_scratch(scratch: &Path) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(scratch)? {
+        remove_scratch(&entry?.path());
+    }
+    Ok(())
 }
 
 fn remove_scratch(path: &Path) {

@@ -21,22 +21,32 @@ use std::io::{Read, Seek, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
 
-/// A copy with its sources found.
+/// A `COPY` or `ADD` whose sources have been found or downloaded.
 pub(super) struct Prepared<'a> {
     copy: &'a CopyStep,
     found: Vec<Match>,
+    /// The downloads, with their file names.
     fetched: Vec<(String, File)>,
-    repositories: Vec<Files>,
+    repositories: Vec<Checkout>,
     exclude: IgnoreList,
 }
 
+/// A file that `ADD` has downloaded.
+struct Download {
+    /// Empty if neither the server nor the URL gives a name.
+    name: String,
+    file: File,
+    digest: Digest,
+    modified_s: i64,
+}
+
 /// A cloned repository, which is deleted when this is dropped.
-struct Files {
+struct Checkout {
     path: PathBuf,
     root: OwnedFd,
 }
 
-impl Drop for Files {
+impl Drop for Checkout {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.path) {
             let path = self.path.display();
@@ -131,7 +141,8 @@ impl<'a> Prepared<'a> {
         self.found.len() + self.copy.inline.len() + self.fetched.len() + self.repositories.len()
     }
 
-    /// Whether downloads are unpacked. Beside local sources, the default is meant for those alone.
+    /// Whether downloads are unpacked. With local sources, `unpack` may just be the default of
+    /// `ADD`, which does not apply to downloads.
     fn unpacks_downloads(&self) -> bool {
         self.copy.unpack && self.copy.sources.is_empty()
     }
@@ -139,44 +150,30 @@ impl<'a> Prepared<'a> {
     /// Whether files that are listed one by one would overwrite each other at the destination.
     fn collides(&self, source: Option<BorrowedFd<'_>>, root: BorrowedFd<'_>) -> bool {
         let copy = self.copy;
+        let listed = copy.sources.len() + copy.inline.len() + copy.urls.len();
+        if listed <= 1 || self.count() <= 1 || copy.into_directory {
+            return false;
+        }
+
+        // A path that cannot be examined counts as a file, which can only refuse the copy.
         let is_directory = |root, path: &str| {
             tree::stat(root, path).is_ok_and(|s| s.is_some_and(|s| tree::is_dir(&s)))
         };
-        let first = source.zip(self.found.first());
-        copy.sources.len() + copy.inline.len() + copy.urls.len() > 1
-            && self.count() > 1
-            && !copy.into_directory
-            && !is_directory(root, &copy.destination)
-            && !first.is_some_and(|(source, found)| is_directory(source, &found.path))
+        if is_directory(root, &copy.destination) {
+            return false;
+        }
+        // A directory as the first source makes the destination a directory.
+        match (source, self.found.first()) {
+            (Some(source), Some(first)) => !is_directory(source, &first.path),
+            _ => true,
+        }
     }
 
+    /// Downloads the URLs, and adds their digests, names and times to `key`.
     fn fetch(&mut self, work: &Work<'_>, key: &mut Key) -> Result<(), BuildError> {
         for url in &self.copy.urls {
-            let path = work.scratch("fetched")?;
-            let mut file = File::options()
-                .read(true)
-                .write(true)
-                .create_new(true)
-                .open(&path)
-                .map_err(BuildError::io("create", &path))?;
-            // It has no name, and is gone with its descriptor.
-            let _ = std::fs::remove_file(&path);
-            let algorithm =
-                self.copy.checksum.as_ref().map_or(Algorithm::Sha256, Digest::algorithm);
-            let mut out = Hashing { file: &mut file, hasher: Hasher::new(algorithm) };
-            let fetched = work.border().fetch(url, &mut out, work.cancel())?;
-            let digest = out.hasher.finish();
-            if let Some(expected) = &self.copy.checksum
-                && *expected != digest
-            {
-                return Err(BuildError::Copy {
-                    keyword: "ADD",
-                    reason: format!("digest mismatch for {url}: {digest}, expected {expected}"),
-                });
-            }
-            let time = fetched.modified.unwrap_or(0);
-            set_time(&file, time).map_err(BuildError::io("set the time of", &path))?;
-            let name = fetched.name.unwrap_or_else(|| name_of(url));
+            let Download { name, file, digest, modified_s } =
+                download(url, self.copy.checksum.as_ref(), work)?;
             if name.is_empty() && self.copy.into_directory {
                 return Err(BuildError::Copy {
                     keyword: "ADD",
@@ -185,7 +182,8 @@ impl<'a> Prepared<'a> {
                     ),
                 });
             }
-            key.text(&digest.to_string()).text(&name).number(time as u64);
+
+            key.text(&digest.to_string()).text(&name).number(modified_s as u64);
             if self.unpacks_downloads() {
                 key.text("unpacked");
             }
@@ -207,11 +205,11 @@ impl<'a> Prepared<'a> {
                 failed(format!("{}: {}", repository.url, isopod_base::chain(&error)))
             })?;
             let root = File::open(&path).map_err(BuildError::io("open", &path))?.into();
-            let files = Files { path, root };
+            let checkout = Checkout { path, root };
             Summing { owners: false, exclude: &self.exclude }
-                .add(key, files.root.as_fd(), &[Match::default()])
+                .add(key, checkout.root.as_fd(), &[Match::default()])
                 .map_err(|error| failed(format!("read {}: {error}", repository.url)))?;
-            self.repositories.push(files);
+            self.repositories.push(checkout);
         }
         Ok(())
     }
@@ -225,25 +223,7 @@ impl<'a> Prepared<'a> {
     ) -> Result<(), BuildError> {
         let copy = self.copy;
         let failed = |reason: String| BuildError::Copy { keyword: copy.keyword, reason };
-        let chown = match &copy.chown {
-            Some(user) => Some(work.border().owner(root, user)?),
-            None => None,
-        };
-        let default_owner = if inputs.keeps_owners { None } else { Some((0, 0)) };
-        let owner = chown.or(default_owner);
-        // A destination that is a symbolic link stands for its target, unless `--link` replaces it.
-        let destination = match copy.link {
-            true => copy.destination.clone(),
-            false => tree::resolve(root, &copy.destination)
-                .map_err(|error| failed(format!("{}: {error}", copy.destination)))?,
-        };
-        let target = Target {
-            root,
-            destination,
-            copy,
-            make: Make { owner: chown, replace_links: copy.link },
-            copier: Copier { owner, mode: copy.chmod.as_deref(), exclude: &self.exclude },
-        };
+        let target = Target::new(copy, inputs, work, root, &self.exclude)?;
         let source = inputs.root.as_ref().map(AsFd::as_fd);
         if self.collides(source, root) {
             return Err(failed(format!(
@@ -251,19 +231,20 @@ impl<'a> Prepared<'a> {
                 copy.keyword
             )));
         }
+
         for found in &self.found {
-            let source = source.expect("something was found in it");
-            target.add(source, found, work, chown).map_err(&failed)?;
+            let source = source.expect("matches come only from an input with files");
+            target.add(source, found, work).map_err(&failed)?;
         }
-        for files in &self.repositories {
-            target.add(files.root.as_fd(), &Match::default(), work, chown).map_err(&failed)?;
+        for checkout in &self.repositories {
+            target.add(checkout.root.as_fd(), &Match::default(), work).map_err(&failed)?;
         }
         for (name, content) in &copy.inline {
             target.inline(name, content.as_bytes()).map_err(|error| failed(error.to_string()))?;
         }
         let unpack = self.unpacks_downloads();
         for (name, file) in &mut self.fetched {
-            if unpack && target.unpacked(file.as_fd(), name, work, chown).map_err(&failed)? {
+            if unpack && target.try_unpack(file.as_fd(), name, work).map_err(&failed)? {
                 continue;
             }
             file.rewind().map_err(|error| failed(error.to_string()))?;
@@ -271,6 +252,38 @@ impl<'a> Prepared<'a> {
         }
         Ok(())
     }
+}
+
+/// Downloads a URL into an anonymous file, and verifies its checksum if one is given.
+fn download(url: &str, checksum: Option<&Digest>, work: &Work<'_>) -> Result<Download, BuildError> {
+    let path = work.scratch("fetched")?;
+    let mut file = File::options()
+        .read(true)
+        .write(true)
+        .create_new(true)
+        .open(&path)
+        .map_err(BuildError::io("create", &path))?;
+    // Once unlinked, the file is freed when it is closed. If unlinking fails, the file is removed
+    // with the scratch directory.
+    let _ = std::fs::remove_file(&path);
+
+    let algorithm = checksum.map_or(Algorithm::Sha256, Digest::algorithm);
+    let mut out = Hashing { file: &mut file, hasher: Hasher::new(algorithm) };
+    let fetched = work.border().fetch(url, &mut out, work.cancel())?;
+    let digest = out.hasher.finish();
+    if let Some(expected) = checksum
+        && *expected != digest
+    {
+        return Err(BuildError::Copy {
+            keyword: "ADD",
+            reason: format!("digest mismatch for {url}: {digest}, expected {expected}"),
+        });
+    }
+
+    let modified_s = fetched.modified.unwrap_or(0);
+    set_time(&file, modified_s).map_err(BuildError::io("set the time of", &path))?;
+    let name = fetched.name.unwrap_or_else(|| name_of(url));
+    Ok(Download { name, file, digest, modified_s })
 }
 
 /// Adds the destination, the flags and the here-documents of a copy to `key`.
@@ -293,25 +306,55 @@ struct Target<'a> {
     copier: Copier<'a>,
 }
 
-impl Target<'_> {
-    fn add(
-        &self,
-        source: BorrowedFd<'_>,
-        found: &Match,
+impl<'a> Target<'a> {
+    /// Resolves the owner and the destination of a copy in the file system at `root`.
+    fn new(
+        copy: &'a CopyStep,
+        inputs: &Inputs,
         work: &Work<'_>,
-        chown: Option<(u32, u32)>,
-    ) -> Result<(), String> {
+        root: BorrowedFd<'a>,
+        exclude: &'a IgnoreList,
+    ) -> Result<Self, BuildError> {
+        let chown = match &copy.chown {
+            Some(user) => Some(work.border().owner(root, user)?),
+            None => None,
+        };
+        let default_owner = if inputs.keeps_owners { None } else { Some((0, 0)) };
+        let owner = chown.or(default_owner);
+
+        // A destination that is a symbolic link stands for its target, unless `--link` replaces it.
+        let destination = if copy.link {
+            copy.destination.clone()
+        } else {
+            tree::resolve(root, &copy.destination).map_err(|error| BuildError::Copy {
+                keyword: copy.keyword,
+                reason: format!("{}: {error}", copy.destination),
+            })?
+        };
+        Ok(Self {
+            root,
+            destination,
+            copy,
+            make: Make { owner: chown, replace_links: copy.link },
+            copier: Copier { owner, mode: copy.chmod.as_deref(), exclude },
+        })
+    }
+
+    /// Copies one match below `source`: a directory's contents, a special file, an archive or a
+    /// file.
+    fn add(&self, source: BorrowedFd<'_>, found: &Match, work: &Work<'_>) -> Result<(), String> {
         let named = |error: std::io::Error| format!("{}: {error}", found.path);
         let opened = tree::open(source, &found.path, OFlags::PATH).map_err(|e| named(e.into()))?;
         let stat = rustix::fs::fstat(&opened).map_err(|error| named(error.into()))?;
         if tree::is_dir(&stat) {
             return self.directory(source, found, &stat).map_err(named);
         }
+
         let (parent, name) = tree::split(&found.path);
         if self.copier.exclude.excludes(name) {
             return Ok(());
         }
-        if rustix::fs::FileType::from_raw_mode(stat.st_mode) != rustix::fs::FileType::RegularFile {
+        if tree::kind(&stat) != rustix::fs::FileType::RegularFile {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY;
             let parent = tree::open(source, parent, flags).map_err(|e| named(e.into()))?;
             let (directory, called) = self.place(found, name).map_err(named)?;
@@ -326,9 +369,10 @@ impl Target<'_> {
                 )
                 .map_err(named);
         }
+
         let file = tree::open(source, &found.path, OFlags::RDONLY | OFlags::NONBLOCK)
             .map_err(|error| named(error.into()))?;
-        if self.copy.unpack && self.unpacked(file.as_fd(), &found.path, work, chown)? {
+        if self.copy.unpack && self.try_unpack(file.as_fd(), &found.path, work)? {
             return Ok(());
         }
         let (directory, called) = self.place(found, name).map_err(named)?;
@@ -349,14 +393,16 @@ impl Target<'_> {
         };
         let (to, made) = make_dirs(self.root, &path, self.make)?;
         self.copier.contents(from.as_fd(), to.as_fd())?;
-        // Only the contents are copied: a private source makes no private destination.
+        // Without `--parents` or `--chmod` only the contents are copied, so a source with mode 0700
+        // does not make the destination private.
         if made && (self.copy.parents || self.copy.chmod.is_some()) {
             self.copier.attributes(&to, from.as_fd(), stat)?;
         }
         Ok(())
     }
 
-    /// The directory and the name that a file gets.
+    /// Creates the directory that a file goes into, and returns it with the name that the file
+    /// gets.
     fn place(&self, found: &Match, name: &str) -> std::io::Result<(OwnedFd, String)> {
         if self.copy.parents {
             let (above, name) = tree::split(&found.kept);
@@ -378,12 +424,11 @@ impl Target<'_> {
     }
 
     /// Unpacks a file into the destination. Returns `false` if it is no archive.
-    fn unpacked(
+    fn try_unpack(
         &self,
         file: BorrowedFd<'_>,
         path: &str,
         work: &Work<'_>,
-        chown: Option<(u32, u32)>,
     ) -> Result<bool, String> {
         let named = |error: std::io::Error| format!("{path}: {error}");
         let reopen = || {
@@ -391,6 +436,9 @@ impl Target<'_> {
             file.rewind().map_err(named)?;
             Ok::<_, String>(file)
         };
+
+        // Any file may be added, so a first header that cannot be decoded means "no archive". A
+        // real read error recurs when the file is copied.
         let limits = work.images().limits();
         let is_archive = match decompress(reopen()?) {
             Ok((_, input)) => {
@@ -399,14 +447,15 @@ impl Target<'_> {
             Err(_) => false,
         };
         if !is_archive {
-            // All descriptors of it share one position.
+            // The duplicate shares its offset with the caller's descriptor, so this rewinds both.
             reopen()?;
             return Ok(false);
         }
+
         make_dirs(self.root, &self.destination, self.make).map_err(named)?;
         let (_, mut input) = decompress(reopen()?).map_err(|error| format!("{path}: {error}"))?;
         work.border()
-            .unpack(self.root, &self.destination, &mut input, Unpack { owner: chown })
+            .unpack(self.root, &self.destination, &mut input, Unpack { owner: self.make.owner })
             .map_err(|error| format!("{path}: {error}"))?;
         Ok(true)
     }
@@ -422,6 +471,8 @@ impl Target<'_> {
         self.write(directory.as_fd(), &called, file, 0o600, Some(stat))
     }
 
+    /// Writes a here-document or a download. `stat` supplies the times; without it they are
+    /// current.
     fn write(
         &self,
         directory: BorrowedFd<'_>,
@@ -461,6 +512,7 @@ pub(super) fn workdir(
         .map_err(BuildError::io("create directory", path))
 }
 
+/// A writer that hashes the bytes on their way to a file.
 struct Hashing<'a> {
     file: &'a mut File,
     hasher: Hasher,

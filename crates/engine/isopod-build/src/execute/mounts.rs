@@ -20,11 +20,11 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// The mounts of a step, and what must stay until it is done.
+/// The mounts of a step, and the resources behind them, which are released on drop.
 #[derive(Default)]
 pub(super) struct Mounts<'a> {
     pub(super) mounts: Vec<Mounted>,
-    /// Variables with secrets.
+    /// The `NAME=value` pairs for secrets and for `SSH_AUTH_SOCK`.
     pub(super) env: Vec<String>,
     views: Vec<View>,
     relays: Vec<Relay>,
@@ -34,9 +34,11 @@ pub(super) struct Mounts<'a> {
 
 impl Drop for Mounts<'_> {
     fn drop(&mut self) {
+        // The mounts are closed before the files behind them are removed.
         self.mounts.clear();
         self.views.clear();
         for path in &self.scratch {
+            // If the path cannot be examined, its removal fails too, and is logged.
             let removed = if path.is_dir() {
                 std::fs::remove_dir_all(path)
             } else {
@@ -142,7 +144,8 @@ impl<'a> Mounts<'a> {
         let path = source.trim_start_matches('/').to_owned();
         let fd = match (input, work.input_path(input)?) {
             (_, Some(directory)) if mount.read_only => clone_tree(&directory)?,
-            // What is written to a context goes with the step.
+            // Writes go to an overlay that is discarded after the step, so the context stays as it
+            // is.
             (_, Some(directory)) => self.overlay(&directory, work)?,
             (Input::Stage(_) | Input::Image(_) | Input::Scratch, None) => {
                 let chain = work.input_chain(input)?;
@@ -157,6 +160,7 @@ impl<'a> Mounts<'a> {
             }
             _ => return Err(failed(mount, format!("{input} has no files"))),
         };
+
         let stat = super::tree::stat(fd.as_fd(), &path)
             .map_err(|error| failed(mount, format!("source {source}: {error}")))?;
         if stat.is_none() {
@@ -198,6 +202,8 @@ impl<'a> Mounts<'a> {
             number += 1;
         }
         let held = held.ok_or(BuildError::Cancelled)?;
+
+        // A directory that merely cannot be examined is safe: `settle` does not replace it.
         if !held.path.exists() {
             self.new_cache(mount, input, work, &held.path)?;
         }
@@ -207,6 +213,8 @@ impl<'a> Mounts<'a> {
         Ok(())
     }
 
+    /// Creates a cache mount's directory under a temporary name, so that no step sees it half
+    /// filled.
     fn new_cache(
         &mut self,
         mount: &Mount,
@@ -217,6 +225,8 @@ impl<'a> Mounts<'a> {
         let temporary = path.with_extension(isopod_base::id::full());
         std::fs::create_dir(&temporary).map_err(BuildError::io("create", &temporary))?;
         let io = |action| BuildError::io(action, &temporary);
+
+        // With `from`, the cache starts as a copy of that input's `source`.
         if let Some(input) = input
             && let Some(root) = work.open_input(input)?
         {
@@ -234,12 +244,14 @@ impl<'a> Mounts<'a> {
                 .contents(from.as_fd(), to.as_fd())
                 .map_err(io("fill"))?;
         }
+
         let mode = std::fs::Permissions::from_mode(mount.mode.unwrap_or(0o755));
         std::fs::set_permissions(&temporary, mode).map_err(io("set the mode of"))?;
         let uid = mount.uid.unwrap_or(0);
         let gid = mount.gid.unwrap_or(0);
         chown(&temporary, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))
             .map_err(|error| io("set the owner of")(error.into()))?;
+
         settle(&temporary, path).map_err(BuildError::io("rename to", path))
     }
 
@@ -284,6 +296,7 @@ impl<'a> Mounts<'a> {
             }
             return Ok(());
         };
+
         let number = self.relays.len();
         let target = if mount.target.is_empty() {
             format!("/run/buildkit/ssh_agent.{number}")
@@ -293,6 +306,7 @@ impl<'a> Mounts<'a> {
         if number == 0 {
             self.env.push(format!("SSH_AUTH_SOCK={target}"));
         }
+
         let path = work.scratch("agent")?;
         self.relays.push(Relay::start(&path, socket).map_err(BuildError::io("listen at", &path))?);
         self.scratch.push(path.clone());
