@@ -1,7 +1,7 @@
 //! The first-boot configuration of a box that reads Ignition from QEMU's fw_cfg.
 //!
 //! Such a guest has no password, and reboots by itself for updates. So its key, name and private
-//! addresses go into the configuration, where they last, and are not set over SSH.
+//! addresses are not set over SSH. They go into the configuration, which outlasts a reboot.
 
 use std::path::PathBuf;
 
@@ -19,6 +19,7 @@ const FILE_NAME: &str = "config.ign";
 
 /// Tells whether a created machine's box or Vagrantfile asks for Ignition.
 pub(crate) fn is_used(machine: &Machine<'_>) -> bool {
+    // A container has no box. For a VM, `qemu::hardware` reads the same file, and reports an error.
     let metadata = host::read_json(&machine.directory.join("box/metadata.json"));
     metadata.is_ok_and(|metadata| metadata["ignition"] == true)
         || machine.config.provisioners.iter().any(|provisioner| provisioner.kind == "ignition")
@@ -46,6 +47,7 @@ pub(crate) fn write(machine: &Machine<'_>) -> Result<PathBuf> {
             _ => {}
         }
     }
+
     let user = text(config.ssh("username")).unwrap_or_else(|| "core".to_owned());
     let document = json!({
         "ignition": { "version": "3.3.0", "config": { "merge": children } },
@@ -87,6 +89,7 @@ fn network_unit(machine: &Machine<'_>) -> Result<Value> {
     Ok(json!({ "name": "devbox-network.service", "enabled": true, "contents": contents }))
 }
 
+/// Returns an entry of Ignition's `storage.files`. A line feed is appended to `contents`.
 pub(crate) fn file(path: &str, contents: &str, mode: u32) -> Value {
     let source = data_url(&format!("{contents}\n"));
     json!({ "path": path, "mode": mode, "overwrite": true, "contents": { "source": source } })

@@ -25,7 +25,7 @@ const PATIENT_SERVER: &str = "[Service]
 ExecStart=
 ExecStart=/usr/bin/isopod server --etcd-arg election-timeout=5000 --etcd-arg heartbeat-interval=500
 ";
-/// The guides' names for servers.
+/// The machines' names, which are those that the guides use for servers.
 const NAMES: [&str; 10] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
 
 /// The flags that describe new machines.
@@ -55,6 +55,7 @@ fn rehearse(flags: &Parsed) -> Result<()> {
         );
     }
 
+    // An unreadable Vagrantfile is not overwritten: `write_project` needs an empty directory.
     if fs::read_to_string(VAGRANTFILE).is_ok_and(|text| text.starts_with(HEADER)) {
         let has_flags = FLAGS.iter().any(|flag| flags.given(flag.long));
         ensure!(
@@ -80,7 +81,7 @@ fn rehearse(flags: &Parsed) -> Result<()> {
 }
 
 fn write_project(flags: &Parsed) -> Result<()> {
-    // One file has a private key, which must not end up in an application's build context.
+    // `machines.ign` holds private keys, which must not end up in an application's build context.
     ensure!(fs::read_dir(".")?.next().is_none(), "a new rehearsal needs an empty directory");
     let count = usize::try_from(flags.int("machines").unwrap_or(3))?;
     ensure!((1..=NAMES.len()).contains(&count), "--machines must be from 1 to {}", NAMES.len());
@@ -92,9 +93,12 @@ fn write_project(flags: &Parsed) -> Result<()> {
     }
     isopod_base::files::replace(Path::new(CONFIGURATION), configuration.as_bytes(), 0o600)?;
     fs::write(SYSTEM, include_str!("../../../../../examples/os/host.yml"))?;
+
+    // NAMES and HASH are the template's placeholders.
     let machines =
         include_str!("rehearsal.Vagrantfile").replace("NAMES", &NAMES[..count].join(" "));
-    // Boxes are stored by name, and another rehearsal may have another release.
+    // Boxes are stored by name, and rehearsals may differ in their release, so the name has a hash
+    // of the directory.
     let directory = std::env::current_dir()?;
     let machines = machines.replace("HASH", &host::short_hash(&directory.to_string_lossy()));
     Ok(fs::write(VAGRANTFILE, format!("{HEADER}{machines}"))?)
@@ -104,6 +108,7 @@ fn write_project(flags: &Parsed) -> Result<()> {
 fn users_keys(flags: &Parsed) -> Result<Vec<String>> {
     let mut files = Vec::from_iter(flags.list("ssh-key").iter().map(Into::into));
     if files.is_empty() {
+        // An unreadable `~/.ssh` yields no key, which is refused below.
         files = host::children(&std::env::home_dir().context("HOME is not set")?.join(".ssh"));
         files.retain(|file| {
             let name = file.file_name().unwrap_or_default().to_string_lossy();
@@ -158,7 +163,8 @@ fn configuration(mut authorized: Vec<String>) -> Result<String> {
     Ok(format!("{document:#}\n"))
 }
 
-/// All of a user's rehearsals share it, or `ssh` would refuse the next one on the same ports.
+/// Returns the machines' SSH host key. All of a user's rehearsals share it, because they reuse the
+/// same ports, and `ssh` would refuse a changed key there.
 fn host_key() -> Result<KeyPair> {
     let file = host::home()?.join("rehearsal_host_key");
     if !file.try_exists()? {

@@ -58,11 +58,12 @@ fn selection(flags: &Parsed) -> Selection {
 pub(super) fn up(flags: &Parsed) -> Result<()> {
     let project = Project::load(flags.get("provider"), false)?;
     let mut machines = project.select(&flags.operands)?;
+    // `autostart: false` does not apply to a machine that the user has named.
     machines.retain(|machine| machine.config.autostart || !flags.operands.is_empty());
     machines.iter().try_for_each(Machine::validate_settings)?;
     selection(flags).check(&machines)?;
 
-    // The members of a cluster wait for each other.
+    // The members of a cluster wait for each other, so all must boot before any is provisioned.
     let is_member = |machine: &Machine<'_>| {
         machine.config.provisioners.iter().any(|provisioner| provisioner.kind == "cluster")
     };
@@ -76,11 +77,19 @@ pub(super) fn up(flags: &Parsed) -> Result<()> {
 /// Returns whether it makes no difference if the machine boots before earlier ones are provisioned.
 fn boots_independently(machine: &Machine<'_>) -> bool {
     let config = &machine.config;
+    let has_up_trigger = config
+        .triggers
+        .iter()
+        .any(|trigger| trigger["command"] == "up" || trigger["command"] == "all");
+    // Ansible's inventory lists the running machines.
+    let uses_ansible = config.provisioners.iter().any(|provisioner| provisioner.kind == "ansible");
+
+    // A machine that is invalid now may need a file that an earlier one writes. `bring_up`
+    // validates it again, and reports the error.
     !machine.is_container()
         && machine.validate().is_ok()
-        && !config.triggers.iter().any(|trigger| trigger["command"] == "up" || trigger["command"] == "all")
-        // Its inventory lists the running machines.
-        && !config.provisioners.iter().any(|provisioner| provisioner.kind == "ansible")
+        && !has_up_trigger
+        && !uses_ansible
         && !folders::enabled(machine).any(|folder| Folder::is_copied(&folder))
 }
 
@@ -101,23 +110,9 @@ fn bring_up(group: &[Machine<'_>], flags: &Parsed) -> Result<()> {
         machines.push(machine);
     }
 
-    let destroys = flags.on("destroy-on-error");
-    for batch in machines.chunks(if flags.on("no-parallel") { 1 } else { PARALLEL_BOOTS_MAX }) {
-        let boot_and_report = |machine: &Machine<'_>| {
-            let booted = boot(machine, destroys);
-            // The others may take minutes, and the command returns only the first error.
-            if let Err(error) = &booted
-                && batch.len() > 1
-            {
-                ui::warn(&format!("==> {}: The boot failed: {error:#}", machine.name));
-            }
-            booted.context(machine.name.clone())
-        };
-        std::thread::scope(|scope| {
-            let boots: Vec<_> =
-                batch.iter().map(|machine| scope.spawn(move || boot_and_report(machine))).collect();
-            boots.into_iter().try_for_each(|boot| boot.join().ok().context("a boot crashed")?)
-        })?;
+    let batch_size = if flags.on("no-parallel") { 1 } else { PARALLEL_BOOTS_MAX };
+    for batch in machines.chunks(batch_size) {
+        boot_in_parallel(batch, flags.on("destroy-on-error"))?;
     }
 
     for machine in &machines {
@@ -128,6 +123,25 @@ fn bring_up(group: &[Machine<'_>], flags: &Parsed) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Boots machines at once, waits for all of them, and returns the first error.
+fn boot_in_parallel(batch: &[Machine<'_>], destroys_on_error: bool) -> Result<()> {
+    let boot_and_report = |machine: &Machine<'_>| {
+        let booted = boot(machine, destroys_on_error);
+        // The other boots may take minutes, and only the first error is returned.
+        if let Err(error) = &booted
+            && batch.len() > 1
+        {
+            ui::warn(&format!("==> {}: The boot failed: {error:#}", machine.name));
+        }
+        booted.context(machine.name.clone())
+    };
+    std::thread::scope(|scope| {
+        let boots: Vec<_> =
+            batch.iter().map(|machine| scope.spawn(move || boot_and_report(machine))).collect();
+        boots.into_iter().try_for_each(|boot| boot.join().ok().context("a boot crashed")?)
+    })
 }
 
 /// Boots a machine. Only one that this command has created is destroyed after a failure.
