@@ -1,7 +1,8 @@
 //! The isopod commands that the page may run, each as a child process.
 //!
-//! They keep `explain`, `undo`, the store's logins and plan files in one implementation. The page
-//! chooses a command, its operands and the listed flags, and never a file or an address.
+//! Running the CLI spares the dashboard a second implementation of `explain`, `undo`, the store's
+//! logins and plan files. The page chooses a command, its operands and the listed flags, and never
+//! a file or an address.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -43,6 +44,8 @@ enum Subject {
 }
 
 /// Each command's words, its subject, and the flags that the page may set.
+///
+/// The first entry that fits wins: `explain` is for the cluster only if it has `--namespace`.
 const ALLOWED: &[(&str, Subject, &[&str])] = &[
     ("explain", Subject::Machine, &["output"]),
     ("host status", Subject::Machine, &["output"]),
@@ -117,7 +120,8 @@ impl Invocation {
         })
     }
 
-    /// Other output formats, such as `go-template-file`, would name a file.
+    /// Returns whether all flags are in `allowed`, and `--output` is JSON or YAML. Other formats,
+    /// such as `go-template-file`, would name a file.
     fn has_only_flags(&self, allowed: &[&str]) -> bool {
         self.flags.keys().all(|flag| allowed.contains(&flag.as_str()))
             && self.flags.get("output").is_none_or(|it| ["json", "yaml"].contains(&it.as_str()))
@@ -141,13 +145,15 @@ impl Invocation {
         self.flags.contains_key("project-name") && self.operands.iter().all(is_name)
     }
 
-    /// Returns whether a project's command is for the cluster. Any other value than `false` may be.
+    /// Returns whether a project's command may be for the cluster. To be safe, every value of
+    /// `--cluster` except `false` counts.
     fn has_cluster_flag(&self) -> bool {
         self.flags.get("cluster").is_some_and(|value| value != "false")
     }
 
-    /// Refuses to restore a part of a cluster if the page may show another one. A restore writes
-    /// claims to this machine's disk, so it always works on this machine's cluster.
+    /// Refuses to restore a part of a cluster if `--kubeconfig` or `--context` chose the page's
+    /// cluster. A restore writes claims to this machine's disk, so it always works on this
+    /// machine's cluster, which may be a different one.
     fn check_restore(&self, options: &Options) -> Result<(), Failure> {
         let has = |flag: &str| self.flags.contains_key(flag);
         let is_engine_only = (has("project") || has("volume"))
@@ -187,7 +193,7 @@ pub(crate) fn isopod(dashboard: &Dashboard) -> Command {
     // This path still works after an upgrade has replaced the file.
     let mut command = Command::new("/proc/self/exe");
     command.arg0("isopod");
-    // An engine that DOCKER_HOST names is never started.
+    // With DOCKER_HOST set, the command uses the dashboard's engine and never starts another.
     command.env_remove("ISOPOD_HOST").env("DOCKER_HOST", dashboard.engine.0.endpoint.to_string());
     command.envs(options.kubeconfig.iter().map(|path| ("KUBECONFIG", path)));
     command.envs(options.endpoints.iter().map(|list| ("ETCDCTL_ENDPOINTS", list)));
@@ -257,6 +263,7 @@ fn read_from_start(mut file: File) -> io::Result<Vec<u8>> {
 
 /// Fails if a directory has a compose file, which compose would take for the project's definition.
 fn refuse_compose_file(directory: &Path) -> Result<(), Failure> {
+    // Compose runs as the same user, so it cannot read a file that cannot be examined here.
     let found = COMPOSE_FILES.iter().map(|name| directory.join(name)).find(|file| file.is_file());
     let Some(file) = found else { return Ok(()) };
     Err(Failure::refused(format!(
@@ -272,6 +279,7 @@ fn implicit_kubeconfig(options: &Options) -> Option<PathBuf> {
     let is_named = options.kubeconfig.is_some()
         || std::env::var_os("KUBECONFIG").is_some_and(|list| !list.is_empty());
     let path = std::env::home_dir()?.join(".kube/config");
+    // `Config::load` applies the same test, so the page and the command choose the same cluster.
     (!is_named && path.exists()).then_some(path)
 }
 
@@ -320,7 +328,8 @@ async fn run_within(
         Subject::Machine | Subject::Store => {}
     }
 
-    // A long command must not keep the page's polling waiting.
+    // A long command takes no slot, so that it cannot hold up the page's polling. `acquire` fails
+    // only on a closed semaphore, and this one is never closed.
     let _slot = if is_long(timeout) { None } else { dashboard.command_slots.acquire().await.ok() };
     let name = format!("isopod {}", invocation.command);
     let output = execute(&name, &mut command, &invocation.input, timeout).await?;

@@ -111,11 +111,10 @@ async fn engine_directory(dashboard: &Dashboard, name: &str) -> Result<PathBuf, 
     let volume = dashboard.engine.0.volumes().inspect(name).await?;
     let directory = PathBuf::from(volume.mountpoint);
 
-    // The empty mount point of such a volume would look like lost data.
-    let device = |path: Option<&Path>| path?.metadata().ok().map(|metadata| metadata.dev());
+    // A volume with these options is mounted only while a container uses it. At other times its
+    // empty mount point would look like lost data.
     let needs_mount = ["type", "device"].iter().any(|option| volume.options.contains_key(*option));
-    let is_empty = fs::read_dir(&directory).is_ok_and(|mut entries| entries.next().is_none());
-    if needs_mount && is_empty && device(Some(&directory)) == device(directory.parent()) {
+    if needs_mount && is_empty_and_unmounted(&directory) {
         return Err(Failure::refused(format!(
             "{name} is empty, or mounted only while a container uses it"
         )));
@@ -123,7 +122,15 @@ async fn engine_directory(dashboard: &Dashboard, name: &str) -> Result<PathBuf, 
     Ok(directory)
 }
 
-/// Returns whether an engine's paths mean the same here. Its socket may be forwarded from elsewhere.
+/// Returns whether a directory is empty and on its parent's device. An unreadable one gives
+/// `false`, and the listing that follows reports the error.
+fn is_empty_and_unmounted(directory: &Path) -> bool {
+    let device = |path: Option<&Path>| path?.metadata().ok().map(|metadata| metadata.dev());
+    let is_empty = fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none());
+    is_empty && device(Some(directory)) == device(directory.parent())
+}
+
+/// Returns whether the engine runs on this machine. Its socket may be forwarded from elsewhere.
 fn is_this_machine(engine_id: &str, host_name: &str, data_root: &Path) -> bool {
     match fs::read_to_string(data_root.join("engine-id")) {
         Ok(id) => id.trim() == engine_id,
@@ -140,7 +147,8 @@ async fn cluster_directory(dashboard: &Dashboard, name: &str) -> Result<PathBuf,
         .map_err(Failure::bad_request)?;
 
     // A provisioned directory bears the volume's unique name. Any other path may exist here too,
-    // with other contents than on the volume's node.
+    // with other contents than on the volume's node. The refusal below covers both a missing
+    // directory and a forbidden one, so `exists` need not tell them apart.
     let is_provisioned_here = |path: &PathBuf| {
         let is_plain = path.components().all(|part| part != std::path::Component::ParentDir);
         is_plain
@@ -156,7 +164,8 @@ async fn cluster_directory(dashboard: &Dashboard, name: &str) -> Result<PathBuf,
     })
 }
 
-/// Finds a file without opening it, and returns a path that stays with that file.
+/// Resolves `path` within `root` to an `O_PATH` handle. Also returns the handle's path in `/proc`,
+/// which names the same file while the handle is open, whatever the container renames.
 fn locate(root: &Path, path: &str) -> io::Result<(OwnedFd, PathBuf)> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let root = rustix::fs::open(root, flags, Mode::empty())?;
@@ -175,7 +184,7 @@ fn list(root: &Path, path: &str) -> io::Result<Listing> {
             Ok(entry) => listing.entries.push(entry),
             // The container has deleted it meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            // The other entries are still of use, but must not pass for all.
+            // The other entries are still useful, but the page must know that some are missing.
             Err(_) => listing.is_truncated = true,
         }
     }

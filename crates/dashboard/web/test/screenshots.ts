@@ -1,5 +1,7 @@
-// Takes the README's screenshot, or with a directory as the argument every page in both themes,
-// and on a narrow screen.
+// Usage: screenshots [DIRECTORY [ROUTE...]]
+//
+// Without arguments, takes the README's screenshot. With a directory, saves each route there in
+// both themes and on a narrow screen.
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
@@ -52,6 +54,7 @@ async function show(page: Page, route: string): Promise<void> {
       () => !/(Loading|cause|hop|measurement)…/.test(document.body.textContent),
     );
   }
+  // A chart needs several measurements before it shows a line.
   if (await page.locator(".chart").count()) await page.waitForTimeout(12_000);
 }
 
@@ -70,6 +73,30 @@ async function releaseHistory(): Promise<void> {
   await release("Start without a mail server", "1.5.1");
 }
 
+async function shootRoute(page: Page, route: string, directory: string): Promise<void> {
+  const stem = `${directory}/${route.replace(/\W/g, "-")}`;
+  await show(page, route);
+  for (const colorScheme of ["light", "dark"] as const) {
+    await page.emulateMedia({ colorScheme });
+    await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
+    await page.waitForTimeout(300);
+    await page.screenshot({ path: `${stem}.${colorScheme}.png` });
+  }
+
+  await page.setViewportSize({ width: 390, height: 800 });
+  await page.screenshot({ path: `${stem}.narrow.png` });
+  await page.setViewportSize({ width: 1280, height: 720 });
+}
+
+async function shootReadme(page: Page): Promise<void> {
+  await page.setViewportSize({ width: 1200, height: 770 });
+  await show(page, "applications/engine/gallery/releases");
+  await page.locator("summary").first().click();
+  await page.locator("details pre").waitFor();
+  await page.mouse.move(0, 0);
+  await page.screenshot({ path: README_SCREENSHOT });
+}
+
 const [directory, ...chosenRoutes] = process.argv.slice(2);
 await openEngineProxy();
 await releaseHistory();
@@ -81,27 +108,10 @@ const dashboard = startDashboard("--plan", PLAN_FILE);
 try {
   const page = await openPage(browser, await dashboard.nextLink());
   if (directory) {
-    for (const route of chosenRoutes.length > 0 ? chosenRoutes : ROUTES) {
-      await show(page, route);
-      for (const colorScheme of ["light", "dark"] as const) {
-        await page.emulateMedia({ colorScheme });
-        await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
-        await page.waitForTimeout(300);
-        await page.screenshot({
-          path: `${directory}/${route.replace(/\W/g, "-")}.${colorScheme}.png`,
-        });
-      }
-      await page.setViewportSize({ width: 390, height: 800 });
-      await page.screenshot({ path: `${directory}/${route.replace(/\W/g, "-")}.narrow.png` });
-      await page.setViewportSize({ width: 1280, height: 720 });
-    }
+    const routes = chosenRoutes.length > 0 ? chosenRoutes : ROUTES;
+    for (const route of routes) await shootRoute(page, route, directory);
   } else {
-    await page.setViewportSize({ width: 1200, height: 770 });
-    await show(page, "applications/engine/gallery/releases");
-    await page.locator("summary").first().click();
-    await page.locator("details pre").waitFor();
-    await page.mouse.move(0, 0);
-    await page.screenshot({ path: README_SCREENSHOT });
+    await shootReadme(page);
   }
 } finally {
   dashboard.stop();

@@ -43,15 +43,20 @@ export async function stop(): Promise<void> {
   await browser.close();
 }
 
+/** The routes that only read, although they are requested with POST. */
+const READING_POSTS = /\/(selfsubjectrulesreviews|files|preview)$/;
+/** The commands that change something. The space after `jobs run` keeps `jobs runs` out. */
+const WRITING_COMMANDS = /undo|del|compose|backup create|rollback|env \w*set|jobs run /;
+
+/** Returns whether a request changes something, and so must wait for the user's consent. */
 function isWrite(request: Request): boolean {
-  if (/\/(selfsubjectrulesreviews|files|preview)$/.test(request.url())) return false;
-  if (request.postData() === '{"Action":"Health"}') return false;
+  const isHealthCheck = request.postData() === '{"Action":"Health"}';
+  if (isHealthCheck || READING_POSTS.test(request.url())) return false;
   if (!request.url().endsWith("/api/command")) return request.method() !== "GET";
+
+  // A restore writes only with `--yes`.
   const { command, flags } = request.postDataJSON();
-  return (
-    /undo|del|compose|backup create|rollback|env \w*set|jobs run /.test(command) ||
-    Boolean(flags?.yes)
-  );
+  return WRITING_COMMANDS.test(command) || Boolean(flags?.yes);
 }
 
 /** Declares a test that starts on a page. `DASHBOARD_TEST` is a pattern that selects tests by name. */

@@ -29,6 +29,7 @@ import {
   decodeRecord,
   engineRecords,
   recordSecrets,
+  type UnreadableRecord,
 } from "./records";
 import type { ReplicaGroup } from "./replicas";
 import { session } from "./session";
@@ -50,7 +51,7 @@ export interface Service {
   image: string;
   /** Its workload, or its least healthy container. */
   object?: Reference;
-  /** Whether it has a schedule. Its runs then decide about its health, and `jobs ls` knows those. */
+  /** Whether it has a schedule. Its health then depends on its runs, which `jobs ls` reports. */
   isScheduled?: boolean;
 }
 
@@ -72,12 +73,16 @@ export function belongsTo({ metadata }: KubeObject, { name, namespace }: Project
   return metadata.namespace === namespace && metadata.labels?.[PROJECT_LABEL] === name;
 }
 
-/** Returns the applications of both places. It fails only if neither answers. */
+/** Returns whether a source has answered or failed, and so is no longer loading. */
+function isSettled({ data, error }: Live<unknown>): boolean {
+  return Boolean(data ?? error);
+}
+
+/** Returns the applications of the engine and the cluster. It fails only if neither answers. */
 export function useApplications(): Live<Application[]> {
   const places = [useEngineApplications(), useClusterApplications()];
   const data = places.flatMap(({ data }) => data ?? []);
-  const isSettled = places.every(({ data, error }) => data ?? error);
-  if (!isSettled && data.length === 0) return {};
+  if (!places.every(isSettled) && data.length === 0) return {};
   if (!places.some(({ data }) => data)) return { error: places[0]?.error };
 
   // A place that has never answered does not run, which is no fault.
@@ -88,7 +93,7 @@ export function useEngineApplications(): Live<Application[]> {
   const all = useLive(containers);
   const records = useLive(engineRecords);
   const domains = useLive(all.data && engineDomains);
-  if (!all.data || !(records.data ?? records.error) || !(domains.data ?? domains.error)) {
+  if (!all.data || !isSettled(records) || !isSettled(domains)) {
     return { error: all.error };
   }
 
@@ -150,7 +155,7 @@ export function useClusterApplications(): Live<Application[]> {
   const ingresses = useLive(watch<Ingress>("Ingress"));
   const labelled = ingresses.data?.filter(({ metadata }) => metadata.labels?.[PROJECT_LABEL]) ?? [];
   const domainsOf = useIngressDomains(labelled);
-  if (!workloads.data || ![secrets, ingresses].every(({ data, error }) => data ?? error)) {
+  if (!workloads.data || !isSettled(secrets) || !isSettled(ingresses)) {
     return { error: workloads.data ? undefined : workloads.error };
   }
 
@@ -163,25 +168,37 @@ export function useClusterApplications(): Live<Application[]> {
     return found.get(key);
   };
   for (const secret of secrets.data ?? []) {
+    const application = applicationOf(secret);
+    if (!application) continue;
     const record = decodeRecord(secret);
-    const fields = typeof record === "string" ? { unreadable: record } : { record };
-    Object.assign(applicationOf(secret) ?? {}, fields);
+    if (typeof record === "string") application.unreadable = record;
+    else application.record = record;
   }
-  // A CronJob's own Jobs are its runs.
+  // A workload with an owner, such as a CronJob's Job, is not a service of its own.
   for (const workload of workloads.data.filter(({ metadata }) => !metadata.ownerReferences)) {
     const application = applicationOf(workload);
     application?.services.push(clusterService(workload, application.record));
   }
   for (const ingress of labelled) applicationOf(ingress)?.domains.push(...domainsOf(ingress));
 
-  // The kubeconfig may lead to another machine's application of the same name.
-  for (const entry of LOOPBACK.test(server) ? (local ?? []) : []) {
-    if (!("place" in entry) || entry.place === "engine" || !entry.place.cluster) continue;
-    const application = found.get(projectKey({ ...entry.place.cluster, name: entry.name }));
-    if (application) application.localRecord = entry;
-  }
+  // A remote cluster may have a different application of the same name as a local record.
+  if (LOOPBACK.test(server)) attachLocalRecords(found, local ?? []);
+
+  // A user who may not read Secrets or Ingresses still gets the applications, without those parts.
   const errors = [workloads.error, secrets.error, ingresses.error];
   return { data: [...found.values()], error: errors.find((it) => it && !hasStatus(it, 403)) };
+}
+
+/** Gives the cluster's applications, by project key, the records that the engine has of them. */
+function attachLocalRecords(
+  applications: Map<string, Application>,
+  entries: (ApplicationRecord | UnreadableRecord)[],
+): void {
+  for (const entry of entries) {
+    if (!("place" in entry) || entry.place === "engine" || !entry.place.cluster) continue;
+    const application = applications.get(projectKey({ ...entry.place.cluster, name: entry.name }));
+    if (application) application.localRecord = entry;
+  }
 }
 
 function clusterService(workload: Workload, record?: ApplicationRecord): Service {
@@ -207,6 +224,7 @@ function useIngressDomains(all: Ingress[]): (ingress: Ingress) => Domain[] {
     const describe = (host: string, path: string): Domain => {
       const certificate = certificateOf(ingress, host, certificates);
       const traffic = routes.data?.find((it) => it.name === route && it.place === host + path);
+      // A wildcard host or a path that is a pattern gives no address to link to.
       const isOneName = /^[\w.-]+$/.test(host) && path.startsWith("/");
       return {
         route,

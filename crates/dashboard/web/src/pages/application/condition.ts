@@ -36,8 +36,9 @@ export function domainHealth({ traffic, isInMaintenance }: Domain): Health {
 }
 
 export function groupHealth({ copies, problems }: ReplicaGroup): Health {
-  const label = ["No copy yet", "One copy"][copies] ?? "Two copies";
-  return { tone: problems.length > 0 ? "busy" : "good", label };
+  const tone = problems.length > 0 ? "busy" : "good";
+  if (copies === 0) return { tone, label: "No copy yet" };
+  return { tone, label: copies === 1 ? "One copy" : "Two copies" };
 }
 
 /** Returns the sums of the last five minutes, unless no proxy has reported any. */
@@ -52,42 +53,61 @@ function isAtRest({ services }: Application): boolean {
   return services.every(({ health }) => health.tone === "idle");
 }
 
+function failure(subject: string, label: string, text: string): Problem {
+  return { subject, health: { tone: "bad", label }, text };
+}
+
+function serviceProblems(service: Service): Problem[] {
+  const { name, health, counts } = service;
+  if (isUnhealthy(health)) return [{ subject: name, health, service }];
+
+  // A service that has exited with 0 may be a finished task, so it is not counted as missing.
+  if (!counts || health.label === "Exited (0)") return [];
+  const [ready, desired] = counts;
+  if (ready >= desired) return [];
+  return [failure(name, "Stopped", `${ready} of ${count(desired, "container")} run.`)];
+}
+
+function domainProblems(domain: Domain): Problem[] {
+  const { text, traffic, certificate } = domain;
+  const problems: Problem[] = [];
+  if (domainHealth(domain).tone === "bad") {
+    problems.push(failure(text, "Down", traffic?.fault ?? ""));
+  }
+
+  const health = certificateHealth(domain);
+  const error = typeof certificate === "object" ? certificate.error : undefined;
+  if (isUnhealthy(health)) {
+    problems.push({ subject: text, health, text: error ?? "It has no valid certificate." });
+  }
+  return problems;
+}
+
+function groupProblems(group: ReplicaGroup): Problem[] {
+  const health = groupHealth(group);
+  if (!isUnhealthy(health)) return [];
+  return [{ subject: `Volumes of ${group.name}`, health, text: group.problems.join("; ") }];
+}
+
 export function problemsOf(application: Application): Problem[] {
   const { record, unreadable, services, domains, jobs, replicaGroups } = application;
   const problems: Problem[] = [];
-  const add = (subject: string, label: string, text: string) =>
-    problems.push({ subject, health: { tone: "bad", label }, text });
-
-  if (unreadable) add("Record", "Unreadable", unreadable);
+  if (unreadable) problems.push(failure("Record", "Unreadable", unreadable));
   for (const { service, problem } of jobs ?? []) {
-    if (problem) add(service, "Job", problem);
+    if (problem) problems.push(failure(service, "Job", problem));
   }
+  // A stopped application is not expected to have containers, or to answer on its domains.
   if (isAtRest(application)) return problems;
 
-  for (const service of services) {
-    const { name, health, counts } = service;
-    // An exit with 0 may be a task's end. Any other service is missing from an application that runs.
-    const isShort = counts && counts[0] < counts[1] && health.label !== "Exited (0)";
-    if (isUnhealthy(health)) problems.push({ subject: name, health, service });
-    else if (isShort) add(name, "Stopped", `${counts[0]} of ${count(counts[1], "container")} run.`);
-  }
-  for (const domain of domains) {
-    const { text, traffic, certificate } = domain;
-    if (domainHealth(domain).tone === "bad") add(text, "Down", traffic?.fault ?? "");
-
-    const health = certificateHealth(domain);
-    const error = typeof certificate === "object" ? certificate.error : undefined;
-    if (isUnhealthy(health)) {
-      problems.push({ subject: text, health, text: error ?? "It has no valid certificate." });
-    }
-  }
-  for (const group of replicaGroups?.data ?? []) {
-    const health = groupHealth(group);
-    const text = group.problems.join("; ");
-    if (isUnhealthy(health)) problems.push({ subject: `Volumes of ${group.name}`, health, text });
-  }
+  problems.push(
+    ...services.flatMap(serviceProblems),
+    ...domains.flatMap(domainProblems),
+    ...(replicaGroups?.data ?? []).flatMap(groupProblems),
+  );
   const last = record?.releases.at(-1);
-  if (last?.outcome === "failed") add(`Release ${last.number}`, "Failed", last.cause);
+  if (last?.outcome === "failed") {
+    problems.push(failure(`Release ${last.number}`, "Failed", last.cause));
+  }
   return problems;
 }
 

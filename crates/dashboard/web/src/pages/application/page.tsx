@@ -79,32 +79,32 @@ function ApplicationPage(props: ApplicationPageProps & { live: Live<Application[
 
 function lifecycleActions(application: Application): Action[] {
   const { name, namespace, services, jobs = [], localRecord, record } = application;
-  // The containers that a move has left behind have old data.
-  if (!namespace && localRecord && !record) return [];
+  // The application has moved off the engine. The containers left there have old data.
+  const hasMovedAway = !namespace && localRecord && !record;
+  if (hasMovedAway) return [];
 
   const subject = `application ${name}`;
   const needs = namespace
     ? permission("patch", { kind: "Deployment", namespace, name })
     : undefined;
   const lost = namespace ? " Its pods are deleted, and their files outside volumes are lost." : "";
-  const action = (icon: "start" | "restart" | "stop", verb: string, done: string): Action => ({
+  const action = (command: "start" | "restart" | "stop", verb: string, done: string): Action => ({
     verb,
-    icon,
+    icon: command,
     subject,
     needs,
     done: `${done} ${name}.`,
-    run: () => runOnProject(application, `compose ${icon}`),
+    run: () => runOnProject(application, `compose ${command}`),
   });
 
-  const counts = services.flatMap((service) => (service.counts ? [service.counts] : []));
-  const actions = [];
-  if (counts.some(([ready]) => ready === 0) || jobs.some((job) => job.is_suspended)) {
-    actions.push(action("start", "Start", "Started"));
-  }
-  if (
-    services.some(({ health }) => health.tone !== "idle") ||
-    jobs.some((job) => !job.is_suspended)
-  ) {
+  const canStart =
+    services.some(({ counts }) => counts?.[0] === 0) || jobs.some((job) => job.is_suspended);
+  const canStop =
+    services.some(({ health }) => health.tone !== "idle") || jobs.some((job) => !job.is_suspended);
+
+  const actions: Action[] = [];
+  if (canStart) actions.push(action("start", "Start", "Started"));
+  if (canStop) {
     const restart = `It does not answer until its services have started again.${lost}`;
     const stop = `It does not answer until you start it.${lost}`;
     actions.push(

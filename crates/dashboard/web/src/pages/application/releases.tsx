@@ -1,10 +1,11 @@
-// An application's releases, their commits, differences and output, and the way back to one.
+// An application's releases, their commits, differences and output, and rolling back.
 
 import type { Application } from "../../api/applications";
 import { permission } from "../../api/cluster";
 import { plainText } from "../../api/logs";
 import { releaseOutput, rollBack } from "../../api/project-commands";
 import {
+  type ApplicationRecord,
   type Commit,
   currentRelease,
   type Release,
@@ -42,7 +43,7 @@ function serviceChanges(name: string, old?: ServiceSummary, now?: ServiceSummary
   if (imageOf(old) !== imageOf(now)) {
     changes.push({ field: `${name}: image`, before: imageOf(old), after: imageOf(now) });
   }
-  // The hash covers the image's name, so a new name hides other changes.
+  // The hash covers the image's name, so it shows other changes only if that name is the same.
   if (old.image === now.image && old.config_hash !== now.config_hash) {
     changes.push({ field: `${name}: other settings or variables` });
   }
@@ -101,7 +102,7 @@ function CommitLine({ commit }: { commit: Commit }) {
   );
 }
 
-/** The last lines of an output have its outcome. */
+/** Scrolls an output to its last lines, which say how the release ended. */
 function scrollToEnd(element: HTMLElement | null): void {
   element?.scrollTo(0, element.scrollHeight);
 }
@@ -140,6 +141,43 @@ function Output({ application, number }: { application: Application; number: num
   );
 }
 
+interface ReleaseEntryProps {
+  application: Application;
+  record: ApplicationRecord;
+  release: Release;
+}
+
+function ReleaseEntry({ application, record, release }: ReleaseEntryProps) {
+  const { number, origin, outcome, author, cause, is_kept, commit, late_failure } = release;
+  const current = currentRelease(record);
+  const mayReturn = current && release !== current && is_kept && !record.transaction;
+
+  // Changes are shown against the latest earlier release that has not failed.
+  const isBaseline = (it: Release) => it.number < number && it.outcome !== "failed";
+  const changes = differences(record.releases.filter(isBaseline).at(-1), release);
+  return (
+    <li aria-label={`Release ${number}`}>
+      <div class="entry-header">
+        <strong>Release {number}</strong>
+        <span class={`badge ${OUTCOMES[outcome].tone}`}>{OUTCOMES[outcome].label}</span>
+        {late_failure && <span class="badge bad">Failed later</span>}
+        {typeof origin === "object" && <span class="tag">rollback to {origin.rollback}</span>}
+        <span class="muted" title={author.time}>
+          {formatAge(author.time)}
+          {author.name && ` by ${author.name}`}
+        </span>
+        {release === current && <Status health={{ tone: "good", label: "Current" }} />}
+        {mayReturn && <ActionButtons actions={[rollbackAction(application, current, release)]} />}
+      </div>
+      {commit && <CommitLine commit={commit} />}
+      {cause && <pre class="value">{plainText(cause)}</pre>}
+      {late_failure && <pre class="value">{plainText(late_failure)}</pre>}
+      <Changes changes={changes} />
+      {outcome !== "pending" && <Output application={application} number={number} />}
+    </li>
+  );
+}
+
 export function ReleasesTab({ application }: { application: Application }) {
   const { record, unreadable } = application;
   if (!record?.releases.length) {
@@ -147,35 +185,15 @@ export function ReleasesTab({ application }: { application: Application }) {
     return <Empty title="No releases" text={text} />;
   }
 
-  const current = currentRelease(record);
-  const entry = (release: Release) => {
-    const { number, origin, outcome, author, cause, is_kept, commit, late_failure } = release;
-    const isBaseline = (it: Release) => it.number < number && it.outcome !== "failed";
-    const changes = differences(record.releases.filter(isBaseline).at(-1), release);
-    const mayReturn = current && release !== current && is_kept && !record.transaction;
-    // Numbers begin again after `down`, so the key has the time too.
-    return (
-      <li key={`${number}/${author.time}`} aria-label={`Release ${number}`}>
-        <div class="entry-header">
-          <strong>Release {number}</strong>
-          <span class={`badge ${OUTCOMES[outcome].tone}`}>{OUTCOMES[outcome].label}</span>
-          {late_failure && <span class="badge bad">Failed later</span>}
-          {typeof origin === "object" && <span class="tag">rollback to {origin.rollback}</span>}
-          <span class="muted" title={author.time}>
-            {formatAge(author.time)}
-            {author.name && ` by ${author.name}`}
-          </span>
-          {release === current && <Status health={{ tone: "good", label: "Current" }} />}
-          {mayReturn && <ActionButtons actions={[rollbackAction(application, current, release)]} />}
-        </div>
-        {commit && <CommitLine commit={commit} />}
-        {cause && <pre class="value">{plainText(cause)}</pre>}
-        {late_failure && <pre class="value">{plainText(late_failure)}</pre>}
-        <Changes changes={changes} />
-        {outcome !== "pending" && <Output application={application} number={number} />}
-      </li>
-    );
-  };
+  // Numbers begin again after `down`, so the key has the time too.
+  const entry = (release: Release) => (
+    <ReleaseEntry
+      key={`${release.number}/${release.author.time}`}
+      application={application}
+      record={record}
+      release={release}
+    />
+  );
   return (
     <Card title="Releases">
       <ul class="entries">{record.releases.map(entry).reverse()}</ul>
