@@ -96,6 +96,7 @@ pub(super) async fn problems(client: &Client) -> Result<Vec<String>> {
     match Group::list(client).await {
         Ok(groups) => Ok(groups.iter().flat_map(Group::problems).collect()),
         Err(Error::Api(error)) if error.code() == 403 => {
+            // A user who sees no replicated claim has no reason to hear about the refusal.
             if !has_visible_claim(client).await? {
                 return Ok(Vec::new());
             }
@@ -105,7 +106,8 @@ pub(super) async fn problems(client: &Client) -> Result<Vec<String>> {
     }
 }
 
-/// The port that stands for all in a probe. It is given out last, so no DRBD is disturbed.
+/// The one port that `doctor` probes on behalf of the whole range. It is the last that a group
+/// gets, so the probe does not disturb a DRBD connection.
 pub(crate) const PROBED_PORT: u16 = *PORTS.end();
 
 /// The obstacles to replicated volumes. They are errors only in a cluster that has such volumes.
@@ -132,9 +134,11 @@ impl Findings {
         Ok(Self { is_in_use: has_visible_claim(client).await?, problems })
     }
 
-    /// Takes the result for [`PROBED_PORT`] out of a path. Nothing listens there, so a refusal is good.
+    /// Removes the result for [`PROBED_PORT`] from a path, and records a problem if it is blocked.
+    /// Nothing listens on that port, so a refused connection shows that no firewall drops it.
     pub(crate) fn take_port(&mut self, from: &str, path: &mut Path) {
         let probed = path.ports.pop_if(|(port, _)| *port == PROBED_PORT);
+        // If no other port is open, the whole path is down, which is diagnosed separately.
         let is_up = path.ports.iter().any(|(_, state)| *state == Port::Open);
         if is_up && matches!(probed, Some((_, Port::Blocked))) {
             let (first, last, to) = (PORTS.start(), PORTS.end(), &path.node);
@@ -145,11 +149,12 @@ impl Findings {
         }
     }
 
+    /// Returns all problems if the cluster has replicated volumes, and none otherwise.
     pub(crate) fn errors(&self) -> impl Iterator<Item = &Problem> {
         self.problems.iter().filter(|_| self.is_in_use)
     }
 
-    /// Prints one line with the remedies, unless they are errors.
+    /// Prints the remedies as a note, if the cluster has no replicated volumes yet.
     pub(crate) fn print_notes(&self) -> Result<()> {
         let remedies = BTreeSet::from_iter(self.problems.iter().map(|it| it.advice.as_str()));
         if !self.is_in_use && !remedies.is_empty() {
