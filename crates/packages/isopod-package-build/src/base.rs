@@ -9,10 +9,15 @@ use isopod_apk_format::{Control, PackageInfo, Script, SigningKey, host_arch};
 use crate::tree::Tree;
 use crate::{elf, package, repository, say};
 
-/// The packages that the image's world names.
-pub(crate) const PACKAGES: [&str; 4] =
-    ["isopod-baselayout", "isobox", "isopod-apk", "ca-certificates-bundle"];
+const LAYOUT: &str = "isopod-baselayout";
+const TOOLBOX: &str = "isobox";
+const PACKAGE_MANAGER: &str = "isopod-apk";
+const CERTIFICATES: &str = "ca-certificates-bundle";
+/// The packages that the image's `/etc/apk/world` names.
+pub(crate) const PACKAGES: [&str; 4] = [LAYOUT, TOOLBOX, PACKAGE_MANAGER, CERTIFICATES];
 
+/// The places where distributions keep their CA certificates. The first that this user can see is
+/// taken. If there is none, the error asks for `--ca-bundle`.
 const CA_BUNDLES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 /// Restores the links of applets that a removed package had replaced. An applet's second path leads
@@ -49,6 +54,7 @@ pub(crate) fn write_repository(
     let directory = path.join(host_arch());
     let read = |path: &Path| std::fs::read(path).map_err(Error::io(path.display()));
     let isobox = program(sources.isobox, "isobox")?;
+    let applets = list_applets(&isobox)?;
     let apk = if sources.apk.is_none() && has_apk(&isobox) {
         None
     } else {
@@ -58,11 +64,12 @@ pub(crate) fn write_repository(
     let bundle = bundle.ok_or_else(|| {
         Error::Refused("this host has no CA certificates: pass --ca-bundle".to_owned())
     })?;
-    let applets = list_applets(&isobox)?;
+
     let binary = read(&isobox)?;
     if let Some(warning) = missing_library(&isobox, &binary) {
         say(format!("warning: {warning}"));
     }
+
     for built in [
         layout(sources.alpine_release.as_deref()),
         toolbox(binary, applets),
@@ -95,13 +102,15 @@ fn missing_library(path: &Path, binary: &[u8]) -> Option<String> {
     ))
 }
 
-/// Tells whether a toolbox was built with `apk`.
+/// Tells whether a toolbox was built with `apk`. [`list_applets`] has already reported a
+/// toolbox that cannot be run at all.
 fn has_apk(isobox: &Path) -> bool {
     let output = Command::new(isobox).args(["apk", "--version"]).output();
     output.is_ok_and(|output| output.status.success())
 }
 
-/// Returns the path of a program that is installed beside this one.
+/// Returns the `given` path, or else that of the program `name` beside this executable. A path that
+/// cannot be examined counts as missing, and the error then asks for the flag.
 fn program(given: Option<&str>, name: &str) -> Result<PathBuf, Error> {
     // `apk` is installed as `isopod-apk`, so that it does not hide the host's own.
     let beside = || {
@@ -121,6 +130,8 @@ pub(crate) fn own_version() -> String {
     isopod_base::version::current().replace('+', "_p").replace('-', "_")
 }
 
+/// Returns a package's metadata. `provides` lists the names of Alpine's packages that it stands in
+/// for, so that packages which depend on those can be installed.
 fn control(name: &str, description: &str, provides: &str) -> Control {
     let info = PackageInfo {
         name: name.into(),
@@ -140,7 +151,7 @@ fn control(name: &str, description: &str, provides: &str) -> Control {
 fn layout(alpine_release: Option<&str>) -> Result<(Control, Tree), String> {
     let mut provides = "alpine-baselayout=3.7.0-r0".to_owned();
     provides.extend(alpine_release.map(|release| format!(" alpine-release={release}-r0")));
-    let control = control(PACKAGES[0], "Base directories and configuration", &provides);
+    let control = control(LAYOUT, "Base directories and configuration", &provides);
     Ok((control, crate::baselayout::tree(alpine_release)?))
 }
 
@@ -157,7 +168,7 @@ fn toolbox(binary: Vec<u8>, applets: Vec<u8>) -> Result<(Control, Tree), String>
     tree.write("etc/busybox-paths.d/busybox", 0o644, links)?;
     let provides =
         "/bin/sh busybox=1.37.0-r0 busybox-binsh=1.37.0-r0 cmd:busybox=1.37.0-r0 cmd:sh=1.37.0-r0";
-    let mut control = control(PACKAGES[1], "BusyBox-compatible toolbox and shell", provides);
+    let mut control = control(TOOLBOX, "BusyBox-compatible toolbox and shell", provides);
     control.info.provider_priority = 100;
     control.scripts.insert(Script::Trigger, RELINK.into());
     control.triggers = ["/bin", "/sbin", "/usr/bin", "/usr/sbin"].map(String::from).into();
@@ -167,13 +178,13 @@ fn toolbox(binary: Vec<u8>, applets: Vec<u8>) -> Result<(Control, Tree), String>
 /// Without a binary of its own, `apk` is a link to the toolbox.
 fn package_manager(binary: Option<Vec<u8>>) -> Result<(Control, Tree), String> {
     let provides = "apk-tools=3.0.6-r0 cmd:apk=3.0.6-r0";
-    let mut control = control(PACKAGES[2], "Alpine-compatible package manager", provides);
+    let mut control = control(PACKAGE_MANAGER, "Alpine-compatible package manager", provides);
     let mut tree = Tree::default();
     match binary {
         Some(binary) => tree.write("sbin/apk", 0o755, binary)?,
         None => {
             tree.symlink("sbin/apk", "../bin/isobox")?;
-            control.info.depends = PACKAGES[1].into();
+            control.info.depends = TOOLBOX.into();
         }
     }
     Ok((control, tree))
@@ -183,7 +194,7 @@ fn certificates(bundle: Vec<u8>) -> Result<(Control, Tree), String> {
     let mut tree = Tree::default();
     tree.write("etc/ssl/certs/ca-certificates.crt", 0o644, bundle)?;
     tree.symlink("etc/ssl/cert.pem", "certs/ca-certificates.crt")?;
-    let mut control = control(PACKAGES[3], "CA certificates of the host that built the image", "");
+    let mut control = control(CERTIFICATES, "CA certificates of the host that built the image", "");
     control.info.license = "MPL-2.0".into();
     Ok((control, tree))
 }
