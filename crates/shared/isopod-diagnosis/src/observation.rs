@@ -19,7 +19,7 @@ pub const LOG_LINES: usize = 10;
 const LINE_CHARACTERS_MAX: usize = 500;
 /// The time that a file system has to report its space. A dead NFS server never does.
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time after one has hung, because many containers may mount the same server.
+/// The shorter timeout once any mount has hung, because many containers may mount the same server.
 const LATER_MOUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The evidence from one container. Whatever could not be read is missing.
@@ -33,9 +33,10 @@ pub struct Observation {
     pub usage: BTreeMap<String, Usage>,
     /// The paths of the mounts whose source is an empty directory.
     pub empty_mounts: Vec<String>,
-    /// The variables whose values its definition only refers to. They are never printed.
+    /// The environment variables whose values the container takes from another object, such as a
+    /// Secret. They are never printed.
     pub variables: Vec<(String, String)>,
-    /// Whether some of those could not be read.
+    /// Whether some of those variables could not be read.
     pub lacks_variables: bool,
 }
 
@@ -60,6 +61,9 @@ pub struct Processes(HashMap<String, u32>);
 
 impl Processes {
     /// Finds the containers by their cgroups, whose names hold the ID under every runtime.
+    ///
+    /// A process that cannot be read, because it has ended or is hidden, is skipped. That only
+    /// leaves its container without this evidence.
     pub fn scan() -> Self {
         let mut found = HashMap::new();
         for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
@@ -92,7 +96,7 @@ impl Processes {
 
 impl Observation {
     /// Returns the evidence from the process that an engine names for a container, or nothing if
-    /// the number means another process here, as that of a remote engine does.
+    /// `pid` cannot be shown to be in that container, as when the engine is on another machine.
     pub fn of_container<'a>(id: &str, pid: u32, mounts: impl IntoIterator<Item = &'a str>) -> Self {
         let mentions_id = |file: &&str| {
             fs::read_to_string(format!("/proc/{pid}/{file}")).is_ok_and(|text| text.contains(id))
@@ -102,15 +106,9 @@ impl Observation {
     }
 
     fn of_process<'a>(pid: u32, mounts: impl IntoIterator<Item = &'a str>) -> Self {
-        let process = PathBuf::from(format!("/proc/{pid}"));
+        let root = PathBuf::from(format!("/proc/{pid}/root"));
         let tables = tcp_tables(pid);
-        let measure = |path: &str| {
-            let root = process.join("root");
-            let inside = path.to_owned();
-            let hung = Usage { is_unresponsive: true, ..Usage::default() };
-            let usage = within_timeout(move || usage_in(&root, &inside)).unwrap_or(Some(hung));
-            Some((path.to_owned(), usage?))
-        };
+        let measure = |path: &str| Some((path.to_owned(), measure_mount(&root, path)?));
         Self {
             listeners: tables.ok().map(|text| Listeners::parse(&text)),
             usage: mounts.into_iter().filter_map(measure).collect(),
@@ -120,14 +118,15 @@ impl Observation {
 }
 
 /// Returns the addresses with which a process's network namespace has, or has just had, a TCP
-/// connection.
+/// connection. A process that has ended or is hidden has none.
 pub fn peers_of(pid: u32) -> BTreeSet<IpAddr> {
     crate::sockets::peers(&tcp_tables(pid).unwrap_or_default())
 }
 
-/// Returns whether a process's network namespace has a server, and none that another could reach.
+/// Returns whether a process's network namespace has listening sockets, and all are Unix or loopback
+/// ones.
 ///
-/// The images of PostgreSQL, MySQL and MongoDB run such a one while they initialize their data.
+/// The images of PostgreSQL, MySQL and MongoDB run such a local server while they initialize their data.
 ///
 /// # Errors
 /// The process has ended, or is hidden.
@@ -138,16 +137,19 @@ pub fn listens_only_locally(pid: u32) -> std::io::Result<bool> {
 
 fn tcp_tables(pid: u32) -> std::io::Result<String> {
     let table = |name: &str| fs::read_to_string(format!("/proc/{pid}/net/{name}"));
+    // A kernel without IPv6 has no `tcp6`.
     table("tcp").map(|v4| v4 + &table("tcp6").unwrap_or_default())
 }
 
-/// Returns whether a path of this machine is a directory without files.
+/// Returns whether a path of this machine is a directory without files. One that cannot be read in
+/// time is not known to be empty, so it must not be reported as a cause.
 pub fn is_empty_directory(path: PathBuf) -> bool {
     let look = move || fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none());
     within_timeout(look).unwrap_or(false)
 }
 
-/// Asks a file system on a thread, which is abandoned if it blocks.
+/// Runs `ask` on a thread, which is abandoned if it blocks. Returns `None` after the timeout, or if
+/// no thread can be started.
 fn within_timeout<T: Send + 'static>(ask: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     static HAS_HUNG: AtomicBool = AtomicBool::new(false);
     let (sender, receiver) = mpsc::channel();
@@ -158,9 +160,20 @@ fn within_timeout<T: Send + 'static>(ask: impl FnOnce() -> T + Send + 'static) -
     receiver.recv_timeout(timeout).inspect_err(|_| HAS_HUNG.store(true, Ordering::Relaxed)).ok()
 }
 
+/// Returns whether a process is known to be in our mount namespace.
 fn shares_our_mounts(process: &Path) -> bool {
     let own = fs::read_link("/proc/self/ns/mnt").ok();
     fs::read_link(process.join("ns/mnt")).is_ok_and(|link| Some(link) == own)
+}
+
+/// Returns the space on a mount, or `None` if the mount cannot be opened. A file system that does
+/// not answer in time is marked as unresponsive.
+fn measure_mount(root: &Path, path: &str) -> Option<Usage> {
+    let (root, path) = (root.to_owned(), path.to_owned());
+    match within_timeout(move || usage_in(&root, &path)) {
+        Some(usage) => usage,
+        None => Some(Usage { is_unresponsive: true, ..Usage::default() }),
+    }
 }
 
 /// Measures a path as the container sees it: its links must not lead to the host's files.

@@ -1,4 +1,6 @@
 //! Listening TCP sockets, from the tables `/proc/net/tcp` and `tcp6` (see proc_net(5)).
+//!
+//! A line begins with a slot number, the local address, the remote address and the state.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -72,14 +74,14 @@ impl Listeners {
     }
 }
 
-/// Returns the remote addresses of the connections in the tables. One that has ended stays there for
-/// a minute, on the side that closed it.
+/// Returns the remote addresses of the connections in the tables. A closed connection stays there
+/// for a minute (`TIME_WAIT`), on the side that closed it.
 pub(crate) fn peers(tables: &str) -> BTreeSet<IpAddr> {
     let peer = |line: &str| {
         let mut fields = line.split_whitespace();
         let (remote, state) = (fields.nth(2)?, fields.next()?);
-        let was_accepted = state != TCP_LISTEN && state != TCP_SYN_SENT;
-        if was_accepted { socket_address(remote) } else { None }
+        let has_connected = state != TCP_LISTEN && state != TCP_SYN_SENT;
+        if has_connected { socket_address(remote) } else { None }
     };
     tables.lines().filter_map(peer).map(|socket| socket.ip()).collect()
 }

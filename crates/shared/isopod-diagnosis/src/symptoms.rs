@@ -34,9 +34,7 @@ pub fn unknown_host(log: &[String]) -> Option<String> {
         LOOKUP_FAILURES.iter().find_map(|(before, after)| {
             let rest = line.split_once(before).filter(|(_, rest)| rest.contains(after))?.1;
             let rest = rest.trim_start_matches(['"', '\'', '‘', '\\']);
-            let is_part =
-                |character: char| character.is_ascii_alphanumeric() || "-_.".contains(character);
-            let name = rest.split(|character| !is_part(character)).next()?.trim_end_matches('.');
+            let name = rest.split(|it| !is_host_character(it)).next()?.trim_end_matches('.');
             is_host_name(name).then(|| name.to_owned())
         })
     })
@@ -52,21 +50,36 @@ pub fn format_error(log: &[String]) -> Option<Cause> {
     })
 }
 
-/// Returns whether the log reports a refused connection to the container's own loopback address,
-/// with the port if it names one.
+/// Finds the last refused connection to the container's own loopback address.
+///
+/// Returns `None` if the log has none, and `Some(None)` if its line names no port.
 pub fn refused_on_loopback(log: &[String]) -> Option<Option<u16>> {
     let mut lines =
         log.iter().rev().map(|line| line.to_lowercase()).filter(|line| has_refusal(line));
     lines.find_map(|line| {
         let rests =
             Vec::from_iter(LOOPBACK_NAMES.iter().filter_map(|name| text_after(&line, name)));
-        let port = rests.iter().find_map(|rest| {
-            let rest = rest.trim_start_matches(']');
-            let digits = rest.strip_prefix(':').or_else(|| Some(rest.split_once("port ")?.1))?;
-            digits.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
-        });
-        (!rests.is_empty()).then_some(port)
+        if rests.is_empty() {
+            return None;
+        }
+        Some(rests.into_iter().find_map(port_after_address))
     })
+}
+
+/// Returns the port in the text after an address, as in `:5432`, `]:5432` or `, port 5432`.
+fn port_after_address(rest: &str) -> Option<u16> {
+    let rest = rest.trim_start_matches(']');
+    let digits = rest.strip_prefix(':').or_else(|| Some(rest.split_once("port ")?.1))?;
+    leading_port(digits)
+}
+
+/// Returns the port number with which a text begins.
+fn leading_port(text: &str) -> Option<u16> {
+    text.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
+}
+
+fn is_host_character(character: char) -> bool {
+    character.is_ascii_alphanumeric() || "-_.".contains(character)
 }
 
 /// Returns the rest of a line after an address. Part of a longer one, such as the `::1` of
@@ -91,10 +104,10 @@ pub fn refused_peer(log: &[String]) -> Option<Refusal> {
 }
 
 impl Refusal {
-    /// Returns whether it names a host or an address, with the port if it has one.
+    /// Finds a host name or an address in the line.
+    ///
+    /// Returns `None` if the line does not name `host`, and `Some(None)` if it gives no port.
     pub fn names(&self, host: &str) -> Option<Option<u16>> {
-        let is_part = |it: char| it.is_ascii_alphanumeric() || "-_.".contains(it);
-        let number = |text: &str| text.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok();
         let line = self.0.as_str();
 
         if host.is_empty() {
@@ -105,13 +118,14 @@ impl Refusal {
 
         line.match_indices(host).find_map(|(start, _)| {
             let rest = &line[start + host.len()..];
-            let is_whole = !line[..start].ends_with(is_part) && !rest.starts_with(is_part);
+            let is_whole =
+                !line[..start].ends_with(is_host_character) && !rest.starts_with(is_host_character);
 
             // The port follows as in `db:5432`, or later as in `"db", port 5432`.
-            let mut port: Option<u16> = rest.strip_prefix(':').and_then(number);
+            let mut port: Option<u16> = rest.strip_prefix(':').and_then(leading_port);
             let is_quoted = rest.starts_with(['"', '\'']);
             if port.is_none() && (has_dot || is_quoted || rest.starts_with(" port ")) {
-                port = rest.split_once("port ").and_then(|(_, digits)| number(digits));
+                port = rest.split_once("port ").and_then(|(_, digits)| leading_port(digits));
             }
             (is_whole && (port.is_some() || has_dot)).then_some(port)
         })
