@@ -44,6 +44,26 @@ impl Hetzner {
     pub(super) fn parse(settings: &mut Settings) -> Result<Self, String> {
         JsonApi::parse(settings, ENDPOINT).map(Self)
     }
+
+    /// Polls an action until it has ended.
+    fn wait_for(&self, mut action: Action) -> Result<(), Cause> {
+        for _ in 0..POLLS_MAX {
+            if !matches!(action.status, Status::Running) {
+                break;
+            }
+            std::thread::sleep(POLL_INTERVAL);
+            action = self.0.call::<Answer>("GET", &format!("/actions/{}", action.id), None)?.action;
+        }
+
+        match action.status {
+            Status::Success => Ok(()),
+            Status::Error => {
+                let message = action.error.map(|problem| problem.message);
+                Err(message.unwrap_or_else(|| "the action failed".to_owned()).into())
+            }
+            Status::Running => Err(format!("action {} does not end", action.id).into()),
+        }
+    }
 }
 
 impl Api for Hetzner {
@@ -53,22 +73,12 @@ impl Api for Hetzner {
             Change::Add => ("add_records", json!({"ttl": TTL_S, "records": records})),
             Change::Remove => ("remove_records", json!({"records": records})),
         };
+        // The API takes names relative to the zone, and `@` for its apex.
         let name = record.name.strip_suffix(zone).unwrap_or(&record.name).trim_end_matches('.');
         let name = if name.is_empty() { "@" } else { name };
         let path = format!("/zones/{zone}/rrsets/{name}/TXT/actions/{verb}");
 
-        let Answer { mut action } = self.0.call("POST", &path, Some(body))?;
-        for _ in 0..POLLS_MAX {
-            match action.status {
-                Status::Success => return Ok(()),
-                Status::Error => {
-                    let message = action.error.map(|problem| problem.message);
-                    return Err(message.unwrap_or_else(|| "the action failed".to_owned()).into());
-                }
-                Status::Running => std::thread::sleep(POLL_INTERVAL),
-            }
-            action = self.0.call::<Answer>("GET", &format!("/actions/{}", action.id), None)?.action;
-        }
-        Err(format!("action {} does not end", action.id).into())
+        let answer: Answer = self.0.call("POST", &path, Some(body))?;
+        self.wait_for(answer.action)
     }
 }

@@ -20,7 +20,8 @@ pub(super) struct Route53 {
     credentials: Credentials,
 }
 
-/// Without any, those of the environment or of the instance's role are used.
+/// The settings that sign a request. Without keys, those of the environment or of the instance's
+/// role are used.
 #[derive(Clone)]
 struct Credentials(BTreeMap<&'static str, String>);
 
@@ -68,7 +69,7 @@ impl Api for Route53 {
             Client { aws: Aws::new(&mut self.credentials.clone())?, endpoint: &self.endpoint };
         let id = self.zone_id.clone().map_or_else(|| client.zone_id(zone), Ok)?;
         let sets = format!("/hostedzone/{id}/rrset");
-        let (ttl, existing) = client.values(&sets, &record.name)?;
+        let (ttl, existing) = client.txt_records(&sets, &record.name)?;
 
         let mut wanted = existing.clone();
         wanted.retain(|value| *value != record.quoted_value());
@@ -106,47 +107,51 @@ impl Client<'_> {
         if (200..300).contains(&answer.status) {
             return Ok(text);
         }
-        let (code, message) = (first(&text, "Code"), first(&text, "Message"));
+        let (code, message) = (first_text(&text, "Code"), first_text(&text, "Message"));
         Err(format!("status {}: {code}: {message}", answer.status).into())
     }
 
-    /// The list starts at the name, so the first page has all zones of that name.
+    /// Returns the ID of a public zone. The list starts at the zone's name, so its first page has
+    /// all zones of that name.
     fn zone_id(&self, zone: &str) -> Result<String, Cause> {
         let list =
             self.call("GET", &format!("/hostedzonesbyname?dnsname={zone}.&maxitems=100"), "")?;
         let is_public_zone = |item: &&str| {
-            first(item, "Name").trim_end_matches('.') == zone
-                && !first(item, "PrivateZone").eq_ignore_ascii_case("true")
+            first_text(item, "Name").trim_end_matches('.') == zone
+                && !first_text(item, "PrivateZone").eq_ignore_ascii_case("true")
         };
         match Vec::from_iter(list.split("<HostedZone>").skip(1).filter(is_public_zone))[..] {
-            [item] => Ok(first(item, "Id").trim_start_matches("/hostedzone/").to_owned()),
+            [item] => Ok(first_text(item, "Id").trim_start_matches("/hostedzone/").to_owned()),
             [] => Err(format!("the account has no public zone {zone}").into()),
             _ => Err(format!("the account has several zones {zone}; set zone_id").into()),
         }
     }
 
     /// Returns the TTL and the values of a name's TXT records.
-    fn values(&self, sets: &str, name: &str) -> Result<(String, Vec<String>), Cause> {
+    fn txt_records(&self, sets: &str, name: &str) -> Result<(String, Vec<String>), Cause> {
         // The list starts at the name, or at the next one if there is none.
         let list = self.call("GET", &format!("{sets}?maxitems=1&name={name}.&type=TXT"), "")?;
         let set = list.split("<ResourceRecordSet>").nth(1).filter(|set| {
-            first(set, "Name").trim_end_matches('.') == name && first(set, "Type") == "TXT"
+            first_text(set, "Name").trim_end_matches('.') == name
+                && first_text(set, "Type") == "TXT"
         });
         let values =
             |set| xml_texts(set, "Value").iter().map(|it| it.replace("&#34;", "\"")).collect();
-        Ok(set.map_or((TTL_S.to_string(), Vec::new()), |set| (first(set, "TTL"), values(set))))
+        Ok(set.map_or((TTL_S.to_string(), Vec::new()), |set| (first_text(set, "TTL"), values(set))))
     }
 
     fn wait_until_in_sync(&self, mut answer: String) -> Result<(), Cause> {
-        let path = format!("/change/{}", first(&answer, "Id").trim_start_matches("/change/"));
-        for _ in 0..POLLS_MAX {
-            if first(&answer, "Status") == "INSYNC" {
-                return Ok(());
+        let path = format!("/change/{}", first_text(&answer, "Id").trim_start_matches("/change/"));
+        let mut polls = 0;
+        while first_text(&answer, "Status") != "INSYNC" {
+            if polls == POLLS_MAX {
+                return Err("the change stays pending".into());
             }
             std::thread::sleep(POLL_INTERVAL);
             answer = self.call("GET", &path, "")?;
+            polls += 1;
         }
-        Err("the change stays pending".into())
+        Ok(())
     }
 }
 
@@ -176,7 +181,8 @@ fn change_batch(action: &str, name: &str, ttl: &str, values: &[String]) -> Strin
     )
 }
 
-fn first(document: &str, tag: &str) -> String {
+/// Returns the text of the first element with this tag, or an empty string if there is none.
+fn first_text(document: &str, tag: &str) -> String {
     xml_texts(document, tag).into_iter().next().unwrap_or_default()
 }
 
