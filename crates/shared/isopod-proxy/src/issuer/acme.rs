@@ -42,7 +42,7 @@ pub(super) struct Job<'a> {
     pub(super) dns: Option<DnsProvider>,
     /// Its certificate from that CA, or from the fallback.
     pub(super) current: Option<Issued>,
-    /// The name of its failures in the state.
+    /// The key under which the state counts its failures.
     pub(super) failure_key: String,
 }
 
@@ -131,7 +131,7 @@ impl<'a> Job<'a> {
     }
 }
 
-/// Loads or creates the account. Whatever is wrong with that is wrong for every host of the CA.
+/// Loads or creates the account. A failure concerns every host of the CA, and so is an outage.
 pub(super) async fn sign_in<S: Store>(
     shared: &Shared<'_, S>,
     options: &AcmeOptions,
@@ -147,12 +147,12 @@ pub(super) async fn sign_in<S: Store>(
     }
 }
 
+/// Returns the stored account, or creates one. A new account or contact address is saved.
 async fn account<S: Store>(
     shared: &Shared<'_, S>,
     options: &AcmeOptions,
     transport: &Transport,
 ) -> Result<Account, Cause> {
-    let builder = || Account::builder_with_http(Box::new(transport.clone()));
     let contact = options.email.as_ref().map(|email| format!("mailto:{email}"));
     let contact = Vec::from_iter(contact.as_deref());
 
@@ -160,8 +160,9 @@ async fn account<S: Store>(
     let (account, credentials) = match stored {
         Some(stored) => {
             let credentials = serde_json::from_value(stored.credentials.clone())?;
-            let account = builder().from_credentials(credentials).await?;
-            // Hosts without an address share the account of those with one.
+            let builder = Account::builder_with_http(Box::new(transport.clone()));
+            let account = builder.from_credentials(credentials).await?;
+            // Hosts without a contact address share the account of those with one.
             if stored.email == options.email || contact.is_empty() {
                 return Ok(account);
             }
@@ -171,23 +172,29 @@ async fn account<S: Store>(
             }
             (account, stored.credentials)
         }
-        None => {
-            let request = NewAccount {
-                contact: &contact,
-                terms_of_service_agreed: true,
-                only_return_existing: false,
-            };
-            let binding = options.external_account.as_ref().map(|it| it.to_key());
-            let directory = options.directory.clone();
-            let created = builder().create(&request, directory, binding.as_ref()).await?;
-            (created.0, serde_json::to_value(created.1)?)
-        }
+        None => create_account(options, transport, &contact).await?,
     };
 
     let stored = state::Account { email: options.email.clone(), credentials };
     lock(&shared.state).accounts.insert(options.directory.clone(), stored);
     shared.save_state().await?;
     Ok(account)
+}
+
+/// Registers an account, and returns it with the credentials to store.
+async fn create_account(
+    options: &AcmeOptions,
+    transport: &Transport,
+    contact: &[&str],
+) -> Result<(Account, serde_json::Value), Cause> {
+    let request =
+        NewAccount { contact, terms_of_service_agreed: true, only_return_existing: false };
+    let binding = options.external_account.as_ref().map(|it| it.to_key());
+
+    let builder = Account::builder_with_http(Box::new(transport.clone()));
+    let (account, credentials) =
+        builder.create(&request, options.directory.clone(), binding.as_ref()).await?;
+    Ok((account, serde_json::to_value(credentials)?))
 }
 
 impl Session {
@@ -215,26 +222,35 @@ impl Session {
             Proof::Dns(_, None) => {}
         }
 
-        result.map_err(|error| {
-            let problem = match error.downcast_ref() {
-                Some(Error::Api(problem)) => problem.r#type.as_deref(),
-                _ => None,
-            };
-            let penalty = match (self.transport.penalty(), problem) {
-                // The CA has just answered for the account, so it may fail for this name alone.
-                (Some(Penalty::Outage(asked)), _) => Penalty::Transient(asked),
-                (Some(penalty), _) => penalty,
-                (None, Some(RATE_LIMITED)) => Penalty::RateLimit(None),
-                (None, Some(ACCOUNT_IS_UNKNOWN)) => {
-                    lock(&shared.state).accounts.remove(&job.options.directory);
-                    Penalty::Outage(None)
-                }
-                // The CA has validated nothing, so no failure counts against its limits.
-                (None, _) if error.is::<DnsError>() => Penalty::Transient(None),
-                (None, _) => Penalty::Order,
-            };
-            Failed { penalty, message: chain(&*error).to_string() }
-        })
+        result.map_err(|error| self.handle_failure(shared, job, &error))
+    }
+
+    /// Chooses the penalty for a failed order. An account that the CA does not know is forgotten,
+    /// so that the next attempt creates one.
+    fn handle_failure<S: Store>(
+        &self,
+        shared: &Shared<'_, S>,
+        job: &Job<'_>,
+        error: &Cause,
+    ) -> Failed {
+        let problem = match error.downcast_ref() {
+            Some(Error::Api(problem)) => problem.r#type.as_deref(),
+            _ => None,
+        };
+        let penalty = match (self.transport.penalty(), problem) {
+            // The CA has just answered for the account, so it may fail for this name alone.
+            (Some(Penalty::Outage(asked)), _) => Penalty::Transient(asked),
+            (Some(penalty), _) => penalty,
+            (None, Some(RATE_LIMITED)) => Penalty::RateLimit(None),
+            (None, Some(ACCOUNT_IS_UNKNOWN)) => {
+                lock(&shared.state).accounts.remove(&job.options.directory);
+                Penalty::Outage(None)
+            }
+            // The CA has validated nothing, so no failure counts against its limits.
+            (None, _) if error.is::<DnsError>() => Penalty::Transient(None),
+            (None, _) => Penalty::Order,
+        };
+        Failed { penalty, message: chain(&**error).to_string() }
     }
 
     async fn obtain<S: Store>(
@@ -338,6 +354,8 @@ async fn answer_challenge<S: Store>(
     Ok(challenge.set_ready().await?)
 }
 
+/// Returns the CA's reason for a failed challenge. If that cannot be fetched, the caller reports
+/// the order's own failure instead.
 async fn challenge_error(order: &mut Order) -> Option<Error> {
     let mut authorizations = order.authorizations();
     let mut authorization = authorizations.next().await?.ok()?;

@@ -11,7 +11,7 @@ use super::{Issued, Store};
 use crate::{Cause, lock};
 
 impl<S: Store> Turn<'_, '_, S> {
-    /// Orders at the name's CA, and at its fallback if that one fails or must be left alone.
+    /// Orders at the name's CA, and at its fallback if the first CA fails or is in back-off.
     pub(super) async fn order_anywhere(&mut self, job: &Job<'_>) -> Result<Option<Issued>, Cause> {
         let issued = self.order(job).await?;
         if issued.is_some() {
@@ -34,15 +34,14 @@ impl<S: Store> Turn<'_, '_, S> {
 
     /// Orders at one CA, by the challenge whose turn it is.
     async fn order(&mut self, job: &Job<'_>) -> Result<Option<Issued>, Cause> {
-        if let Some(failure) = self.back_off(job) {
+        if let Some(failure) = self.active_back_off(job) {
             self.report_back_off(&failure);
             return Ok(None);
         }
         let failures = self.last_failure(job).map_or(0, |failure| failure.count);
         let method = job.method(failures);
 
-        // While the zone keeps another name waiting, a port may be much quicker. If it is closed,
-        // the attempt must not delay DNS-01.
+        // DNS-01 comes first, but if the zone is slow, a challenge on a port may be much quicker.
         if failures == 0
             && let (Method::Dns(_), Some(port)) = (&method, job.port_method(0))
             && self.is_zone_slow(job).await
@@ -50,16 +49,20 @@ impl<S: Store> Turn<'_, '_, S> {
             if let Some(issued) = self.attempt(job, port).await? {
                 return Ok(Some(issued));
             }
+            // The port may be closed. The back-off from that failure must not delay DNS-01.
             lock(&self.shared.state).retry(job.host, false, self.shared.now_s());
         }
         self.attempt(job, method).await
     }
 
+    /// Returns whether the name has waited in vain for its wildcard, or for the TXT record that
+    /// another order is using.
     async fn is_zone_slow(&self, job: &Job<'_>) -> bool {
         let record = self.shared.acquire(record_of(job.host));
         self.is_wildcard_late || tokio::time::timeout(PATIENCE, record).await.is_err()
     }
 
+    /// Makes one order. Returns `None` if it fails or a back-off forbids it. An error is the store's.
     async fn attempt(
         &mut self,
         job: &Job<'_>,
@@ -69,10 +72,16 @@ impl<S: Store> Turn<'_, '_, S> {
         let Job { host, options, .. } = *job;
         let directory = &options.directory;
 
-        let (mut dns_permits, mut slot) = (Vec::new(), None);
+        // With a provider, a port is tried only after DNS-01 has failed or has been slow.
+        let follows_dns = job.dns.is_some() && matches!(method, Method::Port(_));
+
+        // These guards are held until the attempt ends.
+        let mut dns_permits = Vec::new();
+        let mut slot = None;
         let proof = match method {
             Method::Port(kind) => {
-                Proof::Port(kind, slot.insert(shared.acquire_slot().await).number)
+                let acquired = slot.insert(shared.acquire_slot().await);
+                Proof::Port(kind, acquired.number)
             }
             Method::Dns(provider) => {
                 dns_permits.push(shared.acquire(record_of(host)).await);
@@ -80,11 +89,10 @@ impl<S: Store> Turn<'_, '_, S> {
                 Proof::Dns(provider.clone(), None)
             }
         };
-        let follows_dns = job.dns.is_some() && slot.is_some();
 
         // The CA may have failed for another name meanwhile.
         let account = shared.acquire(Resource::Account(directory.clone())).await;
-        if let Some(failure) = self.back_off(job) {
+        if let Some(failure) = self.active_back_off(job) {
             self.report_back_off(&failure);
             return Ok(None);
         }
@@ -135,6 +143,7 @@ impl<S: Store> Turn<'_, '_, S> {
         })
     }
 
+    /// Replaces the failure that [`Self::count_attempt`] has assumed with the real one.
     fn record_failure(
         &mut self,
         job: &Job<'_>,
@@ -149,7 +158,7 @@ impl<S: Store> Turn<'_, '_, S> {
             "the order has failed: {message}"
         );
 
-        // With closed ports, the failure of DNS-01 is the one to correct.
+        // The site may keep its ports closed, and then the user needs the error of DNS-01.
         if follows_dns
             && penalty == Penalty::Order
             && let Some(earlier) = &earlier
@@ -158,12 +167,13 @@ impl<S: Store> Turn<'_, '_, S> {
         }
         self.restore_failure(job, earlier);
         self.penalize(job, penalty, message);
-        if let Some(failure) = self.back_off(job) {
+        if let Some(failure) = self.active_back_off(job) {
             self.report_back_off(&failure);
         }
     }
 
-    /// Returns the identifier of the certificate that an order replaces, if its CA takes those.
+    /// Returns the identifier of the certificate that an order replaces, if its CA supports renewal
+    /// information (RFC 9773).
     fn replaced_id(&self, job: &Job<'_>) -> Option<String> {
         let is_replaced = |it: &&Issued| it.issuer == job.options.directory && !it.is_copy();
         let current = job.current.as_ref().filter(is_replaced)?;
@@ -175,7 +185,7 @@ impl<S: Store> Turn<'_, '_, S> {
     }
 
     /// Returns the failure because of which the name must not be ordered yet.
-    fn back_off(&self, job: &Job<'_>) -> Option<Failure> {
+    fn active_back_off(&self, job: &Job<'_>) -> Option<Failure> {
         let now_s = self.shared.now_s();
         let directory = &job.options.directory;
         let failure = lock(&self.shared.state).failure_of(&job.failure_key, directory).cloned();
@@ -210,6 +220,7 @@ impl<S: Store> Turn<'_, '_, S> {
     }
 }
 
+/// Returns the lock on a host's TXT record, which a wildcard shares with its parent.
 fn record_of(host: &str) -> Resource {
     Resource::Record(host.trim_start_matches("*.").to_owned())
 }

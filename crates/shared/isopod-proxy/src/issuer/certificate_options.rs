@@ -49,27 +49,38 @@ impl CertificateOptions {
         Ok(())
     }
 
+    /// Checks that the keys fit together. An error has the key to blame.
     pub(crate) fn check(&self, has_tls: bool) -> Result<(), (&'static str, SettingError)> {
+        let conflict = |key, reason: &'static str| Err((key, SettingError::conflict(reason)));
+        let acme_key = self.first_acme_key();
+        let has_chain = self.chain_file.is_some();
+        let has_key = self.key_file.is_some();
+
+        let first_key = acme_key
+            .or(has_chain.then_some("certificate"))
+            .or(has_key.then_some("certificate_key"));
+        if !has_tls && let Some(key) = first_key {
+            return conflict(key, "it has no effect while tls is off");
+        }
+
+        let lacks_chain = has_key && !has_chain;
+        match acme_key {
+            Some(key) if has_chain => conflict(key, "it has no effect beside certificate"),
+            Some(_) if lacks_chain => Err(("certificate", SettingError::Missing)),
+            None if lacks_chain => conflict("certificate_key", "it needs certificate"),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the first of the `acme_*` keys that is set.
+    fn first_acme_key(&self) -> Option<&'static str> {
         let given = [
             ("acme_server", self.directory.is_some()),
             ("acme_fallback_server", self.fallback_directory.is_some()),
             ("acme_profile", self.profile.is_some()),
             ("acme_challenge", self.challenge.is_some()),
-            ("certificate", self.chain_file.is_some()),
-            ("certificate_key", self.key_file.is_some()),
         ];
-        let Some((key, _)) = given.into_iter().find(|(_, is_given)| *is_given) else {
-            return Ok(());
-        };
-        let reason = match key {
-            _ if !has_tls => "it has no effect while tls is off",
-            "certificate_key" => "it needs certificate",
-            "certificate" => return Ok(()),
-            _ if self.chain_file.is_some() => "it has no effect beside certificate",
-            _ if self.key_file.is_some() => return Err(("certificate", SettingError::Missing)),
-            _ => return Ok(()),
-        };
-        Err((key, SettingError::conflict(reason)))
+        given.into_iter().find(|(_, is_given)| *is_given).map(|(key, _)| key)
     }
 
     /// Returns the files of the user's own chain and key. One file may hold both.
@@ -100,12 +111,13 @@ impl CertificateOptions {
         for_fallback: Option<&AcmeOptions>,
     ) -> Option<AcmeOptions> {
         let directory = self.directory().or(usual.map(|it| it.directory.as_str()))?;
-        let mut options = self.at(directory, usual);
-        // A profile's name means nothing to another CA.
+        let mut options = self.options_for(directory, usual);
+        // The fallback does not get the route's profile, whose name means nothing to another CA.
         options.profile = self.profile.clone().or(options.profile);
 
         let fallback = self.fallback_directory().filter(|&it| it != directory);
-        options.fallback = fallback.map(|directory| Box::new(self.at(directory, for_fallback)));
+        options.fallback =
+            fallback.map(|directory| Box::new(self.options_for(directory, for_fallback)));
 
         options.route_choice = match self.directory {
             Some(_) => RouteChoice::Authority,
@@ -115,7 +127,8 @@ impl CertificateOptions {
         Some(options)
     }
 
-    fn at(&self, directory: &str, usual: Option<&AcmeOptions>) -> AcmeOptions {
+    /// Returns the settings for the CA at `directory`, with as much of `usual` as applies there.
+    fn options_for(&self, directory: &str, usual: Option<&AcmeOptions>) -> AcmeOptions {
         let mut options = match usual {
             Some(usual) if usual.directory == directory => usual.clone(),
             // Trust and credentials belong to one CA.

@@ -1,7 +1,8 @@
 //! Gets and renews certificates: from a private CA for local names, and by ACME for the others.
 //!
-//! Each name takes turns of its own. All that must last is in a [`Store`]: on the engine a
-//! directory, and in a cluster a set of Secrets.
+//! Each name is handled on its own, in *turns*: a turn checks the name's certificate, and gets a
+//! new one if that is due. All durable state is in a [`Store`]: on the engine a directory, and in
+//! a cluster a set of Secrets.
 
 mod acme;
 mod attempts;
@@ -39,7 +40,7 @@ pub use turn::Outcome;
 
 use crate::{Cause, Certificate, Challenge};
 
-/// Below this life, Let's Encrypt asks for renewal at the half.
+/// Let's Encrypt asks that a certificate with a shorter lifetime be renewed halfway through it.
 const SHORT_LIFE_S: i64 = 10 * 24 * 3600;
 
 /// The hosts that need certificates, each with its CA. A local name needs none.
@@ -64,13 +65,14 @@ pub trait Store: Send {
         &mut self,
         issued: &Issued,
     ) -> impl Future<Output = Result<(), Cause>> + Send;
-    /// Returns once every proxy answers this challenge, or none.
+    /// Publishes a challenge, and returns once every proxy answers it. `None` withdraws it.
     fn present(
         &mut self,
         challenge: Option<Challenge>,
     ) -> impl Future<Output = Result<(), Cause>> + Send;
 
-    /// Returns the number of slots for challenges. As many orders of each DNS zone may run besides.
+    /// Returns the number of slots, which is how many challenges can be presented at once. The
+    /// same number limits the DNS-01 orders of each zone, which need no slot.
     fn parallel_orders(&self) -> usize {
         1
     }
@@ -82,8 +84,8 @@ pub trait Store: Send {
     ) -> impl Future<Output = Result<(), Cause>> + Send {
         self.present(challenge)
     }
-    /// Returns the wait until every proxy answers a challenge, if [`Self::present_in`] leaves that
-    /// out. The store is free for other names meanwhile.
+    /// Returns a future that ends once every proxy answers a challenge. A store may wait here
+    /// instead of in [`Self::present_in`], so that other names can use it meanwhile.
     #[doc(hidden)]
     fn propagation(
         &mut self,

@@ -68,6 +68,7 @@ impl Authority {
     }
 
     /// Returns whether a certificate names this CA as its issuer. Each CA has a name of its own.
+    /// A certificate that cannot be parsed is not ours, and so gets replaced.
     pub(super) fn has_issued(&self, certificate: &Certificate) -> bool {
         let describe = |pem: &str| {
             let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;

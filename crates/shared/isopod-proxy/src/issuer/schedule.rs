@@ -39,7 +39,7 @@ pub struct Demand {
 pub struct Retry {
     /// Whether a certificate that is not due is replaced too.
     pub replaces: bool,
-    /// A text that tells it from the host's earlier requests.
+    /// A text that differs from those of the host's earlier requests. Each is acted on once.
     pub mark: String,
 }
 
@@ -54,10 +54,10 @@ struct Schedule {
 
 struct Name {
     source: Source,
-    /// The time of its next turn. While one runs, it is set only if another must follow.
+    /// The time of its next turn. During a turn, it is set only if another turn must follow.
     due: Option<Instant>,
-    /// The last request that a turn has acted on.
-    answered: Option<Retry>,
+    /// The user's last retry that a turn has acted on.
+    handled_retry: Option<Retry>,
 }
 
 struct Running {
@@ -103,17 +103,17 @@ pub async fn run<S: Store>(
                 }
             }
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {
-                // The stored state may have been restored or deleted. While a turn runs, the one in
-                // memory is ahead of it, and that turn may hold the store's lock.
-                let mut failure = None;
+                // The stored state may have been restored or deleted. While a turn runs, the state
+                // in memory is newer, and the turn may hold the store's lock, so nothing is loaded.
+                let mut load_error = None;
                 if turns.is_empty() {
                     let loaded = shared.load(&schedule.demand.hosts).await;
-                    failure = loaded.err().map(|error| chain(&*error).to_string());
+                    load_error = loaded.err().map(|error| chain(&*error).to_string());
                 }
                 shared.forget_providers();
 
-                for host in in_order(&shared, schedule.due_hosts()) {
-                    turns.push(schedule.start(&shared, host, failure.clone()));
+                for host in by_priority(&shared, schedule.due_hosts()) {
+                    turns.push(schedule.start(&shared, host, load_error.clone()));
                 }
             }
         }
@@ -130,7 +130,7 @@ pub(super) async fn run_once<S: Store>(
     shared.load(hosts).await?;
 
     let demand = Demand { hosts: hosts.clone(), ..Demand::default() };
-    let names = in_order(&shared, hosts.keys().cloned().collect());
+    let names = by_priority(&shared, hosts.keys().cloned().collect());
     let sources = Vec::from_iter(names.iter().map(|host| Source::of(host, &demand)));
     let mut turns = Vec::new();
     for (host, source) in names.iter().zip(&sources) {
@@ -156,7 +156,7 @@ pub(super) async fn run_once<S: Store>(
 
 /// Sorts hosts by their claim to a slot: first the wildcards, for which others may wait, and then
 /// those that have failed the least.
-fn in_order<S: Store>(shared: &Shared<'_, S>, mut hosts: Vec<String>) -> Vec<String> {
+fn by_priority<S: Store>(shared: &Shared<'_, S>, mut hosts: Vec<String>) -> Vec<String> {
     let state = lock(&shared.state);
     hosts.sort_by_key(|host| {
         let failures = state.failures.get(host).map_or(0, |failure| failure.count);
@@ -170,20 +170,30 @@ fn pause_until(time_s: i64, now_s: i64) -> Duration {
 }
 
 impl Schedule {
+    /// Takes a new demand, which makes every name due. `None` pauses the schedule.
     fn adopt(&mut self, demand: Option<Demand>) {
         self.is_paused = demand.is_none();
         let Some(demand) = demand else { return };
 
         let mut earlier = std::mem::take(&mut self.names);
         for host in demand.hosts.keys() {
-            let answered = earlier.remove(host).and_then(|name| name.answered);
-            let name =
-                Name { source: Source::of(host, &demand), due: Some(Instant::now()), answered };
+            let handled_retry = earlier.remove(host).and_then(|name| name.handled_retry);
+            let name = Name {
+                source: Source::of(host, &demand),
+                due: Some(Instant::now()),
+                handled_retry,
+            };
             self.names.insert(host.clone(), name);
         }
 
-        // A CA that the user has withdrawn gets no further request. A host that is merely gone may
-        // be back in a moment, as while its container is replaced, so its order goes on.
+        self.abort_withdrawn(&demand);
+        self.demand = demand;
+    }
+
+    /// Aborts the turns that use a CA which the user has withdrawn, so that it gets no further
+    /// request. A host that is merely gone may be back in a moment, as while its container is
+    /// replaced, so its order goes on while any host has that CA.
+    fn abort_withdrawn(&self, demand: &Demand) {
         for (host, running) in &self.running {
             let Authority::Acme(options) = &running.source.authority else { continue };
             let remaining = match demand.hosts.get(host) {
@@ -197,7 +207,6 @@ impl Schedule {
                 running.abort.abort();
             }
         }
-        self.demand = demand;
     }
 
     fn may_start(&self, host: &str) -> bool {
@@ -219,18 +228,19 @@ impl Schedule {
         self.idle().filter(|(_, due)| *due <= now).map(|(host, _)| host.clone()).collect()
     }
 
-    /// Returns a name's turn, which has no outcome if it is aborted. `failure` is the reason why the
-    /// state could not be loaded.
+    /// Returns a name's turn, which has no outcome if it is aborted. With a `load_error`, the
+    /// state could not be loaded, and the turn only reports that.
     fn start<'a, 's, S: Store>(
         &mut self,
         shared: &'a Shared<'s, S>,
         host: String,
-        failure: Option<String>,
+        load_error: Option<String>,
     ) -> impl Future<Output = (String, Option<Outcome>)> + use<'a, 's, S> {
         let name = self.names.get_mut(&host).expect("only a known name is due");
         name.due = None;
         let source = name.source.clone();
-        let retry = self.demand.retries.get(&host).filter(|it| name.answered.as_ref() != Some(it));
+        let retry =
+            self.demand.retries.get(&host).filter(|it| name.handled_retry.as_ref() != Some(it));
         let retry = retry.cloned();
 
         let (abort, registration) = AbortHandle::new_pair();
@@ -238,7 +248,7 @@ impl Schedule {
 
         async move {
             let turn = async {
-                let reason = match failure {
+                let reason = match load_error {
                     Some(reason) => reason,
                     None => match turn::take(shared, &host, &source, retry.clone()).await {
                         Ok(outcome) => return outcome,
@@ -253,7 +263,8 @@ impl Schedule {
         }
     }
 
-    /// Records the end of a turn, and returns its outcome unless that is about other settings.
+    /// Records the end of a turn, and returns its outcome. There is none if the turn was aborted,
+    /// or if the host has gone or has changed its CA's settings meanwhile.
     fn finish(&mut self, host: &str, outcome: Option<Outcome>, now_s: i64) -> Option<Outcome> {
         let running = self.running.remove(host)?;
         let outcome = outcome?;
@@ -270,7 +281,7 @@ impl Schedule {
             return None;
         }
         if outcome.retry.is_some() {
-            name.answered.clone_from(&outcome.retry);
+            name.handled_retry.clone_from(&outcome.retry);
         }
         Some(outcome)
     }

@@ -85,7 +85,7 @@ impl Wildcard {
 impl Authority {
     fn of(host: &str, options: Option<&AcmeOptions>) -> Self {
         // A route may list `shop.localhost` beside its real domain. Let's Encrypt is known to refuse
-        // such a name, so choosing it says nothing about that one.
+        // such a name, so a route that chooses it means only its real domain.
         let takes_local_names =
             |it: &AcmeOptions| it.route_choice == RouteChoice::Authority && !it.is_lets_encrypt();
         if is_local_name(host) && !options.is_some_and(takes_local_names) {

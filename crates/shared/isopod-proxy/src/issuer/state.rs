@@ -15,8 +15,9 @@ use crate::Cause;
 
 const VERSION: u32 = 1;
 const FALLBACK_SUFFIX: &str = " fallback";
-/// Let's Encrypt allows five failed validations of a host in an hour. Jitter halves a wait at most,
-/// so the sixth attempt comes after 62 minutes or more.
+/// The first and the longest wait after a failed order. Let's Encrypt allows five failed validations
+/// of a host in an hour. Jitter halves a wait at most, so the sixth attempt comes after 62 minutes
+/// or more.
 const ORDER_WAITS: (Duration, Duration) = (Duration::from_secs(240), Duration::from_secs(6 * 3600));
 const FAILURES_PER_HOUR: usize = 5;
 const HOUR_S: i64 = 3600;
@@ -98,6 +99,17 @@ impl Penalty {
             Self::RateLimit(asked) | Self::Outage(asked) | Self::Transient(asked) => asked,
         }
     }
+
+    /// Returns our own wait after `count` failures in a row. The time seeds its jitter.
+    fn back_off(self, count: u32, now_s: i64) -> Duration {
+        let (first, ceiling) = match self {
+            Self::Order | Self::RateLimit(_) => ORDER_WAITS,
+            Self::Outage(_) | Self::Transient(_) => OUTAGE_WAITS,
+        };
+        let mut backoff = Backoff::new(first, ceiling, now_s.unsigned_abs());
+        // The wait has reached its ceiling long before 32 steps.
+        (0..count.min(32)).fold(first, |_, _| backoff.next_wait())
+    }
 }
 
 /// Returns the name under which a host's failures at its fallback CA are counted. Each CA has its
@@ -116,16 +128,21 @@ impl State {
         if serde_json::from_slice::<Versioned>(bytes)?.version > VERSION {
             return Err("it was written by a newer isopod; upgrade this one".into());
         }
-        let mut state: Self = serde_json::from_slice(bytes)?;
 
-        let SingleAuthority { directory, account, outage } = serde_json::from_slice(bytes)?;
-        state.accounts.extend(account.map(|account| (directory.clone(), account)));
-        state.outages.extend(outage.map(|outage| (directory.clone(), outage)));
-        for failure in state.failures.values_mut().filter(|it| it.directory.is_empty()) {
+        let mut state: Self = serde_json::from_slice(bytes)?;
+        state.migrate(serde_json::from_slice(bytes)?);
+        Ok(state)
+    }
+
+    /// Files the account and the failures of a release that knew only one CA under that CA's URL.
+    fn migrate(&mut self, old: SingleAuthority) {
+        let SingleAuthority { directory, account, outage } = old;
+        self.accounts.extend(account.map(|account| (directory.clone(), account)));
+        self.outages.extend(outage.map(|outage| (directory.clone(), outage)));
+        for failure in self.failures.values_mut().filter(|it| it.directory.is_empty()) {
             failure.directory.clone_from(&directory);
             failure.earliest_s = if failure.is_rate_limit { failure.retry_s } else { 0 };
         }
-        Ok(state)
     }
 
     /// Returns the bytes to store.
@@ -151,7 +168,7 @@ impl State {
         own.into_iter().chain(self.outages.get(directory)).max_by_key(|it| it.retry_s)
     }
 
-    /// Returns the CA's last word on a certificate.
+    /// Returns the CA's last renewal information for this very certificate.
     pub(super) fn renewal_of(&self, issued: &Issued) -> Option<&Renewal> {
         let renewal = self.renewals.get(issued.host())?;
         (renewal::identifier(&issued.certificate)? == renewal.id).then_some(renewal)
@@ -175,7 +192,8 @@ impl State {
         size(self) != before
     }
 
-    /// Ends the waits that are only our own caution. Returns whether anything changed.
+    /// Ends the back-off of a host and of all CAs, as far as the CAs' limits allow. `replaces` also
+    /// forces a renewal. Returns whether anything changed.
     pub(super) fn retry(&mut self, host: &str, replaces: bool, now_s: i64) -> bool {
         let mut has_changed = replaces && self.forced.insert(host.to_owned());
         let own = self.failures.iter_mut();
@@ -187,6 +205,8 @@ impl State {
         has_changed
     }
 
+    /// Records a failure, and sets the time of the next attempt. An outage is recorded for the
+    /// whole CA, and any other failure for the host.
     pub(super) fn penalize(
         &mut self,
         host: &str,
@@ -204,14 +224,6 @@ impl State {
             earlier.map(|it| (it.count, it.refusals_s)).unwrap_or_default();
         let count = count.saturating_add(1);
 
-        let (first, ceiling) = match penalty {
-            Penalty::Order | Penalty::RateLimit(_) => ORDER_WAITS,
-            Penalty::Outage(_) | Penalty::Transient(_) => OUTAGE_WAITS,
-        };
-        let mut backoff = Backoff::new(first, ceiling, now_s.unsigned_abs());
-        // The wait has reached its ceiling long before 32 steps.
-        let wait = (0..count.min(32)).fold(first, |_, _| backoff.next_wait());
-
         let is_rate_limit = matches!(penalty, Penalty::RateLimit(_));
         let asked = penalty.asked_wait().or(is_rate_limit.then_some(RATE_LIMIT_WAIT));
         let asked_s =
@@ -225,7 +237,8 @@ impl State {
         let fifth_last_s = refusals_s.iter().rev().nth(FAILURES_PER_HOUR - 1);
         let earliest_s = fifth_last_s.map_or(asked_s, |time_s| asked_s.max(time_s + HOUR_S + 1));
 
-        let retry_s = earliest_s.max(now_s + wait.as_secs().cast_signed());
+        let retry_s =
+            earliest_s.max(now_s + penalty.back_off(count, now_s).as_secs().cast_signed());
         let directory = directory.to_owned();
         let failure =
             Failure { count, retry_s, is_rate_limit, message, directory, earliest_s, refusals_s };

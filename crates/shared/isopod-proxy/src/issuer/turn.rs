@@ -19,7 +19,7 @@ const SUPPLIED: &str = "supplied";
 pub(super) const PAUSE_MAX_S: i64 = 3600;
 /// The pause after a stored certificate could not be read.
 const REREAD_S: i64 = 60;
-/// The time that a name waits for another name's DNS record before it goes its own way.
+/// The time that a name waits for another name's DNS record before it orders without waiting.
 pub(super) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The result of a name's turn.
@@ -66,10 +66,11 @@ pub(super) async fn take<S: Store>(
 }
 
 impl<S: Store> Turn<'_, '_, S> {
+    /// Gives the name a certificate from its wildcard or its CA, if it needs one.
     async fn attend(&mut self, source: &Source) -> Result<(), Cause> {
         let stored = match self.shared.certificate(self.host).await {
             Ok(stored) => stored,
-            // It is not replaced, since it may be sound or a newer version's.
+            // An unreadable certificate is not replaced: it may be sound, or from a newer isopod.
             Err(error) => {
                 self.fail(chain(&*error).to_string());
                 self.wake_at(self.shared.now_s() + REREAD_S);
@@ -109,12 +110,14 @@ impl<S: Store> Turn<'_, '_, S> {
         let mut wants_own = false;
         let found = match &source.wildcard {
             None => None,
-            // Visitors may not trust it, as with a CDN's origin certificate. So it displaces nothing.
+            // Visitors may not trust a supplied certificate, such as a CDN's origin certificate. So
+            // it does not displace the name's own.
             Some(Wildcard::Supplied(_)) if own.is_some() => None,
             Some(Wildcard::Supplied(certificate)) => {
                 Some(Issued { issuer: SUPPLIED.to_owned(), certificate: certificate.clone() })
             }
-            Some(Wildcard::Ordered { .. }) if can_order && !self.is_due(own) => None,
+            // The name keeps its own certificate until that is due.
+            Some(Wildcard::Ordered { .. }) if can_order && !self.is_due_else_plan(own) => None,
             Some(Wildcard::Ordered { host, issuers }) => {
                 wants_own = can_order && self.is_forced(self.host) && !self.is_forced(host);
                 self.await_wildcard(host, issuers).await
@@ -159,7 +162,7 @@ impl<S: Store> Turn<'_, '_, S> {
         let now_s = shared.now_s();
         let known = lock(&shared.state).private_ca.clone();
         let is_ours = |it: &Issued| known.as_ref().is_some_and(|ca| ca.has_issued(&it.certificate));
-        if !self.is_due(current.filter(is_ours).as_ref()) {
+        if !self.is_due_else_plan(current.filter(is_ours).as_ref()) {
             return Ok(());
         }
 
@@ -202,10 +205,10 @@ impl<S: Store> Turn<'_, '_, S> {
             }
         };
 
-        if !self.is_due(job.current.as_ref()) {
+        if !self.is_due_else_plan(job.current.as_ref()) {
             self.ask_about_renewal(&job).await?;
         }
-        if self.is_due(job.current.as_ref())
+        if self.is_due_else_plan(job.current.as_ref())
             && let Some(issued) = self.order_anywhere(&job).await?
         {
             job.current = Some(issued);
@@ -215,7 +218,7 @@ impl<S: Store> Turn<'_, '_, S> {
     }
 
     /// Returns whether the name needs a new certificate, and otherwise plans a turn for when it will.
-    fn is_due(&mut self, current: Option<&Issued>) -> bool {
+    fn is_due_else_plan(&mut self, current: Option<&Issued>) -> bool {
         let Some(current) = current else { return true };
         let suggested_s = lock(&self.shared.state).renewal_of(current).and_then(|it| it.renew_s);
         // A certificate without a renewal time cannot be served.
@@ -238,21 +241,7 @@ impl<S: Store> Turn<'_, '_, S> {
         let mut renewal = Renewal::of(id, earlier, shared.now_s());
 
         if renewal.check_s <= shared.now_s() {
-            let directory = &current.issuer;
-            let _request = shared.acquire(Resource::RenewalInformation(directory.clone())).await;
-            let is_silent = lock(&shared.silent).contains(directory);
-            if !is_silent {
-                let fallback = job.options.fallback.as_deref();
-                let fallback = fallback.filter(|it| it.directory == *directory);
-                let answer = renewal::fetch(fallback.unwrap_or(job.options), &renewal.id).await;
-                if let Err(error) = &answer {
-                    tracing::debug!("no renewal information for {host}: {}", chain(&**error));
-                    lock(&shared.silent).insert(directory.clone());
-                }
-                renewal.update(answer.ok(), shared.now_s());
-                lock(&shared.state).renewals.insert(host.to_owned(), renewal.clone());
-                shared.save_state().await?;
-            }
+            self.refresh_renewal(job.options, &current.issuer, &mut renewal).await?;
         }
 
         if renewal.check_s > shared.now_s() {
@@ -265,11 +254,39 @@ impl<S: Store> Turn<'_, '_, S> {
         Ok(())
     }
 
+    /// Fetches and stores renewal information from the CA at `directory`, unless that CA has
+    /// already failed to give any.
+    async fn refresh_renewal(
+        &self,
+        options: &AcmeOptions,
+        directory: &str,
+        renewal: &mut Renewal,
+    ) -> Result<(), Cause> {
+        let Self { shared, host, .. } = *self;
+        let _request = shared.acquire(Resource::RenewalInformation(directory.to_owned())).await;
+        let is_silent = lock(&shared.silent).contains(directory);
+        if is_silent {
+            return Ok(());
+        }
+
+        let fallback = options.fallback.as_deref().filter(|it| it.directory == directory);
+        let answer = renewal::fetch(fallback.unwrap_or(options), &renewal.id).await;
+        if let Err(error) = &answer {
+            tracing::debug!("no renewal information for {host}: {}", chain(&**error));
+            lock(&shared.silent).insert(directory.to_owned());
+        }
+
+        renewal.update(answer.ok(), shared.now_s());
+        lock(&shared.state).renewals.insert(host.to_owned(), renewal.clone());
+        shared.save_state().await
+    }
+
+    /// Stores the name's new certificate, and plans a turn for its renewal.
     pub(super) async fn keep(&mut self, issued: &Issued) -> Result<(), Cause> {
         self.shared.save_certificate(issued).await?;
         self.clear_forced().await?;
 
-        // A certificate that is born due, as under a wrong clock, waits for the longest pause.
+        // A certificate that is due at once, as under a wrong clock, waits for the longest pause.
         if let Some(renewal_s) = issued.renewal_s()
             && renewal_s > self.shared.now_s()
         {

@@ -122,7 +122,7 @@ impl DnsProvider {
     }
 
     /// Switches to the zone that really holds a record. A subdomain may be a zone of its own, and the
-    /// name that the settings were given for may be none.
+    /// name that the settings were given for may not be a zone at all.
     pub(super) async fn find_zone(&mut self, record: &Record) -> Result<(), Cause> {
         if let Some(zone) = self.propagation.zone_of(&record.name, &self.zone).await? {
             self.zone = zone;

@@ -42,6 +42,7 @@ impl Propagation {
         })
     }
 
+    /// Waits until each of the zone's servers has the record, and then for the further delay.
     pub(super) async fn wait(&self, zone: &str, record: &Record) -> Result<(), Cause> {
         let deadline = Instant::now() + self.timeout;
         for server in self.servers(zone).await? {
@@ -61,20 +62,22 @@ impl Propagation {
         Ok(())
     }
 
-    /// Returns the zone of a name, if the servers of the `configured` zone know it.
+    /// Returns the zone that holds `name`, according to the first server of the `configured` zone.
+    /// After `None`, the caller keeps the configured zone.
     ///
-    /// The system's resolvers are asked only if that has no servers, since they may show another
-    /// zone than the CA sees.
+    /// The system's resolvers are asked only if the configured zone's servers cannot be found,
+    /// since resolvers may show another zone than the CA sees.
     pub(super) async fn zone_of(
         &self,
         name: &str,
         configured: &str,
     ) -> Result<Option<String>, Cause> {
+        // The configured name may not be a zone, and then has no NS records.
         let servers = self.servers(configured).await.ok();
         let name = name.to_owned();
         let search = move || {
             let candidates = match servers {
-                Some(servers) => addresses(servers.first()?).ok()?,
+                Some(servers) => resolve(servers.first()?),
                 None => isopod_dns::Settings::of_system().servers,
             };
             candidates.into_iter().find_map(|server| closest_zone(server, &name))
@@ -82,6 +85,7 @@ impl Propagation {
         Ok(spawn_blocking(search).await?)
     }
 
+    /// Returns the servers of the settings, or else those of the NS records, or else the fallback.
     async fn servers(&self, zone: &str) -> Result<Vec<String>, Cause> {
         if let Some(servers) = &self.servers {
             return Ok(servers.clone());
@@ -109,6 +113,15 @@ pub(super) fn addresses(server: &str) -> Result<Vec<SocketAddr>, Cause> {
     Ok(found.into_iter().map(|address| SocketAddr::new(address, port)).collect())
 }
 
+/// Returns the addresses of a name server. A failure is logged, and gives none.
+fn resolve(server: &str) -> Vec<SocketAddr> {
+    addresses(server).unwrap_or_else(|error| {
+        tracing::debug!(server, "cannot resolve a name server: {error}");
+        Vec::new()
+    })
+}
+
+/// Returns the names in a zone's NS records, from the first of the system's resolvers that has any.
 fn name_servers(zone: &str) -> Option<Vec<String>> {
     isopod_dns::Settings::of_system().servers.into_iter().find_map(|resolver| {
         let names =
@@ -138,26 +151,24 @@ fn closest_zone(server: SocketAddr, name: &str) -> Option<String> {
     endings.take_while(|ending| ending.contains('.')).find(is_zone).map(String::from)
 }
 
-/// One address of a server is enough, since this machine may lack IPv6.
+/// Returns whether a server shows the record. One of its addresses is enough, since this machine
+/// may lack IPv6.
 fn has_record(server: &str, record: &Record) -> bool {
     let is_ours = |found: &isopod_dns::Record| match &found.data {
         Data::Text(pieces) => pieces.concat() == record.value,
         _ => false,
     };
-    let candidates = match addresses(server) {
-        Ok(candidates) => candidates,
-        Err(error) => {
-            tracing::debug!(server, "cannot resolve a name server: {error}");
-            return false;
-        }
-    };
-    candidates.into_iter().any(|address| {
+    resolve(server).into_iter().any(|address| {
         ask(address, &record.name, kinds::TXT).is_some_and(|it| it.answers.iter().any(is_ours))
     })
 }
 
+/// Sends one query. A failure is only logged: a record that has not spread yet fails too, as a name
+/// that does not exist, and the callers ask again or elsewhere.
 fn ask(server: SocketAddr, name: &str, kind: u16) -> Option<Records> {
-    let query = Query::new(name, kind).ok()?;
-    let answer = isopod_dns::ask(server, &query, QUERY_TIMEOUT).ok()?;
-    Records::read(&answer).ok()
+    Query::new(name, kind)
+        .and_then(|query| isopod_dns::ask(server, &query, QUERY_TIMEOUT))
+        .and_then(|answer| Records::read(&answer))
+        .inspect_err(|error| tracing::debug!(%server, kind, "no records for {name}: {error}"))
+        .ok()
 }

@@ -169,6 +169,9 @@ fn the_longest_zone_of_a_host_counts() {
 /// Starts a name server that has the zone `example.com`, and delegates `dev.example.com`.
 fn start_name_server() -> SocketAddr {
     const HEADER_BYTES: usize = 12;
+    /// The end of a question: the name's final zero, the type and the class.
+    const QUESTION_END_BYTES: usize = 5;
+    const RESPONSE_FLAG: u16 = 0x8000;
     /// A pointer to the question's name, the type NS, the class, a TTL, and the name `ns`.
     const DELEGATION: &[u8] = b"\xc0\x0c\0\x02\0\x01\0\0\0\x3c\0\x04\x02ns\0";
 
@@ -181,19 +184,11 @@ fn start_name_server() -> SocketAddr {
             let is_zone =
                 [&b"\x07example\x03com"[..], b"\x03dev\x07example\x03com"].contains(&name);
 
-            let mut answer = query[..HEADER_BYTES + name.len() + 5].to_vec();
-            answer[2..HEADER_BYTES].copy_from_slice(&[
-                0x80,
-                0,
-                0,
-                1,
-                0,
-                0,
-                0,
-                is_zone.into(),
-                0,
-                0,
-            ]);
+            // After its ID, a header has the flags and the numbers of questions, answers, authority
+            // records and additional records.
+            let fields = [RESPONSE_FLAG, 1, 0, u16::from(is_zone), 0].map(u16::to_be_bytes);
+            let mut answer = query[..HEADER_BYTES + name.len() + QUESTION_END_BYTES].to_vec();
+            answer[2..HEADER_BYTES].copy_from_slice(&fields.concat());
             answer.extend(if is_zone { DELEGATION } else { &[] });
             socket.send_to(&answer, client).unwrap();
         }
