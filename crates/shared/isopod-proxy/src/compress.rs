@@ -22,6 +22,7 @@ use crate::{Body, Cause};
 const BODY_BYTES_MIN: u64 = 1024;
 /// Higher levels cost much more time than they save bytes.
 const LEVEL: Compression = Compression::new(4);
+/// The endings of the media types that are compressed besides `text/*`.
 const TYPE_ENDINGS: [&str; 7] = ["/javascript", "/json", "+json", "/xml", "+xml", "/wasm", "/ttf"];
 /// The end of the strong ETag of a compressed response. Apache and Caddy add `-gzip`, and a backend
 /// that is one of those must get its own tags back.
@@ -36,8 +37,9 @@ pub(crate) enum CachedForm {
 
 struct Gzip {
     source: Body,
-    /// It is gone after the source's end.
+    /// `None` once the source has ended.
     encoder: Option<GzEncoder<Vec<u8>>>,
+    /// Whether the encoder holds back none of the bytes that it was given.
     is_flushed: bool,
     trailers: Option<Frame<Bytes>>,
 }

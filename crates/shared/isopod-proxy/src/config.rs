@@ -72,11 +72,12 @@ pub struct Route {
     pub is_restarting: bool,
     /// The most open requests and tunnels. The default is three quarters of the connections.
     pub requests_max: Option<usize>,
-    /// The name among the routes of one service. Those that differ only in their host share a rate limit.
+    /// The name that tells this route from the other routes of its service. Routes that differ
+    /// only in their host share a rate limit.
     #[doc(hidden)]
     #[serde(default)]
     pub part: String,
-    /// The path that a release requests.
+    /// The path that is probed during a deployment, to learn whether the route works.
     #[doc(hidden)]
     #[serde(default)]
     pub health_path: HealthPath,
@@ -113,7 +114,7 @@ impl Route {
         self.middlewares.iter().any(Middleware::is_guard)
     }
 
-    /// Returns what a release requests of it, or `None` if the probe is off.
+    /// Returns the request targets of the route's health probe, or `None` if the probe is off.
     #[doc(hidden)]
     pub fn probe_targets(&self) -> Option<ProbeTargets> {
         let strips_prefix =
@@ -121,7 +122,7 @@ impl Route {
         self.health_path.targets(self.path.text(), strips_prefix)
     }
 
-    /// Gives the service of its forwarded authentication the addresses that the front end has found.
+    /// Sets the endpoints of each [`Middleware::ForwardAuth`], once the front end has resolved them.
     pub fn set_authenticator_endpoints(&mut self, endpoints: &[SocketAddr]) {
         for middleware in &mut self.middlewares {
             if let Middleware::ForwardAuth(auth) = middleware {
@@ -130,7 +131,7 @@ impl Route {
         }
     }
 
-    /// Returns every address that its requests lead to.
+    /// Returns the endpoints of the backend and of each [`Middleware::ForwardAuth`].
     pub fn all_endpoints(&self) -> impl Iterator<Item = SocketAddr> {
         let authenticators = self.middlewares.iter().flat_map(|middleware| match middleware {
             Middleware::ForwardAuth(auth) => &auth.endpoints[..],
@@ -211,7 +212,8 @@ impl Protocol {
     }
 }
 
-/// A server certificate with its key. It also serves the names in it that have no other.
+/// A server certificate with its key. Besides `hosts`, it serves those of its subject names for
+/// which no other certificate is configured.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Certificate {
@@ -244,7 +246,7 @@ impl fmt::Debug for Certificate {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Challenge {
-    /// The name to prove.
+    /// The name whose control is to be proven.
     pub host: String,
     /// The CA's token.
     pub token: String,

@@ -48,14 +48,14 @@ pub(crate) struct Exchange<'a> {
     pub(crate) rewritten: Option<String>,
     /// Whether the headers that describe the visitor are not in `head` yet.
     defers_forwarded: bool,
-    /// Whether a trusted proxy has sent it, whose `X-Forwarded-*` headers are in `head`.
+    /// Whether the peer is a trusted proxy, whose `X-Forwarded-*` headers stay in `head`.
     pub(crate) is_relayed: bool,
-    /// The host and the port that this proxy has named. They replace ours.
+    /// The trusted proxy's `X-Forwarded-Host` and `X-Forwarded-Port`, which replace ours.
     relayed_host: Option<HeaderValue>,
     relayed_port: Option<HeaderValue>,
     /// The endpoint that was tried last.
     pub(crate) backend: Option<SocketAddr>,
-    /// Whether the proxy has sent it itself.
+    /// Whether the request is one of our own health probes.
     pub(crate) is_probe: bool,
 }
 
@@ -184,7 +184,8 @@ impl<'a> Exchange<'a> {
             self.upgrade = self.head.extensions.remove();
         }
 
-        // Most requests need them only on the wire, which saves growing and hashing the map.
+        // Unless a middleware uses the `X-Forwarded-*` headers, they are written straight to the
+        // wire, which saves growing and hashing the map.
         self.defers_forwarded = true;
         let uses_headers = |step: &Middleware| {
             matches!(step, Middleware::ForwardAuth(_) | Middleware::RequestHeader(..))
@@ -212,19 +213,16 @@ impl<'a> Exchange<'a> {
             return;
         }
         let Self { origin, visitor, .. } = *self;
-        let (protocol, usual_port): (_, u16) = match visitor.is_tls {
-            true => (const { HeaderValue::from_static("https") }, 443),
-            false => (const { HeaderValue::from_static("http") }, 80),
+        let protocol = match visitor.is_tls {
+            true => const { HeaderValue::from_static("https") },
+            false => const { HeaderValue::from_static("http") },
         };
-        // The port of a proxy in front is not ours.
-        let address = (visitor != origin.direct()).then(|| visitor::text(visitor.address));
-        let port = match &self.relayed_host {
-            Some(host) => first_port(host).or(Some(usual_port)),
-            None if address.is_some() => self.authority.port_u16().or(Some(usual_port)),
-            None => self.authority.port_u16(),
-        };
+        let is_behind_proxy = visitor != origin.direct();
+        let address = is_behind_proxy.then(|| visitor::text(visitor.address));
         let address = address.as_ref().unwrap_or(&origin.peer_text);
-        let port = port.filter(|&port| port != origin.port).map(HeaderValue::from);
+        // The listener's own port is already formatted.
+        let port = self.requested_port(is_behind_proxy).filter(|&port| port != origin.port);
+        let port = port.map(HeaderValue::from);
         let via = match self.head.version {
             Version::HTTP_2 => const { HeaderValue::from_static("2.0 isopod") },
             Version::HTTP_10 => const { HeaderValue::from_static("1.0 isopod") },
@@ -240,15 +238,27 @@ impl<'a> Exchange<'a> {
         visit("Via", &via);
     }
 
+    /// Returns the port that the visitor has asked for. `None` stands for the listener's port,
+    /// which says nothing behind another proxy, so the scheme's default applies there.
+    fn requested_port(&self, is_behind_proxy: bool) -> Option<u16> {
+        let default_port = if self.visitor.is_tls { 443 } else { 80 };
+        match &self.relayed_host {
+            Some(host) => first_port(host).or(Some(default_port)),
+            None if is_behind_proxy => self.authority.port_u16().or(Some(default_port)),
+            None => self.authority.port_u16(),
+        }
+    }
+
     /// Counts this proxy against `Max-Forwards`, and answers if it is the last (section 7.6.2).
     pub(crate) fn count_hop(&mut self) -> Result<(), Refusal> {
         let own_answer = match self.head.method {
             Method::OPTIONS => StatusCode::OK,
-            // Its answer would show a script the request's cookies.
+            // An answer to TRACE would show a script the request's cookies.
             Method::TRACE => StatusCode::NOT_IMPLEMENTED,
             _ => return Ok(()),
         };
         let Some(value) = self.head.headers.get_mut(MAX_FORWARDS) else { return Ok(()) };
+        // A value that is no number is passed on as it is.
         if let Some(hops) = value.to_str().ok().and_then(|text| text.parse::<u64>().ok()) {
             *value = hops.checked_sub(1).ok_or(own_answer)?.into();
         }
@@ -354,6 +364,7 @@ impl<'a> Exchange<'a> {
 }
 
 impl Refusal {
+    /// Returns a refusal with one header.
     pub(crate) fn with(status: StatusCode, name: HeaderName, value: String) -> Self {
         Self::Status(status, Some(Box::new((name, value))))
     }
@@ -461,8 +472,8 @@ pub(crate) fn is_forged(name: &HeaderName) -> bool {
         || name.starts_with('x') && name.contains('_') && is_known(&name.replace('_', "-"))
 }
 
-/// Returns whether a header is passed on from a trusted proxy. The visitor's address and scheme are
-/// not, since they are worked out from it.
+/// Returns whether a header is passed on from a trusted proxy. `X-Forwarded-For` and
+/// `X-Forwarded-Proto` are not: they determine the [`Visitor`], and are written again from that.
 fn is_relayable(name: &HeaderName) -> bool {
     name.as_str().starts_with("x-forwarded-")
         && ![X_FORWARDED_FOR, X_FORWARDED_PROTO, probe::MARK].contains(name)

@@ -29,8 +29,10 @@ use crate::upload::UploadError;
 use crate::upstream::{Connection, Failure, Progress, Reply, Target};
 use crate::{Body, Cause, Protocol, body_of, compress, probe};
 
-/// Endpoints that one request is tried on before it waits, and the times that it is sent.
-const ATTEMPTS: usize = 4;
+/// The endpoints that a request is tried on before it is held.
+const ENDPOINTS_TRIED_MAX: usize = 4;
+/// The times that a repeatable request is sent.
+const SENDS_MAX: usize = 4;
 
 impl Session {
     /// Answers a request. At `debug`, all lines about it carry a random id.
@@ -45,6 +47,7 @@ impl Session {
         self.deliver(head, body, interim).instrument(span)
     }
 
+    /// Wraps the response in a [`Delivery`], which keeps the request open until its body is sent.
     async fn deliver(
         self: &Arc<Self>,
         head: Parts,
@@ -83,6 +86,7 @@ impl Session {
         response.map(|body| Delivery { body, ..delivery })
     }
 
+    /// Routes and forwards a request, and records its outcome. Probes are not recorded.
     async fn answer(
         self: &Arc<Self>,
         head: Parts,
@@ -113,14 +117,8 @@ impl Session {
             Err(refusal) => return self.refuse_unrouted(refusal, began),
         };
         exchange.is_probe = is_probe;
-        tracing::debug!(
-            route = active.route.name,
-            backends = ?active.route.endpoints,
-            visitor = %exchange.visitor.address,
-            probe = is_probe.then_some(true),
-            "chose a route"
-        );
-        describe(delivery, active, &exchange);
+        log_chosen_route(active, &exchange);
+        record_route(delivery, active, &exchange);
 
         let cached =
             active.route.compresses.then(|| compress::restore_tags(&mut exchange.head.headers));
@@ -128,15 +126,9 @@ impl Session {
         if !is_probe {
             self.count_outcome(active, &exchange, &result, began, delivery);
         }
-        describe(delivery, active, &exchange);
+        record_route(delivery, active, &exchange);
 
-        let mut response = result.unwrap_or_else(Refusal::into_response);
-        for middleware in active.route.middlewares.iter().rev() {
-            middleware.on_response(response.headers_mut(), exchange.visitor.is_tls);
-        }
-        if let Some(cached) = cached {
-            compress::apply(&exchange.head, cached, &mut response);
-        }
+        let response = finish_response(result, active, &exchange, cached);
         if !is_probe {
             self.proxy.metrics.observe(began.elapsed());
             active.responses.count(response.status());
@@ -177,6 +169,7 @@ impl Session {
         }
     }
 
+    /// Applies the route's limit and middlewares, and then gets a response from its backend.
     async fn forward(
         self: &Arc<Self>,
         active: &ActiveRoute,
@@ -264,18 +257,13 @@ impl Session {
             }
 
             times_sent += usize::from(progress != Progress::Unsent);
-            if let Some(reason) = why_not_repeat(progress, is_repeatable, times_sent) {
-                tracing::debug!("not repeating the request: {reason}");
-                return Err(incident.into());
-            }
-            // During a rollout the table changes. The request has passed only this route's guards.
-            let Some(next) = self.proxy.table().successor(&first.route) else {
-                tracing::debug!("not repeating the request: its route is gone");
+            let Some(next) = self.route_for_retry(first, progress, is_repeatable, times_sent)
+            else {
                 return Err(incident.into());
             };
 
             let has_untried = next.route.endpoints.iter().any(|address| !tried.contains(address));
-            let may_try_another = has_untried && tried.len() < ATTEMPTS;
+            let may_try_another = has_untried && tried.len() < ENDPOINTS_TRIED_MAX;
             if progress == Progress::Unsent && !may_try_another {
                 let limits = &self.proxy.metrics.limits;
                 if exchange.is_probe || !Box::pin(Hold::wait(&mut hold, &next, limits)).await {
@@ -286,6 +274,27 @@ impl Session {
             }
             latest = Some(next);
         }
+    }
+
+    /// Returns the current version of a request's route, unless the request must not be repeated.
+    fn route_for_retry(
+        &self,
+        first: &ActiveRoute,
+        progress: Progress,
+        is_repeatable: bool,
+        times_sent: usize,
+    ) -> Option<Arc<ActiveRoute>> {
+        if let Some(reason) = why_not_repeat(progress, is_repeatable, times_sent) {
+            tracing::debug!("not repeating the request: {reason}");
+            return None;
+        }
+
+        // During a rollout the table changes. The request has passed only this route's guards.
+        let next = self.proxy.table().successor(&first.route);
+        if next.is_none() {
+            tracing::debug!("not repeating the request: its route is gone");
+        }
+        next
     }
 
     /// Sends a request to one endpoint. The outer error is the end of the route's `timeout`.
@@ -327,21 +336,28 @@ impl Session {
         mut backend: Box<Connection>,
         _open: OpenRequest,
     ) {
-        if backend.send_rest().await.is_ok()
-            && let Ok(client) = client.await
-        {
-            self.activity.has_unread_body.store(false, Ordering::Relaxed);
-            if let Err(error) = backend.join(TokioIo::new(client)).await {
-                tracing::debug!(%error, "an upgraded connection has broken");
-            }
+        if backend.send_rest().await.is_err() {
+            tracing::debug!("the backend's connection has broken before the upgrade");
+            return;
+        }
+        let Ok(client) = client.await else {
+            tracing::debug!("the client's connection has broken before the upgrade");
+            return;
+        };
+
+        self.activity.has_unread_body.store(false, Ordering::Relaxed);
+        if let Err(error) = backend.join(TokioIo::new(client)).await {
+            tracing::debug!(%error, "an upgraded connection has broken");
         }
     }
 
+    /// Begins a line of the access log. With `is_traced`, the process's own log gets it too.
     fn record(&self, head: &Parts, began: Instant, is_traced: bool) -> Box<Record> {
         Record::new(head, self.origin.peer, began, self.proxy.access_log(), is_traced)
     }
 
-    /// Logs the cause of a status from 500 on. The access log gets it even if it is off.
+    /// Logs the cause of a status from 500 on. The access log gets a line even if
+    /// `logs_requests` is off.
     fn log_failure(
         &self,
         active: &ActiveRoute,
@@ -377,6 +393,34 @@ impl Session {
     }
 }
 
+fn log_chosen_route(active: &ActiveRoute, exchange: &Exchange<'_>) {
+    tracing::debug!(
+        route = active.route.name,
+        backends = ?active.route.endpoints,
+        visitor = %exchange.visitor.address,
+        probe = exchange.is_probe.then_some(true),
+        "chose a route"
+    );
+}
+
+/// Applies the route's middlewares to a response or a refusal. `cached` is set if the route
+/// compresses.
+fn finish_response(
+    result: Result<Response<Body>, Refusal>,
+    active: &ActiveRoute,
+    exchange: &Exchange<'_>,
+    cached: Option<compress::CachedForm>,
+) -> Response<Body> {
+    let mut response = result.unwrap_or_else(Refusal::into_response);
+    for middleware in active.route.middlewares.iter().rev() {
+        middleware.on_response(response.headers_mut(), exchange.visitor.is_tls);
+    }
+    if let Some(cached) = cached {
+        compress::apply(&exchange.head, cached, &mut response);
+    }
+    response
+}
+
 /// Returns the reason why a request must not be sent again after a failed attempt, if there is one.
 fn why_not_repeat(
     progress: Progress,
@@ -385,7 +429,7 @@ fn why_not_repeat(
 ) -> Option<&'static str> {
     match progress {
         Progress::Unsent => None,
-        Progress::Sent if is_repeatable && times_sent < ATTEMPTS => None,
+        Progress::Sent if is_repeatable && times_sent < SENDS_MAX => None,
         Progress::Sent if is_repeatable => Some("it was sent too often"),
         Progress::Sent | Progress::Answered => Some("the backend may have acted on it"),
     }
@@ -404,8 +448,8 @@ fn shown_path(head: &Parts) -> &str {
     if path.starts_with(Challenge::PATH_PREFIX) { Challenge::PATH_PREFIX } else { path }
 }
 
-/// Adds what is known of a request's way to its line in the access log.
-fn describe(delivery: &mut Delivery, active: &ActiveRoute, exchange: &Exchange<'_>) {
+/// Adds a request's visitor, route and backend to its line in the access log.
+fn record_route(delivery: &mut Delivery, active: &ActiveRoute, exchange: &Exchange<'_>) {
     if let Some(record) = &mut delivery.record {
         record.entry.client = exchange.visitor.address;
         record.entry.route.clone_from(&active.route.name);

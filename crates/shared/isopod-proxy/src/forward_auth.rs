@@ -69,16 +69,17 @@ impl ForwardAuth {
         })
     }
 
+    /// Asks the service about a request. If it may pass, it gets the service's `headers`.
     pub(crate) async fn check(
         &self,
         exchange: &mut Exchange<'_>,
         session: &Session,
     ) -> Result<(), Refusal> {
         // CGI and WSGI read an underscore as a hyphen.
-        let is_ours = |name: &&HeaderName| {
+        let is_reserved = |name: &&HeaderName| {
             self.headers.iter().any(|own| own.replace('_', "-") == name.as_str().replace('_', "-"))
         };
-        for forged in Vec::from_iter(exchange.head.headers.keys().filter(is_ours).cloned()) {
+        for forged in Vec::from_iter(exchange.head.headers.keys().filter(is_reserved).cloned()) {
             exchange.head.headers.remove(forged);
         }
 
@@ -93,6 +94,7 @@ impl ForwardAuth {
             return Err(Refusal::Response(Box::new(response)));
         }
 
+        // A response cannot have a header whose name is invalid.
         for name in self.headers.iter().filter_map(|name| HeaderName::try_from(name).ok()) {
             for value in response.headers().get_all(&name) {
                 let added = exchange.head.headers.try_append(&name, value.clone());
@@ -114,10 +116,12 @@ impl ForwardAuth {
             question.head.headers.insert(name, value);
         }
 
+        let is_routed = || true;
         let mut cause = "it has no ready backend".to_owned();
         for &address in self.endpoints.iter().cycle().take(ATTEMPTS) {
             let target = Target::new(address, Protocol::Http, "");
-            match session.pool.send(&session.proxy.dialer, target, &|| true, &mut question).await {
+            match session.pool.send(&session.proxy.dialer, target, &is_routed, &mut question).await
+            {
                 Ok(reply) => return Ok(reply),
                 Err(failure) => cause = format!("{address}: {}", failure.cause),
             }

@@ -12,7 +12,8 @@ use crate::clock::{Throttle, now_ms};
 /// The minutes that count as recent.
 const MINUTES: usize = 5;
 const MINUTE_MS: u64 = 60_000;
-/// A route is down once this many of its recent requests have failed, and one in `ERROR_RATIO`.
+/// A route is down once at least `ERRORS_MIN` of its recent requests have failed, and those are at
+/// least one in `ERROR_RATIO` of them.
 const ERRORS_MIN: u64 = 5;
 const ERROR_RATIO: u64 = 4;
 
@@ -137,6 +138,7 @@ impl Fault {
         Self::RedirectLoop,
     ];
 
+    /// Encodes a fault as a number. The variants start at 1, so that 0 can stand for none.
     pub(crate) fn to_code(fault: Option<Self>) -> u64 {
         fault.map_or(0, |fault| fault as u64)
     }
@@ -259,7 +261,8 @@ impl RouteState {
         update(&self.unreachable_since_ms, 0);
     }
 
-    /// Returns the start of the outage, unless the route has never worked.
+    /// Records that no backend could be reached. Returns the start of this outage, unless the route
+    /// has never worked.
     pub(crate) fn mark_unreachable(&self, now_ms: u64) -> Option<u64> {
         let since = &self.unreachable_since_ms;
         let earlier = since.compare_exchange(0, now_ms, Ordering::Relaxed, Ordering::Relaxed).err();

@@ -1,4 +1,4 @@
-//! The path that a release requests to learn whether a route works. It does no IO.
+//! The path that is probed during a deployment, to learn whether a route works. It does no IO.
 
 use http::uri::PathAndQuery;
 use serde::{Deserialize, Serialize};

@@ -18,7 +18,7 @@ use crate::rate::RateLimiter;
 use crate::server::Session;
 use crate::{ForwardAuth, body_of, visitor};
 
-/// It tells the maintenance page from an outage.
+/// The response header that tells the maintenance page from an outage.
 pub(crate) const MAINTENANCE_HEADER: &str = "isopod-maintenance";
 const X_FORWARDED_PREFIX: &str = "x-forwarded-prefix";
 const MAINTENANCE_MESSAGE: &str = "This site is down for maintenance, and will be back soon.";
@@ -143,6 +143,7 @@ impl Middleware {
         }
     }
 
+    /// Applies the step to a request. An error is the answer in place of the backend's.
     pub(crate) async fn on_request(
         &self,
         exchange: &mut Exchange<'_>,
@@ -154,7 +155,7 @@ impl Middleware {
         match self {
             Self::Refuse => return Err(StatusCode::NOT_FOUND.into()),
             Self::RedirectToHttps { status, port } if !exchange.visitor.is_tls => {
-                return Err(redirect(exchange, *status, *port));
+                return Err(redirect_to_https(exchange, *status, *port));
             }
             Self::Redirect { status, location } => {
                 let status = StatusCode::from_u16(*status).unwrap_or(StatusCode::FOUND);
@@ -163,20 +164,10 @@ impl Middleware {
             Self::Allow(ranges) if !is_listed(ranges) => return Err(StatusCode::FORBIDDEN.into()),
             Self::Deny(ranges) if is_listed(ranges) => return Err(StatusCode::FORBIDDEN.into()),
             Self::BasicAuth { realm, users, removes_header } => {
-                let headers = &mut exchange.head.headers;
-                let given = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
                 // It is boxed to keep the future of every request small.
-                if !Box::pin(session.proxy.verifier.accepts(users, given.unwrap_or_default())).await
-                {
-                    let challenge = format!("Basic realm={realm:?}");
-                    return Err(Refusal::with(
-                        StatusCode::UNAUTHORIZED,
-                        WWW_AUTHENTICATE,
-                        challenge,
-                    ));
-                }
+                Box::pin(check_login(&exchange.head.headers, session, realm, users)).await?;
                 if *removes_header {
-                    headers.remove(AUTHORIZATION);
+                    exchange.head.headers.remove(AUTHORIZATION);
                 }
             }
             Self::RateLimit { requests, period } => {
@@ -208,6 +199,21 @@ impl Middleware {
     }
 }
 
+/// Answers 401 unless the request has the password of one of the users.
+async fn check_login(
+    headers: &HeaderMap,
+    session: &Session,
+    realm: &str,
+    users: &[User],
+) -> Result<(), Refusal> {
+    let given = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+    if session.proxy.verifier.accepts(users, given.unwrap_or_default()).await {
+        return Ok(());
+    }
+    let challenge = format!("Basic realm={realm:?}");
+    Err(Refusal::with(StatusCode::UNAUTHORIZED, WWW_AUTHENTICATE, challenge))
+}
+
 fn maintenance_page(page: &str) -> Refusal {
     let response = Response::builder()
         .status(StatusCode::SERVICE_UNAVAILABLE)
@@ -219,7 +225,7 @@ fn maintenance_page(page: &str) -> Refusal {
     Refusal::Response(Box::new(response.expect("the headers are constant")))
 }
 
-fn redirect(exchange: &Exchange<'_>, status: u16, port: u16) -> Refusal {
+fn redirect_to_https(exchange: &Exchange<'_>, status: u16, port: u16) -> Refusal {
     let is_read = matches!(exchange.head.method, Method::GET | Method::HEAD);
     let status = match (status, is_read) {
         (301, true) => StatusCode::MOVED_PERMANENTLY,
@@ -244,13 +250,13 @@ fn expand(location: &str, exchange: &Exchange<'_>) -> String {
             "args" => uri.query().unwrap_or_default(),
             "host" => &host,
             "is_args" if uri.query().is_some_and(|query| !query.is_empty()) => "?",
-            // Another start than a slash would become a part of the host before it.
+            // Without a leading slash, the target would extend the host in `$host$request_uri`.
             "request_uri" if uri.path().starts_with('/') => {
                 uri.path_and_query().map_or("/", |target| target.as_str())
             }
             "scheme" if exchange.visitor.is_tls => "https",
             "scheme" => "http",
-            // A path that starts with two slashes would name another host.
+            // The normalized path is used, since one that starts with `//` would name another host.
             "uri" if uri.path().starts_with('/') => {
                 exchange.rewritten.as_deref().unwrap_or(exchange.routed_path())
             }
@@ -288,6 +294,8 @@ fn strip_prefix(exchange: &mut Exchange<'_>, prefixes: &[String]) -> Result<(), 
     Ok(())
 }
 
+/// Replaces a path that matches. The character after each `$` of `target` is a group's number, and
+/// a group that does not exist is empty.
 fn rewrite(exchange: &mut Exchange<'_>, pattern: &Pattern, target: &str) -> Result<(), Refusal> {
     let Some(groups) = pattern.regex.captures(exchange.path()) else { return Ok(()) };
     let mut pieces = target.split('$');
@@ -307,8 +315,10 @@ fn replace_path(exchange: &mut Exchange<'_>, new: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
+/// Sets a header, or removes it if the value is empty.
 fn set(headers: &mut HeaderMap, name: &str, value: &str) {
     let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) else {
+        tracing::debug!("not setting the header {name:?}: its name or its value is invalid");
         return;
     };
     if value.is_empty() {

@@ -1,4 +1,5 @@
-//! The request by which a release learns whether a backend or a route answers, on either runtime.
+//! The request by which a deployment learns whether a backend or a route answers, on the engine
+//! and in a cluster.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -24,11 +25,12 @@ use crate::{Cause, Protocol, Proxy, Redirect, Redirects};
 /// The time that a page gets to answer. A slow one is awaited, since asking again would only add to
 /// its load.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The start of a page that is searched for a refusal of the host name, and the time that it may take.
+/// The bytes at the start of a page that are searched for a refusal of the host name.
 const PAGE_BYTES_MAX: usize = 16 << 10;
+/// The time that those bytes may take.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
-/// It carries the proxy's secret, by which a probe is neither held, counted nor logged. As all
-/// headers of this family, it is removed before the backend.
+/// The header with the proxy's secret. A request that has it is neither held, counted nor logged.
+/// Like any untrusted `X-Forwarded-*` header, it is removed before the backend.
 pub(crate) const MARK: HeaderName = HeaderName::from_static("x-forwarded-probe");
 
 /// A GET request to an address.
@@ -71,6 +73,8 @@ impl Proxy {
 impl Probe {
     /// Returns the status of the last response. The maintenance page counts as 200.
     ///
+    /// `secret` marks the request as a probe for the proxy. `connect` is called for each request.
+    ///
     /// # Errors
     /// No response has come in time, the program refuses the host name, or its redirects loop.
     pub async fn run<S, F>(
@@ -84,20 +88,26 @@ impl Probe {
         F: Future<Output = Result<S, Fault>>,
     {
         let scheme = if self.is_tls { Scheme::Https } else { Scheme::Http };
-        let first =
-            Url::from_authority(scheme, &self.host, &self.path).or(Err(Fault::Unreachable))?;
+        let Ok(first) = Url::from_authority(scheme, &self.host, &self.path) else {
+            tracing::debug!(host = self.host, "a probe's host or path is invalid");
+            return Err(Fault::Unreachable);
+        };
         let mut redirects = Redirects::new(first.clone());
         let mut path = self.path.clone();
 
         let visit = async {
             loop {
-                let response =
-                    self.send(&path, secret, connect().await?).await.map_err(|cause| {
-                        tracing::debug!(address = %self.address, "a probe failed: {cause}");
-                        Fault::BadResponse
-                    })?;
+                let stream = connect().await?;
+                let response = self.send(&path, secret, stream).await.map_err(|cause| {
+                    tracing::debug!(address = %self.address, "a probe failed: {cause}");
+                    Fault::BadResponse
+                })?;
+                if !follows_redirects {
+                    return Ok(response);
+                }
+
                 match redirects.follow(response.status(), response.headers()) {
-                    _ if !follows_redirects => return Ok(response),
+                    // `connect` leads to one port, so another origin cannot be requested.
                     Redirect::To(next) if next.same_origin(&first) => {
                         next.target().clone_into(&mut path)
                     }
@@ -108,6 +118,11 @@ impl Probe {
         };
         let response =
             tokio::time::timeout(PROBE_TIMEOUT, visit).await.or(Err(Fault::Timeout))??;
+        self.judge(response).await
+    }
+
+    /// Returns the status that the last response counts as.
+    async fn judge(&self, response: Response<Incoming>) -> Result<StatusCode, Fault> {
         let status = response.status().as_u16();
         tracing::debug!(address = %self.address, host = self.host, status, "a probe was answered");
 
