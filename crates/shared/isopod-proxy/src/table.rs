@@ -1,4 +1,4 @@
-//! A configuration in the form that requests need.
+//! The routing table: a configuration, indexed for requests, with the runtime state of its routes.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
@@ -27,9 +27,9 @@ struct Identity {
     path: String,
 }
 
-/// The key that the domains of one route have in common.
+/// The key of a rate limiter. Routes that differ only in their host share a limiter.
 #[derive(PartialEq, Eq, Hash)]
-struct Family {
+struct RateKey {
     name: String,
     part: String,
     path: String,
@@ -44,8 +44,8 @@ pub(crate) struct Table {
     pub(crate) challenges: Vec<Challenge>,
     /// The counts by route name, which carry over from table to table.
     pub(crate) responses: BTreeMap<String, Arc<Responses>>,
-    /// The visitors' allowances, which carry over too.
-    rates: HashMap<Family, Arc<RateLimiter>>,
+    /// The rate limiters, which carry over too.
+    rates: HashMap<RateKey, Arc<RateLimiter>>,
     pub(crate) logs_requests: bool,
     /// The peers from which any route takes a PROXY header.
     pub(crate) proxy_protocol: Vec<Subnet>,
@@ -60,6 +60,7 @@ pub(crate) struct ActiveRoute {
     pub(crate) requests_max: usize,
     /// The sticky cookie's value for each endpoint.
     cookies: Vec<String>,
+    /// The round-robin counter.
     turn: AtomicUsize,
 }
 
@@ -73,7 +74,8 @@ impl Table {
             logs_requests,
             ..Self::default()
         };
-        // No site can take all connections from the others.
+        // By default a route may use three quarters of the connections, so that it cannot starve
+        // the other routes.
         let requests_max = connections_max - connections_max / 4;
         routes.into_iter().for_each(|route| table.add(route, requests_max, previous));
 
@@ -85,9 +87,11 @@ impl Table {
         table
     }
 
+    /// Adds a route, which takes over the state of its version in the previous table.
     fn add(&mut self, route: Route, requests_max: usize, previous: &Self) {
-        let earlier_counts = || previous.responses.get(&route.name).cloned().unwrap_or_default();
-        let responses = self.responses.entry(route.name.clone()).or_insert_with(earlier_counts);
+        let responses = self.responses_for(&route, previous);
+        let rate = self.rate_limiter_for(&route, previous);
+
         let earlier = previous.successor(&route);
         let restarts = earlier.as_ref().map(|old| old.restarts.after(&old.route, &route, now_ms()));
         if earlier.as_ref().is_none_or(|old| old.route != route) {
@@ -99,14 +103,6 @@ impl Table {
             None => Vec::new(),
         };
 
-        let family = Family {
-            name: route.name.clone(),
-            part: route.part.clone(),
-            path: route.path.text().to_owned(),
-        };
-        let earlier_rate = previous.rates.get(&family).cloned();
-        let rate = self.rates.entry(family).or_insert_with(|| earlier_rate.unwrap_or_default());
-
         for range in &route.proxy_protocol {
             if !self.proxy_protocol.contains(range) {
                 self.proxy_protocol.push(*range);
@@ -114,9 +110,9 @@ impl Table {
         }
         self.by_identity.entry(identity(&route)).or_default().push(self.routes.len());
         self.routes.push(Arc::new(ActiveRoute {
-            responses: Arc::clone(responses),
+            responses,
             state: earlier.map(|old| Arc::clone(&old.state)).unwrap_or_default(),
-            rate: Arc::clone(rate),
+            rate,
             restarts: restarts.unwrap_or_default(),
             requests_max: route.requests_max.unwrap_or(requests_max),
             cookies,
@@ -125,7 +121,25 @@ impl Table {
         }));
     }
 
-    /// Returns this table's version of a route.
+    /// Returns the response counters for a route's name, from this table or else the previous one.
+    fn responses_for(&mut self, route: &Route, previous: &Self) -> Arc<Responses> {
+        let earlier = || previous.responses.get(&route.name).cloned().unwrap_or_default();
+        Arc::clone(self.responses.entry(route.name.clone()).or_insert_with(earlier))
+    }
+
+    /// Returns a route's rate limiter, from this table or else the previous one.
+    fn rate_limiter_for(&mut self, route: &Route, previous: &Self) -> Arc<RateLimiter> {
+        let key = RateKey {
+            name: route.name.clone(),
+            part: route.part.clone(),
+            path: route.path.text().to_owned(),
+        };
+        let earlier = previous.rates.get(&key).cloned();
+        Arc::clone(self.rates.entry(key).or_insert_with(|| earlier.unwrap_or_default()))
+    }
+
+    /// Returns this table's version of a route from another table, older or newer: the route with
+    /// the same [`Identity`], schemes and kind of path match.
     pub(crate) fn successor(&self, route: &Route) -> Option<Arc<ActiveRoute>> {
         let mut candidates =
             self.by_identity.get(&identity(route))?.iter().map(|&index| &self.routes[index]);
@@ -159,24 +173,34 @@ impl Table {
         };
         let active = &self.routes[index];
 
-        let other =
-            path::lenient_reading(path).and_then(|path| self.router.find(&host, &path, is_tls));
-        let differs = |other: usize| !has_same_guards(&self.routes[other].route, &active.route);
-        if other.is_some_and(|other| differs(other) && self.routes[other].route.is_guarded()) {
+        if self.could_bypass_guard(&active.route, &host, path, is_tls) {
             return Err(bad_request("a backend could read its path as that of a guarded route"));
         }
         if !exchange.has_odd_path() {
             return Ok(active);
         }
 
-        let prefix = self.free_prefix(&active.route, &host);
-        if exchange.may_hide_parent_segment && prefix.as_deref() != Some("") {
+        let prefix = self.uniformly_guarded_prefix(&active.route, &host);
+        // `..` can lead out of any prefix but the root, whose prefix is empty.
+        let is_parent_segment_harmless = prefix.as_deref() == Some("");
+        if exchange.may_hide_parent_segment && !is_parent_segment_harmless {
             return Err(bad_request("a backend could read `..` in its path"));
         }
         drop(host);
+
+        // The client's spelling is forwarded only if it has the prefix literally.
         let original = exchange.head.uri.path();
         exchange.keeps_path = prefix.is_some_and(|prefix| original.starts_with(&prefix));
         Ok(active)
+    }
+
+    /// Returns whether a lenient backend could read `path`, which has matched `route`, as the path of
+    /// a guarded route whose guards differ from those of `route`.
+    fn could_bypass_guard(&self, route: &Route, host: &str, path: &str, is_tls: bool) -> bool {
+        let Some(lenient) = path::lenient_reading(path) else { return false };
+        let Some(index) = self.router.find(host, &lenient, is_tls) else { return false };
+        let other = &self.routes[index].route;
+        other.is_guarded() && !has_same_guards(other, route)
     }
 
     fn why_no_route(&self, host: &str, path: &str, is_tls: bool) -> String {
@@ -191,9 +215,9 @@ impl Table {
         }
     }
 
-    /// Returns a route's prefix if no guard depends on the rest of the path, so that it does not
-    /// matter how a backend reads that. The root's is empty.
-    fn free_prefix(&self, route: &Route, host: &str) -> Option<String> {
+    /// Returns a route's prefix if no guard or rewrite depends on the path below it. It then does
+    /// not matter how a backend reads the rest of a path. The prefix of the root is empty.
+    fn uniformly_guarded_prefix(&self, route: &Route, host: &str) -> Option<String> {
         let prefix = literal_prefix(&route.path)?;
         let reads_path = |step: &Middleware| {
             matches!(step, Middleware::ForwardAuth(_) | Middleware::Rewrite { .. })
@@ -201,6 +225,7 @@ impl Table {
         let mut others = self.router.routes_of(host).map(|index| &self.routes[index].route);
         let has_guard_below = others.any(|other| {
             let is_below = match &other.path {
+                // A pattern could match anywhere.
                 PathMatch::Pattern(_) => true,
                 path => path.normalized().text().starts_with(&prefix),
             };
@@ -211,8 +236,8 @@ impl Table {
 }
 
 impl ActiveRoute {
-    /// Returns the endpoint that a sticky cookie names, or else the next in turn. It prefers one
-    /// that has not been tried.
+    /// Returns the endpoint that a sticky cookie names, or else the next by round robin.
+    /// Endpoints in `tried` are skipped, unless all have been tried.
     pub(crate) fn pick(&self, cookie: Option<&str>, tried: &[SocketAddr]) -> Option<SocketAddr> {
         let endpoints = &self.route.endpoints;
         if let [only] = endpoints[..] {

@@ -40,19 +40,21 @@ impl Origin {
         Self { peer, announced, is_tls, port, peer_text: text(peer), port_text: port.into() }
     }
 
-    /// Returns the visitor if nobody is trusted.
+    /// Returns the TCP peer as the visitor, ignoring what any header says.
     pub(crate) fn direct(&self) -> Visitor {
         Visitor { address: self.peer, is_tls: self.is_tls }
     }
 
-    /// Returns whether a route believes the HTTP headers of this connection.
+    /// Returns whether a route trusts the `X-Forwarded-*` headers of this connection.
     pub(crate) fn is_trusted(&self, route: &Route) -> bool {
-        // A peer with a PROXY header passes bytes on, so the HTTP headers are not its own.
-        let is_own_word = self.announced.is_none() || is_listed(&route.proxy_protocol, self.peer);
-        is_own_word && is_listed(&route.trusted_proxies, self.sender(route))
+        // A peer that sends a PROXY header relays TCP, so its client has written the HTTP headers.
+        // If the route does not accept that PROXY header, the author of the headers is unknown.
+        let is_sender_known =
+            self.announced.is_none() || is_listed(&route.proxy_protocol, self.peer);
+        is_sender_known && is_listed(&route.trusted_proxies, self.sender(route))
     }
 
-    /// Returns the address that has opened the connection, as far as a route believes it.
+    /// Returns the address in the PROXY header if the route accepts that header, or else the peer.
     fn sender(&self, route: &Route) -> IpAddr {
         match self.announced {
             Some(announced) if is_listed(&route.proxy_protocol, self.peer) => announced,
@@ -60,8 +62,9 @@ impl Origin {
         }
     }
 
-    /// Returns the nearest sender that a route does not trust, or `None` if a trusted one names
-    /// something that is no address. As in nginx, one that names nothing is the visitor itself.
+    /// Returns the nearest hop that is not a trusted proxy of the route, or `None` if a trusted
+    /// proxy has put something other than an address in `X-Forwarded-For`. As in nginx, a trusted
+    /// proxy that names no earlier hop counts as the visitor itself.
     pub(crate) fn visitor(&self, headers: &HeaderMap, route: &Route) -> Option<Visitor> {
         let mut visitor = Visitor { address: self.sender(route), is_tls: self.is_tls };
         if !self.is_trusted(route) {
@@ -73,7 +76,8 @@ impl Origin {
             visitor.is_tls =
                 [&b"https"[..], b"wss"].iter().any(|it| scheme.eq_ignore_ascii_case(it));
         }
-        // Each proxy appends its peer, so all before the first untrusted address may be forged.
+        // Each proxy appends its peer, so the list is read from its end. Everything to the left of
+        // an untrusted address may be forged.
         let hops = Vec::from_iter(headers.get_all(X_FORWARDED_FOR).iter().flat_map(list_items));
         for hop in hops.into_iter().rev() {
             visitor.address = parse_hop(hop)?;
@@ -86,21 +90,34 @@ impl Origin {
 }
 
 /// Returns whether a trusted proxy's `Forwarded` (RFC 7239) names no other visitor than its
-/// `X-Forwarded-For` does. A proxy that sets only the latter passes a visitor's forgery on.
+/// `X-Forwarded-For` does. A proxy that sets only the latter passes on whatever
+/// `Forwarded` the visitor has forged.
 pub(crate) fn is_forwarded_credible(headers: &HeaderMap, visitor: IpAddr, route: &Route) -> bool {
-    let is_known = |node: &[u8]| {
-        let bare = Vec::from_iter(node.iter().copied().filter(|&byte| byte != b'"'));
-        let unbracketed = bare.strip_prefix(b"[").and_then(|rest| rest.strip_suffix(b"]"));
-        let address = parse_hop(unbracketed.unwrap_or(&bare));
-        address.is_some_and(|it| it == visitor || is_listed(&route.trusted_proxies, it))
-    };
+    // Without `X-Forwarded-For`, there is nothing for `Forwarded` to contradict.
+    if !headers.contains_key(X_FORWARDED_FOR) {
+        return true;
+    }
+
+    let is_known =
+        |address: IpAddr| address == visitor || is_listed(&route.trusted_proxies, address);
     let elements = headers.get_all(FORWARDED).iter().flat_map(list_items);
     let pairs = elements.flat_map(|element| element.split(|&byte| byte == b';'));
-    let mut nodes = pairs.filter_map(|pair| {
-        let (name, value) = pair.split_at(pair.iter().position(|&byte| byte == b'=')?);
-        name.trim_ascii().eq_ignore_ascii_case(b"for").then(|| value[1..].trim_ascii())
-    });
-    !headers.contains_key(X_FORWARDED_FOR) || nodes.all(is_known)
+    pairs.filter_map(for_parameter).all(|node| parse_node(node).is_some_and(is_known))
+}
+
+/// Returns the value of a `name=value` pair of `Forwarded`, if its name is `for`.
+fn for_parameter(pair: &[u8]) -> Option<&[u8]> {
+    let equals = pair.iter().position(|&byte| byte == b'=')?;
+    let name = pair[..equals].trim_ascii();
+    let value = pair[equals + 1..].trim_ascii();
+    name.eq_ignore_ascii_case(b"for").then_some(value)
+}
+
+/// Parses a node of `Forwarded`, which may be quoted, and has brackets around an IPv6 address.
+fn parse_node(node: &[u8]) -> Option<IpAddr> {
+    let unquoted = Vec::from_iter(node.iter().copied().filter(|&byte| byte != b'"'));
+    let unbracketed = unquoted.strip_prefix(b"[").and_then(|rest| rest.strip_suffix(b"]"));
+    parse_hop(unbracketed.unwrap_or(&unquoted))
 }
 
 pub(crate) fn is_listed(ranges: &[Subnet], address: IpAddr) -> bool {

@@ -1,7 +1,8 @@
-//! The proxy in a worker, and the parent's handle on it.
+//! The proxy in a confined worker process, and the parent's handle on that worker.
 //!
-//! Where the worker has to answer, it writes a known count of numbers to a socket that came with
-//! the question. So the parent still has no parser that a subverted worker could attack.
+//! A message that needs an answer comes with a socket. The worker writes little-endian `u64` numbers
+//! to that socket, and the parent knows their count in advance. So the parent needs no parser that a
+//! compromised worker could attack.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -44,14 +45,15 @@ pub enum Port {
 #[derive(Serialize, Deserialize)]
 enum Message<'a> {
     Configure(Cow<'a, Config>),
-    /// It comes with the socket.
+    /// Serves a port. The listening socket is attached.
     Listen(Port),
-    /// It comes with the file.
+    /// Sets the access log. The file is attached.
     AccessLog,
-    /// The answer has a flag for each limit, and then the numbers of each route.
+    /// Asks for the health. The answer is a flag for each of [`Limit::ALL`], and then
+    /// [`ROUTE_NUMBERS`] numbers for each route.
     Health,
-    /// The request is sent once a byte arrives on the socket. The answer is a status and a fault, of
-    /// which one is zero.
+    /// Probes a backend, once the parent writes a byte to the attached socket. The answer is an HTTP
+    /// status and the code of a [`Fault`]. Whichever of the two does not apply is zero.
     Probe(Probe),
 }
 
@@ -72,7 +74,8 @@ struct Running {
 }
 
 impl Supervisor {
-    /// Creates a handle without a worker. A process must arrive at [`run_worker`].
+    /// Creates a handle without a worker. If `launch` starts a process, that process must call
+    /// [`run_worker`].
     pub fn new(launch: Launch) -> Self {
         Self { launch, running: None }
     }
@@ -85,6 +88,7 @@ impl Supervisor {
         let mut running = match self.running.take() {
             Some(running) => running,
             None => Running {
+                // The closure serves only a worker that runs as a task, and gives it one thread.
                 worker: Worker::start(self.launch, |channel| serve(channel, 1)).await?,
                 config: Config::default(),
                 ports: BTreeSet::new(),
@@ -99,7 +103,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Opens a port for the configured worker, unless that has it already.
+    /// Binds a port and passes it to the configured worker, unless the worker already serves it.
     pub async fn listen(&mut self, port: Port, address: SocketAddr) -> io::Result<()> {
         if self.is_listening(port) {
             return Ok(());
@@ -150,7 +154,8 @@ impl Supervisor {
         })
     }
 
-    /// Returns the future of a request's outcome. The worker sends it when that is first polled.
+    /// Prepares a probe, and returns a future of its HTTP status or its fault. The worker sends the
+    /// probe's request only when the future is first polled.
     #[doc(hidden)]
     pub async fn probe(
         &mut self,
@@ -160,6 +165,7 @@ impl Supervisor {
         Ok(async move {
             stream.write_u8(0).await?;
             let numbers = read_numbers(stream, 2, PROBE_TIMEOUT + ANSWER_TIMEOUT).await?;
+            // Only a faulty worker sends a larger number, which must not pass for a valid status.
             let status = u16::try_from(numbers[0]).unwrap_or(u16::MAX);
             Ok(Fault::from_code(numbers[1]).map_or(Ok(status), Err))
         })
@@ -220,20 +226,16 @@ async fn serve(mut channel: Channel, threads: usize) -> io::Result<()> {
             Message::AccessLog => proxy.set_access_log(channel.take_descriptor()?.into()),
             Message::Health => {
                 let stream = UnixStream::from_std(channel.take_descriptor()?.into())?;
+                // If the write fails, the parent has stopped waiting or reports the missing answer.
                 tokio::spawn(write_numbers(stream, health_numbers(&proxy.health())));
             }
             Message::Probe(probe) => {
-                let mut stream = UnixStream::from_std(channel.take_descriptor()?.into())?;
-                let proxy = Arc::clone(&proxy);
-                tokio::spawn(async move {
-                    stream.read_u8().await?;
-                    let outcome = proxy.probe(&probe).await;
-                    let status = outcome.as_ref().map_or(0, StatusCode::as_u16);
-                    write_numbers(stream, vec![status.into(), Fault::to_code(outcome.err())]).await
-                });
+                let stream = UnixStream::from_std(channel.take_descriptor()?.into())?;
+                // As above, an error of the socket is for the parent to report.
+                tokio::spawn(answer_probe(Arc::clone(&proxy), probe, stream));
             }
         }
-        // A parent that ends just now must not cut off the open requests.
+        // This fails if the parent has just exited. The open requests must still be drained.
         if channel.acknowledge().await.is_err() {
             break;
         }
@@ -247,6 +249,15 @@ async fn serve(mut channel: Channel, threads: usize) -> io::Result<()> {
     Ok(())
 }
 
+/// Waits for the parent's signal, runs a probe, and writes the answer to [`Message::Probe`].
+async fn answer_probe(proxy: Arc<Proxy>, probe: Probe, mut stream: UnixStream) -> io::Result<()> {
+    stream.read_u8().await?;
+    let outcome = proxy.probe(&probe).await;
+    let status = outcome.as_ref().map_or(0, StatusCode::as_u16);
+    write_numbers(stream, vec![status.into(), Fault::to_code(outcome.err())]).await
+}
+
+/// Encodes the answer to [`Message::Health`].
 fn health_numbers(health: &Health) -> Vec<u64> {
     let flags = Limit::ALL.iter().map(|limit| health.limits.contains(limit).into());
     let route =

@@ -19,15 +19,15 @@ const HTTPS_PORT: u16 = 443;
 /// The word for [`PRIVATE_RANGES`] in a list of proxies, as in Caddy.
 const PRIVATE: &str = "private_ranges";
 const PRIVATE_RANGES: &str = "10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,127.0.0.0/8,fc00::/7,::1";
-/// The value by which a further route drops a guard of its service. An empty value is refused,
-/// since it usually comes from an unset variable.
+/// The value that switches off a guard, such as one that a route inherits from its service. An
+/// empty value does not do that: it is refused, since it usually comes from an unset variable.
 const OFF: &str = "off";
 
 /// The options that the engine and the cluster share.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct RouteOptions {
-    /// Whether the host gets a certificate by itself.
+    /// Whether a certificate is obtained for the host automatically.
     pub has_automatic_tls: bool,
     /// The source of that certificate.
     #[doc(hidden)]
@@ -35,7 +35,7 @@ pub struct RouteOptions {
     /// The projects that may have other paths of the host, if this route's project owns it.
     #[doc(hidden)]
     pub guests: Vec<String>,
-    /// Without a choice, a route with automatic TLS redirects.
+    /// Whether HTTP is redirected to HTTPS. If unset, a route with automatic TLS redirects.
     redirects: Option<bool>,
     /// A domain, or a URL without a query.
     redirect_target: Option<String>,
@@ -95,7 +95,7 @@ impl RouteOptions {
 
     /// Sets an option. Hyphens and underscores in its name are the same.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), SettingError> {
-        let guard = Some(value).filter(|&value| value != OFF);
+        let unless_off = (value != OFF).then_some(value);
         match name.replace('-', "_").as_str() {
             "tls" => {
                 self.has_automatic_tls = match value {
@@ -107,24 +107,25 @@ impl RouteOptions {
             "redirect" => self.redirects = Some(switch(value)?),
             "redirect_to" => self.redirect_target = Some(redirect_target(value)?),
             "hsts" => self.hsts = hsts(value)?,
-            "allow" => self.allow = guard.map(ranges).transpose()?.map(Middleware::Allow),
-            "basic_auth" => self.basic_auth = guard.map(basic_auth).transpose()?,
+            "allow" => self.allow = unless_off.map(ranges).transpose()?.map(Middleware::Allow),
+            "basic_auth" => self.basic_auth = unless_off.map(basic_auth).transpose()?,
             "forward_auth" => {
-                self.forward_auth = guard.map(ForwardAuth::parse).transpose()?;
-                self.is_forward_auth_off = guard.is_none();
+                self.forward_auth = unless_off.map(ForwardAuth::parse).transpose()?;
+                self.is_forward_auth_off = unless_off.is_none();
             }
             "forward_auth_headers" => self.forward_auth_headers = header_names(value)?,
-            "rate_limit" => self.rate_limit = guard.map(rate_limit).transpose()?,
+            "rate_limit" => self.rate_limit = unless_off.map(rate_limit).transpose()?,
             "maintenance" => self.maintenance = maintenance(value),
             "max_body" => self.body_limit = body_limit(value)?,
             "max_requests" => self.requests_max = Some(count(value)?),
-            "share_with" => self.guests = guard.map(guests).transpose()?.unwrap_or_default(),
+            "share_with" => self.guests = unless_off.map(guests).transpose()?.unwrap_or_default(),
             "strip_prefix" => self.strips_prefix = switch(value)?,
             "sticky" => self.is_sticky = switch(value)?,
             "compress" => self.compresses = switch(value)?,
             "protocol" => self.protocol = Some(protocol(value)?),
             "trusted_proxies" => self.trusted_proxies = proxies(value)?,
             "proxy_protocol" => self.proxy_protocol = proxies(value)?,
+            // A timeout of 0 counts as unset.
             "timeout" => self.timeout = Some(duration(value)?).filter(|time| !time.is_zero()),
             "health_path" => self.health_path = HealthPath::parse(value)?,
             "hold" => self.hold = Some(hold(value)?),
@@ -163,7 +164,8 @@ impl RouteOptions {
         self.forward_auth.as_ref().map(|auth| (auth.service.as_str(), auth.port))
     }
 
-    /// Returns what a release requests of a route with this path, or `None` if the probe is off.
+    /// Returns the targets of a release's health probe for a route with this path, or `None` if the
+    /// probe is off.
     #[doc(hidden)]
     pub fn probe_targets(&self, path: &str) -> Option<ProbeTargets> {
         self.health_path.targets(path, self.strips_prefix)
@@ -173,11 +175,37 @@ impl RouteOptions {
         self.redirect_target.as_deref() == Some(host)
     }
 
-    /// Adds the options to a route. The redirect comes before the login, so that no browser is
-    /// asked for a password without TLS, and so does the rate limit, so that it bounds guessing.
+    /// Adds the options to a route.
     pub fn apply(&self, route: &mut Route, https_port: u16) {
+        let middlewares = self.middlewares(route.path.text(), https_port);
+        route.middlewares.extend(middlewares);
+        if self.is_forward_auth_off {
+            self.strip_forward_auth_headers(route);
+        }
+
+        route.protocol = self.protocol.unwrap_or(route.protocol);
+        route.compresses |= self.compresses;
+        route.trusted_proxies.extend(&self.trusted_proxies);
+        route.proxy_protocol.extend(&self.proxy_protocol);
+        route.timeout = self.timeout.or(route.timeout);
+        route.hold = self.hold.unwrap_or(route.hold);
+        route.requests_max = self.requests_max.or(route.requests_max);
+        route.health_path = self.health_path.clone();
+        if self.is_sticky {
+            let mut cookie =
+                StickyCookie::for_service(&format!("{}{}", route.name, route.path.text()));
+            cookie.set("httponly", "true").expect("a known option");
+            route.sticky = Some(cookie);
+        }
+    }
+
+    /// Returns the middlewares of a route with this path, in the order in which they run.
+    ///
+    /// The redirect to HTTPS comes before the login, so that no browser is asked for a password
+    /// without TLS. The rate limit comes before the login, so that it limits password guessing.
+    fn middlewares(&self, path: &str, https_port: u16) -> Vec<Middleware> {
         let redirects = self.redirects.unwrap_or(self.has_automatic_tls) && self.has_backend();
-        let prefix = route.path.text().trim_end_matches('/').to_owned();
+        let prefix = path.trim_end_matches('/').to_owned();
         let forward_auth = self.forward_auth.clone().map(|auth| {
             Middleware::ForwardAuth(ForwardAuth {
                 headers: self.forward_auth_headers.clone(),
@@ -197,40 +225,32 @@ impl RouteOptions {
             (self.strips_prefix && !prefix.is_empty())
                 .then(|| Middleware::StripPrefix(vec![prefix])),
         ];
-        route.middlewares.extend(steps.into_iter().flatten());
+        steps.into_iter().flatten().collect()
+    }
 
-        // A backend that trusts these headers must not get a visitor's, with or without the guard.
-        if self.is_forward_auth_off {
-            for name in &self.forward_auth_headers {
-                for spelling in [name.replace('_', "-"), name.replace('-', "_")] {
-                    route.middlewares.push(Middleware::RequestHeader(spelling, String::new()));
-                }
+    /// Removes the authenticator's headers from requests. The backend trusts these headers, so a
+    /// visitor must not be able to set them on a route that has switched `forward_auth` off.
+    fn strip_forward_auth_headers(&self, route: &mut Route) {
+        for name in &self.forward_auth_headers {
+            for spelling in [name.replace('_', "-"), name.replace('-', "_")] {
+                // An empty value removes the header.
+                route.middlewares.push(Middleware::RequestHeader(spelling, String::new()));
             }
-        }
-
-        route.protocol = self.protocol.unwrap_or(route.protocol);
-        route.compresses |= self.compresses;
-        route.trusted_proxies.extend(&self.trusted_proxies);
-        route.proxy_protocol.extend(&self.proxy_protocol);
-        route.timeout = self.timeout.or(route.timeout);
-        route.hold = self.hold.unwrap_or(route.hold);
-        route.requests_max = self.requests_max.or(route.requests_max);
-        route.health_path = self.health_path.clone();
-        if self.is_sticky {
-            let mut cookie =
-                StickyCookie::for_service(&format!("{}{}", route.name, route.path.text()));
-            cookie.set("httponly", "true").expect("a known option");
-            route.sticky = Some(cookie);
         }
     }
 
+    /// Returns the middleware for `redirect_to`, if that option is set.
     fn redirect(&self, https_port: u16) -> Option<Middleware> {
         let target = self.redirect_target.as_ref()?;
-        let origin = match self.has_automatic_tls {
-            _ if target.contains("://") => target.clone(),
-            true if https_port == HTTPS_PORT => format!("https://{target}"),
-            true => format!("https://{target}:{https_port}"),
-            false => format!("$scheme://{target}"),
+        let is_url = target.contains("://");
+        let origin = if is_url {
+            target.clone()
+        } else if !self.has_automatic_tls {
+            format!("$scheme://{target}")
+        } else if https_port == HTTPS_PORT {
+            format!("https://{target}")
+        } else {
+            format!("https://{target}:{https_port}")
         };
         Some(Middleware::Redirect { status: 308, location: format!("{origin}$request_uri") })
     }
@@ -254,6 +274,7 @@ fn basic_auth(value: &str) -> Result<Middleware, SettingError> {
 fn redirect_target(value: &str) -> Result<String, SettingError> {
     let is_url =
         value.parse().is_ok_and(|uri: Uri| matches!(uri.scheme_str(), Some("http" | "https")));
+    // `$` would start a variable of the redirect, and the request's own URI is appended.
     if is_url && !value.contains(['$', '?', '#']) {
         return Ok(value.trim_end_matches('/').to_owned());
     }
@@ -294,6 +315,8 @@ fn proxies(value: &str) -> Result<Vec<Subnet>, SettingError> {
     if value == OFF { Ok(Vec::new()) } else { ranges(&value.replace(PRIVATE, PRIVATE_RANGES)) }
 }
 
+/// Parses the headers to copy from the authenticator. Those that frame or address a request are
+/// refused.
 fn header_names(value: &str) -> Result<Vec<String>, SettingError> {
     let parse = |item: &str| {
         let name = HeaderName::try_from(item).ok().filter(|name| {

@@ -16,7 +16,7 @@ use crate::{Cause, Protocol, lock, socket};
 
 /// Longer than one retransmission of a SYN.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
-/// The time between two looks at the route of a connection that is neither accepted nor refused.
+/// How often a pending connection attempt checks that its endpoint is still routed.
 const ROUTE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Reports whether an endpoint is still in its route.
@@ -28,12 +28,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
 /// Chooses the local address for connections to an endpoint, or leaves that to the kernel.
 pub type Source = Box<dyn Fn(IpAddr) -> Option<IpAddr> + Send>;
 
-/// The things that requests must share to share a connection.
+/// The key of the connection pool: requests with equal targets can reuse a connection.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Target {
     pub(super) address: SocketAddr,
     pub(super) protocol: Protocol,
-    /// The name for SNI. A server may refuse requests for another host than that.
+    /// The name for SNI. A server may refuse requests for any other host on the connection.
     server_name: Option<Arc<str>>,
 }
 
@@ -43,11 +43,12 @@ impl Target {
     }
 }
 
-/// The local addresses of new connections.
+/// Opens connections, each from the local address that is configured for its endpoint.
 #[derive(Default)]
 pub(crate) struct Dialer {
+    /// The local address by the address of the endpoint.
     pub(crate) sources: Mutex<BTreeMap<IpAddr, IpAddr>>,
-    /// Asked for the endpoints that `sources` lacks.
+    /// The fallback that chooses a local address for endpoints that are not in `sources`.
     pub(crate) source: Mutex<Option<Source>>,
 }
 
@@ -60,8 +61,9 @@ impl Dialer {
         connected.map_err(|_| "the connection timed out")?
     }
 
-    /// Gives up once the endpoint has left its route. The address of a removed container refuses
-    /// nothing, and its successor is often ready before [`CONNECT_TIMEOUT`].
+    /// Like [`Self::dial`], but gives up once the endpoint has left its route. A connection to a
+    /// removed container hangs and is not refused, and the container's replacement is often ready
+    /// before [`CONNECT_TIMEOUT`].
     pub(crate) async fn dial_while(
         &self,
         target: &Target,
@@ -92,10 +94,11 @@ async fn connect(source: Option<IpAddr>, target: &Target) -> Result<Box<dyn Stre
     socket::keep_alive(&stream)?;
     let Some(name) = &target.server_name else { return Ok(Box::new(stream)) };
 
-    // An Ingress has no field for the backend's CA.
+    // The backend's certificate is not verified, since an Ingress has no field for its CA.
     let mut config = isopod_tls::client_of_any(None)?;
     let protocol: &[u8] = if target.protocol.is_http2() { b"h2" } else { b"http/1.1" };
     config.alpn_protocols = vec![protocol.to_vec()];
+    // If the host is not valid for SNI, the address stands in, and no SNI is sent.
     let name = ServerName::try_from(name.to_string()).unwrap_or_else(|_| address.ip().into());
     Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(name, stream).await?))
 }

@@ -37,11 +37,11 @@ use crate::interim::Interim;
 use crate::lenient::HEAD_BYTES_MAX;
 use crate::{Body, Cause, lock};
 
-/// Shorter than the 2 s after which the hastiest common servers close an idle connection. A request
-/// that meets such a close cannot always be repeated.
+/// Shorter than 2 s, the shortest keep-alive timeout among common servers. A request that is sent
+/// just as the server closes the connection cannot always be retried.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(1500);
-const KEPT_PER_ENDPOINT: usize = 512;
-/// The most of an HTTP/2 response that waits here for a slow visitor.
+const IDLE_PER_TARGET_MAX: usize = 512;
+/// The HTTP/2 stream window, which bounds what is buffered here for a slow visitor.
 const WINDOW_BYTES: u32 = 256 << 10;
 
 /// An endpoint's response, without the headers that concern only its connection.
@@ -131,13 +131,15 @@ impl Pool {
 
     /// Closes the idle connections of endpoints that are no longer in use.
     pub(crate) fn retain(&self, is_used: impl Fn(SocketAddr) -> bool) {
-        for (_, list) in lock(&self.kept).iter_mut().filter(|(target, _)| !is_used(target.address))
-        {
-            list.clear();
+        let mut kept = lock(&self.kept);
+        for (target, list) in kept.iter_mut() {
+            if !is_used(target.address) {
+                list.clear();
+            }
         }
     }
 
-    /// Returns the idle connection that was used last.
+    /// Returns the most recently used idle connection. Closed and expired ones are discarded.
     fn take(&self, target: &Target) -> Option<Idle> {
         loop {
             let mut newest = lock(&self.kept).get_mut(target)?.pop()?;
@@ -158,7 +160,7 @@ impl Pool {
             tokio::spawn(Arc::clone(self).sweep());
         }
         let list = kept.entry(target.clone()).or_default();
-        if list.len() < KEPT_PER_ENDPOINT {
+        if list.len() < IDLE_PER_TARGET_MAX {
             list.push(Pooled { since: Instant::now(), connection });
         }
     }
@@ -210,7 +212,8 @@ impl Pool {
     }
 }
 
-/// Returns the status and the body of the response on a stream, for comparing parsers.
+/// Returns the status and the body of the response on a stream, or `None` after any error. It serves
+/// the comparison with hyper's parser, in which the kind of an error does not matter.
 pub(crate) async fn read_response(stream: impl Stream + 'static) -> Option<(StatusCode, Bytes)> {
     let mut stream: Box<dyn Stream> = Box::new(stream);
     tokio::io::AsyncWriteExt::write_all(&mut stream, b"GET / HTTP/1.1\r\n\r\n").await.ok()?;
@@ -232,6 +235,7 @@ async fn open_http2(
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder.max_header_list_size(HEAD_BYTES_MAX as u32).initial_stream_window_size(WINDOW_BYTES);
     let (sender, connection) = builder.handshake(stream).await?;
+    // An error of the connection also fails its request, which reports it.
     tokio::spawn(connection);
     Ok(sender)
 }

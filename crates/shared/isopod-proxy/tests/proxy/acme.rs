@@ -22,7 +22,8 @@ pub(crate) fn store_with_port_80() -> Memory {
     store
 }
 
-/// Has a wildcard and its parent issued, and renewed, by a zone's provider. No port is open.
+/// Issues and renews certificates for a wildcard and its parent domain by DNS-01, with the given
+/// settings of a DNS provider. No port is open, so no other challenge can succeed.
 async fn issue_and_renew_by_dns(pebble: &Pebble, provider: &str) {
     let now_s = Timestamp::now().seconds();
     let mut store = Memory::default();
@@ -131,12 +132,13 @@ fn the_ca_can_ask_for_an_early_renewal_and_fail_for_one_name() {
         assert!(report.failures["a500.example.com"].contains("500"), "{report:?}");
         assert_eq!(report.issued, ["b.example.com"]);
 
-        // The relay's window has passed. The second certificate is not replaced at once again.
+        // The relay's renewal window has always passed. That renews the first certificate, but
+        // must not renew its replacement right away.
         assert_eq!(store.pass("b.example.com", Some(&options), now_s + 1).await.issued.len(), 1);
         assert!(orders.lock().unwrap().iter().any(|order| order.contains("\"replaces\":\"")));
         assert!(store.pass("b.example.com", Some(&options), now_s + 3600).await.issued.is_empty());
 
-        // A host with another CA takes neither this one's certificate nor its account away.
+        // Adding a host with another CA leaves the first host's certificate and account alone.
         let hosts = [("b.example.com", options), ("c.example.com", pebble.options.clone())];
         let hosts = Hosts::from(hosts.map(|(host, options)| (host.to_owned(), Some(options))));
         let clock = move || now_s + 3600;
@@ -204,7 +206,7 @@ async fn relay(
         orders.lock().unwrap().push(order);
     }
 
-    // pebble makes its URLs of the Host header.
+    // pebble builds its URLs from the Host header, so they point to the relay.
     let mut onward = Request::new(head.method, &format!("https://127.0.0.1:14000{path}")).unwrap();
     onward.headers = head.headers;
     onward.headers.insert("host", "127.0.0.1:14443".parse().unwrap());

@@ -73,6 +73,7 @@ impl Store for Memory {
 }
 
 impl Memory {
+    /// Runs one pass of the issuer at the time `now_s`, for hosts that are separated by spaces.
     pub(crate) async fn pass(
         &mut self,
         hosts: &str,
@@ -218,8 +219,10 @@ pub(crate) struct Pebble {
     pub(crate) directory: PathBuf,
 }
 
-/// Runs a test beside pebble, which asks 127.0.0.1:8053 for names. `settings` are further ones.
-/// With `has_dns`, pebble's own name server is there, and takes records on port 8055.
+/// Runs a test beside pebble, which resolves names at 127.0.0.1:8053.
+///
+/// `settings` are extra JSON members for pebble's configuration, each followed by a comma. With
+/// `has_dns`, pebble-challtestsrv serves DNS at that address, and accepts records on port 8055.
 pub(crate) fn with_pebble(
     name: &str,
     settings: &str,

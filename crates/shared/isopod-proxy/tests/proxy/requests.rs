@@ -46,7 +46,8 @@ pub(crate) fn route(prefix: &str, options: &str) -> Route {
     let mut route = Route::new(prefix, "a.test", PathMatch::Prefix(prefix.into()));
     route.endpoints.push(start_echo());
     let mut parsed = RouteOptions::default();
-    for (name, value) in options.split_whitespace().filter_map(|it| it.split_once('=')) {
+    for option in options.split_whitespace() {
+        let (name, value) = option.split_once('=').unwrap();
         parsed.set(name, value).unwrap();
     }
     parsed.apply(&mut route, 8443);

@@ -177,7 +177,7 @@ async fn a_client_that_is_still_uploading_gets_its_refusal() {
     let head = client.until("||").await;
     assert!(head.starts_with("HTTP/1.1 413 ") && head.contains("|Connection: close|"), "{head}");
 
-    // The application's own refusal ends the connection too, and so says that it does.
+    // A refusal by the backend closes the connection too, and the response announces that.
     let fixture = Fixture::start().await;
     let (mut client, mut server, _) = fixture.open(&format!("{POST}12")).await;
     server.send("HTTP/1.1 401 Who|Content-Length: 0||").await;
@@ -313,7 +313,8 @@ async fn another_service_decides_about_each_request() {
     let seen = client.rest().await;
     assert!(seen.contains("|Location: /login|") && seen.ends_with("||go"), "{seen}");
 
-    // A CDN passes a visitor's own headers on, so the authenticator gets none of the family.
+    // A CDN passes a visitor's own headers on, so the authenticator gets none of the
+    // `X-Forwarded-*` headers that the CDN has sent. The backend still gets them.
     relayed.set_authenticator_endpoints(&fixture.route.endpoints);
     relayed.trusted_proxies = isopod_proxy::settings::ranges("127.0.0.1").unwrap();
     fixture.proxy.configure(vec![relayed]);

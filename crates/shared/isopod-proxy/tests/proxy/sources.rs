@@ -58,7 +58,7 @@ fn working_provider(pebble: &Pebble) -> String {
     provider(pebble, "working", script, "")
 }
 
-/// Returns a host's settings, if its route has a key.
+/// Returns the ACME options of a host whose route sets the option `key` on top of `usual`.
 fn with_key(usual: &AcmeOptions, key: &str, value: &str) -> Option<AcmeOptions> {
     let mut options = RouteOptions::default();
     options.set(key, value).unwrap();
@@ -81,7 +81,7 @@ fn a_name_that_waits_for_its_record_delays_no_other() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
 
-            // The provider of the second fails, so it goes on to HTTP-01.
+            // The DNS provider of example.net fails, so that host falls back to HTTP-01.
             for host in ["shop.example.com", "shop.example.net", "shop.test"] {
                 user.demand(|it| drop(it.hosts.insert(host.into(), usual.clone())));
                 user.until(host, |it| it.failure.is_none()).await;
@@ -142,7 +142,7 @@ fn a_routes_choice_comes_before_a_wildcard_and_that_before_an_order() {
         with_issuer(&mut store, steps).await;
         assert!(shares(&store, "a.example.com"));
 
-        // Without the wildcard, it keeps the certificate until that is due.
+        // Once the wildcard is removed, the name keeps its certificate until renewal is due.
         hosts.retain(|host, _| host == "a.example.com");
         assert!(pass(&mut store, &hosts, 1).await.is_empty());
         assert_eq!(pass(&mut store, &hosts, 61).await, ["a.example.com"]);
