@@ -1,8 +1,9 @@
 //! The map from times to revisions, and the budget of compacted history that stays readable.
 //!
-//! Both are the same on every member, because they follow from commands alone. The leader dates the
-//! state periodically ([`crate::Request::Date`]), and a compaction uses these dates to find the oldest
-//! revision whose history fits the budget. With a budget of 0 there are no dates.
+//! Both are the same on every member, because they follow from commands alone. The leader
+//! periodically proposes a *date* ([`crate::Request::Date`]), which records the time and the newest
+//! revision as a [`Moment`]. A compaction uses the moments to find the oldest revision whose history
+//! fits the budget. With a budget of 0, no moments are recorded.
 
 use std::collections::VecDeque;
 
@@ -32,9 +33,9 @@ pub struct Moment {
 /// The dates of a state, and the budget of its history.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Timeline {
-    /// The budget in bytes for compacted history that stays readable; 0 is none, and no dates.
+    /// The budget in bytes for compacted history that stays readable; 0 disables history.
     budget_bytes: u64,
-    /// The size of all versions that were superseded since there is history.
+    /// The size of all versions that were superseded since history was enabled.
     superseded_bytes: u64,
     /// The size of the compacted versions that are kept as history.
     kept_bytes: u64,
@@ -73,6 +74,7 @@ impl Timeline {
         }
     }
 
+    /// Sets the budget, and records a moment unless `newest` has one. A budget of 0 clears everything.
     fn date(&mut self, date: DateRequest, newest: Revision) {
         let DateRequest { time_s, history_bytes } = date;
         if history_bytes == 0 {
@@ -97,21 +99,21 @@ impl Timeline {
         self.moments.get(at).map_or(self.superseded_bytes, |moment| moment.superseded_bytes)
     }
 
-    /// Returns the oldest revision whose history up to `compacted` fits the budget, and drops the
-    /// dates before it.
+    /// Drops the oldest moments until the history up to `compacted` fits the budget, and updates
+    /// `kept_bytes`. Returns the revision at which the history then begins.
     fn cut(&mut self, compacted: Revision) -> Revision {
         let superseded = self.superseded_at(compacted);
-        // The size of the history if it begins at this moment.
-        let kept = |moment: &Moment| superseded.saturating_sub(moment.superseded_bytes);
+        let bytes_since = |moment: &Moment| superseded.saturating_sub(moment.superseded_bytes);
         let budget = self.budget_bytes;
-        let first = self
+        let over_budget = self
             .moments
-            .partition_point(|moment| moment.revision < compacted && kept(moment) > budget);
-        self.moments.drain(..first);
+            .partition_point(|moment| moment.revision < compacted && bytes_since(moment) > budget);
+        self.moments.drain(..over_budget);
 
-        let first = self.moments.front().filter(|moment| moment.revision < compacted);
-        self.kept_bytes = first.map_or(0, kept);
-        first.map_or(compacted, |moment| moment.revision)
+        // Without a moment before the compaction, no history is kept.
+        let oldest = self.moments.front().filter(|moment| moment.revision < compacted);
+        self.kept_bytes = oldest.map_or(0, bytes_since);
+        oldest.map_or(compacted, |moment| moment.revision)
     }
 
     /// Returns the chunks of a snapshot, or none without history. Each repeats the totals, and holds
@@ -151,10 +153,11 @@ impl Timeline {
         let mut before = self.moments.back().copied().unwrap_or(START);
         let moments = reader.list("moments", |reader| {
             let offset = reader.offset();
-            let steps =
-                (reader.number("time")?, reader.number("revision")?, reader.number("size")?);
-            before =
-                before.after(steps).ok_or(DecodeError::Malformed { field: "moment", offset })?;
+            let seconds = reader.number("time")?;
+            let revisions = reader.number("revision")?;
+            let bytes = reader.number("size")?;
+            let moment = before.advanced_by(seconds, revisions, bytes);
+            before = moment.ok_or(DecodeError::Malformed { field: "moment", offset })?;
             Ok(before)
         })?;
         self.moments.extend(moments);
@@ -163,7 +166,8 @@ impl Timeline {
 }
 
 impl Moment {
-    fn after(self, (seconds, revisions, bytes): (u64, u64, u64)) -> Option<Self> {
+    /// Adds the deltas that a snapshot stores. Returns `None` on overflow.
+    fn advanced_by(self, seconds: u64, revisions: u64, bytes: u64) -> Option<Self> {
         Some(Self {
             time_s: self.time_s.checked_add(seconds)?,
             revision: self.revision.checked_add_unsigned(revisions)?,
@@ -205,7 +209,7 @@ impl State {
         }
     }
 
-    /// Gives up the oldest history, as far as it is over its budget.
+    /// Drops the oldest history until the rest fits the budget. Dropped history never returns.
     pub(crate) fn cut_history(&mut self) {
         let compacted = self.revision.compacted;
         self.revision.retained = self.timeline.cut(compacted).max(self.revision.retained);
