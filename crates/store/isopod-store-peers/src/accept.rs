@@ -15,18 +15,19 @@ use crate::connection::{self, Hello, Purpose, Stream, read_frame, reply, write_f
 use crate::peers::Inner;
 use crate::{PeerError, Refusal, snapshot};
 
-/// Connections at a time, members' and strangers' together.
+/// The most connections that are in their handshake, or transfer a snapshot or the member list.
+/// An established connection for messages does not count: [`Readers`] allows one for each member id.
 const CONNECTIONS: usize = 256;
 /// The pause after a failure to accept, which most often means a lack of descriptors.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The task that reads each member's messages. A newer connection ends it.
-type Speakers = Arc<Mutex<BTreeMap<u64, AbortHandle>>>;
+/// The task that reads messages, by member id. A member's new connection aborts its previous task.
+type Readers = Arc<Mutex<BTreeMap<u64, AbortHandle>>>;
 
-/// Takes connections until the store is closed.
+/// Accepts connections until the store is closed.
 pub(crate) async fn run(inner: Arc<Inner>, listener: TcpListener, secure: bool) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
-    let speakers = Speakers::default();
+    let permits = Arc::new(Semaphore::new(CONNECTIONS));
+    let readers = Readers::default();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -41,15 +42,15 @@ pub(crate) async fn run(inner: Arc<Inner>, listener: TcpListener, secure: bool) 
             }
         };
 
-        let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             tracing::debug!(%address, limit = CONNECTIONS, "too many peer connections");
             continue;
         };
         let inner = Arc::clone(&inner);
-        let speakers = Arc::clone(&speakers);
+        let readers = Arc::clone(&readers);
         tokio::spawn(async move {
             tokio::select! {
-                served = serve(&inner, &speakers, socket, secure) => {
+                served = serve(&inner, &readers, socket, secure) => {
                     if let Err(error) = served {
                         let error = isopod_base::chain(&error).to_string();
                         tracing::debug!(%address, error, "a peer connection ended");
@@ -57,14 +58,14 @@ pub(crate) async fn run(inner: Arc<Inner>, listener: TcpListener, secure: bool) 
                 }
                 () = inner.closed() => {}
             }
-            drop(place);
+            drop(permit);
         });
     }
 }
 
 async fn serve(
     inner: &Arc<Inner>,
-    speakers: &Speakers,
+    readers: &Readers,
     socket: TcpStream,
     secure: bool,
 ) -> Result<(), PeerError> {
@@ -100,10 +101,10 @@ async fn serve(
         Purpose::Messages => {
             inner.note_caller(hello.from, caller);
             reply(&mut stream, None).await?;
-            let listening = tokio::spawn(listen(Arc::clone(inner), stream, store, hello.from));
-            let newest = listening.abort_handle();
-            let mut speakers = lock(speakers);
-            if let Some(older) = speakers.insert(hello.from, newest) {
+            let reader = tokio::spawn(read_messages(Arc::clone(inner), stream, store, hello.from));
+            let newest = reader.abort_handle();
+            let mut readers = lock(readers);
+            if let Some(older) = readers.insert(hello.from, newest) {
                 older.abort();
             }
             Ok(())
@@ -111,12 +112,14 @@ async fn serve(
     }
 }
 
+/// Returns the reason to refuse a connection, if there is one.
 fn refusal(inner: &Inner, store: &Store, hello: Hello) -> Option<Refusal> {
     let membership = inner.membership.borrow();
     if membership.members.is_empty() {
         return Some(Refusal::Starting);
     }
     if hello.purpose == Purpose::Members {
+        // A member that joins asks for the list before it knows the ids of the cluster or its peer.
         None
     } else if hello.cluster_id != membership.cluster_id {
         Some(Refusal::OtherCluster)
@@ -130,10 +133,10 @@ fn refusal(inner: &Inner, store: &Store, hello: Hello) -> Option<Refusal> {
 }
 
 /// Passes a member's messages to the store until it hangs up or is removed.
-async fn listen(inner: Arc<Inner>, stream: Stream, store: Store, from: u64) {
+async fn read_messages(inner: Arc<Inner>, stream: Stream, store: Store, from: u64) {
     let mut stream = tokio::io::BufReader::with_capacity(64 << 10, stream);
     let mut membership = inner.membership.subscribe();
-    let hearing = async {
+    let reading = async {
         loop {
             let message = read_frame(&mut stream).await?;
             if store.receive(from, &message).is_err() {
@@ -143,7 +146,7 @@ async fn listen(inner: Arc<Inner>, stream: Stream, store: Store, from: u64) {
     };
 
     let ended = tokio::select! {
-        ended = hearing => ended,
+        ended = reading => ended,
         _ = membership.wait_for(|members| members.removed.contains(&from)) => return,
         () = inner.closed() => return,
     };

@@ -8,6 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 pub struct Address {
     /// `HOST:PORT`.
     pub(crate) authority: String,
+    /// Whether the scheme is `https`.
     pub(crate) secure: bool,
 }
 
@@ -32,7 +33,7 @@ impl Address {
         parsed.ok_or_else(|| NotAnAddress(url.to_owned()))
     }
 
-    /// The host, without the brackets of a version 6 address.
+    /// The host, without the brackets of an IPv6 address.
     pub(crate) fn host(&self) -> &str {
         let host = self.authority.rsplit_once(':').map_or("", |(host, _)| host);
         host.trim_start_matches('[').trim_end_matches(']')

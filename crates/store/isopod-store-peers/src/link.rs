@@ -60,7 +60,7 @@ struct Queue {
 }
 
 impl Queue {
-    /// None when the link is dropped.
+    /// Waits for the next message. Returns `None` once the link is dropped.
     async fn next(&mut self) -> Option<Bytes> {
         let message = self.messages.recv().await?;
         self.waiting_bytes.fetch_sub(message.len(), Ordering::Relaxed);
@@ -74,16 +74,18 @@ impl Queue {
     }
 }
 
+/// Keeps a connection to member `id` and writes the queue to it, until the link is dropped, the store
+/// is closed, or this member turns out to be removed.
 async fn run(inner: Arc<Inner>, id: u64, mut queue: Queue) {
     let mut backoff = Backoff::without_jitter(FIRST_PAUSE, LONGEST_PAUSE);
-    let mut reported = None;
+    let mut last_warning = None;
     while !queue.messages.is_closed() {
         let error = match connect(&inner, id).await {
             Ok(stream) => {
                 tracing::info!(peer = format!("{id:x}"), "connected to a member");
                 backoff.reset();
-                reported = None;
-                match speak(stream, &mut queue).await {
+                last_warning = None;
+                match write_messages(stream, &mut queue).await {
                     Ok(()) => return,
                     Err(error) => error,
                 }
@@ -98,12 +100,12 @@ async fn run(inner: Arc<Inner>, id: u64, mut queue: Queue) {
             return;
         }
 
-        // A cause is a warning once, not at every attempt.
+        // The warning is repeated only when its cause changes, not at every attempt.
         let error = isopod_base::chain(&error).to_string();
-        if reported.as_ref() != Some(&error) {
+        if last_warning.as_ref() != Some(&error) {
             let addresses = Vec::from_iter(inner.addresses(id).iter().map(ToString::to_string));
             tracing::warn!(peer = format!("{id:x}"), ?addresses, error, "a peer is unreachable");
-            reported = Some(error);
+            last_warning = Some(error);
         }
 
         store.unreachable(id);
@@ -122,6 +124,7 @@ pub(crate) async fn connect_for(
 ) -> Result<Stream, PeerError> {
     let mut failure = PeerError::Protocol("the member has no address");
     for address in inner.addresses(id) {
+        // There is no hello once the store is closed, and then nobody needs the connection.
         let Some(hello) = inner.hello(purpose, id) else { break };
         match connection::connect(&address, &inner.tls, hello).await {
             Ok(stream) => return Ok(stream),
@@ -142,7 +145,7 @@ async fn connect(inner: &Inner, id: u64) -> Result<Stream, PeerError> {
 }
 
 /// Writes the queued messages until the link is dropped.
-async fn speak(stream: Stream, queue: &mut Queue) -> Result<(), PeerError> {
+async fn write_messages(stream: Stream, queue: &mut Queue) -> Result<(), PeerError> {
     let (mut reader, writer) = tokio::io::split(stream);
     let mut writer = BufWriter::with_capacity(64 << 10, writer);
     loop {

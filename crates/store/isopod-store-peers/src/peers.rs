@@ -32,7 +32,7 @@ pub(crate) struct Inner {
     links: Mutex<Links>,
     /// The members, for connections that must end when one is removed.
     pub(crate) membership: watch::Sender<Arc<Membership>>,
-    /// The address from which each member has last called, if moves are followed.
+    /// The address from which each member has last connected. `None` until [`Peers::follow_moves`].
     callers: Mutex<Option<BTreeMap<u64, IpAddr>>>,
 }
 
@@ -60,7 +60,8 @@ impl Peers {
     /// Also dials a member at the address from which it has called, when its recorded address does
     /// not answer. Members that have moved can then form the quorum that records their addresses.
     ///
-    /// Use it only with verified certificates: the member's must name the new address.
+    /// Use it only with verified certificates: the member's certificate must then name the new
+    /// address.
     #[doc(hidden)]
     pub fn follow_moves(&self) {
         lock(&self.inner.callers).get_or_insert_default();
@@ -120,7 +121,7 @@ impl Inner {
         let _ = store.wait_for(Option::is_none).await;
     }
 
-    /// The opening message for a connection to the member; none if it is unknown.
+    /// Returns the opening message for a connection to member `to`, or `None` if no store is served.
     pub(crate) fn hello(&self, purpose: Purpose, to: u64) -> Option<Hello> {
         let cluster_id = self.membership.borrow().cluster_id;
         let from = self.store.borrow().as_ref()?.member_id();
@@ -135,12 +136,22 @@ impl Inner {
         }
     }
 
-    /// The member's addresses, the recorded ones first.
+    /// Returns the addresses at which to dial a member: its valid peer URLs, and then, with
+    /// [`Peers::follow_moves`], the address from which it has last connected.
     pub(crate) fn addresses(&self, id: u64) -> Vec<Address> {
         let caller = lock(&self.callers).as_ref().and_then(|callers| callers.get(&id).copied());
         let membership = self.membership.borrow();
         let urls = membership.members.get(&id).into_iter().flat_map(|member| &member.peer_urls);
-        let mut addresses = Vec::from_iter(urls.filter_map(|url| Address::parse(url).ok()));
+        let mut addresses = Vec::new();
+        for url in urls {
+            match Address::parse(url) {
+                Ok(address) => addresses.push(address),
+                // This runs at every attempt to connect. The link warns if no address answers.
+                Err(error) => {
+                    tracing::debug!(peer = format!("{id:x}"), %error, "skipping a peer URL");
+                }
+            }
+        }
 
         let moved = caller.and_then(|ip| addresses.first()?.at(ip));
         addresses.extend(moved.filter(|moved| !addresses.contains(moved)));
