@@ -51,15 +51,16 @@ pub(crate) enum Task {
     Commit(Committed, Option<Waiting>),
     /// Answer once this index is applied.
     Read(u64, Vec<Reply<()>>),
-    /// The role changed.
+    /// The role changed. `epoch` is the result of [`Shared::begin_role`].
     Role { role: Role, sole_voter: bool, epoch: u64 },
     /// Have a checkpoint written.
     Checkpoint,
-    /// Have a witness's checkpoint written, as of the last entry that it dropped.
+    /// Have a witness's checkpoint written, as of the index and term of the last entry that the
+    /// witness has dropped.
     WitnessCheckpoint((u64, u64)),
-    /// Put another member's state in the place of this one.
+    /// Replace the state with a snapshot from another member.
     Install(Box<Received>),
-    /// Take the state for a member that needs all of it.
+    /// Take a snapshot for a member that lags behind the log.
     Offer,
 }
 
@@ -77,7 +78,8 @@ const COMMANDS_PER_LOCK: usize = 64;
 const COMPACTION_STEP: usize = 64;
 /// The pause between two steps. A lock that is taken again at once starves those who wait for it.
 const COMPACTION_PAUSE: Duration = Duration::from_micros(500);
-/// A step doubles each time that this passes, so that no rate of writes outruns compaction.
+/// The size of a step doubles for each such period that a compaction has lasted, so that compaction
+/// catches up with heavy writes.
 const COMPACTION_PATIENCE: Duration = Duration::from_secs(10);
 const COMPACTION_DOUBLINGS_MAX: u64 = 4;
 /// The longest sleep of the thread.
@@ -90,13 +92,13 @@ pub(crate) struct Applier {
     lease_extension: Duration,
     dates: Dates,
     conf_state: ConfState,
-    /// The membership history, which a witness keeps in place of data.
+    /// The membership history, which a witness keeps in place of data. `None` on other members.
     past: Option<Past>,
     role: Option<CurrentRole>,
     /// Reads that wait for an index.
     reads: BTreeMap<u64, Vec<Reply<()>>>,
     /// The time at which the pending compaction began.
-    compacting: Option<Duration>,
+    compacting_since: Option<Duration>,
     /// The time at which compaction may resume.
     compacts_at: Duration,
     /// Whether a committed entry could not be decoded, so that the state lacks its commands.
@@ -127,7 +129,7 @@ impl Applier {
             role: None,
             reads: BTreeMap::new(),
             // An earlier run may have left a compaction unfinished.
-            compacting: Some(now),
+            compacting_since: Some(now),
             compacts_at: Duration::ZERO,
             is_halted: false,
         }
@@ -148,24 +150,24 @@ impl Applier {
     /// Expires leases, records dates and compacts, as far as each is due. Returns the time until
     /// the next is.
     pub(crate) fn do_due_work(&mut self) -> Duration {
-        let due = self.shared.leases.next_due();
-        if due.is_some_and(|due| due.is_zero()) {
+        let until_leases = self.shared.leases.next_due();
+        if until_leases.is_some_and(|wait| wait.is_zero()) {
             self.propose_due();
         }
 
-        let date = self.dates.next_due(&self.shared.leases);
-        if date.is_some_and(|due| due.is_zero()) {
+        let until_date = self.dates.next_due(&self.shared.leases);
+        if until_date.is_some_and(|wait| wait.is_zero()) {
             let request = self.dates.request();
             self.propose(request);
         }
 
-        let due = due.unwrap_or(IDLE).min(date.unwrap_or(IDLE));
-        let Some(since) = self.compacting else { return due };
+        let wait = until_leases.unwrap_or(IDLE).min(until_date.unwrap_or(IDLE));
+        let Some(since) = self.compacting_since else { return wait };
         if self.compacts_at <= self.shared.clock.now() {
             self.compact(since);
             self.compacts_at = self.shared.clock.now() + COMPACTION_PAUSE;
         }
-        due.min(self.compacts_at.saturating_sub(self.shared.clock.now()))
+        wait.min(self.compacts_at.saturating_sub(self.shared.clock.now()))
     }
 
     fn compact(&mut self, since: Duration) {
@@ -175,9 +177,9 @@ impl Applier {
         let mut state = self.shared.write();
         if state.compact_step(COMPACTION_STEP << doublings) {
             tracing::debug!(?lasted, "compaction has caught up");
-            self.compacting = None;
+            self.compacting_since = None;
         }
-        self.shared.note(&state);
+        self.shared.cache_from(&state);
     }
 
     pub(crate) fn carry_out(&mut self, task: Task) {
@@ -188,7 +190,7 @@ impl Applier {
         }
 
         match task {
-            Task::Commit(Committed::Entry(entry), waiting) => self.entry(&entry, waiting),
+            Task::Commit(Committed::Entry(entry), waiting) => self.apply_entry(&entry, waiting),
             Task::Commit(Committed::Change(change), waiting) => {
                 self.change_members(*change, waiting)
             }
@@ -232,7 +234,7 @@ impl Applier {
         self.conf_state = conf_state;
         self.shared.write().skip(entry.index, entry.term);
         self.shared.set_membership(membership);
-        self.applied(entry.index, entry.term);
+        self.publish_applied(entry.index, entry.term);
         if let Some(Waiting::Change(reply)) = waiting {
             reply.send(outcome);
         }
@@ -248,13 +250,13 @@ impl Applier {
 
         self.role = Some(new);
         let (index, term) = self.shared.read().applied();
-        self.applied(index, term);
+        self.publish_applied(index, term);
     }
 
     fn install(&mut self, received: Received) {
         let Received { metadata, state, .. } = received;
-        self.shared.note(&state);
-        self.dates.look_at(&state, self.shared.date_step_bytes.load(Ordering::Relaxed));
+        self.shared.cache_from(&state);
+        self.dates.update(&state, self.shared.date_step_bytes.load(Ordering::Relaxed));
 
         let old = {
             let mut current = self.shared.write();
@@ -271,20 +273,25 @@ impl Applier {
         }
         self.shared.set_membership(membership);
 
-        self.compacting = Some(self.shared.clock.now());
+        self.compacting_since = Some(self.shared.clock.now());
         self.shared.trust.replaced();
         self.shared.watches.tell(News::Replaced);
-        self.applied(metadata.applied.0, metadata.applied.1);
+        self.publish_applied(metadata.applied.0, metadata.applied.1);
     }
 
-    fn entry(&mut self, entry: &Entry, waiting: Option<Waiting>) {
+    fn is_witness(&self) -> bool {
+        self.past.is_some()
+    }
+
+    /// Applies the commands of an entry, and answers their callers.
+    fn apply_entry(&mut self, entry: &Entry, waiting: Option<Waiting>) {
         let mut replies = match waiting {
             Some(Waiting::Commands(replies)) => replies.into_iter(),
             _ => Vec::new().into_iter(),
         };
 
         // A witness applies no commands.
-        let data = if self.past.is_some() { Bytes::new() } else { entry.data.clone() };
+        let data = if self.is_witness() { Bytes::new() } else { entry.data.clone() };
         let mut commands = batch::commands(&data).peekable();
         if commands.peek().is_none() {
             self.shared.write().skip(entry.index, entry.term);
@@ -297,7 +304,7 @@ impl Applier {
             for command in commands.by_ref().take(COMMANDS_PER_LOCK) {
                 let command: Command = match command {
                     Ok(command) => command,
-                    // Going on would make this member differ from those who can read it.
+                    // Skipping the command would make this member diverge from the others.
                     Err(error) => {
                         drop(state);
                         self.halt(format!("entry {} cannot be read: {error}", entry.index));
@@ -310,10 +317,10 @@ impl Applier {
                 outcomes.push(outcome);
             }
 
-            self.shared.note(&state);
-            self.dates.look_at(&state, self.shared.date_step_bytes.load(Ordering::Relaxed));
-            if !state.is_cleaned() && self.compacting.is_none() {
-                self.compacting = Some(self.shared.clock.now());
+            self.shared.cache_from(&state);
+            self.dates.update(&state, self.shared.date_step_bytes.load(Ordering::Relaxed));
+            if !state.is_cleaned() && self.compacting_since.is_none() {
+                self.compacting_since = Some(self.shared.clock.now());
             }
             drop(state);
 
@@ -321,7 +328,7 @@ impl Applier {
             self.deliver(entry, &mut outcomes, &mut replies);
         }
 
-        self.applied(entry.index, entry.term);
+        self.publish_applied(entry.index, entry.term);
     }
 
     /// Fails the store, and applies nothing from now on.
@@ -329,10 +336,10 @@ impl Applier {
         self.shared.fail(StoreError::LogFailed(reason));
         self.is_halted = true;
 
-        // No change of role will stop the timer now. It would revoke leases that the next leader
-        // has renewed.
+        // Changes of the role are ignored from now on, so the lease timer must stop here. It would
+        // otherwise revoke leases that the next leader has renewed.
         self.shared.leases.demote();
-        // Their indexes will never be applied.
+        // The indexes that these reads wait for will never be applied.
         self.reads.clear();
     }
 
@@ -368,15 +375,16 @@ impl Applier {
     }
 
     /// Publishes the applied index, and answers the reads that waited for it.
-    fn applied(&mut self, index: u64, term: u64) {
+    fn publish_applied(&mut self, index: u64, term: u64) {
         self.shared.applied.store(index, Ordering::Release);
         if let Some(CurrentRole { role, sole_voter, epoch }) = self.role {
-            // An entry of the leader's term: all that was committed before it is in the state.
-            if role.leader != 0 && term == role.term {
+            // Once an entry of the leader's term is applied, so are all commits of earlier terms.
+            let has_caught_up = role.leader != 0 && term == role.term;
+            if has_caught_up {
                 if role.leading && sole_voter {
-                    self.shared.state_is_newest(epoch);
+                    self.shared.mark_state_newest(epoch);
                 }
-                if role.leading && self.past.is_none() && !self.shared.leases.is_running() {
+                if role.leading && !self.is_witness() && !self.shared.leases.is_running() {
                     self.shared.leases.promote(self.shared.read().leases(), self.lease_extension);
                 }
                 self.shared.ready.send_if_modified(|ready| !std::mem::replace(ready, true));
@@ -393,7 +401,6 @@ impl Applier {
     /// Proposes a request. If the queue is full, it becomes due again later.
     fn propose(&self, request: Request) {
         let command = Command::internal(request);
-        // The next look at the leases and dates finds it due again.
         let _ = self.member.try_send(Input::Propose(command, Reply::nobody()));
     }
 
@@ -407,7 +414,7 @@ impl Applier {
         }
     }
 
-    /// Takes the state as it is, which costs microseconds.
+    /// Takes a snapshot of the state, which costs only microseconds.
     fn snapshot(&self) -> (Metadata, Snapshot) {
         let snapshot = self.shared.read().snapshot();
         let metadata = Metadata {

@@ -16,7 +16,7 @@ use crate::membership::Membership;
 const MAGIC: &[u8; 8] = b"isopckp3";
 /// Length and checksum before each block.
 const BLOCK_HEADER_BYTES: usize = 8;
-/// A block longer than this was not written by us: a record is at most a request.
+/// The longest valid block. No record is larger than a request, so a longer block means damage.
 const BLOCK_LIMIT_BYTES: u32 = 1 << 30;
 const UNFINISHED: &str = "checkpoint.new";
 /// Chunks that are read before the state takes them.
@@ -53,7 +53,7 @@ pub enum CheckpointError {
         /// The inconsistency that was found.
         reason: &'static str,
     },
-    /// The blocks are whole but not a state.
+    /// The blocks are intact, but do not decode to a state.
     #[error("{} holds no state", path.display())]
     State {
         /// The file.
@@ -86,7 +86,7 @@ pub struct Metadata {
     pub conf_state: ConfState,
     /// The members at that entry.
     pub membership: Membership,
-    /// Whether it is a witness's, and the state without data.
+    /// Whether it is a witness's checkpoint, whose state holds no data.
     pub witness: bool,
 }
 
@@ -149,8 +149,8 @@ pub fn write(
     let unfinished = dir.join(UNFINISHED);
     let outcome = write_file(disk, &unfinished, metadata, snapshot);
     if let Err(error) = outcome {
-        // The partial file must not keep the space whose lack may be the cause. If it stays, the
-        // next attempt empties it.
+        // The disk may be full, so the partial file is removed. If that fails, the next attempt
+        // truncates the file.
         let _ = disk.remove(&unfinished);
         return Err(io_error("write", &unfinished)(error));
     }
@@ -209,7 +209,7 @@ impl Writer {
 
     /// Ends the file durably.
     pub(crate) fn finish(mut self) -> io::Result<()> {
-        // An empty block ends the file; its checksum counts the others.
+        // An empty block ends the file. Its checksum is that of the number of blocks before it.
         let blocks = self.blocks;
         self.buffer.extend_from_slice(&0_u32.to_le_bytes());
         self.buffer.extend_from_slice(&crc32fast::hash(&blocks.to_le_bytes()).to_le_bytes());
@@ -254,8 +254,8 @@ pub fn read_newest(
     dir: &Path,
 ) -> Result<Option<(Metadata, State)>, CheckpointError> {
     let unfinished = dir.join(UNFINISHED);
-    // A crash may have left one. Usually there is none, and one that stays is emptied by the next
-    // write.
+    // A crash may have left an unfinished file. Usually there is none to remove, and a file that
+    // cannot be removed is truncated by the next write.
     let _ = disk.remove(&unfinished);
     let Some(index) = indexes(disk, dir)?.into_iter().max() else { return Ok(None) };
     read(disk, &path(dir, index)).map(Some)

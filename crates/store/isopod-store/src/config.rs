@@ -47,7 +47,7 @@ pub struct StoreConfig {
     pub pre_vote: bool,
     /// The interval at which a leader compares its keys with the other members'; none if disabled.
     pub compare_interval: Option<Duration>,
-    /// Whether a member that starts serves only once its keys are known to be those of most members.
+    /// Whether a starting member serves only after its keys have been found to match the majority's.
     pub compare_first: bool,
     /// Most bytes that keys, values and history may take; 0 is no limit.
     pub quota_bytes: u64,
@@ -94,7 +94,7 @@ impl StoreConfig {
             compare_first: false,
             quota_bytes: 2 << 30,
             history_bytes: 0,
-            max_request_bytes: 3 << 19,
+            max_request_bytes: 1536 << 10,
             durability: DurabilityRules::default(),
             checkpoint_bytes: 96 << 20,
             log: LogOptions::default(),

@@ -17,44 +17,45 @@ pub(crate) struct Dates {
     /// The history budget that this member wants when it leads.
     history_bytes: u64,
     /// Whether there is something to date.
-    wanted: bool,
+    needs_date: bool,
     /// The time at which the dating is due.
-    at: Option<Duration>,
+    due_at: Option<Duration>,
 }
 
 impl Dates {
     pub(crate) fn new(clock: Arc<dyn Clock>, history_bytes: u64, state: &State) -> Self {
-        Self { clock, history_bytes, wanted: !state.is_dated(history_bytes), at: None }
+        Self { clock, history_bytes, needs_date: !state.is_dated(history_bytes), due_at: None }
     }
 
-    /// Looks at the state after a change. A date can wait until `step_bytes` have been superseded,
-    /// unless it brings a new budget or begins the history.
-    pub(crate) fn look_at(&mut self, state: &State, step_bytes: u64) {
+    /// Decides whether the changed state needs a date. A date can wait until `step_bytes` have been
+    /// superseded, unless it brings a new budget or begins the history.
+    pub(crate) fn update(&mut self, state: &State, step_bytes: u64) {
         let timeline = state.timeline();
         let can_wait = timeline.budget_bytes() == self.history_bytes
             && timeline.bounds().is_some()
             && timeline.undated_bytes() < step_bytes;
-        self.wanted = !can_wait && !state.is_dated(self.history_bytes);
+        self.needs_date = !can_wait && !state.is_dated(self.history_bytes);
     }
 
     /// Returns the time until [`Dates::request`] is due, or `None` if nothing needs a date or
     /// another member leads. The lease timer runs exactly while this member leads.
     pub(crate) fn next_due(&mut self, leases: &LeaseTimer) -> Option<Duration> {
-        if !self.wanted || !leases.is_running() {
-            self.at = None;
+        if !self.needs_date || !leases.is_running() {
+            self.due_at = None;
             return None;
         }
 
         let now = self.clock.now();
         let since_full_second = Duration::from_nanos(self.clock.wall().subsec_nanos().into());
-        let at = *self.at.get_or_insert(now + SECOND - since_full_second);
+        let at = *self.due_at.get_or_insert(now + SECOND - since_full_second);
         Some(at.saturating_sub(now))
     }
 
     /// Returns the request to propose now. If it is not applied, it is due again a second later.
     pub(crate) fn request(&mut self) -> Request {
-        self.at = Some(self.clock.now() + SECOND);
-        // The two clocks need not agree on when exactly the second was full.
+        self.due_at = Some(self.clock.now() + SECOND);
+        // The timer uses the monotonic clock, so it may fire just before the wall clock reaches the
+        // full second. Hence the rounding.
         let time_s = (self.clock.wall() + SECOND / 2).as_secs();
         Request::Date(DateRequest { time_s, history_bytes: self.history_bytes })
     }
@@ -79,8 +80,8 @@ mod tests {
                 let put = PutRequest { key: "key".into(), value, ..PutRequest::default() };
                 state.apply(index, 1, &Command::internal(Request::Put(put)));
 
-                dates.look_at(&state, step_bytes);
-                if dates.wanted {
+                dates.update(&state, step_bytes);
+                if dates.needs_date {
                     state.apply(index, 1, &Command::internal(dates.request()));
                     count += 1;
                 }

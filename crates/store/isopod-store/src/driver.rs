@@ -20,7 +20,7 @@ pub use memory::Memory;
 pub struct DriverOptions {
     /// This member's id; not 0.
     pub id: u64,
-    /// Ticks without a leader after which a member stands for election, at least.
+    /// The least number of ticks without a leader before a member stands for election.
     pub election_ticks: usize,
     /// Whether a member first asks whether it could win.
     pub pre_vote: bool,
@@ -44,13 +44,13 @@ pub struct Recovery {
     pub entries: Vec<Entry>,
 }
 
-/// The driver's output. In this order: send `messages`; make `persist` durable and call
-/// [`Driver::persisted`]; the rest whenever it suits, `committed` in order.
+/// The driver's output. The caller first sends `messages`, then makes `persist` durable and calls
+/// [`Driver::persisted`]. It may handle the rest at any time, but must apply `committed` in order.
 #[derive(Debug, Default)]
 pub struct Effects {
     /// May be sent at once, in parallel with the disk's work.
     pub messages: Vec<Message>,
-    /// Must be durable before [`Driver::persisted`] is called, which must be called.
+    /// If present, the caller must make it durable and then call [`Driver::persisted`].
     pub persist: Option<Persist>,
     /// Entries that will never change, for the state.
     pub committed: Vec<Entry>,
@@ -80,7 +80,7 @@ pub struct Persist {
 pub struct Role {
     /// The leader's id; 0 while none is known.
     pub leader: u64,
-    /// Whether this member is it.
+    /// Whether this member is the leader.
     pub leading: bool,
     /// The term.
     pub term: u64,
@@ -123,7 +123,7 @@ const UNCOMMITTED_BYTES: u64 = 256 << 20;
 const COMMITTED_BYTES: u64 = 16 << 20;
 
 impl Driver {
-    /// Continues where the member stopped; `Err` says what in `recovery` contradicts itself.
+    /// Continues where the member stopped. Fails if `options` or `recovery` are inconsistent.
     pub fn new(options: &DriverOptions, recovery: Recovery) -> Result<Self, raft::Error> {
         // Without pre-vote, candidates that cannot win restart everyone's election timer, so a
         // member with a longer timeout would wait for ever.
@@ -168,10 +168,10 @@ impl Driver {
         self.node.tick();
         self.set_election_timeout();
 
-        // A follower may ask for a snapshot that reaches the end of its own log, which may never be
-        // committed. An empty entry moves an idle cluster on, so that it does not wait for ever.
+        // A follower requests a snapshot that covers its whole log, which may be longer than the
+        // leader's. An idle leader would never reach that index, so it appends an empty entry.
         if self.node.store().take_beyond() && self.role().leading {
-            // If it is dropped, the member asks again.
+            // If the proposal is dropped, the follower repeats its request.
             let _ = self.propose(Bytes::new(), Bytes::new());
         }
     }
@@ -186,7 +186,7 @@ impl Driver {
 
     /// Stands for election at once, without waiting for a leader to be missed.
     pub fn campaign(&mut self) {
-        // Refused only to those who may not lead, who then wait as they would have.
+        // This fails only for a member that may not lead, which then just waits for a leader.
         let _ = self.node.campaign();
         self.set_election_timeout();
     }
@@ -214,15 +214,20 @@ impl Driver {
     pub fn change(&mut self, change: &ConfChange) -> Result<ConfState, raft::Error> {
         // A member that joins must find itself in the snapshot that it is sent.
         self.node.mut_store().withdraw_snapshot();
-        let mut conf_state = self.conf_state();
-        conf_state.voters.retain(|id| *id != change.node_id);
-        let removed = change.get_change_type() == ConfChangeType::RemoveNode;
-        let leaves = removed && change.node_id == self.id && self.role().leading;
-        if leaves && !conf_state.voters.is_empty() {
+
+        let mut without_member = self.conf_state();
+        without_member.voters.retain(|id| *id != change.node_id);
+        let is_removal = change.get_change_type() == ConfChangeType::RemoveNode;
+        let leader_removes_itself = is_removal && change.node_id == self.id && self.role().leading;
+
+        // A leader's own removal reaches the `raft` crate later, in `leave`. The removal of the
+        // last voter is not deferred, so that the crate refuses it here.
+        let conf_state = if leader_removes_itself && !without_member.voters.is_empty() {
             self.leaving = Some(change.clone());
+            without_member
         } else {
-            conf_state = self.node.apply_conf_change(change)?;
-        }
+            self.node.apply_conf_change(change)?
+        };
         self.node.mut_store().set_conf_state(conf_state.clone());
         Ok(conf_state)
     }
@@ -234,16 +239,14 @@ impl Driver {
         let Some(change) = self.leaving.take() else { return };
         self.node.raft.ping();
         self.node.raft.become_follower(self.node.raft.term, raft::INVALID_ID);
-        // It was checked that somebody is left, which is all that may be wrong with it.
+        // A removal fails only if it leaves no voter, and `change` has ruled that out.
         let _ = self.node.apply_conf_change(&change);
         self.set_election_timeout();
     }
 
     /// Requests the read index for read `number`. The answer may never come.
     pub fn read(&mut self, number: u64) {
-        let mut context = self.id.to_le_bytes().to_vec();
-        context.extend_from_slice(&number.to_le_bytes());
-        self.node.read_index(context);
+        self.node.read_index(read_context(self.id, number));
     }
 
     /// Asks the leader for a snapshot to replace this member's state. The member accepts no entries
@@ -253,16 +256,16 @@ impl Driver {
         let _ = self.node.request_snapshot();
     }
 
-    /// Steps Raft with another member's message. One that Raft refuses is dropped, as the network
-    /// might have done. Returns false if it was a proposal that was dropped.
+    /// Steps Raft with another member's message. Returns false only if the message was a proposal
+    /// and Raft has dropped it. Any other refused message is ignored, as if the network had lost it.
     pub fn receive(&mut self, message: Message) -> bool {
         let raft = &self.node.raft;
         // A requested snapshot replaces the log too. One that was taken before the request would
         // discard entries that this member has acknowledged.
-        if raft.pending_request_snapshot != raft::INVALID_INDEX
+        let is_stale_snapshot = raft.pending_request_snapshot != raft::INVALID_INDEX
             && message.get_msg_type() == MessageType::MsgSnapshot
-            && message.get_snapshot().get_metadata().index < raft.raft_log.last_index()
-        {
+            && message.get_snapshot().get_metadata().index < raft.raft_log.last_index();
+        if is_stale_snapshot {
             return true;
         }
 
@@ -323,11 +326,6 @@ impl Driver {
         }
 
         let mut ready = self.node.ready();
-        // A read's context is the member's id and then the number: see `read`.
-        let number = |context: Vec<u8>| {
-            let number = context.get(8..16).and_then(|bytes| bytes.try_into().ok());
-            number.map_or(0, u64::from_le_bytes)
-        };
         let mut effects = Effects {
             messages: ready.take_messages(),
             committed: ready.take_committed_entries(),
@@ -336,7 +334,7 @@ impl Driver {
             persist: None,
         };
         for read in ready.take_read_states() {
-            effects.reads.push((number(read.request_ctx), read.index));
+            effects.reads.push((read_number(&read.request_ctx), read.index));
         }
 
         let snapshot = (!ready.snapshot().is_empty()).then(|| ready.snapshot().clone());
@@ -387,13 +385,14 @@ impl Driver {
         }
     }
 
-    /// Forgets entries that the state has: a member that lacks them gets a snapshot.
+    /// Drops the oldest applied entries from memory, until at most `keep_bytes` of entries remain.
+    /// A member that lacks a dropped entry gets a snapshot.
     pub fn forget(&mut self, keep_bytes: u64) {
         let applied = self.node.raft.raft_log.applied;
         self.node.mut_store().forget(applied, keep_bytes);
     }
 
-    /// Forgets entries up to `index` that the state has.
+    /// Drops the applied entries up to `index` from memory.
     pub fn forget_to(&mut self, index: u64) {
         self.forget_to_keeping(index, 0);
     }
@@ -410,8 +409,8 @@ impl Driver {
         self.node.store().base()
     }
 
-    /// A snapshot for members that lack what was forgotten: asked for by
-    /// [`Driver::wants_snapshot`].
+    /// Offers a snapshot for members that lack forgotten entries. [`Driver::wants_snapshot`] says
+    /// when Raft needs one.
     pub fn offer_snapshot(&mut self, index: u64, term: u64, conf_state: ConfState) {
         self.node.mut_store().offer_snapshot(index, term, conf_state);
     }
@@ -461,7 +460,7 @@ impl Driver {
         others.map(|(_, progress)| progress.matched).min().unwrap_or(0)
     }
 
-    /// Raft's configuration as of the changes made.
+    /// Raft's configuration after the last [`Driver::change`].
     #[must_use]
     pub fn conf_state(&self) -> ConfState {
         self.node.store().conf_state()
@@ -488,8 +487,8 @@ impl Driver {
     }
 
     /// Replaces the election timeout that the `raft` crate drew from the machine's randomness by
-    /// one that follows from the seed, so that a simulation repeats itself. Each term and state
-    /// has another, so that two members do not stand against each other for ever.
+    /// one that follows from the seed, so that a simulation repeats itself. The timeout differs
+    /// for each term and state, so that two members do not split the vote for ever.
     fn set_election_timeout(&mut self) {
         let raft = &mut self.node.raft;
         // The finalizer of SplitMix64.
@@ -501,4 +500,16 @@ impl Driver {
         let timeout = ticks + self.patience_ticks + (mixed >> 33) as usize % ticks;
         raft.set_randomized_election_timeout(timeout);
     }
+}
+
+/// Returns the context of a ReadIndex request: the member's id, and then the read's number.
+fn read_context(id: u64, number: u64) -> Vec<u8> {
+    [id.to_le_bytes(), number.to_le_bytes()].concat()
+}
+
+/// Returns the read's number in a [`read_context`]. A malformed context gives 0. No read has that
+/// number, so the answer is ignored as if it had been lost.
+fn read_number(context: &[u8]) -> u64 {
+    let bytes = context.get(8..16).and_then(|bytes| bytes.try_into().ok());
+    bytes.map_or(0, u64::from_le_bytes)
 }

@@ -53,23 +53,24 @@ pub(crate) enum Input {
     Receive(u64, PeerMessage),
     /// A message to another member could not be delivered.
     Unreachable(u64),
-    /// Another member's state is on this one's disk.
+    /// A snapshot from another member has been written to the disk, and can be installed.
     Install(Box<Received>),
     /// The snapshot that was requested for a member that needs the whole state.
     Offered(Arc<Offer>),
-    /// The state was delivered to a member, or not.
+    /// The member to which a snapshot was sent, and whether the snapshot was delivered.
     SnapshotSent(u64, bool),
     /// The others say that this member was removed.
     Removed,
     /// A linearizable read.
     Read(Reply<()>),
-    /// The hash of a span, with the member that asked for it and the request's number.
+    /// A finished hash for the corruption check: the id of the member that asked, the number of its
+    /// request, and the outcome.
     Hashed(u64, u64, HashOutcome),
-    /// A request to transfer leadership to this member.
+    /// A request to transfer leadership to the member with the given id.
     Transfer(u64, Reply<()>),
     /// A request to transfer leadership to any other member.
     StepAside(Reply<()>),
-    /// The log's next segment is laid out, or could not be.
+    /// Whether the disk worker could preallocate the log's next segment, the spare.
     SpareDone(bool),
     /// A checkpoint is durable, or could not be written.
     CheckpointDone(Result<(), CheckpointError>),
@@ -79,7 +80,7 @@ pub(crate) enum Input {
 
 /// The most inputs that wait. Further callers get [`StoreError::TooManyRequests`].
 pub(crate) const QUEUE: usize = 16 << 10;
-/// Inputs taken at once.
+/// The most inputs that one round handles.
 const ROUND: usize = 4 << 10;
 /// Most bytes of proposals that go into one append.
 const GATHERED_BYTES: usize = 1 << 20;
@@ -107,6 +108,7 @@ pub(crate) struct MemberLoop {
     removed: Option<Duration>,
     /// Whether a leader has shown that this member's log was once longer.
     is_rolled_back: bool,
+    /// The preallocation of the log's next segment.
     spare: BackgroundJob,
     checkpoint: BackgroundJob,
     /// Bytes of the log when the last checkpoint was done.
@@ -115,6 +117,7 @@ pub(crate) struct MemberLoop {
 }
 
 impl MemberLoop {
+    /// Creates the loop. `run` must differ each time that the member is opened.
     pub(crate) fn new(
         config: StoreConfig,
         shared: Arc<Shared>,
@@ -246,7 +249,7 @@ impl MemberLoop {
     fn take(&mut self, input: Input) {
         match input {
             Input::Propose(command, reply) => {
-                if self.has_room() {
+                if self.make_room() {
                     let durability = self.config.durability.of(&command.request);
                     let most_bytes = self.config.max_request_bytes;
                     self.pending.gather(&command, durability, reply, most_bytes);
@@ -304,24 +307,34 @@ impl MemberLoop {
         }
     }
 
-    /// Returns whether the gathered proposals and one more request are sure to fit into the log.
-    /// Raft cannot take back an entry that then cannot be written.
-    fn has_room(&mut self) -> bool {
+    /// Returns whether the gathered proposals and one more request are sure to fit into the log, and
+    /// records the answer as `disk_full`. The next segment is prepared if that is necessary.
+    ///
+    /// This comes before a proposal, since Raft cannot take back an entry that cannot be written.
+    fn make_room(&mut self) -> bool {
         let needed = self.pending.gathered_bytes() as u64
             + self.config.max_request_bytes as u64
             + Log::needed_bytes(&[])
             + RESERVED_BYTES;
-        let log = &self.replica.log;
-        let now = self.shared.clock.now();
-        // When writers outrun the disk worker, they wait here for the next segment.
-        let prepare = || log.segments().prepare_spare().inspect_err(log_no_segment).is_ok();
-        let room = log.room_bytes() >= needed || (!self.spare.failed_lately(now) && prepare());
-        if !room && !self.spare.failed_lately(now) {
-            self.spare.finish(false, now);
+        let has_room = self.replica.log.room_bytes() >= needed || self.prepare_spare_now();
+        self.shared.set_disk_full(!has_room);
+        has_room
+    }
+
+    /// Prepares the log's next segment on this thread, so that writers who outrun the disk worker
+    /// wait for it. Returns whether the segment is there. After a failure, it waits for [`RETRY`].
+    fn prepare_spare_now(&mut self) -> bool {
+        let now = self.now();
+        if self.spare.failed_lately(now) {
+            return false;
         }
 
-        self.shared.set_disk_full(!room);
-        room
+        let prepared = self.replica.log.segments().prepare_spare();
+        if let Err(error) = &prepared {
+            log_no_segment(error);
+            self.spare.finish(false, now);
+        }
+        prepared.is_ok()
     }
 
     /// Does the work of one heartbeat interval.
@@ -331,29 +344,24 @@ impl MemberLoop {
         self.report_silent_peers(now);
         self.ask_leader();
 
-        // Gives up what has taken too long.
+        // Expires a partly received snapshot, and the requests that have timed out.
         self.shared.drop_old_part();
         self.pending.tick(now, &mut self.replica.driver);
         let pending = &self.pending;
         let cutoff = now.saturating_sub(self.config.request_timeout());
         self.questions.tick(cutoff, |asked_at| pending.too_late(asked_at));
 
-        match self.config.witness {
-            true => self.bear_witness(),
-            false => self.compare()?,
+        if self.config.witness {
+            self.bear_witness();
+        } else {
+            self.compare()?;
         }
+
+        // Makes the syncs that were deferred until the next heartbeat.
         self.replica.pay_sync().map_err(|error| log_failed(&error))?;
         self.maintain();
 
-        // A seal can wait while the disk is full.
-        if self.sealing.is_due(self.replica.log.sequence(), now) {
-            match self.replica.log.seal() {
-                Err(error) if !error.is_no_space() => return Err(log_failed(&error)),
-                _ => {}
-            }
-            self.sealing.note_seal(self.replica.log.sequence(), now);
-        }
-
+        self.seal_if_due(now)?;
         self.advance()?;
 
         // A removed member runs for one more election timeout, so that the others learn of it.
@@ -365,6 +373,23 @@ impl MemberLoop {
         }
     }
 
+    /// Seals an idle log: see [`sealing`].
+    fn seal_if_due(&mut self, now: Duration) -> Result<(), StoreError> {
+        if !self.sealing.is_due(self.replica.log.sequence(), now) {
+            return Ok(());
+        }
+
+        // A seal can wait while the disk is full.
+        if let Err(error) = self.replica.log.seal()
+            && !error.is_no_space()
+        {
+            return Err(log_failed(&error));
+        }
+        self.sealing.note_seal(self.replica.log.sequence(), now);
+        Ok(())
+    }
+
+    /// Carries out Raft's pending effects: writes the log, sends messages, and feeds the applier.
     fn advance(&mut self) -> Result<(), StoreError> {
         let mut outbox = MemberOutbox {
             config: &self.config,

@@ -19,14 +19,15 @@ use crate::network::Network;
 use crate::trust::{Trust, Trusted};
 use crate::watches::{News, Watches};
 
-/// No revision of users and roles is as high.
-const CLOSED: u64 = u64::MAX;
+/// Stands for "authentication is on" in place of an auth revision, which never gets this high.
+const AUTH_ENABLED: u64 = u64::MAX;
 
-fn open_at(state: &State) -> u64 {
-    if state.auth().is_enabled() { CLOSED } else { state.auth().revision() }
+/// Returns the auth revision while authentication is off, and [`AUTH_ENABLED`] while it is on.
+fn anonymous_auth_revision(state: &State) -> u64 {
+    if state.auth().is_enabled() { AUTH_ENABLED } else { state.auth().revision() }
 }
 
-/// The store's state and what is known of the member, for many readers.
+/// The store's state and the member's status. [`crate::Status`] documents the plain counters.
 pub(crate) struct Shared {
     pub(crate) member_id: u64,
     state: RwLock<State>,
@@ -44,25 +45,26 @@ pub(crate) struct Shared {
     pub(crate) date_step_bytes: AtomicU64,
     /// The embedding program's limit for the tail of the log.
     pub(crate) tail_limit_bytes: AtomicU64,
-    /// The auth revision while authentication is off, and [`CLOSED`] while it is on.
-    open_at: AtomicU64,
-    /// Counts changes of the role. Written by the thread of consensus only.
+    /// The auth revision while authentication is off, and [`AUTH_ENABLED`] while it is on.
+    anonymous_auth_revision: AtomicU64,
+    /// Counts changes of the role. Only the consensus thread writes it.
     role_epoch: AtomicU64,
-    /// The epoch of the role in which this member leads as the only voter and has applied an
-    /// entry of its term: while that is the epoch, the state at hand is the newest there is.
-    newest_in: AtomicU64,
+    /// The last `role_epoch` in which this member led as the only voter and had applied an entry of
+    /// its term. While the two are equal, the local state is the newest in the cluster.
+    newest_state_epoch: AtomicU64,
     pub(crate) disk_full: AtomicBool,
     /// Whether this member's data can be relied on.
     pub(crate) trust: Trusted,
-    /// The number of times another member's state replaced this one's; changes under its lock.
+    /// The number of snapshots that have replaced `state`. It changes under the write lock of `state`.
     pub(crate) replacements: AtomicU64,
-    /// Whether another member's state is arriving.
+    /// Whether a snapshot is being received.
     pub(crate) receiving: AtomicBool,
     /// The part of a snapshot that arrived before its connection broke.
     pub(crate) part: Mutex<Option<Part>>,
-    /// Whether the store is to stop: nobody waits for the disk any more.
+    /// Whether the store is shutting down, so that its threads stop waiting for the disk.
     pub(crate) stopping: AtomicBool,
     failure: watch::Sender<Option<StoreError>>,
+    /// Whether a leader has been known, with all entries of earlier terms applied.
     pub(crate) ready: watch::Sender<bool>,
     pub(crate) counters: Counters,
     pub(crate) announcements: OnceLock<Subscriber>,
@@ -94,11 +96,11 @@ impl Shared {
             state_bytes: AtomicU64::new(state.size_bytes().0 as u64),
             date_step_bytes: AtomicU64::default(),
             tail_limit_bytes: AtomicU64::new(u64::MAX),
-            open_at: AtomicU64::new(open_at(&state)),
+            anonymous_auth_revision: AtomicU64::new(anonymous_auth_revision(&state)),
             state: RwLock::new(state),
             role_epoch: AtomicU64::default(),
             // No role has had this epoch.
-            newest_in: AtomicU64::new(u64::MAX),
+            newest_state_epoch: AtomicU64::new(u64::MAX),
             disk_full: AtomicBool::default(),
             trust: Trusted::new(Trust::Sound),
             replacements: AtomicU64::default(),
@@ -125,9 +127,9 @@ impl Shared {
 
     /// Copies the values that every request needs out of the state, so that reading them takes no
     /// lock.
-    pub(crate) fn note(&self, state: &State) {
+    pub(crate) fn cache_from(&self, state: &State) {
         self.state_bytes.store(state.size_bytes().0 as u64, Ordering::Relaxed);
-        self.open_at.store(open_at(state), Ordering::Release);
+        self.anonymous_auth_revision.store(anonymous_auth_revision(state), Ordering::Release);
     }
 
     /// Records whether the log has room, and logs a change.
@@ -143,9 +145,9 @@ impl Shared {
     }
 
     /// Returns the auth revision while authentication is off.
-    pub(crate) fn open_at(&self) -> Option<u64> {
-        let revision = self.open_at.load(Ordering::Acquire);
-        (revision != CLOSED).then_some(revision)
+    pub(crate) fn anonymous_auth_revision(&self) -> Option<u64> {
+        let revision = self.anonymous_auth_revision.load(Ordering::Acquire);
+        (revision != AUTH_ENABLED).then_some(revision)
     }
 
     pub(crate) fn membership(&self) -> Arc<Membership> {
@@ -166,13 +168,13 @@ impl Shared {
     }
 
     /// Records that the local state is the newest for as long as `epoch` lasts.
-    pub(crate) fn state_is_newest(&self, epoch: u64) {
-        self.newest_in.store(epoch, Ordering::SeqCst);
+    pub(crate) fn mark_state_newest(&self, epoch: u64) {
+        self.newest_state_epoch.store(epoch, Ordering::SeqCst);
     }
 
-    /// Whether the state at hand includes whatever any member acknowledged before this call.
+    /// Returns whether the local state is known to include every write acknowledged before this call.
     pub(crate) fn has_newest_state(&self) -> bool {
-        self.newest_in.load(Ordering::SeqCst) == self.role_epoch.load(Ordering::SeqCst)
+        self.newest_state_epoch.load(Ordering::SeqCst) == self.role_epoch.load(Ordering::SeqCst)
     }
 
     /// The reason that the member failed or stopped, if it did.
@@ -192,6 +194,7 @@ impl Shared {
     /// Pends until the member fails or stops.
     pub(crate) async fn failed(&self) -> StoreError {
         let mut failure = self.failure.subscribe();
+        // The sender is a field of `self`, so the channel cannot close.
         let failed = failure.wait_for(Option::is_some).await.ok().and_then(|error| error.clone());
         failed.unwrap_or(StoreError::Stopped)
     }

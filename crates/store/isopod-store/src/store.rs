@@ -69,10 +69,10 @@ pub struct Status {
     pub log_bytes: u64,
     /// Bytes of it that are not durable yet, as [`StoreConfig::durability`] allows.
     pub unsynced_bytes: u64,
-    /// Whether this member was opened after a power failure that may have cost such bytes, and its
-    /// revisions leapt over those that are lost.
+    /// Whether this member was opened after a power failure that may have lost unsynced writes. Its
+    /// revision has then jumped ahead, past the revisions of the lost writes.
     pub has_leapt: bool,
-    /// Whether this member only learns.
+    /// Whether this member is a learner, which does not vote.
     pub learner: bool,
     /// Whether this member votes and logs but holds no data.
     pub witness: bool,
@@ -105,8 +105,8 @@ impl fmt::Debug for Store {
 }
 
 impl Store {
-    /// Opens the member whose data folder it is, or begins one there. Reads back all its state;
-    /// needs no asynchronous runtime.
+    /// Opens the member in the data directory and recovers its state, or creates a member there.
+    /// It needs no asynchronous runtime.
     pub fn open(config: StoreConfig) -> Result<Self, OpenError> {
         crate::open::open(config, None)
     }
@@ -162,7 +162,8 @@ impl Store {
         quota > 0 && self.inner.shared.state_bytes.load(Ordering::Relaxed) >= quota
     }
 
-    /// Raises the alarm that makes every member refuse what takes space, unless it is raised.
+    /// Raises the NOSPACE alarm, unless it is active. Every member then refuses requests that take
+    /// space.
     async fn raise_no_space(&self) -> Result<(), StoreError> {
         let alarm = AlarmMember { kind: AlarmKind::NoSpace, member: self.member_id() };
         if self.with_state(|state| state.alarms().any(|raised| raised == alarm)) {
@@ -177,14 +178,15 @@ impl Store {
         self.ask(|reply| Input::Propose(Command::internal(request), reply)).await.map(drop)
     }
 
-    /// Returns once the state at hand includes all that any member acknowledged before the call:
-    /// what is read from it then is linearizable. Costs nothing on a sole member.
+    /// Waits until the local state includes every write that was acknowledged before the call. A
+    /// read that follows is linearizable. On the only voter, this costs nothing.
     pub async fn barrier(&self) -> Result<(), StoreError> {
         self.check_trust()?;
         self.catch_up().await
     }
 
-    /// Like [`Self::barrier`], without the check of trust: a witness knows the membership too.
+    /// Like [`Self::barrier`], without [`Self::check_trust`]. So it also works on a witness, which
+    /// has no data but knows the membership.
     pub async fn catch_up(&self) -> Result<(), StoreError> {
         if self.inner.shared.has_newest_state() {
             return self.inner.shared.failure().map_or(Ok(()), Err);
@@ -196,12 +198,12 @@ impl Store {
     /// read of the state, this never waits.
     #[must_use]
     pub fn anybody(&self) -> Option<Actor> {
-        let auth_revision = self.inner.shared.open_at()?;
+        let auth_revision = self.inner.shared.anonymous_auth_revision()?;
         Some(Actor { user: String::new(), auth_revision })
     }
 
-    /// Refuses while this member's data is not known to be right, or if it has none: it is not to
-    /// be served then.
+    /// Fails if this member must not serve data: its data is corrupt or still unchecked, or it is a
+    /// witness.
     pub fn check_trust(&self) -> Result<(), StoreError> {
         match self.inner.shared.trust.is_sound() {
             true => Ok(()),
@@ -223,8 +225,8 @@ impl Store {
 
     /// Dates the history only once for each `bytes` of superseded versions, not after each change.
     ///
-    /// A date is a synced write of its own. A user that never reads the history by time needs dates
-    /// only as the places at which it is cut to its budget.
+    /// A date, which maps a time to a revision, is a synced write of its own. A program that never
+    /// reads the history by time needs dates only as points at which to cut the history.
     #[doc(hidden)]
     pub fn set_date_step(&self, bytes: u64) {
         self.inner.shared.date_step_bytes.store(bytes, Ordering::Relaxed);
@@ -336,8 +338,9 @@ impl Store {
     async fn change(&self, change: MemberChange) -> Result<(), StoreError> {
         let leaves = change == MemberChange::Remove(self.member_id());
         self.ask(|reply| Input::Ask(Question::Change(change.clone()), reply)).await?;
-        // A member that has removed itself learns nothing more. One that already has the change must
-        // not read either: the quorum for that may need the member that was just added.
+        // A linearizable read waits until the change is applied here. A member that has removed
+        // itself would get no answer. The read is also skipped if the change is applied already,
+        // since its quorum may need the member that was just added and is not running yet.
         if leaves || self.membership().shows(&change) {
             Ok(())
         } else {
@@ -345,7 +348,7 @@ impl Store {
         }
     }
 
-    /// Tells the cluster this member's name and where clients reach it, unless it knows.
+    /// Publishes this member's name and client URLs, unless the membership already has them.
     pub async fn publish(&self) -> Result<(), StoreError> {
         let change = self.inner.config.introduction(self.member_id());
         if self.membership().shows(&change) {
@@ -354,7 +357,7 @@ impl Store {
 
         let published = self.ask(|reply| Input::Change(change, reply)).await;
         if let Err(error @ (StoreError::TooManyWitnesses | StoreError::RoleIsFixed)) = &published {
-            // Saying it again does not help: this member must not go on.
+            // The cluster refuses this member's role. A retry cannot help, so the member fails.
             self.inner.shared.fail(error.clone());
         }
         published
@@ -368,7 +371,8 @@ impl Store {
         Ok(())
     }
 
-    /// Takes the whole state from another member, or the rest of it. None while another one arrives.
+    /// Begins or resumes receiving a snapshot from a member. Returns `None` while another snapshot
+    /// is being received.
     #[must_use]
     pub fn receive_snapshot(&self, from: u64, id: StateId) -> Option<Incoming> {
         let StoreConfig { disk, data_dir, .. } = &self.inner.config;
@@ -377,7 +381,7 @@ impl Store {
         Incoming::begin(from, id, shared, disk, data_dir, self.inner.inputs.clone())
     }
 
-    /// Reports whether a snapshot was delivered to a member.
+    /// Reports whether a snapshot was delivered to a member. Blocks while the input queue is full.
     pub fn snapshot_sent(&self, to: u64, delivered: bool) {
         // This fails only once the member has stopped.
         let _ = self.inner.inputs.send(Input::SnapshotSent(to, delivered));
@@ -391,7 +395,7 @@ impl Store {
 
     /// Reports that the cluster has removed this member, which then stops.
     pub fn removed(&self) {
-        // If the queue is full, the links to the other members still report it.
+        // If the queue is full, this report is lost. The link to each other member makes its own.
         let _ = self.inner.inputs.try_send(Input::Removed);
     }
 
@@ -401,12 +405,13 @@ impl Store {
         Watcher::new(Arc::clone(&self.inner.shared), window)
     }
 
-    /// Keeps a lease alive: its time to live, in seconds, begins anew.
+    /// Renews a lease, and returns its TTL in seconds.
     pub async fn lease_keep_alive(&self, id: LeaseId) -> Result<i64, StoreError> {
         let renewed = {
             let state = self.inner.shared.read();
             self.inner.shared.leases.renew(state.leases(), id)
         };
+        // Only the leader runs the lease timer. Any other member gets `None`, and asks the leader.
         let Some(renewed) = renewed else {
             return Ok(self.ask(|reply| Input::Ask(Question::Renew(id), reply)).await?.granted);
         };
@@ -429,6 +434,7 @@ impl Store {
             return Ok(times?);
         }
 
+        // The lease timer does not run here, so the leader is asked.
         let answer = self.ask(|reply| Input::Ask(Question::Times(id), reply)).await?;
         Ok(LeaseTimes { granted: answer.granted, remaining: answer.remaining })
     }
@@ -458,7 +464,7 @@ impl Store {
         self.inner.shared.failed().await
     }
 
-    /// Stops the member: what waits is refused, the log is closed, the threads are gone.
+    /// Stops the member: refuses the waiting requests, closes the log, and joins the threads.
     pub fn shutdown(&self) {
         self.inner.stop();
     }
@@ -489,10 +495,11 @@ impl Inner {
         let _ = self.inputs.send(Input::Stop);
         self.shared.watches.tell(News::Stop);
 
-        // The last handle may be one that the network held while a thread of ours was in it.
+        // One of the store's own threads may drop the last handle, during a call into the network.
+        // A thread cannot join itself.
         let own = std::thread::current().id();
         for thread in threads.drain(..).rev().filter(|thread| thread.thread().id() != own) {
-            // A panic of it was printed when it happened.
+            // An error means that the thread has panicked, which was printed at the time.
             let _ = thread.join();
         }
     }

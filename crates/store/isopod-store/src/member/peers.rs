@@ -72,7 +72,7 @@ impl MemberLoop {
         let ids = message.get_entries().iter().filter_map(|entry| BatchId::split(&entry.context));
         let ids: Vec<BatchId> = ids.map(|(id, _)| id).collect();
         let leading = self.replica.driver.role().leading;
-        let has_room = !leading || self.has_room();
+        let has_room = !leading || self.make_room();
         let taken = has_room && self.replica.driver.receive(message);
         for id in ids.into_iter().filter(|_| !taken) {
             self.shared.network.send(id.proposer, PeerMessage::NotTaken(id.batch).encode());

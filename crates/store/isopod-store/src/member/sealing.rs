@@ -1,40 +1,51 @@
-//! Decides when an idle log gets the empty frame that proves its last one complete.
+//! Decides when to seal an idle log. A seal is an empty frame, whose presence proves that the frame
+//! before it was written completely.
 //!
-//! The next append proves it just as well. Under a steady trickle, such as the renewals of Leases,
-//! a seal after each would double the writes to the disk. So prompt seals have a budget.
+//! The next append proves that just as well. Under a steady trickle of writes, such as the renewals
+//! of Leases, a seal after each write would double the writes to the disk. So prompt seals are
+//! limited by a token bucket. Without a token, the seal waits for [`IDLE_MAX`].
 
 use std::time::Duration;
 
-/// The number of prompt seals in a row, and the time in which one more is earned.
+/// The size of the bucket: the number of prompt seals in a row.
 const BURST: u32 = 30;
+/// The time in which the bucket gains one token.
 const REFILL: Duration = Duration::from_secs(120);
 /// The idle time after which a log is sealed regardless. Nodes renew their Leases sooner.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default)]
 pub(super) struct Sealing {
-    /// The log's last frame, and the tick at which that was first seen.
+    /// The sequence number of the log's last frame.
     sequence: u64,
+    /// The time of the tick that first saw the last append.
     since: Duration,
-    /// The time at which the budget is full again.
-    refilled: Duration,
+    /// The time at which the bucket is full again.
+    full_at: Duration,
 }
 
 impl Sealing {
-    /// Takes a tick, and reports whether a log that ends with this frame is to be sealed.
+    /// Returns whether to seal a log that ends with the frame `sequence`. Call it at every tick.
     pub(super) fn is_due(&mut self, sequence: u64, now: Duration) -> bool {
         if sequence != self.sequence {
             self.sequence = sequence;
             self.since = now;
             return false;
         }
-        self.refilled < now + REFILL * BURST || now >= self.since + IDLE_MAX
+        let has_token = self.full_at < now + REFILL * BURST;
+        has_token || self.is_overdue(now)
     }
 
-    /// Notes the log's last frame after a seal, which has written nothing if there was one already.
+    fn is_overdue(&self, now: Duration) -> bool {
+        now >= self.since + IDLE_MAX
+    }
+
+    /// Records the log's last frame after an attempt to seal, and takes a token for a prompt seal.
     pub(super) fn note_seal(&mut self, sequence: u64, now: Duration) {
-        if sequence != self.sequence && now < self.since + IDLE_MAX {
-            self.refilled = self.refilled.max(now) + REFILL;
+        // An attempt writes nothing if, for example, the log is sealed already.
+        let has_written = sequence != self.sequence;
+        if has_written && !self.is_overdue(now) {
+            self.full_at = self.full_at.max(now) + REFILL;
         }
         self.sequence = sequence;
     }

@@ -13,8 +13,9 @@ use crate::incoming::Received;
 use crate::membership::Membership;
 use crate::network::{Network, Offer, Outgoing, StateId};
 
-/// A snapshot pins the memory of its moment, so it is offered only for this long.
-const OFFERED: Duration = Duration::from_secs(10);
+/// A snapshot pins the memory of its moment, so it is offered only for this long. A request to the
+/// applier that has had no answer for this long is repeated.
+const OFFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The snapshot that can be sent.
 struct CurrentOffer {
@@ -50,17 +51,19 @@ impl Snapshots {
             driver.snapshot_sent(id, false);
         }
 
-        if self.offer.as_ref().is_some_and(|it| now.saturating_sub(it.taken_at) > OFFERED) {
+        if self.offer.as_ref().is_some_and(|it| now.saturating_sub(it.taken_at) > OFFER_TIMEOUT) {
             self.offer = None;
             driver.withdraw_snapshot();
         }
 
-        let is_on_its_way = self.awaited.is_some_and(|since| now.saturating_sub(since) < OFFERED);
+        let is_on_its_way =
+            self.awaited.is_some_and(|since| now.saturating_sub(since) < OFFER_TIMEOUT);
         if driver.wants_snapshot() && !is_on_its_way {
             self.ask(now, applier);
         }
     }
 
+    /// Asks the applier for a snapshot. If its queue is full, a later [`Self::maintain`] asks again.
     fn ask(&mut self, now: Duration, applier: &SyncSender<Task>) {
         self.awaited = applier.try_send(Task::Offer).is_ok().then_some(now);
     }

@@ -8,11 +8,11 @@ use std::time::Duration;
 use super::MemberLoop;
 use crate::driver::Driver;
 
-/// Every member keeps this much, since it may become the leader of one that is a little behind.
+/// Every member keeps this much, since it may have to lead a member that is a little behind.
 const RESERVE_BYTES: u64 = 4 << 20;
 /// The most that the leader keeps for a live member.
 const LAGGING_BYTES: u64 = 64 << 20;
-/// The most while a snapshot is on its way: what happens meanwhile must follow it.
+/// The most that is kept while a snapshot is being sent. Its receiver then needs all later entries.
 const SENDING_BYTES: u64 = 1 << 30;
 /// A member counts as live for this long after its last message, which outlasts its restart.
 const LIVE_PERIOD: Duration = Duration::from_secs(60);
