@@ -24,7 +24,7 @@ const PREVIOUS_PREFIX: &str = "isopod-before-restore-";
 /// A tree of a snapshot that is on disk beside its target. Dropping it deletes it.
 pub struct Stage {
     target: PathBuf,
-    /// Its place, until it is installed.
+    /// The location of the staged tree, or `None` once [`Stage::install`] has begun.
     path: Option<PathBuf>,
     /// Whether the target is a mount point, which cannot be renamed. The stage is then inside it.
     is_mounted: bool,
@@ -77,12 +77,15 @@ impl Reader<'_> {
         let extraction = Extraction::run(self, parent.as_fd(), parent_path, &c_name, &stage.node)?;
         syncfs(&parent).map_err(Error::file("sync", &place))?;
 
-        let found = extraction.damaged.iter().filter_map(|it| it.strip_prefix(&name).ok());
-        let repaired = self.losses()?;
-        let removed = repaired.iter().filter_map(|it| it.strip_prefix(path).ok());
-        stage.damaged = found.chain(removed).map(Path::to_owned).collect();
+        // Files are damaged if they could not be extracted, or if an earlier repair has lost them.
+        let unextracted = extraction.damaged.iter().filter_map(|it| it.strip_prefix(&name).ok());
+        let losses = self.losses()?;
+        let lost = losses.iter().filter_map(|it| it.strip_prefix(path).ok());
+        stage.damaged = unextracted.chain(lost).map(Path::to_owned).collect();
         stage.warnings = extraction.warnings;
-        if stage.damaged.iter().any(|it| it.as_os_str().is_empty()) {
+
+        let is_root_damaged = stage.damaged.iter().any(|it| it.as_os_str().is_empty());
+        if is_root_damaged {
             return Err(Error::Damaged(path.to_owned()));
         }
         Ok(stage)
@@ -126,17 +129,15 @@ impl Stage {
             }
         };
 
-        // Some network file systems cannot sync one directory.
         let changed = if self.is_mounted { fs::File::open(target) } else { Ok(parent.into()) };
-        let sync = |directory: fs::File| directory.sync_all().or_else(|_| syncfs(&directory));
-        changed.and_then(|it| Ok(sync(it)?)).map_err(Error::file("sync", target))?;
+        changed.and_then(|it| sync_directory(&it)).map_err(Error::file("sync", target))?;
         Ok(previous)
     }
 }
 
 impl Drop for Stage {
     fn drop(&mut self) {
-        // A full disk must get its space back.
+        // A full disk must get its space back. If this fails, the next restore removes the stage.
         if let Some(path) = &self.path {
             remove(path).ok();
         }
@@ -153,6 +154,7 @@ pub fn keep_previous(previous: &Path) -> Result<PathBuf> {
 /// Deletes what a restore has left beside a target, if anything.
 pub fn remove_stage(target: &Path) -> Result<()> {
     let name = stage_name(target);
+    // A stage that is missed because `target` cannot be examined only takes space until the next restore.
     let is_mounted = is_mount_point(CWD, target) && target.is_dir();
     let stage = if is_mounted { target.join(name) } else { target.with_file_name(name) };
     remove(&stage).map_err(Error::file("remove", &stage))
@@ -169,11 +171,16 @@ fn stage_name(target: &Path) -> String {
     format!("{STAGE_PREFIX}{}", digest.short())
 }
 
+/// Syncs a directory, or its whole file system: some network file systems cannot sync one directory.
+fn sync_directory(directory: &fs::File) -> io::Result<()> {
+    Ok(directory.sync_all().or_else(|_| syncfs(directory))?)
+}
+
 fn previous_name() -> String {
     format!("{PREVIOUS_PREFIX}{}", &isopod_base::id::full()[..8])
 }
 
-/// Exchanges two neighbours' names. Returns whether the target existed.
+/// Swaps two entries of one directory, atomically where possible. Returns whether the target existed.
 fn exchange(stage: &Path, target: &Path) -> io::Result<bool> {
     match renameat_with(CWD, stage, CWD, target, RenameFlags::EXCHANGE) {
         Ok(()) => return Ok(true),
@@ -182,7 +189,12 @@ fn exchange(stage: &Path, target: &Path) -> io::Result<bool> {
         Err(error) => return Err(error.into()),
     }
 
-    let exists = fs::symlink_metadata(target).is_ok();
+    // A target that is wrongly taken for missing would be overwritten, and not kept.
+    let exists = match fs::symlink_metadata(target) {
+        Ok(_) => true,
+        Err(error) if error.kind() == ErrorKind::NotFound => false,
+        Err(error) => return Err(error),
+    };
     let aside = target.with_file_name(previous_name());
     if exists {
         move_tree(target, &aside)?;
@@ -194,7 +206,7 @@ fn exchange(stage: &Path, target: &Path) -> io::Result<bool> {
     Ok(exists)
 }
 
-/// Renames a file or a tree. A directory that overlayfs refuses is created again, and gets the entries.
+/// Renames a file or a tree. A directory that overlayfs cannot rename is moved entry by entry.
 fn move_tree(from: &Path, to: &Path) -> io::Result<()> {
     let error = match fs::rename(from, to) {
         Err(error) if error.kind() == ErrorKind::CrossesDevices => error,
@@ -222,7 +234,8 @@ fn move_contents(stage: &Path, target: &Path, previous: Option<&Path>) -> io::Re
 
     let new_names = list(&staged)?;
     let mut old_names = list(&mount)?;
-    // A kept tree is replaced only if the snapshot has one of its name, as a later backup does.
+    // A kept tree is replaced only if the snapshot has an entry of the same name. That happens if
+    // the backup was taken after the tree was kept.
     old_names.retain(|name| {
         !name.to_bytes().starts_with(PREVIOUS_PREFIX.as_bytes()) || new_names.contains(name)
     });
