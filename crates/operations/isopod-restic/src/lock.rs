@@ -26,9 +26,9 @@ use crate::format::hash;
 use crate::lock_notes::LockNotes;
 use crate::{Error, Result};
 
-/// Others ignore a lock of this age.
+/// The age at which other processes ignore a lock.
 const STALE_SECONDS: i64 = 30 * 60;
-/// Its holder stops trusting it earlier, which leaves room for clocks that differ.
+/// The age at which a holder stops trusting its own lock. The margin allows for clock skew.
 const TRUSTED_SECONDS: i64 = 20 * 60;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// The time for a rival's lock to show in a listing.
@@ -63,7 +63,7 @@ struct Holder {
     /// The path of the current lock file. It is empty until the first one is written.
     path: Mutex<String>,
     notes: Option<LockNotes>,
-    /// The note of the lock at `path`.
+    /// The local file whose `flock` shows that the lock at `path` is held: see [`LockNotes`].
     note: Mutex<Option<File>>,
     /// The second until which the lock can be trusted, by the wall clock, which counts a suspend.
     trusted_until: AtomicI64,
@@ -105,7 +105,8 @@ impl Lock {
         let holder = lock.holder.clone();
         let refresher = std::thread::spawn(move || {
             while stopped.recv_timeout(REFRESH_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                // After a failure the lease runs on, until a later attempt works or it ends.
+                // A failed refresh is tried again. If none succeeds before `trusted_until`, the next
+                // change to the repository fails with `LockLost`.
                 holder.verify().and_then(|()| holder.write()).ok();
             }
         });
@@ -195,7 +196,8 @@ impl Holder {
         Ok(())
     }
 
-    /// Removes a lock if it can. Otherwise its note stays too, for the next attempt.
+    /// Removes a lock and its note. If the removal fails, the note stays, so that the next process
+    /// on this machine recognizes the lock as abandoned.
     fn remove(&self, path: &str) {
         let is_removed = self.files.store.remove(path).is_ok();
         if is_removed && let Some(notes) = &self.notes {
@@ -203,6 +205,7 @@ impl Holder {
         }
     }
 
+    /// Reads the lock back, and fails if it has been removed or is too old to trust.
     fn verify(&self) -> Result<()> {
         let path = lock(&self.path);
         if self.read(&path)?.is_none() {
@@ -222,7 +225,6 @@ impl Holder {
         let own = Record::own(Timestamp::now(), self.access);
         let own_path = lock(&self.path).clone();
 
-        // A lock that vanishes may have been refreshed under a name that the listing lacks.
         'listing: for _ in 0..MAX_LISTINGS {
             let files = store.list("locks").map_err(self.files.error("list", "locks"))?;
             // restic ignores an empty file too, which an interrupted upload can leave.
@@ -230,7 +232,10 @@ impl Holder {
                 *path != own_path && *size > 0 && id_of(path).is_some()
             };
             for (path, _) in files.into_iter().filter(is_other) {
+                // A lock that has vanished may have been refreshed under a name that this listing
+                // lacks, so the search starts again.
                 let Some(other) = self.read(&path)? else { continue 'listing };
+
                 let is_abandoned = self.notes.as_ref().is_some_and(|it| it.is_abandoned(&path));
                 if is_abandoned || other.is_stale(&own) {
                     // A stale lock is ignored whether or not it can be removed.
@@ -269,6 +274,7 @@ impl Record {
             pid: std::process::id().cast_signed(),
             uid: rustix::process::getuid().as_raw(),
             gid: rustix::process::getgid().as_raw(),
+            // Without these two, the lock becomes stale only with age.
             pid_namespace: std::fs::metadata("/proc/self/ns/pid").ok().map(|file| file.ino()),
             boot_id: std::fs::read_to_string(BOOT_ID_FILE).ok().map(|id| id.trim().to_owned()),
         }
@@ -276,6 +282,7 @@ impl Record {
 
     /// Returns whether the holder is gone, as seen by the process that has the record `own`.
     fn is_stale(&self, own: &Self) -> bool {
+        // A time that cannot be parsed proves no age, so such a lock is respected.
         let seconds = |record: &Self| Timestamp::parse(&record.time).map(Timestamp::seconds).ok();
         if let (Some(then), Some(now)) = (seconds(self), seconds(own))
             && now - then > STALE_SECONDS

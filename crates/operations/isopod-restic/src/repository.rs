@@ -22,7 +22,8 @@ use crate::lock_notes::LockNotes;
 use crate::store::{self, Pace, Store, Throttled};
 use crate::{Access, Error, Location, Lock, Reader, Result, Writer, parallel};
 
-/// restic's size, for earlier releases: they take it from the config, and keep five packs in memory.
+/// restic's default pack size. Earlier releases of isopod read the size from the repository's config,
+/// and keep five packs in memory.
 const PACK_SIZE: &str = "16MiB";
 
 /// An open repository.
@@ -104,7 +105,7 @@ impl Repository {
         options.set_datapack_size = PACK_SIZE.parse().ok();
         options.set_datapack_growfactor = Some(0);
         let create = || {
-            // Such a key would accept the password, and then fail to decrypt the new config.
+            // A key from an interrupted creation would accept the password, and then fail to decrypt the new config.
             orphans.iter().try_for_each(|key| backend.remove(FileType::Key, key, false))?;
             unopened(&backend)?.init(credentials, &KeyOptions::default(), &options)
         };
@@ -147,7 +148,7 @@ impl Repository {
         self.files.cache = Cache::open(directory.join(self.inner.config().id.to_hex()));
     }
 
-    /// Notes each lock in a local directory, so that this machine knows its own after a reboot.
+    /// Notes each lock in a local directory, so that this machine recognizes its locks after a reboot.
     /// Call it before [`Repository::lock`].
     pub fn note_locks_in(&mut self, directory: &Path) {
         self.lock_notes = LockNotes::open(directory);
@@ -264,7 +265,7 @@ impl Snapshot {
 }
 
 impl Retention {
-    /// Returns those of one series of snapshots that are not kept.
+    /// Returns the snapshots of `series` that the policy does not keep.
     pub fn expired(&self, series: Vec<Snapshot>) -> Result<Vec<Snapshot>> {
         if *self == Self::default() {
             return Ok(Vec::new());

@@ -80,7 +80,8 @@ impl Slot {
     }
 }
 
-/// Returns whether a directory's disk can take so many bytes, and keep its reserve.
+/// Returns whether a directory's disk can take `bytes` more and keep its reserve. A disk that cannot
+/// be examined counts as full, which is the safe answer for the applications that share it.
 pub(crate) fn has_room(directory: &Path, bytes: usize) -> bool {
     rustix::fs::statvfs(directory)
         .is_ok_and(|disk| disk.f_bavail * disk.f_frsize >= RESERVE_BYTES + bytes as u64)

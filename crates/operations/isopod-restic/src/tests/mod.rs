@@ -71,7 +71,8 @@ impl Store for Failing {
     }
 }
 
-/// A repository without a password, whose key derivation would take most of a test's time.
+/// A repository that is opened by its master key. Deriving a key from a password would take most of
+/// a test's time.
 struct Fixture {
     directory: TempDir,
     credentials: Credentials,
@@ -138,11 +139,9 @@ fn noise(seed: u64, length: usize) -> Vec<u8> {
     bytes
 }
 
-#[test]
-fn a_tree_comes_back_with_its_metadata() -> io::Result<()> {
-    let fixture = Fixture::new();
-    let source = fixture.path("source");
-    let odd = OsStr::from_bytes(b"a\"\\\n\xff");
+/// Fills `source` with files of many types and attributes, one of them named `odd`. Returns whether
+/// the file system has accepted an extended attribute.
+fn create_varied_tree(source: &Path, odd: &OsStr) -> io::Result<bool> {
     fs::create_dir_all(source.join("a/empty"))?;
     fs::write(source.join(odd), "odd")?;
     fs::write(source.join("a.txt"), "")?;
@@ -160,7 +159,16 @@ fn a_tree_comes_back_with_its_metadata() -> io::Result<()> {
         std::os::unix::fs::chown(source.join("link"), Some(1234), Some(5678))?;
     }
     fs::set_permissions(source.join("link"), Permissions::from_mode(0o6751))?;
-    fs::set_permissions(&source, Permissions::from_mode(0o1770))?;
+    fs::set_permissions(source, Permissions::from_mode(0o1770))?;
+    Ok(has_xattrs)
+}
+
+#[test]
+fn a_tree_comes_back_with_its_metadata() -> io::Result<()> {
+    let fixture = Fixture::new();
+    let source = fixture.path("source");
+    let odd = OsStr::from_bytes(b"a\"\\\n\xff");
+    let has_xattrs = create_varied_tree(&source, odd)?;
 
     let snapshot = fixture.back_up(&fixture.repository).expect("backup");
     let reader = fixture.repository.reader(&snapshot).expect("reader");
@@ -268,7 +276,7 @@ fn an_image_that_was_stored_without_its_size_gets_it() -> Result<()> {
     };
     let node_in = |snapshot: &Snapshot| repository.reader(snapshot)?.node(path);
 
-    // Up to 8f62b60e, a snapshot had the content of a stream and the size 0.
+    // Early releases stored a stream's content, but recorded its size as 0.
     let mut sizeless = back_up(None)?;
     let mut node = node_in(&sizeless)?;
     node.meta.size = 0;

@@ -12,7 +12,8 @@ use crate::remove_stage;
 
 const DATA: &str = "/volumes/data";
 
-/// Mounts a file system with two entries. The path leads into the sandbox, and is valid while that lives.
+/// Mounts a tmpfs with two entries in a new mount namespace. The returned path is valid while the
+/// sandbox lives.
 fn mount(fixture: &Fixture, test: &str) -> io::Result<Option<(MountSandbox, PathBuf)>> {
     let Ok(sandbox) = MountSandbox::new() else {
         isopod_testkit::skip(test, "needs root");
@@ -22,6 +23,7 @@ fn mount(fixture: &Fixture, test: &str) -> io::Result<Option<(MountSandbox, Path
     fs::create_dir(&point)?;
     assert!(sandbox.command("mount").args(["-t", "tmpfs", "none"]).arg(&point).status()?.success());
 
+    // From outside, the sandbox's mounts are visible below `/proc/PID/root`.
     let target =
         PathBuf::from(sandbox.path().replace("ns/mnt", &format!("root{}", point.display())));
     fs::create_dir(target.join("later"))?;
@@ -30,8 +32,10 @@ fn mount(fixture: &Fixture, test: &str) -> io::Result<Option<(MountSandbox, Path
 }
 
 fn names(directory: &Path) -> io::Result<Vec<String>> {
-    let entries = fs::read_dir(directory)?.flatten();
-    let mut names = Vec::from_iter(entries.map(|it| it.file_name().display().to_string()));
+    let mut names = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        names.push(entry?.file_name().display().to_string());
+    }
     names.sort();
     Ok(names)
 }

@@ -44,6 +44,7 @@ fn parts(fixture: &Fixture) -> Vec<Part> {
 
 /// Overwrites, grows, truncates, replaces and deletes files.
 fn edit(root: &Path, seed: u64) {
+    // Each of four edits draws eight bytes: one picks the file, three the offset, and one the action.
     for draw in noise(seed, 4 * 8).chunks(8) {
         let path = root.join(NAMES[usize::from(draw[0]) % NAMES.len()]);
         let offset = u64::from(u32::from_le_bytes([draw[1], draw[2], draw[3] % 64, 0]));
@@ -61,6 +62,7 @@ fn edit(root: &Path, seed: u64) {
     }
 }
 
+/// Backs up while editing files, and checks that the snapshot has them as they were in the pause.
 fn check_history(fixture: &Fixture, seed: u64) -> Result<()> {
     let root = fixture.path("source");
     fs::create_dir_all(root.join("deep/er")).expect("the directories");
@@ -80,6 +82,7 @@ fn check_history(fixture: &Fixture, seed: u64) -> Result<()> {
     edit(&root, seed * 10 + 3);
     writer.go_offline()?;
     writer.capture(parts(fixture))?;
+    // A file that an edit has deleted or renamed is `None`, and must not be in the snapshot.
     let expected = BTreeMap::from(NAMES.map(|name| (name, fs::read(root.join(name)).ok())));
     for name in NAMES {
         fixture.write(&format!("source/{name}"), "written after the pause");
@@ -125,11 +128,14 @@ mod long {
         for (kind, size) in [("xfs", "2G"), ("btrfs", "2G"), ("ext4", "2G"), ("ext4", "100M")] {
             let fixture = Fixture::new();
             let Some(_mount) = Mount::new(&fixture, kind, size) else { continue };
-            assert_eq!(chunked_in_pause(&fixture)? == 0, size == "2G", "{kind} of {size}");
+            // Without room for a clone or a shadow, the file must be chunked during the pause.
+            let has_room = size == "2G";
+            assert_eq!(chunked_in_pause(&fixture)? == 0, has_room, "{kind} of {size}");
 
             let estimate = PauseEstimate::of(&parts(&fixture))?;
+            let has_reflinks = kind != "ext4";
             let counted =
-                if kind == "ext4" { estimate.compared_bytes } else { estimate.cloned_bytes };
+                if has_reflinks { estimate.cloned_bytes } else { estimate.compared_bytes };
             assert_eq!(counted, FILE_BYTES as u64, "{kind}");
 
             (1..=20).try_for_each(|seed| check_history(&fixture, seed))?;

@@ -1,4 +1,5 @@
-//! Prunes of a repository that changes after their plan was made, which only the second proof sees.
+//! Prunes of a repository that changes after their plan was made. A prune must notice the change
+//! before it deletes data.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};

@@ -2,7 +2,7 @@
 //! not read again.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::ffi::CStr;
+use std::ffi::{CStr, CString};
 use std::fs::File;
 use std::io::{self, Cursor, ErrorKind, Read, Seek, SeekFrom};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -41,7 +41,7 @@ pub(super) struct Archiver {
     pub(super) packer: Packer,
     pub(super) chunker: Chunker,
     pub(super) transferred: Arc<AtomicU64>,
-    /// Whether writers wait for the archiver, so that it must not sync their files.
+    /// Whether the applications are paused. Their files are then not synced, which would take time.
     pub(super) is_hurried: bool,
     /// The data blobs that went to the packer.
     pub(super) added: HashSet<Id>,
@@ -203,8 +203,9 @@ impl Archiver {
             _ => None,
         };
 
-        let has_all = local::read_xattrs(entry.parent, entry.name, &mut node);
-        if !has_all.map_err(scan.failure(entry.relative))? {
+        let has_all_xattrs = local::read_xattrs(entry.parent, entry.name, &mut node)
+            .map_err(scan.failure(entry.relative))?;
+        if !has_all_xattrs {
             let problem = "an extended attribute whose name is not UTF-8, which is left out";
             self.warnings.insert(format!("{} has {problem}", scan.path(entry.relative).display()));
         }
@@ -232,16 +233,42 @@ impl Archiver {
         let directory = directory.map_err(scan.failure(entry.relative))?;
         let names = list(&directory).map_err(scan.failure(entry.relative))?;
         let earlier = previous.map(|it| self.trees.descend(it)).transpose()?.flatten();
-        let by_name: HashMap<_, _> = earlier.iter().flatten().map(|it| (&it.name, it)).collect();
+
+        let earlier_nodes = earlier.as_deref().unwrap_or_default();
+        let drafts =
+            self.store_children(scan, directory.as_fd(), entry.relative, &names, earlier_nodes)?;
+        if drafts.iter().any(|draft| draft.pending.is_some()) {
+            return Ok(Some(Pending::Directory(drafts)));
+        }
+
+        let nodes = Vec::from_iter(drafts.into_iter().map(|draft| draft.node));
+        node.subtree = Some(match previous.and_then(|previous| previous.subtree) {
+            Some(id) if earlier.as_ref() == Some(&nodes) => id,
+            _ => self.trees.save(nodes, &self.packer)?,
+        });
+        Ok(None)
+    }
+
+    /// Stores the entries of a directory, except those that are excluded, have vanished, or are
+    /// unreadable and may be skipped. `earlier` has their nodes from the previous reading.
+    fn store_children(
+        &mut self,
+        scan: &mut Scan,
+        directory: BorrowedFd<'_>,
+        relative_directory: &Path,
+        names: &[CString],
+        earlier: &[Node],
+    ) -> Result<Vec<Draft>> {
+        let by_name: HashMap<_, _> = earlier.iter().map(|it| (&it.name, it)).collect();
 
         let mut drafts = Vec::with_capacity(names.len());
-        for name in &names {
-            let relative = entry.relative.join(local::os_str(name));
+        for name in names {
+            let relative = relative_directory.join(local::os_str(name));
             if scan.is_excluded.as_ref().is_some_and(|is_excluded| is_excluded(&relative)) {
                 continue;
             }
 
-            let child = Entry { parent: directory.as_fd(), name, relative: &relative };
+            let child = Entry { parent: directory, name, relative: &relative };
             let stored = match local::inspect(child.parent, name) {
                 Ok(None) => continue,
                 Ok(Some(node)) => {
@@ -258,43 +285,37 @@ impl Archiver {
                 drafts.push(draft);
             }
         }
-
-        if drafts.iter().any(|draft| draft.pending.is_some()) {
-            return Ok(Some(Pending::Directory(drafts)));
-        }
-
-        let nodes = Vec::from_iter(drafts.into_iter().map(|draft| draft.node));
-        node.subtree = Some(match previous.and_then(|previous| previous.subtree) {
-            Some(id) if earlier.as_ref() == Some(&nodes) => id,
-            _ => self.trees.save(nodes, &self.packer)?,
-        });
-        Ok(None)
+        Ok(drafts)
     }
 
-    /// Reads a file. A later backup skips it if its times are the same, so they must reveal every
-    /// later write. Where they might not, the node gets a `ctime` that the file never has.
+    /// Updates a node's metadata from the open file. A later backup skips a file whose times are
+    /// the same, so the times must reveal every later write. Where they might not, the node gets a
+    /// `ctime` that the file never has.
+    fn refresh_metadata(&self, scan: &mut Scan, file: &File, node: &mut Node) -> io::Result<()> {
+        // A write to a mapped page changes the file's times only if the page was clean.
+        if !self.is_hurried && age(node) < WRITEBACK_TIME {
+            scan.sync(file, node.meta.ctime);
+        }
+        node.meta = node::metadata(&rustix::fs::fstat(file)?, &NodeType::File);
+
+        let min_reliable_age = if self.is_hurried { WRITEBACK_TIME } else { CLOCK_RESOLUTION };
+        if age(node) < min_reliable_age {
+            node.meta.ctime = Some(Timestamp::now());
+        }
+        Ok(())
+    }
+
+    /// Stores a file, or treats it as the pass says if it is large. Returns the work that is left.
     fn store_file(
         &mut self,
         scan: &mut Scan,
         entry: Entry<'_>,
         node: &mut Node,
     ) -> Result<Option<Pending>> {
-        let age = |node: &Node| {
-            node.meta.ctime.map_or(SignedDuration::ZERO, |it| Timestamp::now().duration_since(it))
-        };
         let file = local::open_file(entry.parent, entry.name, OFlags::RDONLY);
         let file = file.map_err(scan.failure(entry.relative))?;
-
-        // A write to a mapped page changes the file's times only if the page was clean.
-        if !self.is_hurried && age(node) < WRITEBACK_TIME {
-            scan.sync(&file, node.meta.ctime);
-        }
-        let stat = rustix::fs::fstat(&file).map_err(io::Error::from);
-        node.meta = node::metadata(&stat.map_err(scan.failure(entry.relative))?, &NodeType::File);
-        let min_reliable_age = if self.is_hurried { WRITEBACK_TIME } else { CLOCK_RESOLUTION };
-        if age(node) < min_reliable_age {
-            node.meta.ctime = Some(Timestamp::now());
-        }
+        let refreshed = self.refresh_metadata(scan, &file, node);
+        refreshed.map_err(scan.failure(entry.relative))?;
 
         let path = scan.path(entry.relative);
         let size_bytes = node.meta.size;
@@ -398,6 +419,7 @@ impl Archiver {
         Ok(())
     }
 
+    /// Returns whether a file is as in `previous`, and the repository has all of its content.
     /// A change of the owner, the mode or an extended attribute changes the `ctime` too.
     fn is_unchanged(&self, node: &Node, previous: &Node) -> bool {
         let facts = |it: &Node| (it.meta.size, it.meta.mtime, it.meta.ctime, it.meta.inode);
@@ -422,8 +444,8 @@ impl Scan {
         self.root.join(relative).components().collect()
     }
 
-    /// Writes the dirty pages of a file that was last changed at a time. Each call makes the disk
-    /// flush its cache, so for many files one call for the file system is faster.
+    /// Writes back the dirty pages of a file. Each sync makes the disk flush its cache, so after
+    /// [`MAX_FILE_SYNCS`] files the whole file system is synced once.
     fn sync(&mut self, file: &File, changed_at: Option<Timestamp>) {
         if let (Some(synced), Some(changed)) = (self.synced_at, changed_at)
             && synced.duration_since(changed) > CLOCK_RESOLUTION
@@ -435,6 +457,7 @@ impl Scan {
         self.sync_count = self.sync_count.saturating_add(1);
         if self.sync_count == MAX_FILE_SYNCS {
             let began = Timestamp::now();
+            // If this fails, the files are still synced one by one.
             self.synced_at = rustix::fs::syncfs(file).is_ok().then_some(began);
         }
         // The file can be read even where its file system cannot sync it.
@@ -465,6 +488,12 @@ impl Scan {
     }
 }
 
+/// Returns the time since a node's last change, or zero if that is unknown.
+fn age(node: &Node) -> SignedDuration {
+    node.meta.ctime.map_or(SignedDuration::ZERO, |it| Timestamp::now().duration_since(it))
+}
+
+/// Returns whether an entry was deleted after its directory was listed.
 fn has_vanished(stored: &Result<Draft>) -> bool {
     matches!(stored, Err(Error::File { source, .. }) if source.kind() == ErrorKind::NotFound)
 }

@@ -1,5 +1,8 @@
 //! The large files that change during a backup. A pause only freezes them: by a reflink where the
 //! file system has those, and else by a copy of the changed blocks.
+//!
+//! That copy is the file's *shadow*, and its [`BlockMap`] tells which blocks have changed. Reflinks
+//! and shadows are both [`scratch`] files.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -11,9 +14,9 @@ use super::scratch;
 
 /// A smaller file is one chunk or two, and is simply read again.
 pub(super) const MIN_BUSY_BYTES: u64 = 1 << 20;
-/// Each takes a descriptor, of which a process has 1,024 by default.
+/// Each scratch file takes a descriptor, of which a process has 1,024 by default.
 const MAX_SCRATCH_FILES: usize = 512;
-/// The maps of so much data take about 80 MiB.
+/// The total size of the files that get a block map. Their maps then take about 80 MiB of memory.
 const MAX_MAPPED_BYTES: u64 = 256 << 30;
 
 #[derive(Default)]
@@ -80,6 +83,8 @@ impl BusyFiles {
         copied_bytes
     }
 
+    /// Preserves a file's present content. If no reflink can be made, for whatever reason, it tries
+    /// a shadow, and then falls back to the original.
     pub(super) fn freeze(&mut self, original: Original<'_>) -> Frozen {
         let Original { directory, size_bytes, .. } = original;
         let mut busy = self.files.remove(original.path).unwrap_or_default();
@@ -97,7 +102,7 @@ impl BusyFiles {
     }
 
     /// Leaves the file with a shadow that is up to date, or with none. A failure only prolongs the
-    /// pause, during which the original is then read.
+    /// pause, during which the original is then read. Returns the number of bytes copied.
     fn update_shadow(&mut self, busy: &mut BusyFile, original: &Original<'_>) -> u64 {
         if busy.shadow.is_none() && !busy.lacks_room && self.scratch_count < MAX_SCRATCH_FILES {
             busy.shadow = scratch::create(original.directory).ok();
@@ -114,7 +119,7 @@ impl BusyFiles {
 }
 
 impl Frozen {
-    /// Returns whether it can still be read once the writers go on.
+    /// Returns whether the frozen content can still be read after the applications resume.
     pub(super) fn outlasts_pause(&self) -> bool {
         !matches!(self.source, Source::Original(_))
     }

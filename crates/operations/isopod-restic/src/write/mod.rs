@@ -38,7 +38,7 @@ pub struct Writer<'a> {
     parent: Option<Snapshot>,
     /// The latest reading of each part, whether or not it is in the snapshot.
     latest: BTreeMap<PathBuf, Node>,
-    /// The parts of each call of [`Writer::add`].
+    /// The parts in the snapshot, grouped as they were added.
     steps: Vec<Vec<StoredPart>>,
     /// The parts of [`Writer::capture`], until they become a step.
     captured: Vec<Reading>,
@@ -126,7 +126,8 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Takes the parts of the last [`Writer::add`] out of the snapshot again.
+    /// Takes the parts that were added last out of the snapshot again: those of one [`Writer::add`],
+    /// or the captured ones that one [`Writer::go_online`] has added.
     pub fn retract(&mut self) -> Result<()> {
         self.steps.pop();
         Ok(())
@@ -140,8 +141,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Makes no request for parts that were preloaded, until [`Writer::go_online`]. Their changes
-    /// wait on the local disk, unless that is nearly full.
+    /// Avoids requests to the repository for preloaded parts, until [`Writer::go_online`]. Their
+    /// changes wait on the local disk, unless that is nearly full.
     pub fn go_offline(&mut self) -> Result<()> {
         self.archiver.is_hurried = true;
         self.archiver.packer.go_offline()
@@ -175,7 +176,7 @@ impl<'a> Writer<'a> {
         self.steps.iter().flatten().find(|part| part.path == path).map(|part| &part.report)
     }
 
-    /// Returns what was left out so far.
+    /// Returns the warnings so far, such as those about files that were left out.
     pub fn warnings(&self) -> impl Iterator<Item = &str> {
         self.archiver.warnings.iter().map(String::as_str)
     }
@@ -224,10 +225,11 @@ impl<'a> Writer<'a> {
 
     fn complete(&mut self, reading: Reading) -> Result<StoredPart> {
         let path = reading.path.clone();
-        let is_reported = reading.skips_unreadable;
+        // A caller that skips unreadable files must read the report, which lists the mount points.
+        let caller_reads_report = reading.skips_unreadable;
         let (node, report) = self.archiver.complete(reading)?;
 
-        if !is_reported {
+        if !caller_reads_report {
             for point in &report.mount_points {
                 let warning =
                     format!("{} is another file system, and is left out", point.display());
@@ -240,6 +242,8 @@ impl<'a> Writer<'a> {
         Ok(StoredPart { path, node, report })
     }
 
+    /// Returns a part's node from its latest reading, or else from the parent snapshot. If the
+    /// parent is damaged there, the part is simply read in full.
     fn previous(&self, path: &Path) -> Result<Option<Node>> {
         if let Some(node) = self.latest.get(path) {
             return Ok(Some(node.clone()));

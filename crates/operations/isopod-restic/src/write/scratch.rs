@@ -16,7 +16,8 @@ pub(super) fn create(directory: BorrowedFd<'_>) -> io::Result<File> {
     Ok(openat(directory, c".", flags, Mode::RUSR | Mode::WUSR)?.into())
 }
 
-/// Fails unless the disk can take so many bytes, and still leave the application a twentieth.
+/// Fails unless the disk can take `bytes` more, and still leave the application a twentieth of its
+/// size, or [`RESERVE_BYTES`] if that is more.
 pub(super) fn require_room(file: &File, bytes: u64) -> io::Result<()> {
     let disk = fstatvfs(file)?;
     let reserve = RESERVE_BYTES.max((disk.f_blocks / 20).saturating_mul(disk.f_frsize));
@@ -29,6 +30,7 @@ pub(super) fn require_room(file: &File, bytes: u64) -> io::Result<()> {
 /// Returns a reflink of a file in `directory`.
 pub(super) fn clone(directory: BorrowedFd<'_>, file: &File, size_bytes: u64) -> io::Result<File> {
     // While the clone exists, each block that the application overwrites takes new space.
+    // This allows for a tenth of the file.
     require_room(file, size_bytes / 10)?;
     let clone = create(directory)?;
     ioctl_ficlone(&clone, file)?;
