@@ -1,4 +1,4 @@
-//! The flags, the question, and the order of the work.
+//! The command's flags, its confirmation prompt, and the order of the phases.
 
 use std::io::{BufRead, Read, Write};
 use std::path::{Path, PathBuf};
@@ -75,7 +75,7 @@ fn run(flags: &Parsed) -> Result<()> {
     let folders = data::survey(&installation, purge)?;
     let removes_program = installation.is_system() && !flags.on("keep-program");
     let program = if removes_program { package::survey()? } else { None };
-    // Nothing could stop their containers once the program is gone.
+    // Nothing could stop the users' rootless containers once the program is gone.
     let with_users = flags.on("all-users") || program.is_some();
     let users = if with_users { users::survey() } else { Vec::new() };
 
@@ -128,7 +128,7 @@ fn undo(installation: &Installation, doomed: &[Folder]) -> Result<()> {
     }
     phase::complete(installation, containers::survey_remains)?;
 
-    // This is known only while the run-time files exist.
+    // The answer depends on the run-time files, which the clean-up deletes.
     let keeps_forwarding = network::keeps_forwarding(installation)?;
     for survey in CLEAN_UP {
         phase::complete(installation, survey)?;

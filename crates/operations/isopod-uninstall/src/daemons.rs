@@ -51,6 +51,7 @@ fn stop_dns_holder(exec_root: &Path) -> Result<()> {
     Process::all().into_iter().filter(is_holder).try_for_each(|holder| holder.stop(GRACE_PERIOD))
 }
 
+/// Returns whether a process is one of this installation's daemons.
 fn is_ours(installation: &Installation, process: &Process, all: &[Process]) -> bool {
     let mut children = all.iter().filter(|other| other.parent == process.pid);
 
@@ -65,23 +66,36 @@ fn is_ours(installation: &Installation, process: &Process, all: &[Process]) -> b
         "server" | "agent" => {
             installation.clusters.iter().any(|cluster| runs_cluster(process, cluster, all))
         }
-        // These would start the engine again.
-        "backup" | "restore" => {
-            let is_usual = installation.is_default && process.is_callers() && process.shares("mnt");
-            let is_moved =
-                ["ISOPOD_HOST", "DOCKER_HOST"].iter().any(|it| process.variable(it).is_some());
-            (is_usual && !is_moved) || process.has_open(&installation.data_root.join("backup"))
-        }
-        // This is the user's own command, which may name one of our kubeconfigs.
+        // A backup or a restore would start the engine again.
+        "backup" | "restore" => is_our_backup(installation, process),
+        // Only a user starts this command, although it may name one of our kubeconfigs.
         "kube-apiserver" => false,
         part if part == "proxy" || part.starts_with("kube-") => {
-            let parent = all.iter().find(|other| other.pid == process.parent);
-            let directories = proxy_and_cluster_directories(installation);
-            directories.iter().any(|place| process.names_file_in(place) || process.has_open(place))
-                || parent.is_some_and(|parent| is_ours(installation, parent, all))
+            is_our_proxy_or_cluster_part(installation, process, all)
         }
         _ => false,
     }
+}
+
+/// Returns whether a backup or a restore works on this installation's engine.
+fn is_our_backup(installation: &Installation, process: &Process) -> bool {
+    let has_same_defaults =
+        installation.is_default && process.is_callers() && process.shares("mnt");
+    let names_engine =
+        ["ISOPOD_HOST", "DOCKER_HOST"].iter().any(|it| process.variable(it).is_some());
+    (has_same_defaults && !names_engine) || process.has_open(&installation.data_root.join("backup"))
+}
+
+/// Returns whether a process uses this installation's files, or is the child of one of its daemons.
+fn is_our_proxy_or_cluster_part(
+    installation: &Installation,
+    process: &Process,
+    all: &[Process],
+) -> bool {
+    let uses = |place: &PathBuf| process.names_file_in(place) || process.has_open(place);
+    let parent = all.iter().find(|other| other.pid == process.parent);
+    proxy_and_cluster_directories(installation).iter().any(uses)
+        || parent.is_some_and(|parent| is_ours(installation, parent, all))
 }
 
 /// Returns the directories whose files show that a proxy or a part of a cluster is this installation's.
@@ -101,20 +115,20 @@ fn proxy_and_cluster_directories(installation: &Installation) -> Vec<PathBuf> {
 /// a second server on this machine may name the first one's token file.
 fn runs_cluster(process: &Process, cluster: &Cluster, all: &[Process]) -> bool {
     let directory = &cluster.directory;
-    let names_it = |process: &Process| {
+    let names_directory = |process: &Process| {
         process.flag("data-dir").pop().is_some_and(|path| process.path(&path) == *directory)
     };
     // The data directory may be in a settings file. The children then have it as a flag.
     let mut children = all.iter().filter(|it| it.parent == process.pid && !it.part.is_empty());
-    let has_store = || {
+    let holds_lock = || {
         let mut files = process.open_files().into_iter();
         files.any(|file| file.starts_with(directory) && is_lock(&file))
     };
     let uses_defaults = cluster.is_default && process.arguments.is_empty() && process.is_callers();
 
-    let uses_directory = names_it(process)
-        || children.any(|child| !child.flag("pid-file").is_empty() && names_it(child))
-        || has_store()
+    let uses_directory = names_directory(process)
+        || children.any(|child| !child.flag("pid-file").is_empty() && names_directory(child))
+        || holds_lock()
         || (uses_defaults && process.shares("mnt"));
     uses_directory && process.sees(directory)
 }
@@ -123,7 +137,7 @@ fn is_lock(file: &Path) -> bool {
     file.ends_with("lock") || file.extension().is_some_and(|end| end == "pid" || end == "lock")
 }
 
-/// Lists the daemons of every installation.
+/// Lists the daemons of every installation. After the uninstall, those are the other installations'.
 pub(crate) fn others() -> Vec<Process> {
     let parts = ["engine", "server", "agent", "store", "registry", "dashboard", "proxy"];
     let mut all = Process::all();
@@ -156,9 +170,11 @@ pub(crate) fn survey_profile(installation: &Installation) -> Result<Vec<Step>> {
     Ok(vec![Step::new(format!("unload AppArmor profile {name}"), unload)])
 }
 
-/// Returns whether the profile confines a process although this installation has no containers left.
+/// Returns whether the profile confines a process that is not this installation's. While the
+/// installation still has containers, as when the plan is printed, it assumes that there is none.
 fn confines_others(installation: &Installation, profile: &str) -> bool {
     let is_confined = |process: &Process| {
+        // Only root gets here, so a label that cannot be read is that of a process that has ended.
         let label = fs::read_to_string(format!("/proc/{}/attr/current", process.pid));
         label.is_ok_and(|label| label.split(' ').next() == Some(profile))
     };

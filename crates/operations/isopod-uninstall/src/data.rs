@@ -4,6 +4,7 @@
 //! creates are deleted, by name. The entry that marks a directory as isopod's goes last.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -11,11 +12,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 
 use crate::cluster::{Cluster, PURGE_MARK};
-use crate::files::{self, entries, exists, resolve};
+use crate::files::{self, entries, resolve};
 use crate::installation::{ENGINE_LOCK, EXEC_ROOT_OWNER, Installation};
 use crate::phase::Step;
-use crate::{mounts, say};
+use crate::{mounts, say, warn};
 
+/// The entries that the engine creates in its exec root.
 const EXEC_ROOT: [&str; 17] = [
     "apps",
     "containers",
@@ -35,12 +37,13 @@ const EXEC_ROOT: [&str; 17] = [
     "volumes",
     EXEC_ROOT_OWNER,
 ];
+/// The entries that isopod creates in a data root.
 const DATA_ROOT: [&str; 28] = [
     "alerts",
     "applications",
     "apps",
     "audit",
-    // The user may well keep a repository in a directory of this name.
+    // `backup` is not deleted as a whole, because the user may keep a repository in it.
     "backup/cache",
     "backup/command",
     "backup/files",
@@ -96,7 +99,8 @@ pub(crate) struct Folder {
 enum Kind {
     /// A directory of isopod's, in which anything that stays is reported.
     Own,
-    /// A cluster's data directory, whose marks are inside its entries.
+    /// A cluster's data directory. The files that identify it are inside its entries, so
+    /// [`PURGE_MARK`] stands in for them during the deletion, in case that is interrupted.
     Cluster,
     /// A directory that other software has entries in, which need no mention.
     Shared,
@@ -104,11 +108,12 @@ enum Kind {
 
 impl Folder {
     fn new(root: &Path, content: impl Into<String>, kind: Kind, mut entries: Vec<PathBuf>) -> Self {
-        entries.retain(|entry| exists(entry));
+        entries.retain(|entry| is_present(entry));
         Self { root: root.to_owned(), content: content.into(), entries, kind }
     }
 
     pub(crate) fn size_bytes(&self) -> u64 {
+        // The size is only shown. Without the mount table it includes what is mounted below.
         let mount_points = mount_points().unwrap_or_default();
         self.entries.iter().map(|entry| files::size_bytes(entry, &mount_points)).sum()
     }
@@ -122,34 +127,59 @@ impl Folder {
         }
 
         for entry in &self.entries {
-            if self.kind != Kind::Shared && entry.is_symlink() && entry.is_dir() {
-                say(format_args!("kept {}, to which a link led", resolve(entry).display()));
-            }
-            files::remove(entry, &mount_points)?;
-
-            let parent = entry.parent().filter(|parent| *parent != self.root);
-            if self.kind != Kind::Shared
-                && let Some(parent) = parent
-            {
-                // This fails while the parent holds anything else, which must stay.
-                fs::remove_dir(parent).ok();
+            if self.kind == Kind::Shared {
+                files::remove(entry, &mount_points)?;
+            } else {
+                self.delete_own_entry(entry, &mount_points)?;
             }
         }
         if self.kind == Kind::Cluster {
             files::remove(&mark, &mount_points)?;
         }
 
-        if fs::remove_dir(&self.root).is_err() && self.kind != Kind::Shared {
-            let is_mount = |entry: &Path| mount_points.iter().find(|it| it.starts_with(entry));
-            for entry in entries(&self.root) {
-                match is_mount(&entry) {
-                    Some(point) => say(format_args!("kept {}: it is mounted", point.display())),
-                    None => say(format_args!("kept {}", entry.display())),
-                }
-            }
+        let is_removed = fs::remove_dir(&self.root).is_ok();
+        if !is_removed && self.kind != Kind::Shared {
+            self.report_kept_entries(&mount_points);
         }
         Ok(())
     }
+
+    /// Deletes an entry, and the subdirectory that held it if that is now empty.
+    fn delete_own_entry(&self, entry: &Path, mount_points: &[PathBuf]) -> Result<()> {
+        if entry.is_symlink() && entry.is_dir() {
+            say(format_args!("kept {}, to which a link led", resolve(entry).display()));
+        }
+        files::remove(entry, mount_points)?;
+
+        if let Some(parent) = entry.parent().filter(|parent| *parent != self.root) {
+            // This fails while the parent holds anything else, which must stay.
+            fs::remove_dir(parent).ok();
+        }
+        Ok(())
+    }
+
+    fn report_kept_entries(&self, mount_points: &[PathBuf]) {
+        for entry in entries(&self.root) {
+            match mount_points.iter().find(|point| point.starts_with(&entry)) {
+                Some(point) => say(format_args!("kept {}: it is mounted", point.display())),
+                None => say(format_args!("kept {}", entry.display())),
+            }
+        }
+    }
+}
+
+/// Returns whether an entry exists. One that cannot be examined is left alone, with a warning.
+fn is_present(entry: &Path) -> bool {
+    let Err(error) = entry.symlink_metadata() else { return true };
+    if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) {
+        warn(format_args!("cannot examine {}, so it is left alone: {error}", entry.display()));
+    }
+    false
+}
+
+/// Returns whether nothing listens on a socket. One that we may not connect to could be in use.
+fn has_no_listener(socket: &Path) -> bool {
+    UnixStream::connect(socket).is_err_and(|error| error.kind() != ErrorKind::PermissionDenied)
 }
 
 fn mount_points() -> Result<Vec<PathBuf>> {
@@ -189,15 +219,17 @@ pub(crate) fn run_time_files(installation: &Installation) -> Result<Vec<Step>> {
         }
     }
 
-    // Connecting starts an engine whose socket belongs to systemd, so a plan must not try.
+    // Connecting starts an engine whose socket belongs to systemd, so the socket is probed only
+    // once the units are known to be stopped.
     let is_stopped = || crate::units::survey(installation).is_ok_and(|steps| steps.is_empty());
-    let is_abandoned = |socket: &&PathBuf| is_stopped() && UnixStream::connect(socket).is_err();
+    let is_abandoned = |socket: &&PathBuf| is_stopped() && has_no_listener(socket);
     if let Some(socket) = installation.socket.as_ref().filter(is_abandoned) {
         let stem = socket.file_stem().unwrap_or_default().to_string_lossy();
         let beside =
             ["log", "start.lock"].map(|end| socket.with_file_name(format!("{stem}-engine.{end}")));
         let is_socket = socket.symlink_metadata().is_ok_and(|it| it.file_type().is_socket());
 
+        // Only what is known to be a socket or a regular file is deleted.
         let files = beside.into_iter().filter(|file| file.is_file());
         for file in files.chain(is_socket.then(|| socket.clone())) {
             let description = format!("delete {}", file.display());
@@ -221,12 +253,14 @@ fn refuse_primary(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Lists the data in the order of its deletion: a folder goes before the one that leads to it.
+/// Lists the data in the order of its deletion: a folder goes before the one whose files are needed
+/// to find it, so that an interrupted purge can be repeated.
 pub(crate) fn survey(installation: &Installation, to_delete: bool) -> Result<Vec<Folder>> {
     let root = &installation.data_root;
     if to_delete && let Some(engine) = isopod_engine::foreign_engine(root) {
         bail!("{} holds data of {engine}: run this without --purge", root.display());
     }
+    // An unreadable directory passes for empty here. Nothing is deleted from a root that is not ours.
     if !installation.owns_data_root && !entries(root).is_empty() {
         bail!("{} is not the data root of an isopod engine; nothing was changed", root.display());
     }
@@ -302,11 +336,12 @@ pub(crate) fn purge(installation: &Installation, folders: &[Folder]) -> Result<(
         return Ok(());
     }
 
-    // The files of containers belong to subordinate IDs, which the user is root over only there.
+    // The files of containers belong to subordinate IDs, so the user can delete them only from
+    // inside the engine's user namespace.
     if installation.is_rootless && installation.data_root.join("engine-id").exists() {
         let exec_root = installation.exec_root.as_ref().unwrap_or(&installation.data_root);
         if let Err(error) = isopod_engine::rootless::enter(exec_root) {
-            crate::warn(isopod_base::chain(&error));
+            warn(isopod_base::chain(&error));
         }
     }
 

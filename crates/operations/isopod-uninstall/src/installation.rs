@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -10,6 +11,7 @@ use isopod_engine::Config;
 use isopod_journal::Journal;
 use isopod_pods::{NetworkConfig, Sandbox};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use crate::cluster::{self, Cluster};
 use crate::files::{entries, resolve};
@@ -79,22 +81,18 @@ impl Installation {
         let settings = settings_directory.as_deref().map(read_settings).transpose()?;
         let settings = settings.unwrap_or_default();
 
-        let configured = settings.data_root.unwrap_or_else(|| usual.data_root.clone());
+        let configured_data = settings.data_root.unwrap_or_else(|| usual.data_root.clone());
         let moved_by_service = if is_default {
-            processes
-                .iter()
-                .find_map(service_data_root)
-                .filter(|path| *path != resolve(&configured))
+            data_root_moved_by_service(&configured_data, &processes)
         } else {
             None
         };
         let given_data_root =
-            std::path::absolute(moved_data.or(moved_by_service).unwrap_or(configured))?;
+            std::path::absolute(moved_data.or(moved_by_service).unwrap_or(configured_data))?;
         let data_root = resolve(&given_data_root);
 
-        let configured = moved_exec.or(settings.exec_root).unwrap_or(usual.exec_root);
-        let exec_root = find_exec_root(&data_root, configured, &processes);
-        let is_marked = [ENGINE_LOCK, "journal/lock"].iter().any(|it| data_root.join(it).is_file());
+        let configured_exec = moved_exec.or(settings.exec_root).unwrap_or(usual.exec_root);
+        let exec_root = find_exec_root(&data_root, configured_exec, &processes);
         let is_usual = data_root == resolve(&usual.data_root);
 
         // A damaged journal must not prevent the removal.
@@ -105,7 +103,7 @@ impl Installation {
 
         let mut installation = Self {
             pods,
-            owns_data_root: is_marked || is_usual || exec_root.is_some(),
+            owns_data_root: has_engine_files(&data_root) || is_usual || exec_root.is_some(),
             given_data_root,
             data_root,
             exec_root,
@@ -163,6 +161,12 @@ impl Installation {
     }
 }
 
+/// Returns whether an engine has left its lock files in a directory. One that cannot be examined
+/// has none, which only keeps it from being deleted.
+fn has_engine_files(data_root: &Path) -> bool {
+    [ENGINE_LOCK, "journal/lock"].iter().any(|name| data_root.join(name).is_file())
+}
+
 fn variable(name: &str) -> Option<PathBuf> {
     std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
 }
@@ -186,7 +190,7 @@ fn socket(is_rootless: bool, is_default: bool, names_data_root: bool) -> Result<
         "{name} is {host}, but uninstall works on this machine's directories: unset it to remove \
          the default installation, or name another with --data-root"
     );
-    // DOCKER_HOST may be Docker's.
+    // The socket that DOCKER_HOST names may be Docker's, and must not be deleted.
     Ok((name == "ISOPOD_HOST" && path.is_absolute()).then(|| path.to_owned()))
 }
 
@@ -201,6 +205,11 @@ fn read_settings(directory: &Path) -> Result<Settings> {
     }
     serde_json::from_str(&text)
         .with_context(|| format!("cannot read the data root from {}", path.display()))
+}
+
+/// Returns the data root that the running service uses, if that is not the configured one.
+fn data_root_moved_by_service(configured: &Path, processes: &[Process]) -> Option<PathBuf> {
+    processes.iter().find_map(service_data_root).filter(|path| *path != resolve(configured))
 }
 
 /// Returns the data root of the caller's `isopod.service`, which a drop-in may have moved.
@@ -223,6 +232,7 @@ fn find_exec_root(data_root: &Path, configured: PathBuf, processes: &[Process]) 
         };
         Some(process.path(&path)).filter(|path| process.sees(path))
     });
+    // A directory whose owner cannot be read is not known to be ours, and is left alone.
     let is_owned = |path: &PathBuf| {
         let owner = fs::read(path.join(EXEC_ROOT_OWNER));
         owner.is_ok_and(|owner| owner == data_root.as_os_str().as_encoded_bytes())
@@ -241,7 +251,7 @@ fn read_pod_records(data_root: &Path) -> Result<PodRecords> {
     let scratch = tempfile::tempdir()?;
     // The records hold secrets.
     let copy = scratch.path().join("journal");
-    std::os::unix::fs::DirBuilderExt::mode(&mut fs::DirBuilder::new(), 0o700).create(&copy)?;
+    fs::DirBuilder::new().mode(0o700).create(&copy)?;
     for file in files {
         fs::copy(&file, copy.join(file.file_name().unwrap_or_default()))?;
     }
@@ -249,7 +259,17 @@ fn read_pod_records(data_root: &Path) -> Result<PodRecords> {
     let journal = Journal::open(&copy)?;
     let sandboxes = journal.scan("sandbox/").into_iter();
     Ok(PodRecords {
-        sandboxes: sandboxes.filter_map(|(_, bytes)| serde_json::from_slice(&bytes).ok()).collect(),
-        network: journal.get("pod-network").and_then(|bytes| serde_json::from_slice(&bytes).ok()),
+        sandboxes: sandboxes.filter_map(|(_, bytes)| parse_record(&bytes)).collect(),
+        network: journal.get("pod-network").and_then(|bytes| parse_record(&bytes)),
     })
+}
+
+/// Parses a record of the journal. A damaged one must not prevent the removal.
+fn parse_record<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    let record = serde_json::from_slice(bytes).ok();
+    if record.is_none() {
+        // The parser's message could quote a secret.
+        crate::warn("one of the engine's records of pods is damaged, so parts of a pod may remain");
+    }
+    record
 }

@@ -1,5 +1,6 @@
 //! The systemd units that run the default installation.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -9,7 +10,7 @@ use isopod_client::ServiceManager;
 use crate::installation::Installation;
 use crate::phase::Step;
 
-/// The units, those that use the engine first.
+/// The units in the order of stopping: the engine's come after those that use it.
 const UNITS: [&str; 6] = [
     "isopod-backup.timer",
     "isopod-backup.service",
@@ -24,23 +25,29 @@ const TIMER_STAMP: &str = "/var/lib/systemd/timers/stamp-isopod-backup.timer";
 
 /// Disables and stops the units. Containers outlive them.
 pub(crate) fn survey(installation: &Installation) -> Result<Vec<Step>> {
-    let user = installation.is_rootless;
+    let is_user_manager = installation.is_rootless;
     let manager = ServiceManager::detect();
     let has_systemd = matches!(manager, Some(ServiceManager::Systemd));
-    if !installation.is_default || (user && !has_systemd) {
+    if !installation.is_default || (is_user_manager && !has_systemd) {
         return Ok(Vec::new());
     }
 
     let step = |verb: &'static str, unit: &'static str| {
-        Step::new(format!("{verb} {unit}"), move || systemctl(user, &[verb, "--quiet", unit]))
+        Step::new(format!("{verb} {unit}"), move || {
+            systemctl(is_user_manager, &[verb, "--quiet", unit])
+        })
     };
-    let is_enabled = |unit: &&str| query(user, "is-enabled", unit).starts_with("enabled");
+    let is_enabled =
+        |unit: &&str| query(is_user_manager, "is-enabled", unit).starts_with("enabled");
     let mut steps =
         Vec::from_iter(UNITS.into_iter().filter(is_enabled).map(|it| step("disable", it)));
 
     let is_running = |unit: &&str| {
         manager.is_some()
-            && !matches!(query(user, "is-active", unit).as_str(), "" | "inactive" | "failed")
+            && !matches!(
+                query(is_user_manager, "is-active", unit).as_str(),
+                "" | "inactive" | "failed"
+            )
     };
     steps.extend(UNITS.into_iter().filter(is_running).map(|unit| step("stop", unit)));
     Ok(steps)
@@ -52,6 +59,7 @@ pub(crate) fn survey_stamp(installation: &Installation) -> Result<Vec<Step>> {
 }
 
 fn delete_stamp(stamp: &Path) -> Vec<Step> {
+    // A stamp that is overlooked does no harm: it only holds a time.
     if !stamp.is_file() {
         return Vec::new();
     }
@@ -60,7 +68,8 @@ fn delete_stamp(stamp: &Path) -> Vec<Step> {
     vec![Step::new(description, move || Ok(std::fs::remove_file(&stamp)?))]
 }
 
-/// Returns whether the package will start this user's engine at the next login.
+/// Returns whether the package will start this user's engine at the next login. The answer only
+/// decides about a hint, so any failure counts as no.
 pub(crate) fn starts_at_login(installation: &Installation) -> bool {
     installation.is_default
         && installation.is_rootless
@@ -69,21 +78,29 @@ pub(crate) fn starts_at_login(installation: &Installation) -> bool {
 }
 
 /// Runs `systemctl`, for the user's manager or the system's.
-pub(crate) fn systemctl(user: bool, arguments: &[&str]) -> Result<()> {
-    let output = command(user).args(arguments).output().context("run systemctl")?;
+pub(crate) fn systemctl(is_user_manager: bool, arguments: &[&str]) -> Result<()> {
+    let output = command(is_user_manager).args(arguments).output().context("run systemctl")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(())
 }
 
 /// Returns systemctl's answer, or nothing if there is no such program, manager or unit.
-fn query(user: bool, question: &str, unit: &str) -> String {
-    let answer = command(user).args([question, unit]).output().map(|output| output.stdout);
-    String::from_utf8_lossy(&answer.unwrap_or_default()).trim().to_owned()
+fn query(is_user_manager: bool, question: &str, unit: &str) -> String {
+    match command(is_user_manager).args([question, unit]).output() {
+        Ok(output) => String::from_utf8_lossy(&output.stdout).trim().to_owned(),
+        Err(error) => {
+            // A missing program gives EACCES if `PATH` has a directory that cannot be searched.
+            if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) {
+                crate::warn(format_args!("cannot run systemctl {question} {unit}: {error}"));
+            }
+            String::new()
+        }
+    }
 }
 
-fn command(user: bool) -> Command {
+fn command(is_user_manager: bool) -> Command {
     let mut command = Command::new("systemctl");
-    command.args(user.then_some("--user")).stdin(Stdio::null());
+    command.args(is_user_manager.then_some("--user")).stdin(Stdio::null());
     command
 }
 
