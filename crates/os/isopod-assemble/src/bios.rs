@@ -113,7 +113,7 @@ impl BiosFormat {
     }
 }
 
-fn check(system: &System) -> Result<(), Error> {
+fn require_amd64_kernel(system: &System) -> Result<(), Error> {
     if system.kernel.is_empty() {
         return Err(Error::Input("this format needs a kernel; set kernel.image".into()));
     }
@@ -124,8 +124,8 @@ fn check(system: &System) -> Result<(), Error> {
 }
 
 fn iso(system: &System) -> Result<Vec<u8>, Error> {
-    check(system)?;
-    // Without a program in it, UEFI firmware passes the ISO's ESP by.
+    require_amd64_kernel(system)?;
+    // The ISO's EFI system partition stays empty, so UEFI firmware skips it.
     bios_iso(system, &system.initrd()?, &Tree::default())
 }
 
@@ -142,7 +142,7 @@ pub fn bios_iso(system: &System, initrd: &[u8], esp: &Tree) -> Result<Vec<u8>, E
 /// Returns a disk with GRUB in its first partition, and the kernel and initramfs in its second.
 /// Its size is a multiple of `unit_bytes`.
 fn disk(system: &System, options: &OutputOptions, unit_bytes: u64) -> Result<SparseImage, Error> {
-    check(system)?;
+    require_amd64_kernel(system)?;
     let mut files = Tree::default();
     let initrd = system.initrd()?;
     let uuid = Uuid::derive(&[&system.kernel, &initrd, system.cmdline.as_bytes()].concat());

@@ -12,6 +12,8 @@ use crate::{Error, Image};
 /// The path of our init in a system's root.
 pub(crate) const INIT_PATH: &str = "sbin/isopod-init";
 pub(crate) const TOOLBOX_PATH: &str = "bin/isobox";
+/// The paths at which the kernel looks for init, in an initramfs and on a disk.
+const INIT_LINKS: [&str; 2] = ["init", "sbin/init"];
 
 /// Returns the built-in image of this name, if it is one.
 pub(crate) fn image(name: &str, platform: &Platform) -> Result<Option<Image>, Error> {
@@ -25,14 +27,17 @@ pub(crate) fn image(name: &str, platform: &Platform) -> Result<Option<Image>, Er
             "built-in images exist only for this machine's architecture".into(),
         ));
     }
+
     let source = locate(program, variable)?;
     let bytes = read(&source)?;
     let mut image =
         Image { name: name.into(), digest: Digest::sha256(&bytes).to_string(), ..Image::default() };
     image.tree.insert(path, Node::file(bytes, 0o755))?;
-    let links = if path == INIT_PATH { "init\nsbin/init".into() } else { applets(&source)? };
-    for link in links.lines() {
-        image.tree.insert(link, Node::symlink(format!("/{path}")))?;
+
+    let is_init = path == INIT_PATH;
+    let links = if is_init { INIT_LINKS.map(String::from).to_vec() } else { applets(&source)? };
+    for link in &links {
+        image.tree.insert(link.as_str(), Node::symlink(format!("/{path}")))?;
     }
     image.tree.insert("tmp", Node::directory(0o1777))?;
     image.config.env = vec!["PATH=/usr/sbin:/usr/bin:/sbin:/bin".into()];
@@ -65,10 +70,12 @@ pub fn require_loader(root: &Tree, path: &str) -> Result<(), Error> {
     }
 }
 
+/// Returns the path that `variable` names, or else that of `program` beside this executable.
 fn locate(program: &str, variable: &str) -> Result<PathBuf, Error> {
     let beside = std::env::current_exe()?.with_file_name(program);
     let path = std::env::var_os(variable).map_or(beside, PathBuf::from);
-    if !path.is_file() {
+    // Any other problem with the path is reported when the program is read.
+    if matches!(path.try_exists(), Ok(false)) {
         return Err(Error::Input(format!(
             "{} is missing; install {program} beside isopod, or set {variable}",
             path.display()
@@ -78,7 +85,7 @@ fn locate(program: &str, variable: &str) -> Result<PathBuf, Error> {
 }
 
 /// Returns the toolbox's links, except those that would replace init.
-fn applets(toolbox: &std::path::Path) -> Result<String, Error> {
+fn applets(toolbox: &std::path::Path) -> Result<Vec<String>, Error> {
     let output = std::process::Command::new(toolbox).arg("--list-full").output()?;
     if !output.status.success() {
         return Err(Error::Input(format!("{} --list-full failed", toolbox.display())));
@@ -86,5 +93,5 @@ fn applets(toolbox: &std::path::Path) -> Result<String, Error> {
     let text = String::from_utf8_lossy(&output.stdout);
     let links =
         text.lines().filter(|link| !matches!(*link, "sbin/init" | "linuxrc" | TOOLBOX_PATH));
-    Ok(links.collect::<Vec<_>>().join("\n"))
+    Ok(links.map(String::from).collect())
 }
