@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
@@ -17,7 +18,7 @@ use crate::check::wants_json;
 use crate::diff::changed_lines;
 use crate::host::{APPLIED_CONFIG, Host, PREVIOUS_CONFIG, ROOT_FLAGS, kernel_arguments};
 use crate::input::{FILE_FLAGS, load};
-use crate::{Action, engine_storage, firewall, mirror, say, timesync, volumes, zram};
+use crate::{Action, engine_storage, firewall, mirror, say, timesync, volumes, warn, zram};
 
 pub(crate) static PLAN: Action = Action {
     names: &["plan"],
@@ -41,6 +42,7 @@ pub(crate) static APPLY: Action = Action {
     ..Action::DEFAULT
 };
 
+/// One entry of a plan, which is printed as `ACTION KIND NAME` with the details below.
 #[derive(Serialize)]
 struct Change {
     action: &'static str,
@@ -113,8 +115,9 @@ fn apply(flags: &Parsed) -> Result<()> {
     crate::access::refresh(&host)?;
     let mut units = host.generate_units()?;
 
-    // The rest concerns a running init, which a root below a directory lacks.
-    if !host.path(CONTROL_SOCKET)?.exists() {
+    // The remaining steps need a running init, which a directory given by `--root` lacks.
+    let socket = host.path(CONTROL_SOCKET)?;
+    if present(&socket, fs::metadata(&socket)).is_none() {
         return Ok(());
     }
     let before = host.init()?.status()?;
@@ -240,7 +243,7 @@ fn changes(old: &Config, new: &Config, root: &Root) -> Result<Vec<Change>> {
     let new_nodes = nodes(new);
     for (path, (kind, node)) in &new_nodes {
         let place = root.join(path)?;
-        let found = fs::symlink_metadata(&place).ok();
+        let found = present(&place, fs::symlink_metadata(&place));
         let mut details =
             if *kind == "file" { content_details(node, &place, &fetcher)? } else { Vec::new() };
         let old_node = old_nodes.get(path).map(|(_, old)| old);
@@ -258,7 +261,7 @@ fn changes(old: &Config, new: &Config, root: &Root) -> Result<Vec<Change>> {
             continue;
         }
         let place = root.join(path)?;
-        if place.symlink_metadata().is_ok() {
+        if present(&place, place.symlink_metadata()).is_some() {
             // Only what is exactly as the old configuration wrote it can be deleted without loss.
             let action = if is_untouched(node, &place, &fetcher) { "delete" } else { "keep" };
             changes.push(Change::new(action, kind, path, Vec::new()));
@@ -267,14 +270,26 @@ fn changes(old: &Config, new: &Config, root: &Root) -> Result<Vec<Change>> {
     Ok(changes)
 }
 
+/// Returns what was read from `place`, or `None` if nothing is there. Any other failure gives `None`
+/// with a warning, so that a user who cannot read every file still gets a plan.
+fn present<T>(place: &Path, outcome: io::Result<T>) -> Option<T> {
+    if let Err(error) = &outcome
+        && error.kind() != ErrorKind::NotFound
+    {
+        warn(format_args!("cannot read {}, so it counts as missing: {error}", place.display()));
+    }
+    outcome.ok()
+}
+
 /// Describes how the file at `place` differs from the contents that `node` asks for.
 fn content_details(node: &Node, place: &Path, fetcher: &Fetcher) -> Result<Vec<String>> {
-    let before = fs::read(place).unwrap_or_default();
+    let before = present(place, fs::read(place)).unwrap_or_default();
     let after = desired_contents(node, place, fetcher)?;
     if before == after {
         return Ok(Vec::new());
     }
 
+    // Others may not read such a file, so it may hold a secret.
     let is_private = node.mode.is_some_and(|mode| mode & 0o004 == 0);
     if is_private {
         return Ok(vec!["the contents are not shown, because the file is private".into()]);
@@ -313,14 +328,16 @@ fn attribute_details(
     details
 }
 
-/// Tests whether `place` has exactly the link or the inline contents of `node`.
+/// Tests whether `place` has exactly the link or the inline contents of `node`. If either side
+/// cannot be read, the answer is no, so that the file is kept.
 fn is_untouched(node: &Node, place: &Path, fetcher: &Fetcher) -> bool {
     match (&node.target, &node.contents.source) {
         (Some(target), _) => {
             fs::read_link(place).is_ok_and(|found| found.as_os_str() == target.as_str())
         }
         (_, Some(source)) if source.starts_with("data:") => {
-            desired_contents(node, place, fetcher).ok() == fs::read(place).ok()
+            let Ok(desired) = desired_contents(node, place, fetcher) else { return false };
+            fs::read(place).is_ok_and(|found| found == desired)
         }
         _ => false,
     }
