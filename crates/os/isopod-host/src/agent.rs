@@ -72,13 +72,13 @@ fn update_until_reboot(host: &Host) -> Result<()> {
     let mut failures = 0;
     loop {
         keep_esp_mounted(host);
-        succeeds(access::refresh(host));
+        warn_on_failure(access::refresh(host));
         let settings = read_settings(host)?;
         let id = host.root.read("/etc/machine-id")?;
         let lock =
             settings.fleet_lock.as_ref().map(|url| FleetLock::new(url, &settings.group, id.trim()));
-        if may_hold_slot {
-            may_hold_slot = !succeeds(lock.as_ref().map_or(Ok(()), |lock| Ok(lock.release()?)));
+        if may_hold_slot && release_slot(lock.as_ref()) {
+            may_hold_slot = false;
         }
 
         // `isopod cluster upgrade` reboots into its release after it has drained the node.
@@ -87,23 +87,25 @@ fn update_until_reboot(host: &Host) -> Result<()> {
         match &settings.image {
             Some(image) if is_due && !is_cluster_upgrade => {
                 last_check = Some(Instant::now());
-                succeeds(poll(host, image, &mut failures));
+                warn_on_failure(poll(host, image, &mut failures));
             }
             None if failures > 0 => {
                 failures = 0;
-                succeeds(report_update_failure(host, ""));
+                warn_on_failure(report_update_failure(host, ""));
             }
             _ => {}
         }
 
+        // A release that has not used up its boot attempts waits for a reboot.
         let staged = host.slots()?.passive().filter(|entry| entry.tries_left > Some(0)).cloned();
-        // The reboot may come days after the download, and the host changes meanwhile.
+        // The baseline is recorded on every round, because the reboot may come days after the
+        // download, and the host's addresses and workloads change meanwhile.
         if let Some(release) = staged.as_ref().and_then(|entry| entry.root_hash()) {
-            succeeds(Baseline::record(host, release));
+            warn_on_failure(Baseline::record(host, release));
         }
 
         if staged.is_some() && !is_cluster_upgrade && allows_reboot_now(&settings) {
-            if succeeds(lock.map_or(Ok(()), |lock| Ok(lock.acquire()?))) {
+            if acquire_slot(lock.as_ref()) {
                 return reboot(host);
             }
             // The request may have taken the slot although its answer was lost.
@@ -111,6 +113,16 @@ fn update_until_reboot(host: &Host) -> Result<()> {
         }
         sleep(settings.interval.clamp(HEALTH_INTERVAL, RETRY_INTERVAL));
     }
+}
+
+/// Asks FleetLock for a reboot slot, and returns whether the host may reboot.
+fn acquire_slot(lock: Option<&FleetLock>) -> bool {
+    lock.is_none_or(|lock| succeeds(lock.acquire().map_err(Into::into)))
+}
+
+/// Gives the reboot slot back, and returns whether the host is now sure to hold none.
+fn release_slot(lock: Option<&FleetLock>) -> bool {
+    lock.is_none_or(|lock| succeeds(lock.release().map_err(Into::into)))
 }
 
 /// Tests whether automatic updates and reboots are on, and a reboot window is open.
@@ -142,8 +154,13 @@ fn report_update_failure(host: &Host, message: &str) -> Result<()> {
 
 fn keep_esp_mounted(host: &Host) {
     if let Some(mirror) = Mirror::of(host) {
-        succeeds(mirror.follow_survivor(host));
+        warn_on_failure(mirror.follow_survivor(host));
     }
+}
+
+/// Logs the failure of a step that the agent can go on without.
+fn warn_on_failure(outcome: Result<()>) {
+    succeeds(outcome);
 }
 
 /// Logs a failure, and returns whether there was none.
@@ -155,27 +172,31 @@ fn reboot(host: &Host) -> Result<()> {
     Ok(host.init()?.send(&Request::Reboot).map(drop)?)
 }
 
-/// Returns once the host has been healthy without a break, or the last problem at the deadline.
+/// Waits until every check has passed, and nothing has restarted, for `healthy_for`. The first
+/// setback after `health_timeout` is returned as an error.
 fn await_health(host: &Host, settings: &Settings) -> Result<()> {
     let release = host.slots()?.running().root_hash().unwrap_or_default().to_owned();
+    // Without a baseline, the host only needs some address.
     let mut baseline = Baseline::read(host, &release).unwrap_or_default();
 
     let deadline = Instant::now() + settings.health_timeout;
-    let mut since = Instant::now();
+    let mut healthy_since = Instant::now();
     let mut last_restarts = None;
     loop {
         let outcome = check_health(host, &mut baseline, deadline + settings.healthy_for);
+        // A failed check has no count of restarts. Before the deadline it only restarts the wait.
         let restarts = outcome.as_ref().ok().copied();
         let is_still_healthy = restarts.is_some() && restarts == last_restarts;
         if is_still_healthy {
-            if since.elapsed() >= settings.healthy_for {
+            if healthy_since.elapsed() >= settings.healthy_for {
                 return Ok(());
             }
         } else if Instant::now() > deadline {
             outcome?;
             bail!("units or containers keep restarting");
         } else {
-            (since, last_restarts) = (Instant::now(), restarts);
+            healthy_since = Instant::now();
+            last_restarts = restarts;
         }
         sleep(HEALTH_INTERVAL);
     }

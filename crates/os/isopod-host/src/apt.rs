@@ -26,7 +26,8 @@ impl Deb {
     }
 }
 
-/// Tests whether a flag's value is a file, and not the name of a package.
+/// Tests whether a flag's value is a file, and not the name of a package. A bare name that cannot
+/// be examined counts as a package, and apt reports it if there is none.
 pub(crate) fn is_file(source: &str) -> bool {
     source.ends_with(".deb") || source.contains('/') || Path::new(source).is_file()
 }
@@ -42,7 +43,7 @@ impl Apt {
         Self { state, is_updated: false }
     }
 
-    /// Returns a file, or the newest package of a name.
+    /// Reads `source` if it is a file, and otherwise downloads the newest package of that name.
     pub(crate) fn get(&mut self, source: &str) -> Result<Deb> {
         if is_file(source) {
             return Deb::read(Path::new(source));
@@ -51,8 +52,8 @@ impl Apt {
         debs.pop().with_context(|| format!("apt has downloaded nothing for {source}"))
     }
 
-    /// Returns the file of a package that is at one of these paths. It takes this machine's own, and
-    /// downloads the package only if there is none.
+    /// Returns a file that `package` installs at one of `paths`. It prefers this machine's copy. If
+    /// that is missing or cannot be examined, it downloads the package, which serves as well.
     pub(crate) fn get_file(
         &mut self,
         package: &str,
@@ -94,7 +95,8 @@ impl Apt {
             return Ok(Vec::new());
         }
 
-        // apt takes these for installed, in a version that satisfies every dependency.
+        // This status file makes apt believe that the needless packages are installed, in a version
+        // that satisfies every dependency.
         let mut status = tempfile::NamedTempFile::new()?;
         for name in needless.iter().filter(|name| !names.contains(name)) {
             writeln!(status, "Package: {name}\nStatus: install ok installed\nVersion: 999:0")?;
@@ -119,7 +121,7 @@ impl Apt {
         files.iter().map(|path| Deb::read(path)).collect()
     }
 
-    /// Fetches the lists once. Stale ones would pass an unpatched release for the newest.
+    /// Fetches the lists once. With stale lists, an unpatched package would pass for the newest.
     fn update(&mut self) -> Result<()> {
         if !self.is_updated {
             fs::create_dir_all(self.state.join("partial"))?;

@@ -90,7 +90,7 @@ pub(crate) enum WithoutApt {
     Fail,
 }
 
-/// A system with its kernel and packages, before it becomes a host.
+/// A system with its kernel and packages, before isopod and the host's units are added.
 pub(crate) struct Prepared {
     system: System,
     cache: Cache,
@@ -120,7 +120,7 @@ impl Prepared {
             prepared.components.insert("isopod".into(), env!("CARGO_PKG_VERSION").into());
         }
         if let Some(deb) = kernel {
-            prepared.note(&deb);
+            prepared.record_version(&deb);
         }
         prepared.add_firmware(recipe, &mut apt)?;
         prepared.add_packages(recipe, &mut apt)?;
@@ -130,7 +130,7 @@ impl Prepared {
         Ok(prepared)
     }
 
-    fn note(&mut self, deb: &Deb) {
+    fn record_version(&mut self, deb: &Deb) {
         self.components.insert(deb.package.name.clone(), deb.package.version.clone());
     }
 
@@ -142,13 +142,13 @@ impl Prepared {
                 count > 0,
                 "no module of this kernel uses a file of {source}: add its driver with --module"
             );
-            self.note(&deb);
+            self.record_version(&deb);
         }
         for source in &recipe.microcode {
             let deb = apt.get(source)?;
             let has_any = self.system.add_microcode(&deb.bytes).with_context(|| source.clone())?;
             ensure!(has_any, "{source} holds no CPU microcode");
-            self.note(&deb);
+            self.record_version(&deb);
         }
         Ok(())
     }
@@ -181,7 +181,10 @@ impl Prepared {
 
         for deb in debs {
             let name = &deb.package.name;
-            if !name.starts_with("libicu") && !self.components.contains_key(name) {
+            // ICU has its version in its package's name, so `needless` cannot list it.
+            let is_icu = name.starts_with("libicu");
+            let is_installed = self.components.contains_key(name);
+            if !is_icu && !is_installed {
                 self.install(&deb, Role::Dependency)?;
             }
         }
@@ -190,7 +193,7 @@ impl Prepared {
 
     fn install(&mut self, deb: &Deb, role: Role) -> Result<()> {
         if packages::install(&mut self.system.root, deb, role)? {
-            self.note(deb);
+            self.record_version(deb);
         }
         Ok(())
     }
@@ -200,9 +203,10 @@ impl Prepared {
         let Self { mut system, cache, components } = self;
         let version = &recipe.version;
         let mut apt = Apt::new(cache_directory(&recipe)?.join(APT_LISTS));
-        for (name, version) in &components {
-            system.add_to_sbom(name, version)?;
+        for (name, component_version) in &components {
+            system.add_to_sbom(name, component_version)?;
         }
+
         let bios_loader = recipe.bios.then(|| bios::disk_loader(&system)).transpose()?;
         let program =
             recipe.program.as_ref().map_or_else(std::env::current_exe, |path| Ok(path.into()))?;
@@ -212,15 +216,10 @@ impl Prepared {
         let mut root = system.root.clone();
         image::add_host(&mut root)?;
         preload::add_images(&mut root, &recipe.images, &cache)?;
-        // In the root, the release's signature covers it.
+        // The SBOM goes into the root too, so that the release's signature covers it.
         root.insert(format!("usr/share/isopod/{SBOM}"), Node::file(system.sbom.as_str(), 0o644))?;
         let mut release = write_release(&system, &squashfs(&root)?, version, directory, &mut apt)?;
-        match isopod_version(&recipe) {
-            Ok(version) => release.set_isopod_version(&version)?,
-            Err(error) => {
-                warn(format_args!("hosts cannot check that a fallback is safe: {error:#}"))
-            }
-        }
+        record_isopod_version(&recipe, &mut release)?;
         release.set_bios_loader(bios_loader.as_deref())?;
 
         let mut outputs = Outputs::default();
@@ -272,6 +271,15 @@ fn write_installer(
     Ok(())
 }
 
+/// Records isopod's version in the release. A `--program` that cannot tell it only gets a warning.
+fn record_isopod_version(recipe: &Recipe, release: &mut Directory) -> Result<()> {
+    match isopod_version(recipe) {
+        Ok(version) => release.set_isopod_version(&version)?,
+        Err(error) => warn(format_args!("hosts cannot check that a fallback is safe: {error:#}")),
+    }
+    Ok(())
+}
+
 /// Returns the version of the isopod that goes into the release.
 fn isopod_version(recipe: &Recipe) -> Result<String> {
     let Some(program) = &recipe.program else { return Ok(isopod_base::version::current().into()) };
@@ -284,7 +292,7 @@ fn isopod_version(recipe: &Recipe) -> Result<String> {
     version.map(String::from).with_context(|| format!("{program} prints no version"))
 }
 
-/// Stores the kernel image that `--kernel` asks for, or checks that an earlier build has.
+/// Stores the kernel image that `--kernel` asks for, or else checks that an earlier build has stored it.
 fn prepare_kernel(
     recipe: &Recipe,
     name: &str,
@@ -294,6 +302,7 @@ fn prepare_kernel(
     ensure!(!name.is_empty(), "the configuration needs kernel.image");
     let Some(source) = &recipe.kernel else {
         ensure!(recipe.modules.is_empty(), "--module needs --kernel");
+        // Images of these names are never pulled, so `ensure` only looks in the cache.
         let is_local = canonical_name(name)?.starts_with("docker.io/isopod/");
         ensure!(
             !is_local || cache.ensure(name).is_ok(),

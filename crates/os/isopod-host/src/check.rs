@@ -44,7 +44,7 @@ fn validate(flags: &Parsed) -> Result<()> {
     }
     let document = document.with_context(|| format!("{file} is not valid"))?;
 
-    // This is no finding, and passes `--strict`: the network or the image may name a server.
+    // This warning does not fail `--strict`, because DHCP or the image may name a time server.
     if !flags.on("spec-only") && !lint::settles_the_clock(&document.config())? {
         warn(format_args!(
             "{file} names no time server, so the clock drifts unless DHCP names one: set NTP= in {}",

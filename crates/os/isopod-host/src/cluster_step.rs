@@ -1,7 +1,7 @@
 //! `cluster-step`: this host's part in `isopod cluster upgrade`.
 //!
-//! The upgrade has every host `stage` the release. Then it drains one node after the other, and has
-//! it `apply` the release.
+//! The upgrade has every host `stage` the release. Then it drains the nodes one by one, and has
+//! each drained node `apply` the release.
 
 use anyhow::{Result, bail};
 use isopod_command::{Operands, Parsed};
@@ -32,7 +32,7 @@ fn run(flags: &Parsed) -> Result<()> {
     let words: Vec<_> = flags.operands.iter().map(String::as_str).collect();
     let reboots = match words[..] {
         ["status"] => return status(&host),
-        ["stage", image] => return prepare(&host, image),
+        ["stage", image] => return stage_for_upgrade(&host, image),
         ["unstage"] => return unstage(&host),
         ["apply", image] => apply(&host, image)?,
         ["rollback"] => {
@@ -58,14 +58,17 @@ fn set_staged_image(host: &Host, image: &str) -> Result<()> {
     Ok(host.root.write(STAGED_IMAGE, image.as_bytes(), 0o644)?)
 }
 
-fn prepare(host: &Host, image: &str) -> Result<()> {
+/// Stages a release, even one that was rolled back before, and records it in [`STAGED_IMAGE`].
+fn stage_for_upgrade(host: &Host, image: &str) -> Result<()> {
     let earlier = staged_image(host)?.unwrap_or_default();
 
-    // The mark comes first, so that the agent never takes the release for one of its own.
+    // The record is written first. Otherwise the agent could take the release for an automatic
+    // update, and reboot before the node is drained.
     set_staged_image(host, image)?;
     let staged = stage(host, image, Accept::Rejected);
     match &staged {
         Ok(Some(_)) => {}
+        // The release is running already.
         Ok(None) => set_staged_image(host, "")?,
         // A resumed upgrade stages again. If that fails, `unstage` must still find the first release.
         Err(_) => set_staged_image(host, &earlier)?,
@@ -82,9 +85,10 @@ fn unstage(host: &Host) -> Result<()> {
     Ok(())
 }
 
-/// Makes a release the next to boot, and returns whether it is another than the running one.
+/// Makes a release the next to boot, and returns whether it differs from the running one.
 fn apply(host: &Host, image: &str) -> Result<bool> {
-    // The registry is not asked again: it may have run on this node, and a tag may have moved.
+    // A release that is staged already is not fetched again: the drain may have stopped a registry
+    // on this node, and the tag may have moved.
     if staged_image(host)?.is_some_and(|staged| staged == image) {
         let slots = host.slots()?;
         let next = slots.next();

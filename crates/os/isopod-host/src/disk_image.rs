@@ -10,6 +10,7 @@ use isopod_update::{Directory, Source};
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
+const GIB: u64 = 1 << 30;
 /// The room for the data partition. Untouched parts take no space in a file.
 const DATA_GIB: u64 = 8;
 
@@ -33,10 +34,14 @@ pub(crate) fn format_of(path: &str) -> Result<BiosFormat> {
 
 /// Installs a release on a disk of whole GiB, which suits every format.
 pub(crate) fn install(release: &Directory) -> Result<SparseImage> {
-    // Each of the two slots takes twice the release, or a tenth of the disk.
-    let slots_gib = (4 * release.release().files_size()).div_ceil(1 << 30).max(DATA_GIB / 4);
+    // Each of the two slots takes twice the release or a tenth of the disk, whichever is more. Two
+    // tenths of the disk are a quarter of the other eight tenths, which hold the data.
+    let by_release_gib = (2 * 2 * release.release().files_size()).div_ceil(GIB);
+    let by_disk_gib = DATA_GIB / 4;
+    let slots_gib = by_release_gib.max(by_disk_gib);
+
     let disk = tempfile::NamedTempFile::new()?;
-    disk.as_file().set_len((DATA_GIB + slots_gib) << 30)?;
+    disk.as_file().set_len((DATA_GIB + slots_gib) * GIB)?;
     isopod_update::install(disk.path(), release, None, true)?;
     read_sparse(disk.as_file())
 }
@@ -47,6 +52,7 @@ fn read_sparse(mut file: &File) -> Result<SparseImage> {
     let mut end = 0;
     loop {
         let start = match seek(file, SeekFrom::Data(end)) {
+            // There is no data after `end`: see lseek(2).
             Err(Errno::NXIO) => return Ok(image),
             result => result?,
         };

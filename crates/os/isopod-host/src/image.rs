@@ -113,12 +113,14 @@ const DEFAULT_FILES: [(&str, &str, u32); 6] = [
     ),
 ];
 
-/// Adds isopod and what both a host and an installer need. The system's own files win.
+/// Adds isopod and what both a host and an installer need. The system's own files win, except for
+/// `os-release`.
 pub(crate) fn add_programs(system: &mut System, program: &Path, version: &str) -> Result<()> {
     ensure!(
         system.has_own_init() && system.root.follow("bin/sh").is_some(),
         "\"init\" needs isopod/init and isopod/toolbox"
     );
+
     let root = &mut system.root;
     let program =
         std::fs::read(program).with_context(|| format!("cannot read {}", program.display()))?;
@@ -129,45 +131,55 @@ pub(crate) fn add_programs(system: &mut System, program: &Path, version: &str) -
         root.insert("usr/bin/isopod", Node::file(program, 0o755))?;
     }
     require_loader(root, "usr/bin/isopod")?;
-    add(root, "usr/bin/docker", Node::symlink("isopod"))?;
-    // Units are written for systems on which /bin and /usr/bin are one directory.
-    for (from, to) in
-        [("bin", "usr/bin"), ("usr/bin", "bin"), ("sbin", "usr/sbin"), ("usr/sbin", "sbin")]
-    {
-        let names: Vec<_> =
-            root.list(from).iter().map(|name| String::from_utf8_lossy(name).into_owned()).collect();
-        for name in names {
-            add(root, &format!("{to}/{name}"), Node::symlink(format!("/{from}/{name}")))?;
-        }
-    }
+    add_if_absent(root, "usr/bin/docker", Node::symlink("isopod"))?;
+    link_bin_directories(root)?;
     for (path, text, mode) in DEFAULT_FILES {
-        add(root, path, Node::file(text, mode))?;
+        add_if_absent(root, path, Node::file(text, mode))?;
     }
     crate::trust::install(root)?;
+
     // The version also gives each release a root hash of its own.
     let os_release = format!("ID=isopod\nVERSION_ID={version}\nPRETTY_NAME=\"isopod {version}\"\n");
     root.insert("usr/lib/os-release", Node::file(os_release, 0o644))?;
     Ok(root.insert("etc/os-release", Node::symlink("../usr/lib/os-release"))?)
 }
 
+/// Makes each program available both with and without `/usr`. Units are written for systems on which
+/// `/bin` and `/usr/bin` are one directory.
+fn link_bin_directories(root: &mut Tree) -> Result<()> {
+    for (from, to) in
+        [("bin", "usr/bin"), ("usr/bin", "bin"), ("sbin", "usr/sbin"), ("usr/sbin", "sbin")]
+    {
+        let names: Vec<_> =
+            root.list(from).iter().map(|name| String::from_utf8_lossy(name).into_owned()).collect();
+        for name in names {
+            add_if_absent(root, &format!("{to}/{name}"), Node::symlink(format!("/{from}/{name}")))?;
+        }
+    }
+    Ok(())
+}
+
 /// Adds the units and mount points of a host.
 pub(crate) fn add_host(root: &mut Tree) -> Result<()> {
-    add(root, "boot", Node::directory(0o755))?;
-    // Only an init that runs from an initramfs needs this mount point.
+    add_if_absent(root, "boot", Node::directory(0o755))?;
+    // An empty `/mnt` makes way for the link to `/var`. Only an init that runs from an initramfs
+    // needs it as a mount point.
     if root.get("mnt").is_some_and(Node::is_directory) && root.list("mnt").is_empty() {
         root.remove("mnt");
     }
     for (link, target) in VAR_LINKS {
-        add(root, link, Node::symlink(format!("/var/{target}")))?;
+        add_if_absent(root, link, Node::symlink(format!("/var/{target}")))?;
     }
     for (name, text) in SYSTEMD_UNITS {
-        add(root, &format!("usr/lib/systemd/system/{name}"), Node::file(text, 0o644))?;
+        add_if_absent(root, &format!("usr/lib/systemd/system/{name}"), Node::file(text, 0o644))?;
     }
+
     crate::sudo::install(root)?;
-    add(root, "usr/bin/toolbox", Node::file(include_str!("units/toolbox.sh"), 0o755))?;
-    add(root, "bin/toolbox", Node::symlink("/usr/bin/toolbox"))?;
+    add_if_absent(root, "usr/bin/toolbox", Node::file(include_str!("units/toolbox.sh"), 0o755))?;
+    add_if_absent(root, "bin/toolbox", Node::symlink("/usr/bin/toolbox"))?;
     add_commands(root)?;
-    add(root, "etc/isopod/health.d/cluster", Node::file(CLUSTER_HEALTH, 0o755))?;
+    add_if_absent(root, "etc/isopod/health.d/cluster", Node::file(CLUSTER_HEALTH, 0o755))?;
+
     let unit = |name: &str, kind, after: &str| Unit {
         start: vec![Command::new(["/usr/bin/isopod", "host", name])],
         after: vec![after.into()],
@@ -180,23 +192,27 @@ pub(crate) fn add_host(root: &mut Tree) -> Result<()> {
     add_unit(root, &Unit { restart: Restart::OnFailure, restart_delay_ms: 5000, ..agent })
 }
 
-/// Adds the scripts that stand for the programs of other hosts.
+/// Adds scripts that run `isopod host` in place of programs that other distributions have.
 fn add_commands(root: &mut Tree) -> Result<()> {
     let script = |subcommand: &str| {
         Node::file(format!("#!/bin/sh\nexec /usr/bin/isopod host {subcommand} \"$@\"\n"), 0o755)
     };
 
-    // After `--`, a command reads its options itself.
+    // A trailing `--` keeps `isopod host` from parsing the options, which that subcommand does itself.
     for subcommand in ["hostnamectl", "journalctl", "nmcli --", "podman --", "systemctl"] {
         let name = subcommand.trim_end_matches(" --");
-        add(root, &format!("usr/bin/{name}"), script(subcommand))?;
-        add(root, &format!("bin/{name}"), Node::symlink(format!("/usr/bin/{name}")))?;
+        add_if_absent(root, &format!("usr/bin/{name}"), script(subcommand))?;
+        add_if_absent(root, &format!("bin/{name}"), Node::symlink(format!("/usr/bin/{name}")))?;
     }
 
     // A package may have brought util-linux's agetty, whose `login -f` the toolbox would refuse.
     root.insert("usr/sbin/agetty", script("agetty --"))?;
     root.insert("sbin/agetty", script("agetty --"))?;
-    add(root, crate::getty::AUTOLOGIN, Node::file(include_str!("units/autologin.sh"), 0o755))
+    add_if_absent(
+        root,
+        crate::getty::AUTOLOGIN,
+        Node::file(include_str!("units/autologin.sh"), 0o755),
+    )
 }
 
 /// Adds a release and a shell on the console.
@@ -222,10 +238,15 @@ pub(crate) fn add_installer(root: &mut Tree, release: &Path) -> Result<()> {
 }
 
 fn add_unit(root: &mut Tree, unit: &Unit) -> Result<()> {
-    add(root, &format!("{SYSTEM_UNITS}/{}.json", unit.name), Node::file(unit.to_json(), 0o644))
+    add_if_absent(
+        root,
+        &format!("{SYSTEM_UNITS}/{}.json", unit.name),
+        Node::file(unit.to_json(), 0o644),
+    )
 }
 
-fn add(root: &mut Tree, path: &str, node: Node) -> Result<()> {
+/// Adds a node, unless the system has its own at that path.
+fn add_if_absent(root: &mut Tree, path: &str, node: Node) -> Result<()> {
     if root.get(path).is_none() {
         root.insert(path, node)?;
     }

@@ -6,14 +6,14 @@ use std::io::{ErrorKind, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail};
 use isopod_base::times::Timestamp;
 use isopod_command::{Operands, Parsed, boolean, list, text};
 use isopod_init_config::pattern::matches;
 
 use crate::host::{Host, ROOT_FLAGS, drop_ins};
 use crate::systemctl::unit_name;
-use crate::{Action, say};
+use crate::{Action, say, warn};
 
 const LOGS: &str = "/var/log";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -49,8 +49,15 @@ pub(crate) static JOURNALCTL: Action = Action {
     ..Action::DEFAULT
 };
 
+#[derive(Clone, Copy)]
+enum Format {
+    Short,
+    Cat,
+    Json,
+}
+
 struct Line {
-    /// Lines of older releases have none.
+    /// Lines that older releases have written have no time, and sort before all others.
     time: Option<Timestamp>,
     unit: String,
     message: String,
@@ -65,11 +72,15 @@ struct Reader<'a> {
 }
 
 fn run(host: &Host, flags: &Parsed) -> Result<()> {
-    let format = flags.get("output").unwrap_or("short");
-    let is_known = matches!(format, "short" | "short-iso" | "cat" | "json");
-    ensure!(is_known, "the output formats are short, cat and json");
+    let format = match flags.get("output") {
+        None | Some("short" | "short-iso") => Format::Short,
+        Some("cat") => Format::Cat,
+        Some("json") => Format::Json,
+        Some(_) => bail!("the output formats are short, cat and json"),
+    };
     let now = Timestamp::now();
     let time = |name| flags.get(name).map(|text| parse_time(text, now)).transpose();
+    // The later of the two limits applies. `None` is less than any time.
     let since = time("since")?.max(flags.on("boot").then(|| boot_time(now)));
     let until = time("until")?;
     let mut count = match flags.get("lines") {
@@ -82,7 +93,7 @@ fn run(host: &Host, flags: &Parsed) -> Result<()> {
     let mut reader = Reader { host, patterns, offsets: BTreeMap::new() };
     loop {
         let mut lines = reader.read()?;
-        lines.retain(|line| line.time >= since && (until.is_none() || line.time <= until));
+        lines.retain(|line| line.is_between(since, until));
         lines.drain(..lines.len().saturating_sub(count));
         if flags.on("reverse") {
             lines.reverse();
@@ -100,7 +111,9 @@ fn run(host: &Host, flags: &Parsed) -> Result<()> {
 /// Prints the last lines of a unit's log.
 pub(crate) fn print_tail(host: &Host, unit: &str, count: usize) -> Result<()> {
     let lines = Reader { host, patterns: vec![unit.into()], offsets: BTreeMap::new() }.read()?;
-    lines[lines.len().saturating_sub(count)..].iter().try_for_each(|line| say(line.render("short")))
+    lines[lines.len().saturating_sub(count)..]
+        .iter()
+        .try_for_each(|line| say(line.render(Format::Short)))
 }
 
 impl Reader<'_> {
@@ -142,6 +155,7 @@ impl Reader<'_> {
         offsets: &mut BTreeMap<u64, u64>,
     ) -> std::io::Result<String> {
         let metadata = file.metadata()?;
+        // A file that is shorter than its offset has been truncated, and is read from the start.
         let known = self.offsets.get(&metadata.ino()).filter(|offset| **offset <= metadata.len());
         let start = known.copied().unwrap_or(0).max(metadata.len().saturating_sub(MAX_READ_BYTES));
         let mut bytes = Vec::new();
@@ -168,11 +182,16 @@ impl Line {
         }
     }
 
-    fn render(&self, format: &str) -> String {
+    /// Tests whether the line is within the limits. A line without a time counts as the oldest.
+    fn is_between(&self, since: Option<Timestamp>, until: Option<Timestamp>) -> bool {
+        self.time >= since && (until.is_none() || self.time <= until)
+    }
+
+    fn render(&self, format: Format) -> String {
         let Self { time, unit, message } = self;
         match (format, time) {
-            ("cat", _) => message.clone(),
-            ("json", _) => {
+            (Format::Cat, _) => message.clone(),
+            (Format::Json, _) => {
                 let microseconds = time.map(|time| (time.nanos() / 1000).to_string());
                 let fields = serde_json::json!({
                     "__REALTIME_TIMESTAMP": microseconds,
@@ -181,10 +200,10 @@ impl Line {
                 });
                 fields.to_string()
             }
-            (_, Some(time)) => {
+            (Format::Short, Some(time)) => {
                 format!("{} {unit}: {message}", at_seconds(time.seconds()).rfc3339())
             }
-            (_, None) => format!("{unit}: {message}"),
+            (Format::Short, None) => format!("{unit}: {message}"),
         }
     }
 }
@@ -193,10 +212,14 @@ fn at_seconds(seconds: i64) -> Timestamp {
     Timestamp::from_nanos(i128::from(seconds) * 1_000_000_000)
 }
 
+/// Returns the time of the boot, rounded down. If that is unknown, it warns and returns the epoch.
 fn boot_time(now: Timestamp) -> Timestamp {
     let uptime = fs::read_to_string("/proc/uptime").unwrap_or_default();
-    let seconds = uptime.split('.').next().and_then(|text| text.parse().ok());
-    at_seconds(now.seconds() - seconds.unwrap_or(now.seconds()) - 1)
+    let Some(seconds) = uptime.split('.').next().and_then(|text| text.parse::<i64>().ok()) else {
+        warn("cannot read /proc/uptime, so lines of earlier boots are shown too");
+        return at_seconds(0);
+    };
+    at_seconds(now.seconds() - seconds - 1)
 }
 
 /// Reads the common forms of systemd.time(7).
