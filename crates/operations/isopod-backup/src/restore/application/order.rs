@@ -1,7 +1,7 @@
 //! One node's share of an application's restore, which the server sends it over the relay.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use isopod_command::Parsed;
@@ -24,14 +24,16 @@ use crate::settings::Settings;
 use crate::state::State;
 use crate::{catalog, places};
 
-/// The word after `backup`. It has the version, so that an isopod refuses one that it does not know.
+/// The word after `backup`. It includes a version, so that a node refuses an order in a format that
+/// it does not know.
 pub(crate) const COMMAND: &str = "restore-share-1";
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Order {
     pub(super) project: String,
-    /// An SSH destination may lead to another machine by now.
+    /// The node that must carry it out. This is checked, since an SSH destination may lead to another
+    /// machine by now.
     pub(super) node_uid: String,
     pub(super) task: Task,
 }
@@ -137,20 +139,23 @@ impl<'a> Worker<'a> {
         let mut staged = Staged::default();
         let mut prepare = || {
             self.stage(share, &mut staged)?;
+            // All machines have staged their data. The server now stops the application.
             meet_others()?;
-            // The server stops the application between these two meetings.
+            // The application has stopped.
             meet_others()?;
 
             let hold = Hold::take(&self.engine.data_root()?, &staged.transfers())?;
             staged.check_unused()?;
+            // No machine exchanges its data until the targets are unused on all of them.
             meet_others().map(|()| hold)
         };
 
+        // `prepared` keeps the hold until the exchange is over.
         let prepared = prepare();
         if prepared.is_ok() {
             on_exchange();
             let targets = staged.transfers().into_iter().map(|it| it.target.clone());
-            let occupied = BTreeSet::from_iter(targets.filter(|target| target.exists()));
+            let occupied = BTreeSet::from_iter(targets.filter(|target| may_exist(target)));
             staged.install(&occupied)?;
         }
         let result = prepared.map(drop);
@@ -170,6 +175,7 @@ impl<'a> Worker<'a> {
 
     fn stage<'s>(&self, share: &'s Share, staged: &mut Staged<'s>) -> Result<()> {
         let accepts_damage = share.options.accepts_damage;
+        // A required path that cannot be inspected stops the restore too.
         if !accepts_damage && let Some(path) = share.required.iter().find(|path| !path.exists()) {
             anyhow::bail!(
                 "{} is mounted, and this machine lacks it; put it there, with `isopod backup extract` if \
@@ -201,7 +207,8 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    /// A pod finds its image by a name, which may be another image's by now.
+    /// Returns whether an image must be loaded. A pod finds its image by name, so that is also the
+    /// case if a name is missing, or has moved to another image and may be moved back.
     fn lacks(&self, image: &Image, options: Options) -> Result<bool> {
         for name in &image.names {
             let current = self.engine.find_image(name)?;
@@ -228,13 +235,18 @@ impl<'a> Worker<'a> {
     }
 }
 
+/// Returns whether a target may hold data. One that cannot be inspected does.
+fn may_exist(target: &Path) -> bool {
+    target.try_exists().unwrap_or(true)
+}
+
 fn stage_item<'s>(session: &Session<'_>, item: &'s Item, staged: &mut Staged<'s>) -> Result<()> {
     let data = &item.data.item;
     let target = resolved(&item.target);
     let is_saved = data.outcome == Outcome::Saved;
     // An excluded claim keeps what it has, or comes back empty.
     if let Owner::Claim(claim) = &data.owner
-        && (is_saved || !target.exists())
+        && (is_saved || !may_exist(&target))
     {
         ClaimStep::new(data, claim, &target).prepare()?;
     }
