@@ -1,6 +1,7 @@
 //! A blocking client of this machine's cluster, with the few fields of its objects that matter here.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use crate::engine::Engine;
+use crate::output::warn;
 use crate::settings::Settings;
 
 const CA_CERTIFICATE: &str = "server/pki/ca.crt";
@@ -192,18 +194,36 @@ struct Cause {
 
 /// Returns whether a server keeps its state in a data directory.
 pub(crate) fn is_server(data_dir: &Path) -> bool {
-    data_dir.join(ADMIN_KUBECONFIG).exists() || data_dir.join("server/store").exists()
+    is_present(&data_dir.join(ADMIN_KUBECONFIG)) || is_present(&data_dir.join("server/store"))
 }
 
-/// Returns a name of a server's cluster: the hash of its CA's certificate.
+/// Returns the ID of a server's cluster, which is the hash of its CA certificate. Other machines
+/// have none.
 pub(crate) fn identity(data_dir: &Path) -> Option<String> {
-    let certificate = std::fs::read(data_dir.join(CA_CERTIFICATE)).ok()?;
+    let path = data_dir.join(CA_CERTIFICATE);
+    let certificate = std::fs::read(&path).inspect_err(|it| warn_if_unexpected(&path, it)).ok()?;
     Some(isopod_base::Digest::sha256(&certificate).to_string())
 }
 
 /// Returns whether a server or an agent keeps its state in a data directory.
 pub(crate) fn is_member(data_dir: &Path) -> bool {
-    is_server(data_dir) || data_dir.join(ADDONS_KUBECONFIG).exists()
+    is_server(data_dir) || is_present(&data_dir.join(ADDONS_KUBECONFIG))
+}
+
+fn is_present(path: &Path) -> bool {
+    path.metadata().inspect_err(|error| warn_if_unexpected(path, error)).is_ok()
+}
+
+/// Reports why a file of the cluster counts as absent. A denied access is expected, because a user
+/// other than root backs up only their own engine.
+fn warn_if_unexpected(path: &Path, error: &io::Error) {
+    let is_expected = matches!(
+        error.kind(),
+        ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied
+    );
+    if !is_expected {
+        warn(format!("cannot read {}, so it counts as absent: {error}", path.display()));
+    }
 }
 
 impl Cluster {
@@ -222,8 +242,10 @@ impl Cluster {
     /// Returns the cluster, if this machine is one of its servers.
     pub(crate) fn of_server(settings: &Settings, engine: &Engine) -> Result<Option<Self>> {
         let data_dir = crate::places::cluster_directory(settings, engine)?;
-        let connect = || Self::connect(&data_dir, None, engine.runtime.clone());
-        is_server(&data_dir).then(connect).transpose()
+        if !is_server(&data_dir) {
+            return Ok(None);
+        }
+        Self::connect(&data_dir, None, engine.runtime.clone()).map(Some)
     }
 
     pub(crate) fn run<T>(&self, future: impl Future<Output = T>) -> T {
@@ -289,7 +311,7 @@ impl Cluster {
     pub(crate) fn own_node(&self) -> Result<Option<Node>> {
         let role = if is_server(&self.data_dir) { "server" } else { "agent" };
         let kubeconfig = self.data_dir.join(role).join("cred/node.kubeconfig");
-        if !kubeconfig.exists() {
+        if !is_present(&kubeconfig) {
             return Ok(None);
         }
 
@@ -317,10 +339,11 @@ impl VolumeSpec {
         self.node_affinity.is_some()
     }
 
-    /// Returns whether the volume lies on a node. A volume that names none lies where its path exists.
+    /// Returns whether the volume lies on a node. Without a node affinity, it does if its path exists
+    /// on this machine.
     pub(crate) fn is_on(&self, node: &Node) -> bool {
         let Some(affinity) = &self.node_affinity else {
-            return self.path().is_some_and(Path::exists);
+            return self.path().is_some_and(is_present);
         };
         affinity.required.node_selector_terms.iter().any(|term| {
             let labels = &node.metadata.labels;

@@ -5,6 +5,9 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
+use crate::directories;
+use crate::output::warn;
+
 /// A line of `/proc/PID/mountinfo`.
 struct Mount {
     device: Vec<u8>,
@@ -17,23 +20,26 @@ struct Mount {
 
 /// Returns a mount point below `path`, whose files a replacement of `path` would delete.
 pub(crate) fn mount_below(path: &Path) -> Option<PathBuf> {
-    let mut points = table(Path::new("/proc/self")).into_iter().map(|mount| mount.point);
+    let mut points = own_table().into_iter().map(|mount| mount.point);
     points.find(|point| point.starts_with(path) && point != path)
 }
 
 /// Returns the writable layer of the overlay that is mounted on `point`.
 pub(crate) fn upper_directory(point: &Path) -> Option<PathBuf> {
-    table(Path::new("/proc/self")).into_iter().rfind(|mount| mount.point == point)?.upper
+    own_table().into_iter().rfind(|mount| mount.point == point)?.upper
 }
 
 /// Returns a process of each mount namespace that has `path`, or a part of it, mounted elsewhere.
 fn users_of(path: &Path) -> Vec<PathBuf> {
-    let own = table(Path::new("/proc/self"));
+    let own = own_table();
     let mut namespaces = BTreeSet::new();
     namespaces.extend(std::fs::read_link("/proc/self/ns/mnt"));
 
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut processes = Vec::from_iter(entries.map(|entry| entry.path()));
+    // The entries that are no processes have no mount table, and are dropped below.
+    let mut processes = directories::list(Path::new("/proc")).unwrap_or_else(|error| {
+        warn(format!("cannot tell which processes use {}: /proc: {error}", path.display()));
+        Vec::new()
+    });
     processes.retain(|process| {
         // The namespace of a rootless container is hidden from us, but its mount table is not.
         let is_seen =
@@ -58,13 +64,15 @@ pub(crate) fn containers_using(path: &Path) -> BTreeSet<String> {
     users_of(path).iter().filter_map(|process| container_of(process)).collect()
 }
 
-/// A container's cgroup is named after its ID.
+/// Returns the ID of a process's container, after which its cgroup is named. A process that has
+/// ended meanwhile has none.
 fn container_of(process: &Path) -> Option<String> {
     let groups = std::fs::read_to_string(process.join("cgroup")).ok()?;
     let mut words = groups.split(|character: char| !character.is_ascii_hexdigit());
     words.rfind(|word| word.len() == 64).map(str::to_owned)
 }
 
+/// Returns whether the table `other` mounts `path`, or a part of it, in a way that `own` does not.
 fn is_mounted_elsewhere(path: &Path, own: &[Mount], other: &[Mount]) -> bool {
     // Of mounts on the same point, the last one is visible.
     let holders = own.iter().filter(|mount| path.starts_with(&mount.point));
@@ -82,6 +90,18 @@ fn is_mounted_elsewhere(path: &Path, own: &[Mount], other: &[Mount]) -> bool {
     other
         .iter()
         .any(|it| it.device == holder.device && it.root.starts_with(&inside) && !is_copy(it))
+}
+
+/// Returns the mounts of this process. Without them the checks of this module find nothing, which is
+/// worth a warning, but must not prevent a restore in a rescue system.
+fn own_table() -> Vec<Mount> {
+    match std::fs::read("/proc/self/mountinfo") {
+        Ok(text) => parse(&text),
+        Err(error) => {
+            warn(format!("cannot check for mounts: /proc/self/mountinfo: {error}"));
+            Vec::new()
+        }
+    }
 }
 
 /// Returns the mounts of a process. One that has ended, or that cannot be inspected, has none.
@@ -127,7 +147,7 @@ mod tests {
 
     #[test]
     fn a_mount_point_is_not_below_itself() {
-        let points = table(Path::new("/proc/self")).into_iter().map(|mount| mount.point);
+        let points = own_table().into_iter().map(|mount| mount.point);
         let deepest = points.filter(|point| point.starts_with("/proc")).max().expect("/proc");
 
         assert_eq!(mount_below(&deepest), None);
