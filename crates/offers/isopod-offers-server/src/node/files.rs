@@ -7,7 +7,7 @@ use std::fs::{File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use isopod_offers_master::Sandbox;
 use isopod_sys::rooted::openat2;
@@ -17,6 +17,7 @@ use rustix::fs::{Mode, OFlags, ResolveFlags};
 const STREAMS: [&str; 2] = ["stdout", "stderr"];
 /// `S_IFREG` and `rw-r--r--`.
 const STREAM_MODE: u32 = 0o100_644;
+/// A task can create any number of files, so a listing ends after this many.
 const ENTRIES_MAX: usize = 100_000;
 
 /// The directories in which the node agent keeps its pods.
@@ -107,11 +108,18 @@ impl Location {
             }
             handle => handle?,
         };
-        for entry in std::fs::read_dir(reopenable(&handle))?.flatten().take(ENTRIES_MAX) {
+        for entry in std::fs::read_dir(reopenable(&handle))?.take(ENTRIES_MAX) {
+            let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
             let is_hidden_by_stream = is_top && STREAMS.contains(&name.as_str());
-            if !is_hidden_by_stream && let Ok(metadata) = entry.metadata() {
-                entries.push(self.info(&name, &metadata));
+            if is_hidden_by_stream {
+                continue;
+            }
+            match entry.metadata() {
+                Ok(metadata) => entries.push(self.info(&name, &metadata)),
+                Err(error) => {
+                    warn_unless_missing(&self.sandbox.join(&self.relative).join(&name), &error)
+                }
             }
         }
         entries.sort_by(|left, right| left.path.cmp(&right.path));
@@ -120,10 +128,11 @@ impl Location {
 
     /// Returns `stdout` and `stderr` as regular files, if the container has a log.
     fn streams(&self) -> Vec<FileInfo> {
-        let Ok(metadata) = self.logs.metadata() else { return Vec::new() };
+        let report = |error: &io::Error| warn_unless_missing(&self.logs, error);
+        let Ok(metadata) = self.logs.metadata().inspect_err(report) else { return Vec::new() };
         let mut entries = Vec::new();
         for stream in STREAMS {
-            let Ok(output) = self.output(stream) else { continue };
+            let Ok(output) = self.output(stream).inspect_err(report) else { continue };
             let size = output.len() as u64;
             let info = self.info(stream, &metadata);
             entries.push(FileInfo { size, mode: STREAM_MODE, nlink: 1, ..info });
@@ -159,28 +168,40 @@ impl Location {
 
     /// Returns one stream of the container's log, as far back as rotation has kept it.
     fn output(&self, stream: &str) -> io::Result<Vec<u8>> {
-        // A task's container never restarts, so its log is `0.log`, after any `0.log.TIME`.
-        let mut files: Vec<_> = self.logs.read_dir()?.flatten().map(|it| it.path()).collect();
-        files.retain(|file| file.with_extension("").ends_with("0.log"));
-        files.sort();
-        files.push(self.logs.join("0.log"));
-
         let mut output = Vec::new();
-        for file in &files {
-            let log = match std::fs::read(file) {
-                Ok(log) => log,
-                // Rotation has removed it, or the container has not started.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => {
-                    tracing::warn!("cannot read the log {}: {error}", file.display());
-                    continue;
-                }
-            };
+        for file in self.log_files()? {
+            // A file is missing if rotation has removed it, or the container has not started.
+            let log = std::fs::read(&file).inspect_err(|error| warn_unless_missing(&file, error));
+            let Ok(log) = log else { continue };
             for line in log.split_inclusive(|byte| *byte == b'\n') {
                 output.extend(decode_line(line, stream).unwrap_or_default());
             }
         }
         Ok(output)
+    }
+
+    /// Returns the files of the container's log, the oldest first. A task's container never
+    /// restarts, so these are the rotated `0.log.TIME`, and then `0.log`.
+    fn log_files(&self) -> io::Result<Vec<PathBuf>> {
+        let mut files = Vec::new();
+        for entry in self.logs.read_dir()? {
+            let file = entry?.path();
+            let is_rotated = file.with_extension("").ends_with("0.log");
+            if is_rotated {
+                files.push(file);
+            }
+        }
+        files.sort();
+        files.push(self.logs.join("0.log"));
+        Ok(files)
+    }
+}
+
+/// Logs why a file is left out of an answer. Files come and go while a task runs, so a missing file
+/// is not logged.
+fn warn_unless_missing(path: &Path, error: &io::Error) {
+    if error.kind() != io::ErrorKind::NotFound {
+        tracing::warn!("cannot read {path:?}: {error}");
     }
 }
 
@@ -192,7 +213,9 @@ fn reopenable(handle: &File) -> String {
 /// Returns the output in a line of a CRI log, `TIME STREAM TAG TEXT`, if it is of this stream.
 fn decode_line<'a>(line: &'a [u8], stream: &str) -> Option<&'a [u8]> {
     let mut fields = line.splitn(4, |byte| *byte == b' ').skip(1);
-    fields.next().filter(|own| *own == stream.as_bytes())?;
+    if fields.next()? != stream.as_bytes() {
+        return None;
+    }
     let is_partial = fields.next()? == b"P";
     let text = fields.next()?;
     // A line without its newline is still being written.
