@@ -1,7 +1,7 @@
 //! Docker's `parameters`, which Mesos passes to `docker run` as `--KEY=VALUE`.
 //!
-//! One that only tunes something is reported if a pod cannot express it. Any other unknown one is
-//! refused, since it may restrict the task or be essential to it.
+//! A parameter that a pod cannot express is ignored and reported if it only tunes something. All
+//! other parameters are refused, since they may restrict the task or be essential to it.
 
 use std::net::IpAddr;
 
@@ -15,8 +15,11 @@ use crate::caller::Rights;
 use crate::error::{Checked, FieldError, require};
 use crate::messages::Label;
 
-/// The pod's annotation with the labels, as a JSON object. As pod labels they could join Services.
+/// The annotation that holds Docker's labels as a JSON object. They do not become labels of the pod,
+/// because those could make it match a Service's selector.
 pub(super) const LABELS_ANNOTATION: &str = "offers.isopod.io/docker-labels";
+/// The field path of errors in this module. `add_parameter` names the field and the key.
+const NO_FIELD: &str = "";
 const STOP_SIGNAL_ANNOTATION: &str = "isopod.io/stop-signal";
 
 impl<'a> Translation<'a> {
@@ -41,6 +44,8 @@ impl<'a> Translation<'a> {
             "env" if value.contains('=') => {
                 set_variable(container, literal_variable(name, setting))
             }
+            // `--env=NAME` asks for the value that the agent has.
+            "env" => self.ignore_parameter(key, "the agent's environment is not passed on"),
             "workdir" => container.working_dir = value.to_owned(),
             "user" => draft.user = Some(value),
             "entrypoint" => draft.entrypoint = Some(value).filter(|value| !value.is_empty()),
@@ -48,8 +53,8 @@ impl<'a> Translation<'a> {
             "interactive" => container.stdin = boolean(value)?,
             "stop-signal" => self.annotate(STOP_SIGNAL_ANNOTATION, value),
             "volume" => self.add_docker_bind(value, draft)?,
-            "volume-driver" => check_driver("", Some(value))?,
-            "shm-size" => self.mount_memory("/dev/shm", Some(bytes(value)?), draft)?,
+            "volume-driver" => check_driver(NO_FIELD, Some(value))?,
+            "shm-size" => self.mount_memory("/dev/shm", Some(quantity(value)?), draft)?,
             "tmpfs" => self.add_tmpfs(value, draft)?,
             "hostname" | "add-host" | "dns" | "dns-search" | "dns-option" | "dns-opt" | "net"
             | "network" => self.apply_network_parameter(key, value)?,
@@ -57,7 +62,6 @@ impl<'a> Translation<'a> {
             "init" | "rm" => {
                 boolean(value)?;
             }
-            "env" => self.ignore_parameter(key, "the agent's environment is not passed on"),
             "log-driver" | "log-opt" => self.ignore_parameter(key, "the node keeps the log"),
             "stop-timeout" => self.ignore_parameter(key, "kill_policy sets the grace period"),
             "cpu-shares" | "cpus" | "cpu-period" | "cpu-quota" | "memory" | "memory-swap"
@@ -92,10 +96,11 @@ impl<'a> Translation<'a> {
                 spec.dns_config.get_or_insert_default().searches.push(value.into())
             }
             ("dns-option" | "dns-opt", _) => {
-                let (name, value) = named(value, ':');
+                let (name, value) = split_name(value, ':');
                 let option = PodDNSConfigOption { name, value, ..Default::default() };
                 spec.dns_config.get_or_insert_default().options.push(option);
             }
+            // The remaining keys are `net` and `network`.
             (_, "host") => self.network = Network::Host,
             (_, "bridge" | "default") => self.network = Network::Pod,
             _ if value == "none" || value.starts_with("container:") => {
@@ -132,28 +137,29 @@ impl<'a> Translation<'a> {
             ("privileged", _) if !boolean(value)? => {}
             // The node accepts only the sysctls that are safe, or that its operator has listed.
             ("sysctl", _) => {
-                let (name, value) = named(value, '=');
+                let (name, value) = split_name(value, '=');
                 let value = value.unwrap_or_default();
                 self.security.sysctls.push(Sysctl { name, value, ..Sysctl::default() });
             }
+            // The remaining parameters reach beyond the pod, so the caller must be trusted.
             ("privileged", _) => {
-                site.require_authentication("")?;
+                site.require_authentication(NO_FIELD)?;
                 security.privileged = Some(true);
             }
             ("cap-add", _) => {
-                site.require_authentication("")?;
+                site.require_authentication(NO_FIELD)?;
                 security.capabilities.get_or_insert_default().add.push(capability());
             }
             ("security-opt", "seccomp=unconfined" | "seccomp:unconfined") => {
-                site.require_authentication("")?;
+                site.require_authentication(NO_FIELD)?;
                 security.seccomp_profile = Some(seccomp(SeccompProfileType::Unconfined));
             }
             ("ipc", "host") => {
-                site.require_authentication("")?;
+                site.require_authentication(NO_FIELD)?;
                 self.spec.host_ipc = true;
             }
             ("pid", "host") => {
-                site.require_authentication("")?;
+                site.require_authentication(NO_FIELD)?;
                 self.spec.host_pid = true;
                 self.spec.share_process_namespace = None;
             }
@@ -165,7 +171,11 @@ impl<'a> Translation<'a> {
     fn add_group(&mut self, value: &str) -> Checked<()> {
         let gid: u32 = value.parse().map_err(|_| invalid("give the group as a number"))?;
         if let Rights::Account(account) = &self.site.rights {
-            require(account.is_in_group(gid), "", "the connecting user is not in this group")?;
+            require(
+                account.is_in_group(gid),
+                NO_FIELD,
+                "the connecting user is not in this group",
+            )?;
         }
         insert(&mut self.security.supplemental_groups, gid.into());
         Ok(())
@@ -174,11 +184,11 @@ impl<'a> Translation<'a> {
     /// Takes `PATH[:OPTION,...]`.
     fn add_tmpfs(&mut self, value: &str, draft: &mut Draft<'a>) -> Checked<()> {
         let (path, options) = value.split_once(':').unwrap_or((value, ""));
-        require(path.starts_with('/'), "", "expected an absolute path")?;
+        require(path.starts_with('/'), NO_FIELD, "expected an absolute path")?;
         let mut size = None;
         for option in options.split(',').filter(|option| !matches!(*option, "" | "rw" | "exec")) {
             match option.strip_prefix("size=") {
-                Some(text) => size = Some(bytes(text)?),
+                Some(text) => size = Some(quantity(text)?),
                 None => {
                     self.ignore_parameter(&format!("tmpfs {option}"), "only size has an effect")
                 }
@@ -193,7 +203,7 @@ impl<'a> Translation<'a> {
 }
 
 fn invalid(problem: &str) -> FieldError {
-    FieldError::new("", problem)
+    FieldError::new(NO_FIELD, problem)
 }
 
 /// Reads a value as Go's flags do. A flag without a value is true.
@@ -206,7 +216,7 @@ fn boolean(value: &str) -> Checked<bool> {
 }
 
 /// Converts a size such as `64m` to a Kubernetes quantity.
-fn bytes(value: &str) -> Checked<String> {
+fn quantity(value: &str) -> Checked<String> {
     let bytes = isopod_base::units::parse_bytes(value);
     bytes.map(|bytes| bytes.to_string()).map_err(|_| invalid("expected a size such as 64m"))
 }
@@ -219,7 +229,7 @@ fn ip_address(text: &str) -> Checked<String> {
 }
 
 /// Splits text into a name, and the value after the separator if there is one.
-fn named(text: &str, separator: char) -> (String, Option<String>) {
+fn split_name(text: &str, separator: char) -> (String, Option<String>) {
     match text.split_once(separator) {
         Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
         None => (text.to_owned(), None),
