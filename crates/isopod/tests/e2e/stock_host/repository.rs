@@ -63,9 +63,10 @@ fn install(suite: &str) -> Result<()> {
     Ok(())
 }
 
-/// Upgrades from a `release` under the shop's load. `target` is `engine` or `cluster`.
-fn upgrade(suite: &str, release: &str, target: &str) -> Result<()> {
-    let add = |files: &Path| add_shop_and_release(files, release);
+/// Upgrades from an earlier release under the shop's load. `release_variable` names the folder with
+/// that release's package, and `target` is `engine` or `cluster`.
+fn upgrade(suite: &str, release_variable: &str, target: &str) -> Result<()> {
+    let add = |files: &Path| add_shop_and_release(files, release_variable);
     let Some(machine) = boot(suite, add)? else { return Ok(()) };
     let steps = |names: &str| {
         let script = format!("TARGET={target} bash /srv/shop/repository.sh {names}");
@@ -82,6 +83,7 @@ fn upgrade(suite: &str, release: &str, target: &str) -> Result<()> {
         shell.args(["-ec", script]).arg(checkout().join("examples/shop/load.py"));
         succeed_in(work.path(), &mut shell)
     };
+    // If the file cannot be read, the count does not grow, and `await_orders` fails the test.
     let order_count = || {
         let orders = std::fs::read_to_string(work.path().join("orders"));
         orders.map_or(0, |orders| orders.lines().count())
@@ -91,6 +93,7 @@ fn upgrade(suite: &str, release: &str, target: &str) -> Result<()> {
         machine.wait_for("five more orders", || order_count() >= wanted)
     };
 
+    // The client places orders throughout the upgrade, until the file `done` appears.
     let flags = "https://shop.localhost orders --address 127.0.0.1 --ca ca.pem";
     let write = format!(
         r#""$0" write {flags} --rate 2 & until [ -e done ]; do sleep 1; done; kill $!; wait $!"#
@@ -108,6 +111,7 @@ fn upgrade(suite: &str, release: &str, target: &str) -> Result<()> {
         upgraded.and(written)
     })?;
 
+    // No order that the shop has accepted may be lost.
     client(&format!(r#""$0" check {flags}"#))?;
     steps("check_backups").map(drop)
 }
@@ -121,7 +125,8 @@ fn succeed_in(directory: &Path, command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Boots a machine that serves the repository, and has the further files of `add` in `/srv`.
+/// Boots a machine that serves the repository, or returns `None` if the test is skipped.
+/// `add` puts further files into the directory that becomes the machine's `/srv`.
 fn boot(suite: &str, add: impl Fn(&Path) -> Result<()>) -> Result<Option<Debian>> {
     if let Some(reason) = Debian::missing_prerequisite() {
         skip("the apt repository", &reason);

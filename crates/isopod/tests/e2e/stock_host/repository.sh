@@ -5,9 +5,10 @@ url=http://127.0.0.1:8000
 on_target=()
 [ "${TARGET:-}" != cluster ] || on_target=(--cluster)
 
+# Retries a command for ten minutes. Only the last attempt shows its output.
 patiently() {
     for _ in $(seq 300); do
-        ! "$@" >/dev/null 2>&1 || return 0
+        if "$@" >/dev/null 2>&1; then return 0; fi
         sleep 2
     done
     "$@"
@@ -65,12 +66,12 @@ deploy_with_last_release() {
     dpkg --install /srv/last.deb
     [ "$TARGET" = engine ] || systemctl enable --now isopod-server
     isopod import /srv/shop-base.tar debian:12-slim
-    # The checks and gunicorn's limits are sized for a real processor.
+    # The example's timeouts are too short under emulation. Relax the health checks and gunicorn's limits.
     sed -i -e 's/interval: 2s/interval: 30s, timeout: 10m/' \
         -e 's/start_period: .m/start_period: 15m/' \
         -e 's/--workers, "2"/--workers, "1", --timeout, "600"/' /srv/app/compose.yaml
-    # So are the resolver's patience, the two seconds in which a pod leaves its Service, and the 30 for
-    # which the proxy holds requests while nginx's pod is replaced.
+    # Also relax the resolver's timeout. On a cluster, give a pod more than two seconds to leave its Service,
+    # and start nginx's new pod first, because the proxy holds requests for only 30 seconds.
     echo 'RES_OPTIONS="timeout:30 attempts:5"' >>/srv/app/.env
     [ "$TARGET" = engine ] ||
         sed -i -E 's/^    (expose|x-isopod): .*/&\n    pre_stop: [{command: [sleep, "30"]}]\n    stop_grace_period: 2m/
@@ -78,7 +79,7 @@ deploy_with_last_release() {
 
     release 1
     release 2
-    # 1b831ed8 gives a successor another address, which nginx learns only at its start.
+    # 1b831ed8 gives a replaced container a new address, and nginx resolves names only when it starts.
     [ "$TARGET" = cluster ] || isopod restart shop-nginx-1
     patiently print_ca
     print_ca >/srv/ca.pem

@@ -63,8 +63,9 @@ class Site:
 
     @contextmanager
     def turn(self, is_alone: bool) -> Iterator[None]:
-        """Waits until a step may run, beside others or alone."""
+        """Waits until a step may run. A step that must run alone takes every slot."""
         count = JOBS if is_alone else 1
+        # Without the queue, two such steps could each take some slots, and wait for each other.
         with self.queue:
             for _ in range(count):
                 self.slots.acquire()
@@ -74,6 +75,7 @@ class Site:
             self.slots.release(count)
 
     def admit_people(self) -> None:
+        """Lets both laptops use SSH, and gives each server the account `me` and a backup repository."""
         os.environ["HOSTS"] = str(SSH_FUNCTIONS.parent)
         run("bash", "-ec", f". {SSH_FUNCTIONS}; allow_ssh laptop {' '.join(self.servers)}")
         for file in ["/etc/passwd", "/etc/ssh/ssh_config"]:
@@ -94,7 +96,7 @@ class Site:
             shell(server, "cat >/etc/ssh/ssh_config", shell("laptop", "cat /etc/ssh/ssh_config"))
 
     def start_registry(self) -> None:
-        """Also gives every machine the image `box`. Only the laptop logs in."""
+        """Starts the registry, and gives every machine the image `box`. Only the laptop logs in."""
         run(
             "bash",
             "-ec",
@@ -127,7 +129,7 @@ class Site:
         patiently(lambda: shell("laptop", f"isopod login -u me --password-stdin {REGISTRY}", "hush"))
 
     def start_cluster(self) -> None:
-        """Server c gets no pods, so that it can be cut off without moving any."""
+        """Starts the servers. Server c gets no pods, so that it can be cut off without moving any."""
         flags = [
             "--token=secret",
             # Other tests may starve a leader for seconds.
@@ -147,7 +149,7 @@ class Site:
         patiently(lambda: shell("c", "isopod kubectl wait --for=condition=Ready node/a node/b node/c"))
 
     def dashboard(self, server: str, command: str, flags: dict[str, str], operands: list[str], stdin: str) -> None:
-        """Sends the request that the page would."""
+        """Runs a command through the API of a server's dashboard, which is started on first use."""
 
         def post(route: str, key: str, body: str) -> str:
             return run(

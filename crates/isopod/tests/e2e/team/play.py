@@ -27,7 +27,7 @@ DEPLOYING = ("up", "broken_up", "cut_off_up")
 
 
 class SetupError(Exception):
-    """A failure around the command under test. Unlike a `Failure`, it is no refusal that a step may expect."""
+    """A failure around the command under test. Unlike a `Failure`, it never counts as an expected refusal."""
 
 
 class SiteAnswer(NamedTuple):
@@ -121,9 +121,10 @@ class Team:
     def _prepare_pushes(self) -> None:
         """Sets up only the first server. The others must get the keys and the repositories by themselves."""
         pushes = [step for step in self.steps if is_push(step["command"])]
-        is_first = self.is_on_cluster and self.steps[0] in pushes
+        # If a push is the first deployment, `deploy init` must name the cluster.
+        names_cluster = self.is_on_cluster and self.steps[0] in pushes
         for user in {"root" if step["actor"] == "Root" else "me" for step in pushes}:
-            flags = self.project.flags + " --cluster" * is_first
+            flags = self.project.flags + (" --cluster" if names_cluster else "")
             shell("laptop", f"ssh {user}@a isopod deploy init {self.name} {flags}")
         shell(
             "laptop",
@@ -145,7 +146,7 @@ class Team:
         )
 
     def _await_file(self, pattern: str, file: str) -> None:
-        """A server gets keys and repositories within seconds."""
+        """Waits until a file in the actor's home has a word. Keys and repositories take seconds to spread."""
         home = "/var/lib" if self.actor == "Root" else "/var/lib/me"
         try:
             patiently(lambda: shell(self.server, f"grep -w {pattern} {home}/{file}"), SETTLING_S)
@@ -156,7 +157,9 @@ class Team:
         if self.actor == "LimitedKey":
             self._await_file(self.name, ".ssh/authorized_keys")
         if sender == "Push":
-            self._await_file("background" if self.project.has_overlay else "hooks", f"{self.name}.git/config")
+            # The config is complete once it has the overlay's profile, or without one `core.hooksPath`.
+            setting = "background" if self.project.has_overlay else "hooks"
+            self._await_file(setting, f"{self.name}.git/config")
             self._await_file(self.name, f"{self.name}.git/hooks/pre-receive")
 
     def _in_checkout(self, script: str, stdin: str = "", host: str = "laptop") -> str:
@@ -176,7 +179,7 @@ class Team:
             )
 
     def _ask(self, command: str, *operands: str, flag: str = "", stdin: str = "") -> None:
-        """Runs a command that needs no files, in the laptop's checkout all the same."""
+        """Runs a command as the actor. It needs no files, but runs in the laptop's checkout as a user's would."""
         words = f"isopod {command} --project-name {self.name} {'--' + flag if flag else ''} {' '.join(operands)}"
         self._await_access()
         if self.actor == "Dashboard":
@@ -198,7 +201,8 @@ class Team:
             self._commit(version)
 
         # Only the first `up` names the cluster, and all other commands must follow.
-        flags = self.project.flags + " --cluster" * (self.is_on_cluster and version == 1)
+        names_cluster = self.is_on_cluster and version == 1
+        flags = self.project.flags + (" --cluster" if names_cluster else "")
         scripts = {
             "Archive": f"tar --exclude=.git -c . | {self._ssh} {self._login} isopod up -p {self.name} {flags} -",
             "Push": f"GIT_SSH_COMMAND='{self._ssh}' git push {self._login}:{self.name} main",
@@ -245,7 +249,7 @@ class Team:
             try:
                 self.up(version, "Colleague")
             except Failure as failure:
-                # It has read the earlier greeting, and says so.
+                # `up` may be refused because the variable changed after it was read. Then it is repeated.
                 if "variable" not in str(failure):
                     raise
                 setting.result()
@@ -324,7 +328,9 @@ class Team:
         if has_worker is not None:
             expect("worker", "worker" in running, has_worker)
 
-        answers = {self._visit_site() for _ in range(running.count("web") ** 3)}
+        # Far more requests than replicas, so that each replica gets at least one.
+        request_count = running.count("web") ** 3
+        answers = {self._visit_site() for _ in range(request_count)}
         expect("pages", {(it.page, it.stage) for it in answers}, {(expected["page"], "production")})
         if replicas is not None:
             expect("replicas that answer", len(answers), replicas)
