@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::catalog::{self, Backup};
 use crate::commands::wants_json;
-use crate::manifest::{Manifest, Outcome, host_path};
+use crate::manifest::{Data, Manifest, Outcome, host_path};
 use crate::output::{confirm, note, say, warn};
 use crate::series::{Choice, Site};
 use crate::settings::Settings;
@@ -42,7 +42,7 @@ pub(crate) fn files(flags: &Parsed) -> Result<()> {
         None => {
             let manifest = Manifest::read(reader)?;
             let saved = manifest.data.iter().filter(|data| data.outcome == Outcome::Saved);
-            let row = |data: &crate::manifest::Data| {
+            let row = |data: &Data| {
                 let row = Row::new(data.name(), &reader.entry(&data.saved_path())?);
                 Ok(Row { size_bytes: data.size_bytes.unwrap_or(row.size_bytes), ..row })
             };
@@ -103,22 +103,14 @@ pub(crate) fn extract(flags: &Parsed) -> Result<()> {
             return print(reader, &path);
         }
 
-        // As for `cp`, an existing directory gets the entry inside it, so that no directory is
-        // replaced by mistake.
-        let mut target = std::path::absolute(destination)?;
-        if target.is_dir() {
-            target.push(Path::new(name).file_name().unwrap_or_default());
-        }
+        let target = target_of(name, destination)?;
         let difference = reader.compare(&path, &target)?;
         let shown = target.display();
         if difference == Difference::Identical {
             say(format!("{shown} equals the backup"));
             return Ok(());
         }
-        // A process that has the target mounted would keep using the deleted file.
-        if let Some(user) = target.canonicalize().ok().and_then(|it| mounts::describe_user(&it)) {
-            bail!("{user} has {shown} mounted; stop it first");
-        }
+        refuse_if_mounted(&target)?;
         if difference == Difference::Differs {
             ensure!(!target.is_dir(), "the directory {shown} exists; choose another destination");
             if !flags.on("yes") {
@@ -137,6 +129,28 @@ pub(crate) fn extract(flags: &Parsed) -> Result<()> {
     })
 }
 
+/// Returns the path that `extract` writes. As for `cp`, an existing directory gets the entry inside
+/// it, so that no directory is replaced by mistake.
+fn target_of(name: &str, destination: &str) -> Result<PathBuf> {
+    let mut target = std::path::absolute(destination)?;
+    // A destination that cannot be inspected is the target itself. It is not replaced unasked,
+    // because the comparison with the backup then fails or finds a difference.
+    if target.is_dir() {
+        target.push(Path::new(name).file_name().unwrap_or_default());
+    }
+    Ok(target)
+}
+
+/// Fails if a process has the target mounted, since it would keep using the deleted file.
+fn refuse_if_mounted(target: &Path) -> Result<()> {
+    // A target that does not resolve is new or a broken link, or else it cannot be written either.
+    let Ok(real) = target.canonicalize() else { return Ok(()) };
+    if let Some(user) = mounts::describe_user(&real) {
+        bail!("{user} has {} mounted; stop it first", target.display());
+    }
+    Ok(())
+}
+
 pub(crate) fn dump(flags: &Parsed) -> Result<()> {
     with_backup(flags, flags.operands.get(1).map(String::as_str), |reader, backup| {
         let Manifest { dumps, last_copies, .. } = Manifest::read(reader)?;
@@ -146,12 +160,14 @@ pub(crate) fn dump(flags: &Parsed) -> Result<()> {
             format!("backup {} has no dump of {wanted}; it has: [{names}]", backup.short_id())
         })?;
 
+        // If this dump has shrunk, point to the backup that has the larger one.
         let larger = last_copies.iter().filter(|copy| copy.name == dump.label());
         larger.for_each(|copy| warn(copy.advice()));
         print(reader, &dump.saved_path())
     })
 }
 
+/// Opens the backup `id`, or else the newest, and runs `work` under a lock of the repository.
 fn with_backup<T>(
     flags: &Parsed,
     id: Option<&str>,
@@ -184,13 +200,13 @@ fn locate(reader: &Reader<'_>, name: &str) -> Result<PathBuf> {
     }
     let manifest = Manifest::read(reader);
     if name.starts_with('/') {
+        // Without the manifest's links, a file is still found by its real path.
         let links = manifest.map(|manifest| manifest.links).unwrap_or_default();
         return Ok(host_path(&links::follow(&links, Path::new(name))));
     }
 
-    let inside = |data: &crate::manifest::Data| {
-        Some(data.saved_path().join(Path::new(name).strip_prefix(data.name()).ok()?))
-    };
+    let inside =
+        |data: &Data| Some(data.saved_path().join(Path::new(name).strip_prefix(data.name()).ok()?));
     manifest?.data.iter().find_map(inside).with_context(|| {
         format!("the backup has no {name}; `isopod backup files` lists what it has")
     })

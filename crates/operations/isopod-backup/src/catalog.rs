@@ -16,14 +16,14 @@ const RELAYED_TAG: &str = "isopod-relayed";
 pub(crate) const PINNED_TAG: &str = "isopod-pinned";
 const ENGINE_TAG: &str = "isopod-engine=";
 const CLUSTER_TAG: &str = "isopod-cluster=";
-/// Comes with `NAME:ID`, once for each application that can be restored from the backup.
+/// Precedes `NAME:ID`. There is a tag for each application that can be restored from the backup.
 const APPLICATION_TAG: &str = "isopod-application=";
 /// Names an earlier backup that holds the last copy of something.
 const KEEPS_TAG: &str = "isopod-keeps=";
-/// Takes the place of [`TAG`] in a backup of one project, so that an earlier isopod does not take
-/// that for the machine's newest.
+/// Replaces [`TAG`] in a backup of one project, so that an earlier isopod does not mistake such a
+/// backup for the newest of the whole machine.
 const PROJECT_TAG: &str = "isopod-project=";
-/// The engine keeps five releases, and retention as many backups of each project at least.
+/// The engine keeps five releases, so retention keeps at least five backups of each project.
 const MIN_PROJECT_BACKUPS: Option<NonZeroU16> = NonZeroU16::new(5);
 
 /// The origin of a series of backups. A reinstalled host starts a new series, so that backups of
@@ -34,8 +34,8 @@ pub(crate) struct Machine {
     pub(crate) engine_id: String,
 }
 
-/// The backups to which one machine applies its retention: its own, or those that it has started
-/// on another with `--remote`.
+/// A group of backups to which retention is applied: those that a machine has made of itself, or
+/// those that another machine has started on it with `--remote`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Origin<'a> {
     pub(crate) machine: &'a Machine,
@@ -53,7 +53,7 @@ pub(crate) struct Backup<S = Snapshot> {
     pub(crate) project: Option<String>,
     /// The cluster that its machine was a server of.
     pub(crate) cluster_id: Option<String>,
-    /// See [`Manifest::applications`]. An earlier isopod has named none.
+    /// See [`Manifest::applications`]. It is empty in backups of an earlier isopod.
     pub(crate) applications: BTreeMap<String, String>,
     pub(crate) snapshot: S,
 }
@@ -85,7 +85,8 @@ impl Machine {
         tags.extend(manifest.last_copies.iter().map(|copy| format!("{KEEPS_TAG}{}", copy.backup)));
         tags.extend(manifest.cluster_id.iter().map(|id| format!("{CLUSTER_TAG}{id}")));
 
-        // Commas separate tags. No compose project has one, but any container can have its label.
+        // Commas separate tags, so a name with a comma is left out. Compose allows no such name, but
+        // any container can carry the project label with any value.
         let applications =
             manifest.applications.iter().map(|(name, id)| format!("{APPLICATION_TAG}{name}:{id}"));
         tags.extend(applications.filter(|tag| !tag.contains(',')));
@@ -161,7 +162,8 @@ pub(crate) fn is_backup(snapshot: &Snapshot) -> bool {
     snapshot.tags().any(|tag| tag == TAG || tag.starts_with(PROJECT_TAG))
 }
 
-/// Returns the original IDs of the backups that hold a last copy, by the newest backup of a machine.
+/// Returns the original IDs of the backups that hold the last copy of some data, according to the
+/// machine's newest backup.
 pub(crate) fn last_copies<'a>(backups: &'a [Backup], machine: &Machine) -> BTreeSet<&'a str> {
     let newest = backups.iter().rfind(|backup| backup.is_of(machine));
     let tags = newest.into_iter().flat_map(|backup| backup.snapshot.tags());
@@ -185,8 +187,8 @@ pub(crate) fn find<'a, S>(backups: &'a [Backup<S>], prefix: &str) -> Result<&'a 
 
 /// Returns the backups of some origins that retention does not keep.
 ///
-/// Incomplete backups are counted apart, so that they never replace complete ones, and so are those
-/// of each project. Pinned ones are in no series.
+/// Incomplete backups are counted separately, so that they never displace complete ones. The backups
+/// of each project are counted separately too. Pinned backups are neither counted nor returned.
 pub(crate) fn expired(
     backups: &[Backup],
     origins: &BTreeSet<Origin<'_>>,
@@ -195,8 +197,8 @@ pub(crate) fn expired(
     let mut all_series: BTreeMap<_, Vec<Snapshot>> = BTreeMap::new();
     let counted = backups.iter().filter(|backup| !backup.is_pinned());
     for Backup { machine, is_complete, is_relayed, project, snapshot, .. } in counted {
-        // A project's backups count whoever has started them: a node whose server backs it up still
-        // saves its projects itself, and the other way round.
+        // A project's backups belong to both origins of their machine. A node whose server backs it
+        // up still saves its projects itself, and the other way round.
         let is_project_of_origin =
             project.is_some() && origins.iter().any(|it| it.machine == machine);
         if is_project_of_origin || origins.contains(&Origin { machine, is_relayed: *is_relayed }) {
@@ -208,6 +210,7 @@ pub(crate) fn expired(
     let mut expired = Vec::new();
     for ((machine, project, ..), series) in all_series {
         let mut retention = *retention;
+        // The default policy keeps everything, so a minimum would turn into a limit.
         if project.is_some() && retention != Retention::default() {
             retention.last = retention.last.max(MIN_PROJECT_BACKUPS);
         }

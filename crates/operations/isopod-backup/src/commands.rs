@@ -21,6 +21,8 @@ use crate::{Action, browse, maintain, pause, restore, save};
 pub(crate) static ALL: &[&Action] =
     &[&CREATE, &INIT, &LIST, &FILES, &EXTRACT, &DUMP, &VERIFY, &CHECK, &REPAIR, &PRUNE, &RESUME];
 
+/// [`MACHINE_FLAGS`] without the first, `--data-dir`.
+const ENGINE_FLAGS: &[Flag] = MACHINE_FLAGS.split_at(1).1;
 const BACKUP: Flag = text("backup", ' ', "Use this backup (default: the newest)");
 const FORMAT: Flag = text("format", 'o', "Output format: table or json");
 
@@ -123,7 +125,7 @@ static VERIFY: Action = Action {
     summary: "Restore compose projects as a trial, wait for their health checks, and remove them",
     details: "A trial has another name, no route out, no published port and no domain. Without a project, each one that was running is tried. `isopod status` shows the last result.",
     examples: &[("verify shop", "Show that the newest backup brings one project back")],
-    flags: &[REPOSITORY_FLAGS, MACHINE_FLAGS.split_at(1).1, &[BACKUP, FROM_HOST, VERIFY_TIMEOUT]],
+    flags: &[REPOSITORY_FLAGS, ENGINE_FLAGS, &[BACKUP, FROM_HOST, VERIFY_TIMEOUT]],
     operands: Operands::AtLeast(0),
     run: |_, flags| restore::verify::command(&flags),
     ..Action::DEFAULT
@@ -160,7 +162,7 @@ static PRUNE: Action = Action {
     examples: &[("prune --keep-last 3 --dry-run", "See what would be deleted")],
     flags: &[
         REPOSITORY_FLAGS,
-        MACHINE_FLAGS.split_at(1).1,
+        ENGINE_FLAGS,
         RETENTION_FLAGS,
         &[
             boolean("dry-run", ' ', "List what would be deleted, and change nothing"),
@@ -229,10 +231,12 @@ fn init(flags: &Parsed) -> Result<()> {
 }
 
 fn resume() -> Result<()> {
+    // If the lock is taken, the backup or verification still runs, and cleans up by itself.
     let Some(state) = State::try_lock()? else { return Ok(()) };
     pause::resume(&state.pause_journal())?;
 
-    // An engine that does not run has no trial running, and the next backup removes the rest.
+    // An engine that does not answer is taken to be stopped, and with it any trial. The next backup
+    // removes what the trial has left.
     let engine = Engine::attach(&Settings::load(&Parsed::default())?)?;
     if engine.info().is_ok() {
         restore::trials::remove_abandoned(&engine, &state)?;

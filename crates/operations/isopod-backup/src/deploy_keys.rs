@@ -22,7 +22,8 @@ pub(crate) struct DeployKey {
     line: String,
 }
 
-/// Reads a file of any account, who may have put a pipe in its place. A missing one is empty.
+/// Reads a file that another account controls. It may be a FIFO or endless, so the read does not
+/// block, and ends after [`MAX_FILE_BYTES`]. A missing file reads as empty.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     let file = match rustix::fs::open(path, flags, Mode::empty()) {
@@ -54,7 +55,7 @@ impl DeployKey {
         format!("the deploy key {comment} for {names}, in {}", self.home.join(FILE).display())
     }
 
-    /// Appends the line, unless the file has the key with any options.
+    /// Appends the line, unless the file already has this key, whatever its options there.
     pub(crate) fn install(&self) -> Result<()> {
         // After a line break could come a second key, without the limits.
         ensure!(!self.line.contains(['\n', '\r']), "it is no limited key");
@@ -71,33 +72,36 @@ impl DeployKey {
         Ok(file.sync_all()?)
     }
 
-    /// Follows no link, by which the account could lead root to the keys of another.
-    /// `AuthorizedKeys::edit` follows links, and so is only for administrators' accounts.
+    /// Opens or creates `authorized_keys` without following symbolic links. With a link, the account
+    /// could make root write to another account's keys. `AuthorizedKeys::edit` follows links, so it
+    /// is only for administrators' accounts.
     fn open_to_append(&self) -> Result<File> {
         let home = File::open(&self.home).context("cannot open the account's home directory")?;
         let account = home.metadata()?;
-        let give = |file: &File| fchown(file, Some(account.uid()), Some(account.gid()));
-        let safe = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let give_to_account = |file: &File| fchown(file, Some(account.uid()), Some(account.gid()));
+        let no_follow = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
 
         let is_new = match mkdirat(&home, ".ssh", Mode::RWXU) {
             Ok(()) => true,
             Err(Errno::EXIST) => false,
             Err(error) => return Err(error).context("cannot create .ssh"),
         };
-        let directory = File::from(openat(&home, ".ssh", safe | OFlags::DIRECTORY, Mode::empty())?);
+        let directory =
+            File::from(openat(&home, ".ssh", no_follow | OFlags::DIRECTORY, Mode::empty())?);
         if is_new {
-            give(&directory)?;
+            give_to_account(&directory)?;
         }
 
         let open = |flags| {
-            let flags = flags | safe | OFlags::WRONLY | OFlags::APPEND;
+            let flags = flags | no_follow | OFlags::WRONLY | OFlags::APPEND;
             openat(&directory, "authorized_keys", flags, Mode::RUSR | Mode::WUSR).map(File::from)
         };
         let file = match open(OFlags::CREATE | OFlags::EXCL) {
-            Ok(file) => give(&file).map(|()| file)?,
+            Ok(file) => give_to_account(&file).map(|()| file)?,
             Err(error) if error.kind() == ErrorKind::AlreadyExists => open(OFlags::empty())?,
             Err(error) => return Err(error.into()),
         };
+        // A hard link could still lead to another account's file.
         ensure!(file.metadata()?.uid() == account.uid(), "the file is another account's");
         Ok(file)
     }

@@ -48,7 +48,7 @@ const SYSTEM_PATHS: [&str; 12] = [
     "/var/lock",
     "/var/run",
 ];
-/// The socket of a release worker, in whose directory its children start.
+/// The socket of a release worker. The worker starts its children in the socket's directory.
 pub(crate) const WORKER_ENDPOINT: &str = "unix:///proc/self/cwd/engine.sock";
 pub(crate) const SOCKETS: &str = "/isopod/sockets";
 /// A backup command that prints nothing for this long is taken to hang.
@@ -115,7 +115,7 @@ impl Engine {
         Ok(Self { client: Client::new(endpoint, may_start, None).into(), runtime: runtime.into() })
     }
 
-    /// Returns whether this is the engine that the files in the directory of settings configure.
+    /// Returns whether this is the engine on the default socket, which the machine's settings configure.
     pub(crate) fn is_default(&self) -> bool {
         self.client.endpoint.to_string() == Endpoint::default_socket().to_string()
     }
@@ -193,8 +193,7 @@ impl Engine {
                     match piece.context("the command printed nothing for an hour")?? {
                         Some((OutputStream::Stdout, bytes)) => return Ok(Some(bytes)),
                         Some((OutputStream::Stderr, bytes)) => {
-                            errors.extend_from_slice(&bytes);
-                            errors.drain(..errors.len().saturating_sub(QUOTED_ERROR_BYTES));
+                            keep_tail(&mut errors, &bytes);
                         }
                         None => return engine.check_exit(&id, &errors).await.map(|()| None),
                     }
@@ -235,7 +234,8 @@ impl Engine {
         // A command that has ended has closed the connection already.
         self.run(sink.shutdown()).ok();
 
-        // A connection that is closed with unread input is reset, so the exit code says more.
+        // A command that exits with unread input resets the connection. Its exit code explains more
+        // than that write error, so it is checked first.
         let errors = self.run(errors)?;
         self.run(self.check_exit(&id, &errors))?;
         sent.context("the command has not read all of its input")
@@ -268,12 +268,17 @@ async fn last_errors(mut output: impl AsyncRead + Unpin) -> Vec<u8> {
         frames.push(&buffer[..count]);
         while let Ok(Some((stream, bytes))) = frames.next_frame() {
             if stream == STDERR {
-                errors.extend_from_slice(&bytes);
-                errors.drain(..errors.len().saturating_sub(QUOTED_ERROR_BYTES));
+                keep_tail(&mut errors, &bytes);
             }
         }
     }
     errors
+}
+
+/// Appends to a command's standard error, of which only the end is quoted in a message.
+fn keep_tail(errors: &mut Vec<u8>, bytes: &[u8]) {
+    errors.extend_from_slice(bytes);
+    errors.drain(..errors.len().saturating_sub(QUOTED_ERROR_BYTES));
 }
 
 fn pieces(next: impl FnMut() -> Result<Option<Bytes>> + Send + 'static) -> Box<dyn Read + Send> {
@@ -308,7 +313,7 @@ pub(crate) fn is_one_off(labels: &BTreeMap<String, String>) -> bool {
 }
 
 pub(crate) fn is_system_path(path: &Path) -> bool {
-    // Disks are mounted there.
+    // Disks with the user's data are mounted below /run/media.
     !path.starts_with("/run/media") && SYSTEM_PATHS.iter().any(|system| path.starts_with(system))
 }
 
@@ -326,17 +331,20 @@ pub(crate) fn storage_of(volume: &Volume) -> Storage {
     }
 }
 
-/// Returns a path without symbolic links, if it exists.
+/// Returns a path without symbolic links. A path that cannot be resolved, such as the target of a
+/// restore that is yet to be made, is returned unchanged: its use then meets the same error.
 pub(crate) fn resolved(path: impl Into<PathBuf>) -> PathBuf {
     let path = path.into();
     path.canonicalize().unwrap_or(path)
 }
 
+/// Returns whether something is mounted on `path`. A path that cannot be inspected counts as not
+/// mounted, since the data of a mount would be out of reach there too.
 pub(crate) fn is_mounted(path: &Path) -> bool {
     std::fs::File::open("/").is_ok_and(|root| isopod_archive::is_mount_point(root, path))
 }
 
-/// Returns the volumes that a container has without naming them.
+/// Returns the volumes that neither `Binds` nor `Mounts` of a container names, such as anonymous ones.
 pub(crate) fn unnamed_volumes(container: &ContainerInspect) -> impl Iterator<Item = &MountPoint> {
     let host = &container.host_config;
     container.mounts.iter().filter(move |mount| {

@@ -1,6 +1,6 @@
 //! Tells the settings that a host OS image supplies from those of the machine.
 //!
-//! There `/etc` is an overlay, whose upper directory has all that was added or changed.
+//! On such an image `/etc` is an overlay, whose upper directory has all that was added or changed.
 
 use std::path::{Path, PathBuf};
 
@@ -12,13 +12,14 @@ const SHARED_DIRECTORIES: [&str; 3] =
     ["/etc/isopod/health.d", "/etc/isopod/units", "/etc/isopod/update-keys"];
 
 pub(crate) struct HostImage {
-    /// The overlay's mount point and its upper directory. Another system has none.
+    /// The overlay's mount point and its upper directory. Other operating systems have none.
     overlay: Option<(PathBuf, PathBuf)>,
 }
 
 impl HostImage {
     pub(crate) fn of_this_machine() -> Self {
-        // In a container the upper directory is out of reach, and so tells nothing.
+        // The upper directory may be out of reach, as in a container. All files then count as the
+        // machine's own, so none is left out of a backup.
         let upper = mounts::upper_directory(Path::new(ETC)).filter(|upper| upper.is_dir());
         Self { overlay: upper.map(|upper| (ETC.into(), upper)) }
     }

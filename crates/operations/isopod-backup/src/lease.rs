@@ -12,17 +12,20 @@ use tokio::sync::oneshot;
 
 use crate::cluster::Cluster;
 
-/// The lock of a holder that has died takes a while to expire.
+/// The shortest wait for the lock, which leaves time for the lock of a dead holder to expire.
 const MIN_WAIT: Duration = Duration::from_secs(40);
 
-/// The lock, until this is dropped.
+/// A guard of an application's lock. Dropping it releases the lock.
 pub(crate) struct Lease {
+    /// Closing this channel makes the holder release the lock.
     release: Option<oneshot::Sender<()>>,
+    /// The thread that renews the lock. It ends early if the lock is lost.
     holder: Option<JoinHandle<Result<()>>>,
 }
 
 impl Lease {
-    /// Returns `None` if another command has kept the lock for all of `limit`.
+    /// Waits for the lock for `limit`, but at least for [`MIN_WAIT`]. Returns `None` if another
+    /// command still has it then.
     pub(crate) fn take(
         cluster: &Cluster,
         project: &Key,
@@ -32,6 +35,7 @@ impl Lease {
         let (cluster, project) = (cluster.clone(), project.clone());
         let (report, taken) = mpsc::channel();
         let (release, released) = oneshot::channel();
+        // This runs under the lock: it reports that, and then waits for the guard to be dropped.
         let work = async move {
             // If the caller has given up, both channels are closed, and the lock is free again at once.
             report.send(()).ok();
@@ -51,6 +55,7 @@ impl Lease {
         match taken.recv_timeout(limit.max(MIN_WAIT)) {
             Ok(()) => Ok(Some(Self { release: Some(release), holder: Some(holder) })),
             Err(RecvTimeoutError::Timeout) => Ok(None),
+            // The thread has ended without getting the lock, and has the reason.
             Err(RecvTimeoutError::Disconnected) => {
                 holder.join().expect("locking does not panic").map(|()| None)
             }

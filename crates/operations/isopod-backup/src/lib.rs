@@ -68,6 +68,8 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
     }
 }
 
+/// Runs a command line, whose first word is `backup` or `restore`. The commands that isopod starts
+/// for itself are matched here, which keeps them out of the help.
 fn dispatch(words: &[String], starter: Option<Starter>) -> i32 {
     match words {
         [part, ..] if part == "restore" => run("isopod", &[&restore::COMMAND], words, starter),
@@ -91,7 +93,8 @@ fn dispatch(words: &[String], starter: Option<Starter>) -> i32 {
     }
 }
 
-/// Puts the command before the repository's flags, which restic takes first. The default is `create`.
+/// Moves the command to the front, so that the repository's flags may precede it, as with restic.
+/// Without a command, it inserts `create`.
 fn command_first(words: &[String]) -> Vec<String> {
     let names_flag = |word: &str| {
         settings::REPOSITORY_FLAGS.iter().any(|flag| {

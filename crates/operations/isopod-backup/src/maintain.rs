@@ -61,7 +61,8 @@ pub(crate) fn prune(flags: &Parsed) -> Result<()> {
     Ok(())
 }
 
-/// Counts each installation of a host apart, and the backups that `--remote` has made.
+/// Returns the backups of a host that retention does not keep. Each installation of the host is
+/// counted separately, and so are the backups that `--remote` has made.
 fn expired_of_host(backups: &[Backup], host: &str, retention: &Retention) -> Result<Vec<Snapshot>> {
     let own = backups.iter().filter(|backup| backup.machine.is_called(host));
     let origins = BTreeSet::from_iter(own.map(|backup| backup.origin()));

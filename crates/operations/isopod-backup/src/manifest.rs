@@ -26,12 +26,14 @@ pub(crate) struct Manifest {
     pub(crate) scope: Option<Scope>,
     /// The ID of the cluster, if the machine is one of its servers.
     pub(crate) cluster_id: Option<String>,
-    /// The applications that can be restored from it, with their IDs. One that has none has an empty one.
+    /// The IDs of the applications that can be restored from this backup, by name. The ID is empty
+    /// if the application has none.
     pub(crate) applications: BTreeMap<String, String>,
-    /// The data roots with isopod's own saved files, the engine's first.
+    /// The data roots from which isopod's own files were saved. The engine's comes first.
     pub(crate) data_roots: Vec<PathBuf>,
     pub(crate) data: Vec<Data>,
-    /// Paths of the host inside those of `data`, so that a project can be restored without the rest.
+    /// Host paths that lie inside a path of `data`. They let a project be restored without the rest
+    /// of the enclosing directory.
     pub(crate) nested: Vec<Data>,
     /// The bind mounts whose data is excluded, or is a gap.
     pub(crate) unsaved: Vec<Data>,
@@ -61,7 +63,7 @@ pub(crate) struct Manifest {
     pub(crate) distant: Vec<DistantData>,
     /// The backups of other nodes that belong to this one, the newest first.
     pub(crate) companions: Vec<Companion>,
-    /// The same in the backups of all machines that have paused together.
+    /// An ID that is shared by the backups of all machines that have paused together.
     pub(crate) joint_id: Option<String>,
     /// The reasons for which the backup is incomplete.
     pub(crate) gaps: Vec<String>,
@@ -109,12 +111,12 @@ pub(crate) struct Data {
     /// Whether it is saved without some files, which the gaps name.
     #[serde(default)]
     pub(crate) is_partial: bool,
-    /// Its path in the backup, if a restore has given it another name.
+    /// Its path in the backup, if a restore has renamed it, so that `owner` no longer leads there.
     #[serde(skip)]
     pub(crate) source: Option<PathBuf>,
 }
 
-/// The things that a project needs even if it has no containers.
+/// The parts of a project that exist even while it has no containers.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Project {
@@ -191,7 +193,7 @@ pub(crate) struct Companion {
     pub(crate) node: String,
     /// The full ID of its backup.
     pub(crate) backup: String,
-    /// The value of `--remote` that has reached it, if any.
+    /// The SSH destination by which `--remote` has reached the node, if any.
     pub(crate) destination: Option<String>,
 }
 
@@ -221,11 +223,11 @@ pub(crate) struct Image {
 pub(crate) struct Dump {
     /// `CONTAINER`, or `NAMESPACE/POD`.
     pub(crate) name: String,
-    /// The compose service or the Deployment, which stays when a release changes that name.
+    /// The compose service or the Deployment. Unlike `name`, it stays the same across releases.
     pub(crate) service: Option<String>,
     /// Earlier releases did not record it.
     pub(crate) size_bytes: Option<u64>,
-    /// The name of its container, if a restore has given that another.
+    /// The new name of its container, if a restore has renamed the container.
     #[serde(skip)]
     pub(crate) renamed: Option<String>,
 }
@@ -387,7 +389,8 @@ impl Image {
         format!("image/{}", self.names.first().unwrap_or(&self.id))
     }
 
-    /// Returns a path that changes whenever the archive would, which holds the names too.
+    /// Returns its path in the backup. The archive holds the names as well as the image, so the path
+    /// depends on both.
     pub(crate) fn saved_path(&self) -> PathBuf {
         let identity = format!("{} {}", self.id, self.names.join(" "));
         format!("/images/{}.tar", isopod_base::Digest::sha256(identity.as_bytes()).hex()).into()
@@ -404,7 +407,8 @@ impl Dump {
         format!("dump/{}", self.name)
     }
 
-    /// Returns its path in the backup. No container's name has a comma.
+    /// Returns its path in the backup. The slash of `NAMESPACE/POD` becomes a comma, which cannot
+    /// collide with a container's name.
     pub(crate) fn saved_path(&self) -> PathBuf {
         Path::new("/dumps").join(self.name.replace('/', ","))
     }

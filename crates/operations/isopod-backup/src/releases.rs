@@ -60,8 +60,8 @@ fn run(words: &[String]) -> Result<(), Failure> {
     }
 }
 
-/// Waits until the worker's end closes the standard input. Its successor begins again, and a
-/// restore that went on might then replace data on which containers already run.
+/// Exits once the worker has ended, which closes the standard input. The next worker repeats the
+/// step, so a restore that went on could replace data on which containers already run.
 fn end_with_worker() {
     // A read error means the same as end-of-file: the worker is gone.
     std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).ok();
@@ -91,6 +91,7 @@ fn workers_engine() -> Result<Engine> {
     Ok(engine)
 }
 
+/// Loads the settings of the timer's backups. That may replace this process: see [`adopt_environment`].
 fn load_settings(words: &[String]) -> Result<Settings> {
     adopt_environment(words)?;
 
@@ -105,7 +106,8 @@ fn load_settings(words: &[String]) -> Result<Settings> {
     Ok(settings)
 }
 
-/// Starts this command again with the variables that the timer's backups have, unless it has them.
+/// Starts this command again with the variables of `backup.env`, which the timer's backups have.
+/// Returns only if they are set already, or on an error.
 fn adopt_environment(words: &[String]) -> Result<()> {
     let path = config_directory().join("backup.env");
     let text = match std::fs::read_to_string(&path) {
@@ -152,6 +154,7 @@ fn parse_assignment(line: &str) -> Option<(&str, &str)> {
     let (name, value) = (name.trim(), value.trim());
     let inside = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
 
+    // systemd would interpret these characters as quotes or escapes. No variable can hold a NUL.
     let (value, special) = match (inside('\''), inside('"')) {
         (Some(value), _) => (value, "'\0"),
         (_, Some(value)) => (value, "\"\\\0"),

@@ -43,25 +43,25 @@ pub(crate) struct Starter {
 pub(crate) struct Invocation {
     pub(crate) words: Vec<String>,
     pub(crate) cluster_id: Option<String>,
-    /// An earlier isopod ignores it, and its manifest then lacks the ID.
+    /// An earlier isopod ignores this field, and its manifest then lacks the `joint_id`.
     pub(crate) joint: Option<JointBackup>,
     pub(crate) order: Option<Order>,
     #[serde(default)]
     pub(crate) binds: Vec<DeclaredBind>,
-    /// It is not among the `words`, because an earlier isopod would refuse an unknown flag.
+    /// `--verify-own`. It is not among the `words`, because an earlier isopod would refuse an unknown flag.
     #[serde(default)]
     pub(crate) verifies_own: bool,
 }
 
 /// The end of a command on another machine.
 pub(crate) struct Outcome {
-    /// The IDs of the backups that it has saved. One that is incomplete comes with a failure.
+    /// The IDs of the backups that it has saved. If a backup is incomplete, `result` is an error too.
     pub(crate) saved: Vec<String>,
     pub(crate) result: Result<()>,
 }
 
 /// Runs `isopod` on an SSH destination. With a party, other machines run at the same time, so each
-/// line of its messages names it.
+/// line of the messages starts with the destination.
 pub(crate) fn run(
     destination: &str,
     invocation: &Invocation,
@@ -111,10 +111,14 @@ fn lend(
 
     match lent {
         Ok(ids) => *saved = ids,
-        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => return Err(error.into()),
-        // The status explains a broken pipe.
-        Err(error) if status.success() => return Err(error.into()),
-        Err(_) => {}
+        Err(error) => {
+            // If the other side has failed, its status below explains a broken pipe. It does not
+            // explain a violation of the protocol.
+            let is_protocol_error = error.kind() == std::io::ErrorKind::InvalidData;
+            if is_protocol_error || status.success() {
+                return Err(error.into());
+            }
+        }
     }
 
     if status.code() == Some(SSH_FAILURE_CODE) {

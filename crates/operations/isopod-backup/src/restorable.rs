@@ -1,5 +1,7 @@
-//! The one test of whether a backup has an application's bind mounts, on an engine and on a cluster.
-//! A backup warns by it, a trial fails by it, and a restore starts nothing that it rules out.
+//! Decides whether a backup can bring back an application's bind mounts, on an engine or a cluster.
+//!
+//! Three commands share this check: if it fails, a backup warns, a trial fails, and a restore does
+//! not start the application.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,7 +15,7 @@ use crate::manifest::{Data, Manifest, Outcome, PodBind};
 /// The trees that a new machine's operating system brings.
 const SYSTEM_TREES: [&str; 8] =
     ["/bin", "/boot", "/etc/ssl/certs", "/lib", "/lib64", "/sbin", "/usr", "/var/log"];
-/// Its single files and directories, which monitors and agents mount.
+/// Single paths of the operating system that monitors and agents mount. Paths below them do not count.
 const SYSTEM_ENTRIES: [&str; 11] = [
     "/",
     "/etc",
@@ -103,15 +105,19 @@ pub(crate) fn unsaved_mounts<'a>(
     messages
 }
 
+/// Returns whether a new machine has the source of a bind mount without any backup.
 fn comes_with_machine(source: &Path, manifest: &Manifest) -> bool {
     let real = crate::engine::resolved(source);
-    // A socket, a device or a pipe is made by the program behind it.
-    let is_special = real.exists() && !real.is_dir() && !real.is_file();
-    let is_in_tree = SYSTEM_TREES.iter().any(|tree| source.starts_with(tree));
+    // A socket, a device or a pipe is made by the program behind it. A path that cannot be inspected
+    // is not assumed to be one, and so is reported as unsaved.
+    let is_special = real.metadata().is_ok_and(|it| !it.is_dir() && !it.is_file());
+    // The administrator fills /usr/local, not the operating system.
+    let is_in_system_tree = SYSTEM_TREES.iter().any(|tree| source.starts_with(tree))
+        && !source.starts_with("/usr/local");
 
     is_special
         || is_system_path(&real)
-        || is_in_tree && !source.starts_with("/usr/local")
+        || is_in_system_tree
         || SYSTEM_ENTRIES.iter().any(|entry| source == Path::new(entry))
         || manifest.data_roots.iter().any(|root| real.starts_with(root))
 }

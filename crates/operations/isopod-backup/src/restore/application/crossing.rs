@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use isopod_app_cluster::backups::Location;
 use isopod_client::api::apps;
-use isopod_docker_types::MountPoint;
+use isopod_docker_types::{ContainerSummary, MountPoint};
 use isopod_kube_client::{Key, Object};
 use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
 
@@ -39,6 +39,7 @@ pub(super) struct Target {
     name: String,
 }
 
+/// Restores the data that a cluster has saved into the project's containers on the engine.
 pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Result<()> {
     let session = request.session;
     let engine = session.engine;
@@ -47,17 +48,11 @@ pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Resu
 
     let mut outline = Outline::default();
     let mut containers = containers_of(engine, project)?;
-    let target_of = |wanted: &Slot| {
-        let mut mounts = containers.iter().flat_map(|it| slots(&it.labels, &it.mounts));
-        let location =
-            mounts.find(|(slot, _)| slot == wanted).map(|(_, mount)| match mount.kind.as_str() {
-                "bind" => Location::Path(mount.source.clone().into()),
-                _ => Location::Volume(mount.name.clone()),
-            });
-        location.map(|location| Target::on_engine(engine, location)).transpose()
-    };
+    let target_of = |slot: &Slot| Target::in_containers(engine, &containers, slot);
     let transfers = pair(cluster_sources(request, saved, &mut outline)?, target_of, &mut outline);
 
+    // The containers to restart are those that run, and those that an interrupted restore has
+    // stopped. They start in the order of their creation, and stop in the reverse order.
     let mut stopped = Stopped::read(project)?;
     containers.retain(|it| is_up(it) || stopped.container_ids.contains(&it.id));
     stopped.container_ids = containers.iter().map(|it| it.id.clone()).collect();
@@ -84,6 +79,7 @@ pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Resu
     passwords::restore_on_engine(engine, project, &saved.record()?, saved.has_all_data()?)
 }
 
+/// Restores the data that an engine has saved into the project's workloads on the cluster.
 pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<()> {
     let session = request.session;
     let Deployed { cluster, project, namespace } = deployed;
@@ -146,6 +142,21 @@ impl Target {
             }
         };
         Ok(Self { host: Host::Local, path, name })
+    }
+
+    /// Returns the directory that one of `containers` mounts in a slot.
+    fn in_containers(
+        engine: &Engine,
+        containers: &[ContainerSummary],
+        wanted: &Slot,
+    ) -> Result<Option<Self>> {
+        let mut mounts = containers.iter().flat_map(|it| slots(&it.labels, &it.mounts));
+        let Some((_, mount)) = mounts.find(|(slot, _)| slot == wanted) else { return Ok(None) };
+        let location = match mount.kind.as_str() {
+            "bind" => Location::Path(mount.source.clone().into()),
+            _ => Location::Volume(mount.name.clone()),
+        };
+        Self::on_engine(engine, location).map(Some)
     }
 
     /// Returns the directory that one of `mounts` gives a slot.
@@ -236,6 +247,7 @@ pub(super) fn engine_sources(
     sources
 }
 
+/// Returns the writable mounts of a container that hold data, each with its slot.
 fn slots<'a>(
     labels: &'a BTreeMap<String, String>,
     mounts: &'a [MountPoint],
@@ -249,7 +261,8 @@ fn slots<'a>(
     })
 }
 
-/// Gives each saved directory the place that is mounted where it was. Each must have one of its own.
+/// Pairs each saved directory with the target that is now mounted in its slot. A directory without a
+/// target, or two directories with the same target, become obstacles in the outline.
 pub(super) fn pair(
     sources: Vec<(Slot, InBackup<Data>)>,
     target_of: impl Fn(&Slot) -> Result<Option<Target>>,
@@ -281,7 +294,7 @@ pub(super) fn pair(
 
     let mut transfers = Transfers::default();
     for (Target { host, path, name }, data) in pairs {
-        // One service with a place for the data is enough.
+        // Data that several services shared needs a target in only one of them.
         unplaced.remove(&data.item.name());
         let name = format!("{name}, from {}", data.item.name());
         transfers.add(host, Item { data, target: path }, &name, true, outline);
@@ -295,7 +308,7 @@ pub(super) fn pair(
     transfers
 }
 
-/// Names the dumps of some services, which are left to the user.
+/// Adds a note for each dump that the user must load. `is_left` selects the services.
 pub(super) fn note_dumps(
     saved: &SavedApplication,
     is_left: impl Fn(&str) -> bool,

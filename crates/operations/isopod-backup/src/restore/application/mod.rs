@@ -53,7 +53,8 @@ enum Route {
 }
 
 impl Request<'_> {
-    /// Returns `false`, and does nothing, unless a selected project was saved on a cluster or runs on one.
+    /// Restores a selected project that was saved on a cluster, or runs on one now. Returns `false`,
+    /// and does nothing, if there is no such project.
     pub(super) fn run(&self, selection: &Selection) -> Result<bool> {
         for project in &selection.projects {
             let route = if selection.is_for_cluster {
@@ -90,7 +91,8 @@ impl Request<'_> {
         Ok(false)
     }
 
-    /// Restores the data of `rollback --data`. `has_begun` tells whether a failure has left it stopped.
+    /// Restores the data of `rollback --data`. Sets `has_begun` if a failure has left the project
+    /// stopped.
     pub(super) fn roll_back(
         &self,
         project: &str,
@@ -107,25 +109,17 @@ impl Request<'_> {
         result
     }
 
+    /// Chooses the route without `--cluster`. Returns `None` for a restore from engine to engine.
+    ///
     /// A project that has moved leaves its old volumes behind. Restoring those would succeed, and
     /// change nothing that it uses. So it is restored where it runs now.
     fn route(&self, project: &str) -> Result<Option<Route>> {
         let session = self.session;
-        let was_not_on_engine = !session.manifest.has_containers_of(project);
-        let namespace = saved::namespace_of(session, project, was_not_on_engine)?;
-        if was_not_on_engine {
-            let Some(namespace) = namespace else {
-                return saved::refuse_if_down(session, project).map(|()| None);
-            };
-            let has_containers = !containers_of(session.engine, project)?.is_empty();
-            let has_cluster =
-                cluster::is_member(&places::cluster_directory(session.settings, session.engine)?);
-            let has_moved = || anyhow::Ok(has_containers && self.deployed(project)?.is_none());
-            if !has_cluster || has_moved()? {
-                return Ok(Some(Route::ToEngine { namespace }));
-            }
-            return Ok(Some(Route::OnCluster { namespace }));
+        if !session.manifest.has_containers_of(project) {
+            return self.route_from_cluster(project);
         }
+
+        let namespace = saved::namespace_of(session, project, false)?;
         if namespace.is_some() {
             warn(format!(
                 "the project {project} also runs on the cluster; --cluster restores that copy"
@@ -138,6 +132,29 @@ impl Request<'_> {
         Ok(self.deployed(project)?.map(Route::ToCluster))
     }
 
+    /// Chooses the route of a project of which the backup has no containers.
+    fn route_from_cluster(&self, project: &str) -> Result<Option<Route>> {
+        let session = self.session;
+        let Some(namespace) = saved::namespace_of(session, project, true)? else {
+            saved::refuse_if_down(session, project)?;
+            return Ok(None);
+        };
+
+        let has_containers = !containers_of(session.engine, project)?.is_empty();
+        let has_cluster =
+            cluster::is_member(&places::cluster_directory(session.settings, session.engine)?);
+        if !has_cluster {
+            return Ok(Some(Route::ToEngine { namespace }));
+        }
+
+        let has_moved_to_engine = has_containers && self.deployed(project)?.is_none();
+        if has_moved_to_engine {
+            return Ok(Some(Route::ToEngine { namespace }));
+        }
+        Ok(Some(Route::OnCluster { namespace }))
+    }
+
+    /// Chooses the route with `--cluster`.
     fn cluster_route(&self, project: &str) -> Result<Route> {
         let cluster = server(self.session, project)?;
         if let Some(namespace) = saved::namespace_of(self.session, project, true)? {
@@ -185,14 +202,16 @@ impl Request<'_> {
         })
     }
 
-    /// Takes a project's lock, unless this is a dry run. Its holder may be waiting for this machine.
+    /// Takes a project's lock, unless this is a dry run. The lock's holder may be a release that waits
+    /// for this machine's turn, so the turn is given up meanwhile.
     fn lock(&self, deployed: &Deployed) -> Result<Option<Lease>> {
         let Some(state) = self.state else { return Ok(None) };
         state.yield_to_releases(|| deployed.lock(self.session.settings.retry_lock))?.map(Some)
     }
 
-    /// Like [`Request::agree`]. A machine that has nothing of a project's pushes also gets their files,
-    /// the Git repository and the deploy keys. Elsewhere those stay, as they do in a rollback.
+    /// Like [`Request::agree`], and then restores the project's pushes if this machine has none of
+    /// them: the pushed files, the Git repository and the deploy keys. If any of their paths may
+    /// exist, all stay as they are, as in a rollback.
     fn agree_with_pushes(&self, project: &str, mut outline: Outline) -> Result<Option<&State>> {
         let whole = self.session;
         let saved = whole.manifest.projects.get(project);

@@ -38,6 +38,7 @@ struct Destination<'a> {
     exists: bool,
 }
 
+/// Restores an application's data and, without `--keep-containers`, its release and variables.
 pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result<()> {
     let session = request.session;
     let project = &saved.name;
@@ -89,6 +90,7 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
     state.end_restore(&transfers::parts(project));
     stopped.remove()?;
     drop(lease);
+
     if session.options.keeps_containers {
         let has_all_data = saved.has_all_data()?;
         passwords::restore_on_cluster(cluster, project, &saved.namespace, &record, has_all_data)?;
@@ -99,7 +101,8 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
     await_services(session, &deployed, &services)
 }
 
-/// Does the restore of `rollback --data`, whose driver has the lock and then applies the release.
+/// Restores the data for `rollback --data`. That command holds the application's lock, and applies
+/// the release afterwards.
 pub(super) fn roll_back(request: &Request<'_>, saved: &SavedApplication) -> Result<()> {
     let session = request.session;
     let project = &saved.name;
@@ -174,7 +177,8 @@ pub(super) fn plan_loads(
     Ok(loads)
 }
 
-/// A bind mount returns to the node that saved it, where a pod of the present release may not be.
+/// Adds an obstacle for each bind mount whose pod is now on another node. The data returns to the
+/// node that saved it, so that pod would not see it.
 fn refuse_moved_binds(
     saved: &SavedApplication,
     deployed: &Deployed,
@@ -247,7 +251,7 @@ fn locate<'a>(
         "it is replicated, and only `isopod up` can create its copies; run that first"
     );
 
-    // The data goes where the claim is, or was. That of a lost node comes here.
+    // The data goes to the node that has the claim, or else had it. If that is lost, it comes here.
     let node = holder.or(saved_node).or(nodes.own.as_ref());
     let node = node.context("its node is not in the cluster, and this server has none")?;
     let has_old_volume = volumes.has_volume(&claim.volume_name)?;
@@ -255,7 +259,8 @@ fn locate<'a>(
     Ok(Destination { node, path, exists: holder.is_some() || has_old_volume })
 }
 
-/// Returns an application's data. A part that is missing would stay at another instant than the rest.
+/// Returns an application's saved data. A gap is an obstacle without `--accept-damage`, because the
+/// missing part would keep its present state while the rest goes back in time.
 pub(super) fn whole_data(
     session: &Session<'_>,
     saved: &SavedApplication,
@@ -348,6 +353,7 @@ impl Changes {
         Ok(changes)
     }
 
+    /// Plans the changes that turn the `present` settings into the saved ones.
     fn add_settings(
         &mut self,
         saved: &SavedApplication,
@@ -359,7 +365,9 @@ impl Changes {
         for object in saved.own_objects().filter(|it| workloads::is_setting(it)) {
             match present.extract_if(.., |it| is_same_object(it, object)).next() {
                 Some(it) if content(&it) == content(object) => {}
+                // The present credentials stay, so that a revoked login or key does not come back.
                 Some(_) if role(object) == Some(Ownership::Credentials) => {}
+                // `apply` brings these back through `restore_variables`.
                 Some(_) if role(object) == Some(Ownership::Variables) => {
                     outline.replace(label(object))
                 }
@@ -374,6 +382,7 @@ impl Changes {
             }
         }
 
+        // The backup lacks the remaining objects. Only those that belong to a release are deleted.
         present.retain(|object| role(object) == Some(Ownership::Release));
         for object in &present {
             outline.replace(format!("{}: the backup has none, so it is removed", label(object)));

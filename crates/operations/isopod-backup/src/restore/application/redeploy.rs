@@ -1,4 +1,4 @@
-//! Restores an application on the other runtime than the one that has saved it, with its release.
+//! Restores a cluster's backup of an application on an engine, or the reverse, with the saved release.
 //!
 //! Containers cannot stand in for pods. So the application layer deploys the release again from its
 //! stored source, with the saved images, files and variables, and the data goes where that mounts it.
@@ -27,7 +27,7 @@ use super::workloads::{self, Deployed, Mount, Storage};
 use super::{Request, containers_of};
 use crate::engine::SERVICE_LABEL;
 use crate::hooks::{LOAD_KEY, parse_command};
-use crate::manifest::{self, Data, Dump, Image, Outcome};
+use crate::manifest::{self, Data, Dump, Image, Manifest, Outcome};
 use crate::restore::release::is_up;
 use crate::restore::{Options, Outline, Session, dumps};
 
@@ -47,7 +47,7 @@ struct SavedRelease {
     running: BTreeMap<String, u32>,
 }
 
-/// The private directory for the files that services mount, until it is dropped.
+/// A private directory for the files that services mount. Dropping it removes the directory.
 struct Stage(PathBuf);
 
 pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Result<()> {
@@ -93,6 +93,7 @@ pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Resu
     finish().with_context(|| half_restored(project))?;
     state.end_restore(&transfers::parts(project));
 
+    // The release is recorded even if it does not start. `record` requires that the lock is free.
     let started = start(release.running.keys().cloned().collect());
     drop(lock);
     state.yield_to_releases(|| engine.run(draft.record()))??;
@@ -159,7 +160,8 @@ fn half_restored(project: &str) -> String {
     format!("{project} is half restored; fix this and run it again")
 }
 
-/// Adds the data to the plan, by service and path. Its volumes may exist only once the release does.
+/// Adds the data to the outline by service and path, because the target volumes may not exist before
+/// the release is prepared.
 fn describe(sources: &[(Slot, InBackup<Data>)], outline: &mut Outline) {
     for ((service, target), InBackup { item, .. }) in sources {
         match item.outcome {
@@ -201,7 +203,8 @@ fn place_on_cluster(
     Ok(transfers)
 }
 
-/// Waits for the volumes of new claims. One that gets none is named when the data is placed.
+/// Waits for the volumes of new claims. A timeout is no error here: [`place`] reports each claim that
+/// still has no volume.
 fn await_volumes(nodes: &Nodes<'_>, namespace: &str, mounts: &[Mount]) -> Result<()> {
     let began = Instant::now();
     for mount in mounts {
@@ -214,7 +217,8 @@ fn await_volumes(nodes: &Nodes<'_>, namespace: &str, mounts: &[Mount]) -> Result
     Ok(())
 }
 
-/// A node would put an empty directory in the place of a read-only mount that it lacks.
+/// Requires the host paths that are only read to exist on their nodes. A node would mount an empty
+/// directory in place of a missing path.
 fn require_read_paths(nodes: &Nodes<'_>, mounts: &[Mount], transfers: &mut Transfers) {
     let is_data = |path: &Path| {
         mounts.iter().any(|it| {
@@ -404,20 +408,9 @@ impl Stage {
         Ok(Self(path))
     }
 
-    /// Adds a file as the saved container had it: from a bind mount, or from a volume with its copy.
+    /// Extracts a file that a service mounts from the backup into the stage.
     fn extract(&self, session: &Session<'_>, project: &str, file: &MountedFile) -> Result<()> {
-        let manifest = session.manifest;
-        let is_own =
-            |labels: &BTreeMap<String, String>| labels.get(SERVICE_LABEL) == Some(&file.service);
-        let containers = manifest.containers_of(project).filter(|it| is_own(&it.config.labels));
-        let mut mounts = containers.flat_map(|container| &container.host_config.mounts);
-        let saved_path =
-            match mounts.find(|it| it.kind == "volume" && Path::new(&it.target) == file.target) {
-                Some(copy) => Path::new("/volumes")
-                    .join(&copy.source)
-                    .join(copy.volume_options.as_ref().map_or("", |it| &it.subpath)),
-                None => manifest::host_path(&crate::links::follow(&manifest.links, &file.source)),
-            };
+        let saved_path = saved_path_of(session.manifest, project, file);
 
         // A file that is not saved, or is too large, must exist on this machine.
         if session.has_saved(&saved_path)?
@@ -433,6 +426,21 @@ impl Stage {
             session.reader.restore(&saved_path, &target)?;
         }
         Ok(())
+    }
+}
+
+/// Returns the path in the backup of a file that a service mounts. The saved container had it from a
+/// volume with a copy of the file, or else from a bind mount.
+fn saved_path_of(manifest: &Manifest, project: &str, file: &MountedFile) -> PathBuf {
+    let is_own =
+        |labels: &BTreeMap<String, String>| labels.get(SERVICE_LABEL) == Some(&file.service);
+    let containers = manifest.containers_of(project).filter(|it| is_own(&it.config.labels));
+    let mut mounts = containers.flat_map(|container| &container.host_config.mounts);
+    match mounts.find(|it| it.kind == "volume" && Path::new(&it.target) == file.target) {
+        Some(copy) => Path::new("/volumes")
+            .join(&copy.source)
+            .join(copy.volume_options.as_ref().map_or("", |it| &it.subpath)),
+        None => manifest::host_path(&crate::links::follow(&manifest.links, &file.source)),
     }
 }
 
