@@ -33,7 +33,8 @@ pub struct UnpackOptions {
 /// Writes the file or tree at `path` under `root` as an archive, in which it is called `name`.
 ///
 /// The last part of `path` is not followed. With `one_file_system`, directories on which
-/// something else is mounted are written empty.
+/// something else is mounted are written empty. If `name` is `.`, the entries below the top
+/// directory get no prefix.
 pub fn pack(
     root: BorrowedFd<'_>,
     path: &Path,
@@ -92,8 +93,12 @@ pub fn copy_tree(from: BorrowedFd<'_>, path: &Path, to: BorrowedFd<'_>) -> Resul
             &UnpackOptions::default(),
         );
         let packed = packer.join().unwrap_or(Err(LayerError::Abandoned));
-        // If unpacking failed, packing did for want of a reader.
-        unpacked.and(packed)
+        match (unpacked, packed) {
+            // The archive has ended early because packing failed, so that is the cause to report.
+            (Err(LayerError::Truncated { .. }), Err(cause)) => Err(cause),
+            // After any other failure to unpack, packing has failed only for want of a reader.
+            (unpacked, packed) => unpacked.and(packed),
+        }
     })
 }
 
@@ -109,7 +114,8 @@ fn open_dir(root: BorrowedFd<'_>, path: &Path) -> Result<OwnedFd, LayerError> {
     })
 }
 
-/// The parent directory of a path, and its last part; `.` for the root and paths that end so.
+/// Opens the parent directory of a path, and returns it with the last component. A path without a
+/// file name, such as `/` or `a/..`, is opened itself and returned with `.`.
 fn open_parent(root: BorrowedFd<'_>, path: &Path) -> Result<(OwnedFd, Vec<u8>), LayerError> {
     match (path.parent(), path.file_name()) {
         (Some(parent), Some(name)) => Ok((open_dir(root, parent)?, name.as_bytes().to_vec())),
