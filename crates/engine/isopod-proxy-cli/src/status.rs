@@ -27,7 +27,9 @@ pub(crate) struct Snapshot<'a> {
 impl Snapshot<'_> {
     pub(crate) fn report(&self) -> ProxyReport {
         let start_of = |host: &String| {
-            Some((host.clone(), self.served(host)?.check().ok()?.not_before.rfc3339()))
+            // The route's entry says why a certificate is invalid.
+            let description = self.served(host)?.check().ok()?;
+            Some((host.clone(), description.not_before.rfc3339()))
         };
         let domain = |(host, tenancy): (&String, &Tenancy)| {
             let guests = tenancy.co_owners.union(&tenancy.guests).cloned().collect();
@@ -46,7 +48,13 @@ impl Snapshot<'_> {
 
     fn status(&self) -> ProxyStatus {
         let mut problems = Vec::from_iter(self.plan.problems.iter().cloned());
-        let state = self.directory.state().map_err(|error| problems.push(format!("{error:#}")));
+        let private_ca = match self.directory.state() {
+            Ok(state) => state.private_ca().map(String::from),
+            Err(error) => {
+                problems.push(format!("{error:#}"));
+                None
+            }
+        };
         let sockets = self.ports.sockets().filter(|(port, ..)| *port != Port::Metrics);
 
         ProxyStatus {
@@ -55,7 +63,7 @@ impl Snapshot<'_> {
             failure: self.failure.clone(),
             routes: self.plan.routes.iter().map(|route| self.route(route)).collect(),
             problems,
-            private_ca: state.ok().and_then(|state| state.private_ca().map(String::from)),
+            private_ca,
         }
     }
 
@@ -83,10 +91,17 @@ impl Snapshot<'_> {
     }
 
     fn certificate(&self, host: &str) -> ProxyCertificate {
-        let description = self.served(host).and_then(|certificate| certificate.check().ok());
-        let failure = match self.own_certificates.get(host) {
+        let mut failure = match self.own_certificates.get(host) {
             Some(own) => own.problem.clone(),
             None => self.issuer.failures.borrow().get(host).cloned(),
+        };
+        let description = match self.served(host).map(|certificate| certificate.check()) {
+            Some(Ok(description)) => Some(description),
+            Some(Err(error)) => {
+                failure = failure.or(Some(isopod_base::chain(&error).to_string()));
+                None
+            }
+            None => None,
         };
         ProxyCertificate {
             not_after: description.as_ref().map(|it| it.not_after.rfc3339()),
