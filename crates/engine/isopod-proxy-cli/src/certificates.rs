@@ -41,7 +41,7 @@ pub(crate) struct Issuer<'a> {
 struct FileStore<'a> {
     directory: &'a Directory,
     updates: mpsc::Sender<Update>,
-    /// By slot.
+    /// The pending ACME challenges, by the slot of their order among the parallel ones.
     challenges: BTreeMap<usize, Challenge>,
 }
 
@@ -78,7 +78,7 @@ impl Link {
             return;
         }
 
-        // A failure says nothing about other settings.
+        // A host's failure is forgotten when its settings change, since it was under the old ones.
         let is_unchanged = |host: &String| self.demand.hosts.get(host) == demand.hosts.get(host);
         self.failures.send_modify(|all| all.retain(|host, _| is_unchanged(host)));
         self.retries.send_modify(|all| all.retain(|host, _| demand.hosts.contains_key(host)));
@@ -86,7 +86,8 @@ impl Link {
         self.send();
     }
 
-    /// Has a host ordered at once, as far as the CA's limits allow.
+    /// Requests an immediate order for a host, as far as the CA's limits allow. With `replaces`, a
+    /// certificate that is not due is replaced too.
     pub(crate) fn retry(&mut self, host: &str, replaces: bool) {
         self.last_serial += 1;
         let mark = self.last_serial.to_string();
@@ -166,7 +167,7 @@ impl Store for FileStore<'_> {
 
     async fn save_certificate(&mut self, issued: &Issued) -> Result<(), Cause> {
         self.directory.save_certificate(issued)?;
-        // A worker that is down gets it when it is back.
+        // This fails while the worker is down. It gets the stored certificates when it is back.
         self.update_proxy().await.ok();
         Ok(())
     }

@@ -45,7 +45,8 @@ pub(crate) struct Engine {
 
 impl Engine {
     pub(crate) fn new(socket: &Path, directory: Directory, is_rootless: bool) -> Self {
-        // Without the file, the engine is asked again, and an image that is gone is reported.
+        // The file is a cache. If it cannot be read, the engine is asked again, and a container
+        // whose image is gone by then is reported as a problem.
         let images = directory.images().unwrap_or_default();
         Self { client: client(socket), images, directory, is_rootless }
     }
@@ -54,8 +55,8 @@ impl Engine {
         self.is_rootless
     }
 
-    /// Returns all containers, also those that have stopped. One without labels may still
-    /// authenticate another's requests.
+    /// Returns all containers, also those that have stopped. Those without labels are included,
+    /// because a route's `forward_auth` may name them.
     pub(crate) async fn containers(&mut self) -> Result<Vec<Container>> {
         tokio::time::timeout(LIST_TIMEOUT, self.list()).await?
     }
@@ -66,11 +67,11 @@ impl Engine {
             |it: &&ContainerSummary| it.labels.keys().any(|name| plan::is_setting(name));
         self.learn_images(&Vec::from_iter(all.iter().filter(has_settings))).await?;
 
-        let has_choice = |it: &ContainerSummary| {
+        let has_network_choice = |it: &ContainerSummary| {
             it.network_settings.networks.len() > 1
                 || NETWORK_LABELS.iter().any(|label| it.labels.contains_key(*label))
         };
-        let networks = match all.iter().any(has_choice) {
+        let networks = match all.iter().any(has_network_choice) {
             true => self.client.networks().list(&Filters::default()).await?,
             false => Vec::new(),
         };
@@ -81,7 +82,8 @@ impl Engine {
             let image_labels = self.images.labels.get(&summary.image_id);
             let Some(mut container) = describe(summary, owner, image_labels) else { continue };
 
-            // The networks of a rootless engine are in a namespace of its own.
+            // A rootless engine's networks are in a namespace of their own, so the proxy cannot
+            // reach the addresses in them. Such containers are reached through published ports.
             if !self.is_rootless || owner.host_config.network_mode == "host" {
                 let [own, traefiks] = NETWORK_LABELS.map(|label| container.labels.get(label));
                 let choose = |name: Option<&String>| {
@@ -134,13 +136,17 @@ pub(crate) async fn follow(socket: &Path, changes: &Notify, is_installed: impl F
 
     let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX, 0);
     while is_installed() {
-        if let Ok(mut events) = client.events(&filters, "", "").await {
-            changes.notify_one();
-            while let Ok(Some(_)) = events.next().await {
+        match client.events(&filters, "", "").await {
+            Ok(mut events) => {
                 changes.notify_one();
+                // A broken stream is treated like one that has ended: both need a new connection.
+                while let Ok(Some(_)) = events.next().await {
+                    changes.notify_one();
+                }
+                tracing::info!("the proxy lost the engine, and keeps its last routes");
+                backoff = Backoff::new(RETRY_MIN, RETRY_MAX, 0);
             }
-            tracing::info!("the proxy lost the engine, and keeps its last routes");
-            backoff = Backoff::new(RETRY_MIN, RETRY_MAX, 0);
+            Err(error) => tracing::debug!("the proxy cannot follow the engine's events: {error}"),
         }
         tokio::time::sleep(backoff.next_wait()).await;
     }
@@ -165,7 +171,7 @@ fn describe(
     if is_one_off && !summary.labels.contains_key(FORWARD_LABEL) {
         return None;
     }
-    // In a start-first update, this is the name of the container that must get no new request.
+    // A start-first update gives the suffix `.standby` to the container that must get no new request.
     let is_standby =
         summary.names.iter().any(|name| name.ends_with(".standby")) && compose("service").is_some();
     let service = match (compose("project"), compose("service")) {
@@ -173,8 +179,9 @@ fn describe(
         _ => summary.names.first()?.trim_start_matches('/').to_owned(),
     };
 
-    // An image must not publish itself. Its other settings stay, since they may be guards.
-    // Any label may have come from an image that is unknown.
+    // An image must not publish itself, so publishing labels that the container has inherited from
+    // it are dropped. The image's other settings stay, since they may restrict access. If the image
+    // is unknown, every label counts as inherited.
     let inherited = image_labels.unwrap_or(&summary.labels);
     let is_from_image =
         |name: &String, value| plan::publishes(name) && inherited.get(name) == Some(value);
@@ -219,6 +226,7 @@ impl HostPorts {
         let mut published = BTreeMap::new();
         let mut public = BTreeMap::new();
         for port in owner.ports.iter().filter(|port| port.kind == "tcp" && port.public_port != 0) {
+            // A port without an address is bound to all of them, and is reached on loopback.
             let address = port.ip.parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
             let local =
                 SocketAddr::new(address.unwrap_or(Ipv4Addr::LOCALHOST.into()), port.public_port);

@@ -13,7 +13,8 @@ use crate::plan::Plan;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct PublicPorts {
     all: Vec<u16>,
-    /// Those on which a site is served. One with HTTPS may close HTTP on purpose.
+    /// The ports on which a site is served. If all sites use HTTPS, the HTTP port may be closed on
+    /// purpose.
     needed: Vec<u16>,
 }
 
@@ -41,14 +42,20 @@ impl PublicPorts {
             return None;
         }
 
-        let closed = tokio::task::spawn_blocking(move || closed_ports(&all)).await.ok()?;
+        let closed = match tokio::task::spawn_blocking(move || closed_ports(&all)).await {
+            Ok(closed) => closed,
+            Err(error) => {
+                tracing::warn!("cannot examine the host's firewall: {error}");
+                return None;
+            }
+        };
         let is_blocked = needed.iter().any(|port| closed.contains(port));
         is_blocked.then_some(ProxyFirewall { closed_ports: closed })
     }
 }
 
-/// Returns whether a route's requests come from other machines. Those of a tunnel or a proxy on this
-/// one do not pass the firewall.
+/// Returns whether a route's requests come from other machines. Requests from a tunnel or a proxy
+/// on this machine do not pass the firewall.
 fn has_remote_visitors(route: &Route) -> bool {
     let is_local = route.host == "localhost" || route.host.ends_with(".localhost");
     let loopback = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];

@@ -19,14 +19,7 @@ pub(crate) async fn judge_all(routes: &[Route], recent: &[RouteHealth]) -> Vec<P
     // A site without visitors has no errors, and may still be down.
     let mut attempts = JoinSet::new();
     for address in BTreeSet::from_iter(routes.iter().flat_map(|route| route.endpoints.clone())) {
-        attempts.spawn(async move {
-            let failure =
-                match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
-                    Ok(connected) => isopod_http::io_words(&connected.err()?),
-                    Err(_) => "no answer".to_owned(),
-                };
-            Some((address, failure))
-        });
+        attempts.spawn(async move { Some((address, connection_failure(address).await?)) });
     }
     let unreachable = BTreeMap::from_iter(attempts.join_all().await.into_iter().flatten());
 
@@ -34,34 +27,59 @@ pub(crate) async fn judge_all(routes: &[Route], recent: &[RouteHealth]) -> Vec<P
     routes.iter().zip(recent).map(|(route, recent)| judge(route, recent, &unreachable)).collect()
 }
 
+/// Returns the reason why a backend accepts no connection, or `None` if it accepts one.
+async fn connection_failure(address: SocketAddr) -> Option<String> {
+    match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+        Ok(Ok(_)) => None,
+        Ok(Err(error)) => Some(isopod_http::io_words(&error)),
+        Err(_) => Some("no answer".to_owned()),
+    }
+}
+
 fn judge(
     route: &Route,
     recent: RouteHealth,
     unreachable: &BTreeMap<SocketAddr, String>,
 ) -> ProxyHealth {
-    let RouteHealth { requests, errors, last_fault, .. } = recent;
+    let RouteHealth { requests, errors, .. } = recent;
     let redirect = redirect_of(route).map(|location| location.replace("$request_uri", ""));
     let is_in_maintenance =
         route.middlewares.iter().any(|it| matches!(it, Middleware::Maintenance(_)));
-    let is_unreachable = route.endpoints.iter().all(|it| unreachable.contains_key(it));
 
-    let fault = match route.endpoints.first() {
-        _ if route.middlewares == [Middleware::Refuse] => Some("its route is refused".to_owned()),
-        _ if redirect.is_some() || is_in_maintenance => None,
-        // A restart that has cost no request is no outage.
-        None if route.is_restarting && last_fault.is_none() => None,
-        None => Some(Fault::NoBackend.to_string()),
-        Some(first) if is_unreachable => {
-            Some(format!("cannot connect to {first}: {}", unreachable[first]))
-        }
-        Some(_) => recent.outage().map(|fault| {
-            format!(
-                "{errors} of {requests} requests failed in five minutes, the last because: {fault}"
-            )
-        }),
+    let fault = if route.middlewares == [Middleware::Refuse] {
+        Some("its route is refused".to_owned())
+    } else if redirect.is_some() || is_in_maintenance {
+        // The proxy answers these requests itself.
+        None
+    } else {
+        backend_fault(route, recent, unreachable)
     };
+
+    // Clients take `None` for a proxy that is too old, so "no probe" is reported as an empty path.
     let probe_target = Some(route.probe_targets().and_then(|it| it.public).unwrap_or_default());
     ProxyHealth { requests, errors, fault, redirect, is_in_maintenance, probe_target }
+}
+
+/// Returns the reason why a route's backends count as down.
+fn backend_fault(
+    route: &Route,
+    recent: RouteHealth,
+    unreachable: &BTreeMap<SocketAddr, String>,
+) -> Option<String> {
+    let RouteHealth { requests, errors, last_fault, .. } = recent;
+    let Some(first) = route.endpoints.first() else {
+        // A restart that has cost no request is no outage.
+        let is_harmless = route.is_restarting && last_fault.is_none();
+        return if is_harmless { None } else { Some(Fault::NoBackend.to_string()) };
+    };
+    if route.endpoints.iter().all(|it| unreachable.contains_key(it)) {
+        return Some(format!("cannot connect to {first}: {}", unreachable[first]));
+    }
+
+    let fault = recent.outage()?;
+    Some(format!(
+        "{errors} of {requests} requests failed in five minutes, the last because: {fault}"
+    ))
 }
 
 /// Returns the URL to which a route sends all requests.

@@ -19,7 +19,8 @@ pub(crate) struct OwnCertificates(BTreeMap<String, Own>);
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Own {
-    /// The last one that could be used. A renewal may have replaced only one of its files so far.
+    /// The last certificate that could be used. It stays while the files are unusable, as when a
+    /// renewal has replaced the chain but not yet the key.
     pub(crate) certificate: Option<Certificate>,
     pub(crate) problem: Option<String>,
 }
@@ -68,7 +69,7 @@ pub(crate) fn load(host: &str, chain: &Path, key: &Path) -> Result<Certificate> 
 
 fn read(path: &Path) -> Result<String> {
     let read = || -> Result<String> {
-        // Opening a pipe would otherwise stop the proxy.
+        // Without `NONBLOCK`, opening a FIFO would block the proxy.
         let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
         ensure!(path.metadata()?.is_file(), "it is not a regular file");
         let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);

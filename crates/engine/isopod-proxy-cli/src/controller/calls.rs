@@ -14,7 +14,7 @@ use isopod_proxy::{Fault, Middleware, Port, Probe, Route};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-use super::Controller;
+use super::{Controller, log_missing_health};
 use crate::authorities::{Authorities, Change};
 use crate::control::Answer;
 use crate::firewall::PublicPorts;
@@ -47,7 +47,7 @@ impl Controller<'_> {
         let conflict = |error: anyhow::Error| Answer::Conflict(format!("{error:#}"));
         let ProxyCall { settings, check_ports, project, external_account, action } = call;
 
-        // A follower asks often, and needs nothing else.
+        // A client that follows the log calls often, so it skips the refresh below.
         if let Some(ProxyAction::Logs { after, tail }) = action {
             let log = self.read_log(after, tail).map_err(conflict)?;
             return Ok(Box::pin(std::future::ready(ProxyReport { log, ..ProxyReport::default() })));
@@ -87,14 +87,15 @@ impl Controller<'_> {
         Ok(ProxyLogPage { lines, end: ProxyLogCursor { file: end.file, offset: end.offset } })
     }
 
-    /// Saves settings and puts them into effect. Ports that cannot be had change nothing.
+    /// Saves settings and puts them into effect. If a port cannot be opened, nothing is changed.
     async fn adopt(
         &mut self,
         settings: Settings,
         authorities: Authorities,
         checks_ports: bool,
     ) -> Result<()> {
-        // The node takes both ports back, and two workers would then accept on the one that stays.
+        // If only one of 80 and 443 moves, the cluster's node still takes both back. Its worker and
+        // ours would then both accept on the port that has not moved.
         let keeps_a_port = settings.addresses.values().any(|it| [80, 443].contains(&it.port()));
         ensure!(
             settings.has_ingress_ports() || !keeps_a_port || self.cluster.config.routes.is_empty(),
@@ -102,14 +103,7 @@ impl Controller<'_> {
         );
 
         if checks_ports || !self.plan.routes.is_empty() {
-            let mut needed = settings.addresses.clone();
-            needed.retain(|port, it| checks_ports || self.settings.addresses.get(port) != Some(it));
-            // A cluster's node passes its ports on.
-            if settings.has_ingress_ports() && !needed.is_empty() && !self.cluster.is_linked() {
-                let held = self.cluster.sockets().await.unwrap_or_default();
-                needed.retain(|&port, _| port == Port::Metrics || !held.contains_key(&port));
-            }
-            self.ports.check(&needed).await?;
+            self.check_ports(&settings, checks_ports).await?;
         }
 
         if authorities.stored != self.authorities.stored {
@@ -121,6 +115,21 @@ impl Controller<'_> {
         }
         self.settings = settings;
         self.refresh().await
+    }
+
+    /// Fails if a port of `settings` cannot be opened. Without `checks_all`, only the ports that
+    /// differ from the current settings are tried.
+    async fn check_ports(&mut self, settings: &Settings, checks_all: bool) -> Result<()> {
+        let mut needed = settings.addresses.clone();
+        needed.retain(|port, it| checks_all || self.settings.addresses.get(port) != Some(it));
+
+        // A cluster's node hands its HTTP and HTTPS sockets over, so those ports count as free. If
+        // no node answers, they are tried like any other.
+        if settings.has_ingress_ports() && !needed.is_empty() && !self.cluster.is_linked() {
+            let held = self.cluster.sockets().await.unwrap_or_default();
+            needed.retain(|&port, _| port == Port::Metrics || !held.contains_key(&port));
+        }
+        self.ports.check(&needed).await
     }
 
     fn snapshot<'a>(&'a self, plan: &'a Plan) -> Snapshot<'a> {
@@ -136,7 +145,8 @@ impl Controller<'_> {
         }
     }
 
-    /// Has the hosts of some services ordered at once, if they have failed or lost their certificate.
+    /// Orders certificates at once for those hosts of the chosen services whose last order has
+    /// failed, or that have no certificate. An unreadable certificate is among the plan's problems.
     fn retry_failed(&mut self, is_chosen: impl Fn(&str) -> bool) {
         for wish in self.plan.certificates.values() {
             let has_failed = self.issuer.failures.borrow().contains_key(&wish.host);
@@ -192,7 +202,8 @@ impl Controller<'_> {
 
     async fn report_health(&mut self) -> Later<ProxyReport> {
         let mut report = self.snapshot(&self.plan).report();
-        let recent = self.worker.health().await.unwrap_or_default();
+        let health = self.worker.health().await;
+        let recent = health.inspect_err(log_missing_health).unwrap_or_default();
         report.limits = recent.limits.iter().map(ToString::to_string).collect();
 
         let routes = self.plan.routes.clone();
@@ -206,6 +217,7 @@ impl Controller<'_> {
 
     /// Probes the routes that a container would have if it were its service's only one.
     async fn probe(&mut self, id: &str) -> Result<Later<ProxyReport>> {
+        // `perform` has just listed the containers, and would have failed without a list.
         let all = self.containers.as_deref().unwrap_or_default();
         let Some(container) =
             all.iter().find(|it| !id.is_empty() && it.id.starts_with(id)).cloned()
@@ -219,7 +231,8 @@ impl Controller<'_> {
         for route in trial.routes.iter().filter(|route| route.name == container.service) {
             let url = self.snapshot(&trial).url(route);
             if let Some(failure) = planning_failure(&trial, route) {
-                // A standby publishes no port, and a rootless proxy has no other way to it.
+                // A standby publishes no port, and a rootless proxy reaches containers only through
+                // published ports. That is no fault of the route.
                 let is_out_of_reach =
                     container.is_standby && self.engine.is_rootless() && route.endpoints.is_empty();
                 if !is_out_of_reach {
@@ -241,7 +254,8 @@ impl Controller<'_> {
         Ok(Box::pin(async move { ProxyReport { probes: probes.await, ..ProxyReport::default() } }))
     }
 
-    /// Returns the future of a route's failure, which asks its backend and then the proxy.
+    /// Returns a future that probes a route's backend and then the proxy, and yields the first
+    /// failure.
     async fn probe_route(
         &mut self,
         route: &Route,
@@ -269,13 +283,14 @@ impl Controller<'_> {
         Ok(Box::pin(first_failure(direct, routed)))
     }
 
-    /// Returns the future of a probe's failure. The request is sent when that is first polled.
+    /// Returns a future that yields a probe's failure, if any. The request is sent when the future
+    /// is first polled.
     async fn prepare_probe(
         &mut self,
         probe: Probe,
         is_host_made_up: bool,
     ) -> io::Result<Later<Option<String>>> {
-        // The worker is needed before the first route is, as for a standby that adds a domain.
+        // Without routes no worker runs, but a standby that adds the first domain is probed too.
         if self.plan.routes.is_empty() {
             self.worker.configure(isopod_proxy::Config::default()).await?;
         }

@@ -39,15 +39,16 @@ const FILES_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between looks for a cluster's node, and between reports to one.
 const CLUSTER_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The things that wake the controller, besides the issuer and the worker.
+/// The sources of events that wake the controller, besides the issuer and the worker.
 pub(crate) struct Inputs<'a> {
     /// Notified when containers may have changed.
     pub(crate) changes: &'a Notify,
     pub(crate) requests: mpsc::Receiver<Question>,
+    /// The socket on which a newer proxy asks for the listening sockets.
     pub(crate) successors: UnixListener,
 }
 
-/// The things that the data directory and the last proxy have left.
+/// The initial state: the data directory's contents, and the previous proxy's sockets.
 pub(crate) struct Inheritance {
     pub(crate) settings: Settings,
     pub(crate) authorities: Authorities,
@@ -77,7 +78,8 @@ pub(crate) struct Controller<'a> {
     ports: Ports,
     worker: Supervisor,
     cluster: Cluster,
-    /// The last list. It stays while the engine is down, since containers outlive it.
+    /// The last list, or `None` before the first. It stays while the engine is down, since
+    /// containers outlive the engine.
     containers: Option<Vec<Container>>,
     plan: Plan,
     challenges: Vec<Challenge>,
@@ -121,6 +123,7 @@ impl<'a> Controller<'a> {
         let mut cluster = tokio::time::interval(CLUSTER_INTERVAL);
         cluster.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_use = Instant::now();
+        // Whether the last attempt to list the containers has failed.
         let mut is_stale = false;
         loop {
             let is_idle = self.plan.routes.is_empty();
@@ -138,7 +141,7 @@ impl<'a> Controller<'a> {
                     self.challenges = challenges;
                     self.update().await;
                     if self.is_reachable() {
-                        // The issuer may have given the order up.
+                        // Sending fails only if the issuer has given the order up.
                         done.send(()).ok();
                     }
                 }
@@ -205,6 +208,7 @@ impl<'a> Controller<'a> {
         self.containers = Some(list);
     }
 
+    /// Picks up changed certificate files of the user's, and reopens the access log.
     async fn check_files(&mut self) {
         // A copy is reloaded, so that the update still sees the change and logs its problems.
         if self.own_certificates.clone().reload(&self.plan, Timestamp::now().seconds()) {
@@ -221,7 +225,8 @@ impl<'a> Controller<'a> {
             self.update().await;
         }
         if self.cluster.is_linked() {
-            let health = self.worker.health().await.unwrap_or_default();
+            let health = self.worker.health().await;
+            let health = health.inspect_err(log_missing_health).unwrap_or_default();
             self.cluster.report(&Overview {
                 is_listening: self.is_reachable(),
                 access_log: Some(self.directory.access_log_path()),
@@ -248,6 +253,8 @@ impl<'a> Controller<'a> {
         }
     }
 
+    /// Plans the routes of the last list of containers, and brings the worker and the issuer in
+    /// line with that plan.
     async fn update(&mut self) {
         let Some(containers) = &self.containers else { return };
         let mut plan = plan::plan(containers, self.plan_options(), self.domains.claims.as_deref());
@@ -268,7 +275,8 @@ impl<'a> Controller<'a> {
         }
         self.failure = failure;
 
-        // An order that no CA could validate would only count against its limits.
+        // The issuer is paused while no port is open: the CA could not validate an order, which
+        // would still count against its rate limits.
         let may_order = self.plan.routes.is_empty() || self.is_reachable();
         let demand = may_order.then(|| self.demand());
         self.issuer.set_demand(demand);
@@ -292,6 +300,7 @@ impl<'a> Controller<'a> {
         plan.problems.extend(saved.err().map(|error| format!("{error:#}")));
     }
 
+    /// Returns the worker's configuration. Unreadable certificates are added to the plan's problems.
     fn config(&mut self, plan: &mut Plan) -> Config {
         let mut config = Config::default();
         config.routes.clone_from(&plan.routes);
@@ -349,7 +358,7 @@ impl<'a> Controller<'a> {
         opened
     }
 
-    /// The sites are served without a log too.
+    /// Passes the access log to the worker. A failure is only logged: the sites work without it.
     async fn share_access_log(&mut self) {
         let shared = match self.directory.access_log().open() {
             Ok(file) => self.worker.share_access_log(&file).await,
@@ -363,4 +372,10 @@ impl<'a> Controller<'a> {
     fn is_reachable(&self) -> bool {
         self.worker.is_listening(Port::Http) || self.worker.is_listening(Port::Https)
     }
+}
+
+/// Logs that the worker has not reported its request counts, as is normal while none runs. The
+/// callers go on without counts, so that the rest of their report is still made.
+fn log_missing_health(error: &std::io::Error) {
+    tracing::debug!("the proxy's worker has reported no request counts: {error}");
 }

@@ -7,8 +7,9 @@ use super::{Claim, Service, owner_of};
 /// Services, by the guarded project and then by the name in its `forward_auth`.
 type Choices = BTreeMap<String, BTreeMap<String, String>>;
 
-/// Keeps a name with the project that it was first found in, for as long as a route uses it.
-/// Otherwise any namesake on a shared network would decide who gets in once the guard is gone.
+/// Pins each name in a `forward_auth` to the project in which it was first found, for as long as a
+/// route uses the name. Otherwise, once the authenticator is gone, any service of the same name on
+/// a shared network would decide who gets in.
 #[derive(Debug, Default)]
 pub(super) struct Guards {
     earlier: Choices,
@@ -21,6 +22,8 @@ impl Guards {
         Self { earlier: earlier.collect(), current: Choices::new() }
     }
 
+    /// Returns the authenticator that `name` stands for in a route of `guarded`, and records the
+    /// choice. The error is a message for the user.
     pub(super) fn find<'a, 'c>(
         &mut self,
         name: &str,
@@ -31,8 +34,10 @@ impl Guards {
         let earlier = self.earlier.get(project).and_then(|names| names.get(name));
         let found = find(name, guarded, all).and_then(|service| {
             let owner = owner_of(service.name);
+            // Only the guarded project itself, or the project chosen before, may supply it.
+            let may_replace = |earlier: &str| owner == project || owner == owner_of(earlier);
             match earlier {
-                Some(earlier) if owner != project && owner != owner_of(earlier) => Err(format!(
+                Some(earlier) if !may_replace(earlier) => Err(format!(
                     "{name} was {earlier}, and {} may not take its place; to choose that one, use \
                      another of its names",
                     service.name
@@ -61,8 +66,11 @@ impl Guards {
     }
 }
 
-/// Returns the service of the same project with a name, else the container outside compose, else the
-/// one that has the name on a network of the `guarded` service.
+/// Resolves `name` to the first of these that exists:
+///
+/// 1. the service of that name in the project of `guarded`;
+/// 2. the container of that name outside compose;
+/// 3. the only service with that DNS name on a network that `guarded` has joined.
 fn find<'a, 'c>(
     name: &str,
     guarded: &Service<'_>,
@@ -82,7 +90,7 @@ fn find<'a, 'c>(
         networks.any(|(network, names)| names.contains(&lowercase) && is_joined(network))
     };
 
-    // A guard must not be chosen by chance, or by whoever has started last.
+    // An ambiguous name is refused, so that the order of starts never picks the authenticator.
     match Vec::from_iter(all.iter().filter(is_neighbour))[..] {
         [only] => Ok(only),
         [] => Err(format!(

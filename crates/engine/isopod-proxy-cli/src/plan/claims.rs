@@ -16,8 +16,8 @@ pub(crate) struct Claim {
     host: String,
     path: String,
     pub(super) owner: String,
-    /// The domain's owner, if the claim depends on its consent. So the domain stays that project's
-    /// while it is down and its guests are not.
+    /// The domain's owner, if this is a guest's claim. It keeps the domain with the owner while the
+    /// owner is down and only its guests have routes.
     #[serde(default, rename = "guestOf", skip_serializing_if = "Option::is_none")]
     guest_of: Option<String>,
     /// The service that each name in the owner's `forward_auth` has stood for.
@@ -89,6 +89,19 @@ impl Plan {
             self.tenancies[&claim.host].admit(&route.name, claim)
         };
         let admitted = Vec::from_iter(self.routes.iter().zip(&wanted).map(admit));
+        self.grant_claims(earlier, &admitted);
+
+        let routes = std::mem::take(&mut self.routes).into_iter().zip(admitted);
+        let (granted, refused): (Vec<_>, Vec<_>) = routes
+            .partition(|(_, claim)| claim.as_ref().is_some_and(|it| self.claims.contains(it)));
+        self.routes.extend(granted.into_iter().map(|(route, _)| route));
+        let closed = Vec::from_iter(refused.into_iter().map(|(route, _)| self.close(route)));
+        self.routes.extend(closed);
+    }
+
+    /// Grants each domain and path to one of the `admitted` claims. A renewal of an `earlier` claim
+    /// wins over a new claim.
+    fn grant_claims(&mut self, earlier: &[Claim], admitted: &[Option<Claim>]) {
         let renewed = earlier
             .iter()
             .filter_map(|old| admitted.iter().flatten().find(|claim| old.is_renewed_by(claim)));
@@ -97,17 +110,12 @@ impl Plan {
                 self.claims.push(claim.clone());
             }
         }
-        // The first claim on a domain names its owner.
-        self.claims.sort_by_key(|claim| claim.owner != self.tenancies[&claim.host].owner);
 
-        let routes = std::mem::take(&mut self.routes).into_iter().zip(admitted);
-        let (granted, late): (Vec<_>, Vec<_>) = routes
-            .partition(|(_, claim)| claim.as_ref().is_some_and(|it| self.claims.contains(it)));
-        self.routes.extend(granted.into_iter().map(|(route, _)| route));
-        let closed = Vec::from_iter(late.into_iter().map(|(route, _)| self.close(route)));
-        self.routes.extend(closed);
+        // The next plan takes a domain's owner from its first claim, so the owner's come first.
+        self.claims.sort_by_key(|claim| claim.owner != self.tenancies[&claim.host].owner);
     }
 
+    /// Returns the owner and the guests of each domain in `wanted`, by host.
     fn find_tenancies(&self, earlier: &[Claim], wanted: &[Claim]) -> BTreeMap<String, Tenancy> {
         let is_present =
             |host: &str, owner: &str| wanted.iter().any(|it| it.host == host && it.owner == owner);
@@ -123,7 +131,7 @@ impl Plan {
             let tenancy = tenancies.get_mut(&claim.host).expect("it was just added");
             match &claim.guest_of {
                 None => drop(tenancy.co_owners.insert(claim.owner.clone())),
-                // An owner that is down has withdrawn nothing.
+                // An owner that is down has not withdrawn its consent, so its guests stay.
                 Some(owner) if !is_present(&claim.host, owner) => {
                     tenancy.guests.insert(claim.owner.clone());
                 }
@@ -138,8 +146,9 @@ impl Plan {
         tenancies
     }
 
-    /// Reports a route whose place is another's, and returns it closed. It stays behind the granted
-    /// routes: where those do not serve, another route could otherwise lead past its guards.
+    /// Reports a route whose domain or path belongs to another project, and returns a route that
+    /// refuses its requests. That one ranks behind the granted routes. It is not simply dropped,
+    /// because a broader route could then lead its requests to the backend without its guards.
     fn close(&mut self, route: Route) -> Route {
         let claim = Claim::of(&route);
         let holder = self.routes.iter().find(|other| Claim::of(other).has_place_of(&claim));
@@ -169,7 +178,7 @@ impl Plan {
     }
 
     /// Lets the project with the first claim on a host choose its certificate. Among a project's
-    /// routes, one with a choice of its own comes first.
+    /// routes, a route with certificate options wins over one with the defaults.
     pub(super) fn settle_certificates(&mut self) {
         let mut wishes = std::mem::take(&mut self.wishes);
         wishes.sort_by_key(|wish| wish.options == Default::default());

@@ -125,7 +125,7 @@ pub(crate) fn trial(
     plan(&containers, options, claims)
 }
 
-/// `claims` are those of the last plan, if there ever was one.
+/// Returns the routes of all containers. `claims` are those of the last plan, if there ever was one.
 pub(crate) fn plan(containers: &[Container], options: Options, claims: Option<&[Claim]>) -> Plan {
     let services = services(containers);
     let guards = authenticator::Guards::of(claims.unwrap_or_default());
@@ -162,30 +162,39 @@ fn services(containers: &[Container]) -> Vec<Service<'_>> {
         groups.entry(&container.service).or_default().push(container);
     }
 
-    let service = |(name, mut ready): (_, Vec<_>)| {
-        // During a redeploy, the new labels count once a container with them is ready.
-        // One that may not publish can still carry the service's name, and must not displace it.
+    let mut services =
+        Vec::from_iter(groups.into_iter().filter_map(|(name, members)| Service::of(name, members)));
+    services.sort_by_key(|service| (service.ready.is_empty(), service.created_s));
+    services
+}
+
+impl<'a> Service<'a> {
+    /// Returns the service with the labels of its highest-ranking member, or `None` without members.
+    fn of(name: &'a str, members: Vec<&'a Container>) -> Option<Self> {
+        // In order of weight:
+        // 1. A container that asks for a route. Another may carry the service's name without being
+        //    allowed to publish, and must not displace it.
+        // 2. A ready one. During a redeploy, new labels count once a container with them is ready.
+        // 3. A forwarder. While a service moves back, visitors must still reach the other machine.
+        // 4. The newest.
         let rank = |it: &&Container| {
             let asks = it.labels.contains_key(own::DOMAIN) || traefik::is_enabled(&it.labels);
-            // While a service moves back, its visitors must go on reaching the other machine.
             (asks, it.is_ready, it.labels.contains_key(FORWARD_LABEL), it.created_s)
         };
-        let newest: &Container = ready.iter().copied().max_by_key(rank)?;
-        let is_starting = ready.iter().any(|container| container.is_starting);
-        let members = ready.clone();
-        ready.retain(|container| container.is_ready && container.labels == newest.labels);
-        Some(Service {
+        let leader: &'a Container = members.iter().copied().max_by_key(rank)?;
+
+        let is_starting = members.iter().any(|container| container.is_starting);
+        let mut ready = members.clone();
+        ready.retain(|container| container.is_ready && container.labels == leader.labels);
+        Some(Self {
             name,
-            labels: &newest.labels,
+            labels: &leader.labels,
             ready,
             members,
             is_starting,
-            created_s: newest.created_s,
+            created_s: leader.created_s,
         })
-    };
-    let mut services = Vec::from_iter(groups.into_iter().filter_map(service));
-    services.sort_by_key(|service| (service.ready.is_empty(), service.created_s));
-    services
+    }
 }
 
 impl Plan {
@@ -219,6 +228,7 @@ impl Plan {
         self.problems.insert(format!("{}: {problem}", service.name));
     }
 
+    /// Adds a route, and reports it if another service of its project has the same host and path.
     fn add(&mut self, service: &Service<'_>, mut route: Route) {
         route.is_restarting = service.is_starting;
         let is_rival = |other: &&Route| {
@@ -244,7 +254,8 @@ impl Plan {
         self.add(service, route);
     }
 
-    /// Returns the endpoints of a port, or of the only exposed one. `label` is how to choose it.
+    /// Returns the ready containers' endpoints for `port`, or else for their only exposed port.
+    /// `label` names the setting that chooses a port, for the message if there is no single one.
     fn endpoints(
         &mut self,
         service: &Service<'_>,

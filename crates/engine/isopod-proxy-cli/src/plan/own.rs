@@ -48,11 +48,15 @@ pub(super) fn add_routes(
         return;
     }
 
-    // The keys are read as `up` has checked them, which does not know the proxy's ports.
-    let (mut specs, errors) = settings::service_routes(keys, true);
-    for spec in specs.iter_mut().filter(|spec| https_port == 0 && !spec.values.contains_key("tls"))
-    {
-        spec.options.has_automatic_tls = false;
+    // `up` does not know the proxy's ports, and checks the keys with TLS on by default. They are
+    // parsed in the same way here, so that both agree on which keys are valid.
+    let has_tls_by_default = true;
+    let (mut specs, errors) = settings::service_routes(keys, has_tls_by_default);
+    // With HTTPS off, that default is then withdrawn from the routes that do not set `tls`.
+    if https_port == 0 {
+        for spec in specs.iter_mut().filter(|spec| !spec.values.contains_key("tls")) {
+            spec.options.has_automatic_tls = false;
+        }
     }
     for error in errors {
         plan.report(service, format!("it is not served: x-isopod: {error}"));
@@ -120,8 +124,8 @@ fn forward(route: &mut Route, address: IpAddr, has_tls: bool) {
     route.endpoints = vec![SocketAddr::new(address, port)];
     route.sticky = None;
 
-    // That proxy has the same route, and these must not happen twice. The guards that need the
-    // visitor's address stay, since it sees only this machine's.
+    // The other proxy has the same route, and authentication and prefix stripping must not happen
+    // twice. Guards that need the visitor's address stay here: the other proxy sees only ours.
     route.middlewares.retain(|step| {
         !matches!(
             step,

@@ -3,6 +3,7 @@
 use super::*;
 
 /// Returns the ready container 172.18.0.N, created at second N. Labels are separated by `; `.
+/// In their names, `x.` stands for `isopod.proxy.` and `t/` for `traefik.http.`.
 fn container(service: &str, number: u8, labels: &str) -> Container {
     let label = |(name, value): (&str, &str)| {
         (name.replace("x.", "isopod.proxy.").replace("t/", "traefik.http."), value.to_owned())
@@ -23,7 +24,8 @@ fn check(containers: &[Container], expected: &[&str]) {
     check_after(&mut Vec::new(), containers, expected);
 }
 
-/// Plans with the claims of the last plan, and updates them.
+/// Plans with the claims of the last plan, and updates them. `expected` has a line for each route,
+/// then one for each problem. `https` marks a route without HTTP, and `auto` one with a certificate.
 #[track_caller]
 fn check_after(claims: &mut Vec<Claim>, containers: &[Container], expected: &[&str]) {
     let plan =
