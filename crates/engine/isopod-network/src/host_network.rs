@@ -30,7 +30,7 @@ const IPV6_FORWARDING: [&str; 4] = ["ipv6", "conf", "all", "forwarding"];
 /// The desired state of a network's bridge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bridge {
-    /// The network's id, by which the bridge is known as its own.
+    /// The network's ID. It is put into the bridge's alias, which marks the bridge as ours.
     pub network_id: String,
     /// Addresses of the bridge, which are the containers' gateways.
     pub addresses: Vec<Subnet>,
@@ -88,7 +88,8 @@ pub struct HostNetwork {
     proxy: Mutex<Proxy>,
     has_rules: bool,
     announcer: OnceLock<Announcer>,
-    /// The bridge port of each announced address, by the bridge's index, until it is detached.
+    /// The bridge port that holds each announced address, by the bridge's index and the address.
+    /// An entry stays until its port is detached.
     holders: Mutex<BTreeMap<(u32, IpAddr), String>>,
     /// The namespace that stands in for the host's in rootless mode.
     home: Option<Home>,
@@ -97,7 +98,7 @@ pub struct HostNetwork {
 #[derive(Debug)]
 struct State {
     firewall: Firewall,
-    /// Whether our table is there.
+    /// Whether our nftables table has been built, and so can be changed in place.
     built: bool,
     /// Whether the last attempt to enable forwarding has succeeded.
     is_forwarding: bool,
@@ -120,8 +121,9 @@ impl State {
         Ok(())
     }
 
-    /// Applies changed zones or a changed guard.
+    /// Applies changed zones, or a change of the [`Guard`] on forwarded packets.
     fn update_rules(&mut self) -> Result<()> {
+        // The update fails if somebody has emptied the table. The rebuild reports any other fault.
         if self.built && self.firewall.set_zones(&self.zone_list()).is_ok() {
             return Ok(());
         }
@@ -223,18 +225,19 @@ impl HostNetwork {
         }
     }
 
-    /// Removes the guard, which no engine would be there to lift.
+    /// Restores the host's forwarding settings and removes the [`Guard`], unless another engine has
+    /// a bridge. Otherwise the guard's rules would stay with no engine left to remove them.
     fn restore_forwarding(&self) -> Result<()> {
         let mut state = self.lock();
         let Guard::Ipv4 { except } = &state.firewall.guard else { return Ok(()) };
-        if Links::open()?.has_other_engine(&self.alias(""))? {
+        if Links::open()?.has_other_engine(&self.alias_prefix())? {
             return Ok(());
         }
         self.forwarding.restore(except)?;
         state.is_forwarding = false;
         state.firewall.guard = Guard::Off;
         state.update_rules()?;
-        // This keeps `repair` from enabling it again; the next container does.
+        // This keeps `repair` from enabling forwarding again. The next container enables it.
         state.built = false;
         Ok(())
     }
@@ -261,8 +264,14 @@ impl HostNetwork {
         self.at_home(|| Ok(Links::open()?.find(name)?.is_some()))
     }
 
+    /// Returns the interface alias that marks a bridge as that of one of this engine's networks.
     fn alias(&self, network_id: &str) -> String {
         format!("isopod {} {network_id}", self.owner)
+    }
+
+    /// Returns the start that the aliases of all of this engine's bridges share.
+    fn alias_prefix(&self) -> String {
+        self.alias("")
     }
 
     /// Creates or repairs a bridge.
@@ -279,10 +288,11 @@ impl HostNetwork {
             && is_ready(&self.lock())
         {
             if legacy::families().next().is_some() {
-                // These rules are polled, and may have changed a moment ago.
+                // The rules of iptables-legacy are polled, and may have changed since the last poll.
                 self.update_host_firewall();
             } else {
-                // Wait for the bridge's first container, which may still be exempting it.
+                // The start of the bridge's first container may still be in `update_host_firewall`.
+                // Taking the lock waits for that.
                 drop(self.host_firewall.lock());
             }
             return Ok(link);
@@ -291,7 +301,8 @@ impl HostNetwork {
         let mut state = self.lock();
         let link = self.make_bridge(links, bridge)?;
         if !known(&state) {
-            // This may fail, so it comes first: a zone that is known counts as having its rules.
+            // Finding the guard may fail, so it comes first: a zone in `zones` counts as having its
+            // rules.
             state.firewall.guard = self.forwarding.guard()?;
             state.zones.insert(name.clone(), bridge.zone.clone());
             if let Err(error) = state.update_rules() {
@@ -370,6 +381,7 @@ impl HostNetwork {
             sysctl::record_if_off(&self.state_directory, &IPV6_FORWARDING)?;
             sysctl::set(&IPV6_FORWARDING, "1")?;
         }
+        // The setting is absent on a kernel without IPv6.
         if sysctl::read(&["ipv6", "conf", name, "accept_ra"]).is_some() {
             sysctl::set(&["ipv6", "conf", name, "accept_ra"], "0")?;
         }
@@ -458,8 +470,8 @@ impl HostNetwork {
         configure(namespace, attachment)
     }
 
-    /// Leads the host and the containers of a bridge to the new holder of some addresses, which is
-    /// at `mac` behind the port `host_name`.
+    /// Tells the host and the containers of a bridge that `addresses` are now at `mac`, behind the
+    /// bridge port `host_name`.
     pub fn announce(
         &self,
         bridge: &Bridge,
@@ -474,8 +486,11 @@ impl HostNetwork {
                 // An exited container's namespace lingers, and would answer for the address too.
                 let earlier = lock(&self.holders).insert((index, address), host_name.to_owned());
                 if let Some(port) = earlier.filter(|port| port != host_name) {
-                    // This fails if the kernel has removed the port.
-                    let _ = links.disable_port(&port);
+                    // This fails if the kernel has removed the port already, which is harmless.
+                    if let Err(error) = links.disable_port(&port) {
+                        let error = isopod_base::chain(&error);
+                        tracing::debug!(port, %error, "the address's last port was not disabled");
+                    }
                 }
                 links.forget_neighbour(index, address)?;
             }
@@ -565,7 +580,7 @@ impl HostNetwork {
         })
     }
 
-    /// Leads the host's ports of `from`, which are all of one container's, to the containers of `to`.
+    /// Replaces the publications `from`, which must be all that one container has, with `to`.
     /// No connection is refused meanwhile, and established ones continue.
     #[doc(hidden)]
     pub fn redirect(&self, from: &[Publication], to: &[Publication]) -> Result<()> {
@@ -593,7 +608,7 @@ impl HostNetwork {
         self.relay(to)
     }
 
-    /// Takes ports that are published already.
+    /// Reserves the host ports of existing publications again, as after a restart of the engine.
     pub fn retake(&self, published: &[Publication]) {
         let is_served = |one: &_| self.home.as_ref().is_some_and(|home| home.forwards(one));
         self.ports.retake(published, is_served);
@@ -675,7 +690,7 @@ impl HostNetwork {
         known: &[Bridge],
         ports: &BTreeMap<String, String>,
     ) -> Result<()> {
-        let ours = format!("isopod {} ", self.owner);
+        let ours = self.alias_prefix();
         let addresses = links.addresses()?;
         for bridge in present.iter().filter(|link| link.alias.starts_with(&ours)) {
             for link in present.iter().filter(|link| link.master == bridge.index) {
@@ -685,8 +700,9 @@ impl HostNetwork {
                 }
             }
 
-            // After a change of `bip`, the route to the old subnet must go: that it hides a network
-            // of the host is the usual reason for the change. Running containers still need it.
+            // After a change of `bip`, the bridge must go, and with it the route to the old subnet:
+            // `bip` is usually changed because that route hides a network of the host. The bridge
+            // stays as long as running containers use it.
             let has = |address: &Subnet| addresses.contains(&(bridge.index, *address));
             let is_current = |wanted: &Bridge| {
                 wanted.addresses.iter().filter(|address| !address.is_v6()).all(has)
@@ -696,7 +712,8 @@ impl HostNetwork {
                     && (link.kind != "veth" || ports.contains_key(&link.name))
             });
             let wanted = known.iter().find(|other| self.alias(&other.network_id) == bridge.alias);
-            if !wanted.is_some_and(|wanted| is_in_use || is_current(wanted)) {
+            let stays = wanted.is_some_and(|wanted| is_in_use || is_current(wanted));
+            if !stays {
                 tracing::debug!(bridge = bridge.name, "removing a leftover bridge");
                 links.remove(&bridge.name)?;
             }
@@ -705,6 +722,7 @@ impl HostNetwork {
     }
 }
 
+/// Gives an interface inside `namespace` its addresses and default routes.
 pub(crate) fn configure(namespace: &Namespace, attachment: &Attachment) -> Result<()> {
     let index = namespace.links.index(&attachment.name)?;
     namespace.links.configure(index, &attachment.addresses, &attachment.gateways)
