@@ -37,7 +37,7 @@ use log::Log;
 
 type Map = BTreeMap<String, Arc<[u8]>>;
 
-/// When to replace the log by a checkpoint.
+/// The size below which a log is never replaced by a checkpoint.
 const CHECKPOINT_AFTER_BYTES: u64 = 4 << 20;
 
 /// A durable map; cheap to share behind an `Arc`, usable from many threads.
@@ -60,7 +60,7 @@ struct Queue {
     next_ticket: u64,
     /// Tickets below this one are decided.
     decided: u64,
-    /// Verdicts of failed tickets that nobody has fetched yet.
+    /// The errors of failed tickets, until their callers fetch them.
     failed: BTreeMap<u64, Error>,
     /// Set when the log's state on the disk is unknown.
     broken: Option<Error>,
@@ -133,6 +133,7 @@ impl Journal {
         self.enqueue(batch, false)
     }
 
+    /// Queues a batch and waits for its outcome. The caller that finds the log free writes to it.
     fn enqueue(&self, batch: Batch, durable: bool) -> Result<(), Error> {
         batch.check()?;
         if batch.is_empty() {
@@ -197,6 +198,7 @@ impl Journal {
         queue
     }
 
+    /// Starts a new generation if the log may end in a partial frame, which nothing may follow.
     fn renew_when_torn(&self, log: &mut Log) -> Result<(), Error> {
         if log.is_torn() {
             let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
@@ -205,6 +207,8 @@ impl Journal {
         Ok(())
     }
 
+    /// Starts a new generation once the log is large, and twice the size of a checkpoint. The
+    /// second condition keeps a large map from being rewritten after every few changes.
     fn renew_when_large(&self, log: &mut Log) -> Result<(), Error> {
         if log.used() < CHECKPOINT_AFTER_BYTES {
             return Ok(());
@@ -260,7 +264,9 @@ fn lock(dir: &Path) -> Result<File, Error> {
 fn recover(dir: &Path) -> Result<(Map, Log), Error> {
     let newest = checkpoint::newest(dir)?;
     for generation in checkpoint::generations(dir, log::PREFIX)? {
-        if Some(generation) > newest {
+        // A log is created before its checkpoint, so a crash can leave an empty log without one.
+        let lacks_checkpoint = newest.is_none_or(|newest| generation > newest);
+        if lacks_checkpoint {
             log::check_unused(dir, generation)?;
         }
     }
@@ -287,7 +293,8 @@ fn recover(dir: &Path) -> Result<(Map, Log), Error> {
 fn renew(dir: &Path, generation: u64, sequence: u64, map: &Map) -> Result<Log, Error> {
     let log = Log::create(dir, generation, sequence)?;
     checkpoint::write(dir, generation, sequence, map)?;
-    // The new generation is in force, so its log must be used. The next opening removes what stays.
+    // The new generation is in force, so its log must be returned even if old files cannot be
+    // removed. The next `open` removes them.
     checkpoint::remove_others(dir, generation).ok();
     Ok(log)
 }

@@ -16,6 +16,8 @@ pub(crate) const PREFIX: &str = "log-";
 const START: u64 = 16;
 /// The file grows by this many zeroed bytes.
 const CHUNK_BYTES: u64 = 1 << 20;
+/// The number of sequence numbers after a bad frame that the search for an intact frame accepts.
+const SEARCH_WINDOW_FRAMES: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Log {
@@ -76,6 +78,7 @@ impl Log {
             buffer,
             is_torn: false,
         };
+        // This preallocates the first chunk, and syncs the header with it.
         log.extend(START + 1)?;
         Ok(log)
     }
@@ -114,7 +117,7 @@ impl Log {
         }
 
         let is_torn = bytes[end..].iter().any(|byte| *byte != 0);
-        if is_torn && later_frame(&bytes[end..], sequence) {
+        if is_torn && was_bad_frame_synced(&bytes[end..], sequence) {
             return Err(damaged(end as u64, "a frame is bad and later ones are not"));
         }
         let file = OpenOptions::new()
@@ -158,7 +161,8 @@ impl Log {
     }
 
     /// Notes that a frame may be half written. A copy-on-write file system needs new blocks even to
-    /// overwrite zeros, so a full disk can fail a write. That passes, unlike a fault of the disk.
+    /// overwrite zeros, so a full disk can fail a write. A full disk is temporary and leaves the
+    /// journal usable. Any other failure is [`Error::Unknown`], which stops it.
     fn fail(&mut self, action: &'static str, error: io::Error) -> Error {
         self.is_torn = true;
         if is_disk_full(&error) {
@@ -200,18 +204,21 @@ impl Log {
         self.sequence
     }
 
-    /// Bytes of the file that hold frames.
+    /// Returns the bytes of the file that are in use, up to the end of the last frame.
     pub(crate) fn used(&self) -> u64 {
         self.end
     }
 }
 
-/// Whether a later frame proves that the bad one at the start of `bytes` had been on the disk.
-fn later_frame(bytes: &[u8], sequence: u64) -> bool {
+/// Returns whether a later frame proves that the bad one at the start of `bytes` had been synced.
+/// Then it is damaged data, not a write that a crash has torn. `sequence` is the number of the last
+/// good frame, so the bad frame is `sequence + 1`.
+fn was_bad_frame_synced(bytes: &[u8], sequence: u64) -> bool {
     // The bad frame may have lost its length, so every offset is a candidate; the sequence
     // number is compared first, which keeps this a scan and not a checksum at every byte.
-    let expected = sequence + 2..sequence + 2 + (1 << 20);
+    let expected = sequence + 2..sequence + 2 + SEARCH_WINDOW_FRAMES;
     (1..bytes.len().saturating_sub(HEADER_BYTES)).any(|at| {
+        // Bytes 8 to 16 of a frame's header are its sequence number.
         let number = bytes[at + 8..at + 16].try_into().map_or(0, u64::from_le_bytes);
         expected.contains(&number)
             && frame::decode(&bytes[at..]).is_some_and(|frame| frame.synced > sequence)
