@@ -21,8 +21,9 @@ pub fn open(
     openat2(root, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve)
 }
 
-/// Calls `openat2(2)`, and repeats it while it fails with `EAGAIN`. Below a root, it does so for any
-/// path or link with `..` whenever something is renamed or mounted anywhere on the machine.
+/// Calls `openat2(2)`, and repeats it while it fails with `EAGAIN` or `EINTR`. Below a root, the
+/// kernel returns `EAGAIN` for any path or link with `..` if something is renamed or mounted
+/// meanwhile, anywhere on the machine.
 pub fn openat2(
     root: impl AsFd,
     path: impl Arg,
