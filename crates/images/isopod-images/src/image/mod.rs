@@ -1,4 +1,7 @@
 //! Images: names, documents, layers and snapshots brought together.
+//!
+//! An image's ID is the digest of its configuration. Several manifests or indexes can lead to the
+//! same ID, as when the layers are compressed differently. Each is called a *form* of the image.
 
 mod archive;
 mod budget;
@@ -112,14 +115,16 @@ struct Inner {
     limits: Limits,
     platform: Platform,
     slots: Arc<Slots>,
-    /// Readers add things and hold them; the one writer collects.
+    /// Keeps garbage collection out. An operation holds it for reading while it adds or refers to
+    /// blobs and snapshots, and the collector holds it for writing.
     gate: RwLock<()>,
-    /// Held while an operation publishes what it brought.
+    /// Held while an operation moves its new blobs and layers into place and records them.
     publish: Mutex<()>,
-    /// Held from reading the records of names and images until what follows from them is committed;
-    /// taken after `publish` and `gate`.
+    /// Held across each read-modify-write of the records of names and images. It is locked after
+    /// `publish` and `gate`.
     naming: Mutex<()>,
-    /// The number of times one form of an image has replaced another; held while that is committed.
+    /// The number of times one form of an image has replaced another. It is locked while a
+    /// replacement is committed, so that [`Images::consistently`] can detect one.
     replacements: Mutex<u64>,
     /// Held while an image is compressed.
     compress: Mutex<()>,
@@ -133,7 +138,7 @@ struct Inner {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ImageRecord {
     pub(crate) target: Descriptor,
-    /// The platform that it was brought for.
+    /// The platform for which the image was stored.
     pub(crate) platform: Platform,
     pub(crate) stored: Timestamp,
     pub(crate) used: Timestamp,
@@ -157,7 +162,8 @@ impl ImageRecord {
 pub(crate) struct NameRecord {
     pub(crate) target: Digest,
     pub(crate) tagged: Timestamp,
-    /// The time at which the name came to this image, if only loads have renewed it since.
+    /// The time at which the name was first given to this image, if only repeated loads have
+    /// advanced `tagged` since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) first_tagged: Option<Timestamp>,
 }
@@ -326,7 +332,7 @@ impl Images {
         self.inner.gate.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Held while something is put into its place and recorded.
+    /// Takes the lock under which new blobs and layers are moved into place and recorded.
     pub(crate) fn publish_lock(&self) -> MutexGuard<'_, ()> {
         lock(&self.inner.publish)
     }
@@ -339,7 +345,8 @@ impl Images {
         lock(&self.inner.replacements)
     }
 
-    /// Reads several records, and again if an image changed its form in between.
+    /// Runs `read`, which reads several records, and repeats it if one form of an image has
+    /// replaced another meanwhile.
     fn consistently<T>(&self, read: impl Fn() -> T) -> T {
         loop {
             let before = *self.replacements();
@@ -355,7 +362,8 @@ impl Images {
     }
 }
 
-/// Returns the kernel's boot ID, or a unique one if that cannot be read.
+/// Returns the kernel's boot ID. If that cannot be read, it returns a unique ID, which errs on the
+/// safe side: unsynced data of earlier processes is then not trusted.
 fn this_boot() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").map_or_else(
         |_| format!("unknown-{}-{}", Timestamp::now().rfc3339(), std::process::id()),
@@ -416,7 +424,8 @@ fn open_snapshotter(
     match OverlaySnapshotter::open(table, root.join("empty")) {
         Ok(overlay) => Ok(Box::new(overlay)),
         Err((table, error)) if is_disk_full(&error) => {
-            // A new store must not settle on copies for a reason that passes.
+            // A store keeps its first snapshotter for good, so a new one must not fall back to
+            // copies just because the disk is full for now.
             if is_new_store {
                 return Err(FileError::at("try overlayfs in", root)(error).into());
             }

@@ -1,8 +1,8 @@
 //! Snapshots as layers of an overlay file system.
 //!
-//! `snapshots/<number>/fs` holds what a snapshot adds to its parent, `work` is overlayfs' own
-//! room beside an active one. `snapshots/../empty` is an empty directory: a view of one layer
-//! alone needs a second one.
+//! `snapshots/<number>/fs` holds what a snapshot adds to its parent. An active snapshot also has
+//! `work`, overlayfs' work directory. `empty`, beside `snapshots`, is an empty directory that serves
+//! as a lower layer where overlayfs needs more of them than a snapshot has.
 
 use std::ffi::{CString, OsStr};
 use std::fs;
@@ -61,9 +61,7 @@ impl OverlaySnapshotter {
             let Some(below) = changes::find_below(lower, path)? else {
                 continue;
             };
-            if fs::symlink_metadata(&below).is_ok_and(|meta| meta.is_dir())
-                && fs::symlink_metadata(&target).is_ok_and(|meta| meta.is_dir())
-            {
+            if is_directory(&below) && is_directory(&target) {
                 let from = open_dir(&below)?;
                 let to = open_dir(&target)?;
                 tree::copy_attributes(&from, c".", &to, c".")
@@ -82,6 +80,7 @@ impl OverlaySnapshotter {
     ) -> Result<(), SnapshotError> {
         for (link, target) in &layer.fixups.links {
             let display = String::from_utf8_lossy(target).into_owned();
+            // `find_below` has just inspected the file, and has reported any error in doing so.
             let below = changes::find_below(lower, target)?
                 .filter(|below| fs::symlink_metadata(below).is_ok_and(|meta| !meta.is_dir()))
                 .ok_or_else(|| SnapshotError::Unsupported {
@@ -92,9 +91,10 @@ impl OverlaySnapshotter {
                     ),
                 })?;
 
-            let (target_dir, target_name) = self.bring_up(&layer.root(), lower, target)?;
+            let (target_dir, target_name) = self.open_parent(&layer.root(), lower, target)?;
             let (below_dir, below_name) = split(&below);
             let below_dir = open_dir(&below_dir)?;
+            // If the lookup fails for another reason than absence, the copy reports the fault.
             let is_copied_up =
                 rustix::fs::statat(&target_dir, &target_name, AtFlags::SYMLINK_NOFOLLOW).is_ok();
             if !is_copied_up {
@@ -102,7 +102,7 @@ impl OverlaySnapshotter {
                     .map_err(SnapshotError::tree("link", &below))?;
             }
 
-            let (link_dir, link_name) = self.bring_up(&layer.root(), lower, link)?;
+            let (link_dir, link_name) = self.open_parent(&layer.root(), lower, link)?;
             linkat(&target_dir, &target_name, &link_dir, &link_name, AtFlags::empty())
                 .map_err(|error| SnapshotError::tree("link", &below)(error.into()))?;
         }
@@ -111,7 +111,7 @@ impl OverlaySnapshotter {
 
     /// Opens the parent directory of `path` in a layer. Missing directories are created with the
     /// attributes that they have in the lower layers.
-    fn bring_up(
+    fn open_parent(
         &self,
         root: &Path,
         lower: &[PathBuf],
@@ -130,6 +130,7 @@ impl OverlaySnapshotter {
             so_far.extend_from_slice(part);
             let name = c_name(part);
             let at = || root.join(OsStr::from_bytes(&so_far));
+            // The directory may exist already. After any other failure, opening it fails too.
             let made = mkdirat(&dir, &name, Mode::from_raw_mode(0o755));
             let next = openat(
                 &dir,
@@ -166,8 +167,10 @@ impl Snapshotter for OverlaySnapshotter {
     fn fill(&self, dir: &Path, kind: SnapshotKind, lower: &[PathBuf]) -> Result<(), SnapshotError> {
         let fs = dir.join("fs");
         let parts = [(dir.to_path_buf(), 0o700), (fs.clone(), 0o755), (dir.join("work"), 0o700)];
+        // Only an active snapshot needs an upper and a work directory.
         let wanted = if kind == SnapshotKind::Active { parts.len() } else { 1 };
-        let new = !fs.exists();
+        // A directory that cannot be inspected counts as missing, and `make_dir` reports the fault.
+        let is_new = !fs.exists();
         for (part, mode) in parts.iter().take(wanted) {
             if !part.exists() {
                 make_dir(part, *mode)?;
@@ -175,7 +178,7 @@ impl Snapshotter for OverlaySnapshotter {
         }
         // The merged root has the attributes of the upper one.
         if kind == SnapshotKind::Active
-            && new
+            && is_new
             && let Some(parent) = lower.first()
         {
             let from = open_dir(parent)?;
@@ -198,7 +201,7 @@ impl Snapshotter for OverlaySnapshotter {
     fn mounts_of(&self, key: &str, record: &Record, mut lower: Vec<PathBuf>) -> Mounts {
         let writable = record.kind == SnapshotKind::Active;
         if !writable && lower.is_empty() {
-            // An overlay takes no directory twice.
+            // An overlay would need `empty` as both of its lower layers, which overlayfs refuses.
             return Mounts::Directory {
                 key: key.to_owned(),
                 path: self.empty.clone(),
@@ -258,6 +261,19 @@ impl Snapshotter for OverlaySnapshotter {
     }
 }
 
+/// Returns whether `path` is a directory, without following a link. An error is logged and counts
+/// as no, so that the directory keeps its default attributes.
+fn is_directory(path: &Path) -> bool {
+    match fs::symlink_metadata(path) {
+        Ok(meta) => meta.is_dir(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => false,
+        Err(error) => {
+            tracing::warn!(path = %path.display(), %error, "cannot inspect a layer's directory");
+            false
+        }
+    }
+}
+
 fn c_name(name: &[u8]) -> CString {
     CString::new(name).expect("paths of layers have no NUL")
 }
@@ -268,7 +284,7 @@ fn split(path: &Path) -> (PathBuf, CString) {
     (parent, c_name(name))
 }
 
-/// Tries an overlay in `empty`'s directory; tells whether it takes `userxattr`.
+/// Mounts a trial overlay beside `empty`, and returns whether mounts need the option `userxattr`.
 fn probe(empty: &Path) -> io::Result<bool> {
     let parent = empty.parent().unwrap_or(Path::new("."));
     let scratch = parent.join("probe");
@@ -290,12 +306,7 @@ fn probe_in(scratch: &Path, empty: &Path) -> io::Result<bool> {
         return Err(io::Error::other("the file system keeps no whiteouts"));
     }
     let opaque = open_dir(&scratch.join("fs/opaque")).map_err(io::Error::other)?;
-    let userxattr = !rustix::process::geteuid().is_root()
-        || match xattr::set_opaque(&opaque, false) {
-            Ok(()) => false,
-            Err(error) if is_disk_full(&error) => return Err(error),
-            Err(_) => true,
-        };
+    let userxattr = !can_set_trusted_xattr(&opaque)?;
     if userxattr {
         xattr::set_opaque(&opaque, true)?;
     }
@@ -308,5 +319,18 @@ fn probe_in(scratch: &Path, empty: &Path) -> io::Result<bool> {
     match mounts.open(&MountOptions::default()) {
         Ok(_) => Ok(userxattr),
         Err(error) => Err(io::Error::other(error)),
+    }
+}
+
+/// Returns whether `directory` can be marked opaque in the `trusted` namespace. A full disk says
+/// nothing about that, and is an error. Any other failure leaves the `user` namespace to be tried.
+fn can_set_trusted_xattr(directory: &OwnedFd) -> io::Result<bool> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(false);
+    }
+    match xattr::set_opaque(directory, false) {
+        Ok(()) => Ok(true),
+        Err(error) if is_disk_full(&error) => Err(error),
+        Err(_) => Ok(false),
     }
 }
