@@ -14,6 +14,8 @@ use isopod_infra_values::{Step, Type, Value};
 use crate::engine_objects::{self, Engine};
 use crate::{BuiltinError, Schemas, cluster_objects, machines, with};
 
+const ENGINE_FAILURE: &str = "Engine request failed";
+
 /// The provider `terraform.io/builtin/isopod`.
 pub struct IsopodProvider {
     schemas: Schemas,
@@ -40,6 +42,7 @@ impl Default for IsopodProvider {
 }
 
 impl IsopodProvider {
+    /// Runs `action` with the engine and the schema of `kind`, and turns its error into a diagnostic.
     fn with_engine(
         &self,
         kind: &str,
@@ -51,13 +54,39 @@ impl IsopodProvider {
         };
         result.map_err(|why| failure(kind, &why)).into()
     }
+
+    fn delete(&self, kind: &str, prior: &Value, next: &Value) -> Reply {
+        self.with_engine(kind, |engine, _| {
+            match kind {
+                cluster_objects::KIND => engine.runtime.block_on(cluster_objects::delete(prior))?,
+                machines::KIND => machines::delete(prior)?,
+                _ => engine.delete(kind, prior)?,
+            }
+            Ok(next.clone())
+        })
+    }
+
+    /// Creates or updates an object, without starting or stopping it.
+    fn create_or_update(&self, kind: &str, prior: &Value, next: &Value) -> Reply {
+        let is_new = prior.is_null();
+        self.with_engine(kind, |engine, _| match (kind, is_new) {
+            (cluster_objects::KIND, _) => {
+                engine.runtime.block_on(cluster_objects::apply(prior, next))
+            }
+            (machines::KIND, true) => machines::create(&machines::without_address(next)),
+            (machines::KIND, false) => Ok(machines::without_address(next)),
+            (_, true) => engine.create(kind, next),
+            // Only `running` changes in place, and the caller applies it.
+            (_, false) => Ok(next.clone()),
+        })
+    }
 }
 
 fn failure(kind: &str, why: &BuiltinError) -> Diagnostic {
     let summary = match kind {
         cluster_objects::KIND => "Cluster request failed",
         machines::KIND => "Machine operation failed",
-        _ => "Engine request failed",
+        _ => ENGINE_FAILURE,
     };
     Diagnostic::error(summary, isopod_base::chain(why).to_string())
 }
@@ -115,7 +144,9 @@ impl Provider for IsopodProvider {
             self.engine.set(Engine { client: Client::new(endpoint, is_own, None), runtime }).ok();
             Ok(Value::NULL)
         };
-        connect().map_err(|why| failure("", &why)).into()
+        connect()
+            .map_err(|why| Diagnostic::error(ENGINE_FAILURE, isopod_base::chain(&why).to_string()))
+            .into()
     }
 
     fn validate_resource(&self, _mode: Mode, kind: &str, config: &Value) -> Reply {
@@ -147,17 +178,20 @@ impl Provider for IsopodProvider {
         let mut reply = self.with_engine(kind, |_, schema| {
             let object = next.map_children(&mut |step, value| {
                 let name = step.name().cloned().unwrap_or_default();
-                let planned = match &*name {
-                    "running" if config.get("running").is_null() => true.into(),
-                    _ if prior.is_null()
-                        && value.is_null()
-                        && schema.attributes[&name].computed =>
-                    {
-                        Value::unknown_not_null(value.ty())
-                    }
-                    _ => value.clone(),
+                let is_power_state = &*name == "running";
+                let is_computed_on_creation =
+                    || prior.is_null() && value.is_null() && schema.attributes[&name].computed;
+                let planned: Value = if is_power_state && config.get("running").is_null() {
+                    // An object runs unless the configuration says otherwise.
+                    true.into()
+                } else if is_computed_on_creation() {
+                    Value::unknown_not_null(value.ty())
+                } else {
+                    value.clone()
                 };
-                if &*name != "running" && planned.equals(prior.get(&name)) != Some(true) {
+
+                let may_change = planned.equals(prior.get(&name)) != Some(true);
+                if may_change && !is_power_state {
                     requires_replace.push(vec![Step::Attribute(name)]);
                 }
                 planned
@@ -170,25 +204,10 @@ impl Provider for IsopodProvider {
 
     fn apply(&self, ChangeRequest { kind, prior, next, .. }: ChangeRequest<'_>) -> Reply {
         if next.is_null() {
-            return self.with_engine(kind, |engine, _| {
-                match kind {
-                    cluster_objects::KIND => {
-                        engine.runtime.block_on(cluster_objects::delete(prior))
-                    }
-                    machines::KIND => machines::delete(prior),
-                    _ => engine.delete(kind, prior),
-                }
-                .map(|()| next.clone())
-            });
+            return self.delete(kind, prior, next);
         }
 
-        let created = self.with_engine(kind, |engine, _| match kind {
-            cluster_objects::KIND => engine.runtime.block_on(cluster_objects::apply(prior, next)),
-            machines::KIND if prior.is_null() => machines::create(&machines::without_address(next)),
-            machines::KIND => Ok(machines::without_address(next)),
-            _ if !prior.is_null() => Ok(next.clone()),
-            _ => engine.create(kind, next),
-        });
+        let created = self.create_or_update(kind, prior, next);
         let can_run = matches!(kind, "isopod_container" | machines::KIND);
         if !can_run || !created.problems.is_empty() {
             return created;

@@ -17,7 +17,7 @@ use crate::{BuiltinError, text, with};
 pub(crate) const KIND: &str = "isopod_machine";
 /// The attribute with the value for `--host`. Each boot may get another port.
 const SSH_ADDRESS: &str = "ssh_address";
-/// The project. It is not in `.terraform`, which users delete without a second thought.
+/// The devbox project's directory. It is not in `.terraform`, which users delete freely.
 const PROJECT: &str = ".isopod-machines";
 /// The version of a machine's description, which `machines.rb` checks.
 const FORMAT: u64 = 1;
@@ -132,8 +132,11 @@ fn describe(planned: &Value) -> Result<Json, BuiltinError> {
     let mut description: Json = serde_json::from_str(&encode(&planned.unknown_as_null()))?;
     description["format"] = json!(FORMAT);
     let file = Path::new(text(planned, "box"));
+    // `box` is a file or a box's name. Anything else than a file that can be inspected is passed on
+    // as a name, and devbox fails if it finds no such box.
     if file.is_file() {
-        // Boxes are stored by name for all of a user's projects.
+        // Boxes are stored by name for all of a user's projects, so the name is derived from the
+        // file's absolute path.
         let file = file.canonicalize()?;
         let digest = isopod_base::Digest::sha256(file.as_os_str().as_encoded_bytes());
         description["box"] = json!(format!("infra-{}", &digest.hex()[..12]));
@@ -141,14 +144,19 @@ fn describe(planned: &Value) -> Result<Json, BuiltinError> {
     }
     let ports = planned.get("ports").items().unwrap_or_default().iter().map(|port| {
         let port = port.as_str().unwrap_or_default();
-        let (host, guest) = port.split_once(':').unwrap_or_default();
-        let pair = host.parse::<u16>().ok().zip(guest.parse::<u16>().ok());
-        pair.ok_or_else(|| BuiltinError::MachinePort(port.to_string()))
+        parse_ports(port).ok_or_else(|| BuiltinError::MachinePort(port.to_string()))
     });
     description["ports"] = json!(ports.collect::<Result<Vec<_>, _>>()?);
     Ok(description)
 }
 
+/// Parses `HOST:GUEST`.
+fn parse_ports(text: &str) -> Option<(u16, u16)> {
+    let (host, guest) = text.split_once(':')?;
+    Some((host.parse().ok()?, guest.parse().ok()?))
+}
+
+/// Runs `isopod devbox` in the project, and returns its standard output.
 fn devbox(arguments: &[&str]) -> Result<String, BuiltinError> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg0("isopod").arg("devbox").args(arguments).env("VAGRANT_CWD", PROJECT);

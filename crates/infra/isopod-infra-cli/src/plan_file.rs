@@ -28,7 +28,10 @@ const VERSION_2: &[u8] = b"2\n";
 /// The same fields, but some blocks are deferred. A release that knows only the earlier versions
 /// would report success for half of the work.
 const VERSION_3: &[u8] = b"3\n";
+/// The most JSON that is decompressed.
 const MAX_BYTES: u64 = 4 << 30;
+/// The start of a zip archive, the format of OpenTofu's and Terraform's plan files.
+const ZIP_MAGIC: &[u8] = b"PK";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct PlanFile {
@@ -43,7 +46,8 @@ pub(crate) struct PlanFile {
     /// The variables that `-var` or `-var-file` has set. Earlier releases did not record them.
     #[serde(default)]
     pub explicit_variables: Option<BTreeSet<String>>,
-    /// The deferred blocks were planned by a release that did not check what they depend on.
+    /// Whether the plan has deferred blocks but predates [`VERSION_3`]. Such a release did not check
+    /// that the rest of the plan is safe without them.
     #[serde(skip)]
     has_unchecked_deferral: bool,
     /// The lineage and serial of the state that the plan was made from.
@@ -75,7 +79,8 @@ fn versions(lock: &LockFile) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Earlier releases recorded one host for both public registries.
+/// Returns provider versions with the two public registries treated as one host, for comparison.
+/// Earlier releases recorded the same host for both.
 fn on_default_host(versions: &BTreeMap<String, String>) -> BTreeSet<(String, String)> {
     let rehost = |source: &str| {
         source.replacen(ProviderSource::ALTERNATE_HOST, ProviderSource::DEFAULT_HOST, 1)
@@ -162,15 +167,17 @@ impl PlanFile {
             )
         };
         let mut bytes = std::fs::read(path).map_err(|error| failed(&error))?;
-        if bytes.starts_with(b"PK") {
+        if bytes.starts_with(ZIP_MAGIC) {
             return Err(failed(
                 &"It was saved by OpenTofu or Terraform, whose plan files are private to them. \
                   Plan again",
             )
             .into());
         }
-        // The settings of the working directory count: a plan must not vouch for its own encryption.
+        // The encryption settings come from the working directory, not from the configuration in
+        // the plan: a plan must not vouch for its own encryption.
         let root = session.root()?;
+        // A file that has no header and does not parse as an envelope is of another kind.
         let may_be_plan = bytes.starts_with(MAGIC)
             || serde_json::from_slice::<Envelope>(&bytes).is_ok_and(|envelope| envelope.is_plan());
         if !may_be_plan {
@@ -202,13 +209,15 @@ impl PlanFile {
     pub(crate) fn check_variables(&self, inputs: &Inputs) -> Outcome<()> {
         let root = Module::parse(".", &Loader::read(self, ".")?)?;
         for (variable, planned) in self.planned_variables(&root) {
-            // A flag of `plan` has overruled the file, and need not be repeated.
+            // A flag of `plan` may have overruled an automatically loaded variable file. The flag
+            // need not be repeated for `apply`, so the file's value is no contradiction.
             let name = &*variable.name;
             let was_explicit = self.explicit_variables.as_ref().is_none_or(|it| it.contains(name));
             if was_explicit && inputs.is_from_automatic_file(name) {
                 continue;
             }
 
+            // A given value that does not convert becomes `None`, and so counts as a mismatch.
             let typed = |value| convert(value, variable.ty.as_ref().unwrap_or(&Type::Dynamic)).ok();
             let given = inputs.value(variable)?;
             if given.as_ref().is_some_and(|given| typed(given) != typed(planned)) {
@@ -234,6 +243,7 @@ impl PlanFile {
         session.load(root, self)
     }
 
+    /// Returns the root module's variables that are not ephemeral, with their values in the plan.
     fn planned_variables<'a>(
         &'a self,
         root: &'a Module,
@@ -252,6 +262,8 @@ impl PlanFile {
         }
     }
 
+    /// Refuses a plan that is incomplete, or was made for another workspace, backend, lock file or
+    /// state than the given ones.
     pub(crate) fn check_current(
         &self,
         state: &State,
