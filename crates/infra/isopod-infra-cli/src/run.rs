@@ -23,14 +23,27 @@ use crate::providers::Installed;
 use crate::ui::resource_json;
 use crate::{Outcome, Session, fail, show};
 
-/// Each round must apply something, so this only stops configurations that never settle.
+/// The limit on rounds of planning and applying. A round that changes nothing already ends an
+/// apply, so only a configuration that keeps changing reaches this limit.
 pub(crate) const MAX_ROUNDS: usize = 100;
+const EXIT_CANCELLED: i32 = 1;
 const EXIT_CHANGES_REMAIN: i32 = 2;
 
-/// The errors of `validate` that a plan finds again, for the instances and values that they concern.
-/// A connection that is never opened, for one, must not stop a plan or a destroy.
+/// The words for the totals of an apply, in the order that [`Counts::describe`] takes.
+const APPLIED_WORDS: [&str; 5] = ["imported", "added", "changed", "destroyed", "forgotten"];
+
+/// The summaries of the validation errors that are ignored before a plan. Planning reports them
+/// again, but only for the instances and values that they affect. For example, an unusable
+/// connection that is never opened must not stop a plan or a destroy.
 pub(crate) const LEFT_TO_THE_PLAN: [&str; 2] =
     [UNUSABLE_CONNECTION, "Output refers to sensitive values"];
+
+/// The two kinds of `-json` message that describe a change.
+#[derive(Clone, Copy)]
+enum ChangeMessage {
+    Drift,
+    Planned,
+}
 
 /// A locked state with all that is needed to plan against it.
 pub(crate) struct Run {
@@ -70,9 +83,10 @@ impl Run {
     }
 
     /// Reads the options of the command line and validates the configuration.
-    pub(crate) fn prepare(&mut self, mode: Option<PlanMode>) -> Outcome<PlanOptions> {
+    /// `implied_mode` is the mode of a command such as `destroy` or `refresh`.
+    pub(crate) fn prepare(&mut self, implied_mode: Option<PlanMode>) -> Outcome<PlanOptions> {
         let flags = &self.session.flags;
-        let mode = self.plan_mode(mode)?;
+        let mode = self.plan_mode(implied_mode)?;
         if self.config.module.sources.is_empty() && mode == PlanMode::Normal {
             return fail(
                 "No configuration files",
@@ -124,16 +138,25 @@ impl Run {
     /// Combines the mode that the command implies, if any, with `-destroy` and `-refresh-only`.
     fn plan_mode(&self, implied: Option<PlanMode>) -> Outcome<PlanMode> {
         let flags = &self.session.flags;
-        match (implied, flags.on("destroy"), flags.on("refresh-only")) {
-            (None, false, false) | (Some(PlanMode::Normal), ..) => Ok(PlanMode::Normal),
-            (None | Some(PlanMode::Destroy), _, false) => Ok(PlanMode::Destroy),
-            (None | Some(PlanMode::RefreshOnly), false, _) if !flags.off("refresh") => {
-                Ok(PlanMode::RefreshOnly)
-            }
-            _ => fail(
+        if implied == Some(PlanMode::Normal) {
+            return Ok(PlanMode::Normal);
+        }
+
+        let is_destroy = implied == Some(PlanMode::Destroy) || flags.on("destroy");
+        let is_refresh_only = implied == Some(PlanMode::RefreshOnly) || flags.on("refresh-only");
+        if is_refresh_only && (is_destroy || flags.off("refresh")) {
+            return fail(
                 "Incompatible plan mode options",
                 "-refresh-only cannot be combined with -destroy or -refresh=false.",
-            ),
+            );
+        }
+
+        if is_destroy {
+            Ok(PlanMode::Destroy)
+        } else if is_refresh_only {
+            Ok(PlanMode::RefreshOnly)
+        } else {
+            Ok(PlanMode::Normal)
         }
     }
 
@@ -165,12 +188,14 @@ impl Run {
 
     /// Prints a plan as the messages of `-json`.
     fn announce_plan(&self, plan: &Plan) {
-        plan.drift.iter().for_each(|change| self.announce("resource_drift", change));
-        plan.changes
-            .iter()
-            .filter(|change| change.is_visible())
-            .for_each(|change| self.announce("planned_change", change));
-        self.summarize(Counts::of(plan), "plan", &Counts::of(plan).plan_summary());
+        for change in &plan.drift {
+            self.announce(ChangeMessage::Drift, change);
+        }
+        for change in plan.changes.iter().filter(|change| change.is_visible()) {
+            self.announce(ChangeMessage::Planned, change);
+        }
+        let counts = Counts::of(plan);
+        self.summarize(counts, "plan", &counts.plan_summary());
 
         let outputs = plan.outputs.iter().map(|(name, change)| {
             let action = action_name(change.action);
@@ -187,7 +212,7 @@ impl Run {
     }
 
     /// Prints a change as a `planned_change` or `resource_drift` message of `-json`.
-    fn announce(&self, kind: &str, change: &Change) {
+    fn announce(&self, message: ChangeMessage, change: &Change) {
         let action = match (change.action, &change.import_id) {
             (Action::NoOp, None) => "move",
             (Action::NoOp, Some(_)) => "import",
@@ -199,23 +224,15 @@ impl Run {
             details["previous_resource"] = resource_json(previous);
         }
         if let Some(reason) = json!(change.reason).as_str() {
-            // These messages spell the reasons differently from the JSON plan.
-            details["reason"] = reason
-                .trim_start_matches("replace_because_")
-                .replace("replace_by_request", "requested")
-                .replace("replace_by_triggers", "replace_triggered_by")
-                .into();
+            details["reason"] = reason_name(reason).into();
         }
 
-        self.session.ui.message(
-            kind,
-            &format!(
-                "{}: {} {action}",
-                change.id,
-                if kind == "planned_change" { "Plan to" } else { "Drift detected:" }
-            ),
-            json!({"change": details}),
-        );
+        let (kind, prefix) = match message {
+            ChangeMessage::Drift => ("resource_drift", "Drift detected:"),
+            ChangeMessage::Planned => ("planned_change", "Plan to"),
+        };
+        let text = format!("{}: {prefix} {action}", change.id);
+        self.session.ui.message(kind, &text, json!({"change": details}));
     }
 
     /// Prints the totals of a plan or an apply.
@@ -236,7 +253,8 @@ impl Run {
         self.session.ui.message("change_summary", text, json!({"changes": changes}));
     }
 
-    /// Applies a plan, and counts what was done: `-target` can leave planned changes out.
+    /// Applies a plan and returns its totals. Creations, updates and deletions are counted as they
+    /// finish, because `-target` can leave planned changes out.
     fn execute(&mut self, plan: Plan) -> Outcome<Counts> {
         let session = &self.session;
         let prior = plan.prior_state.clone();
@@ -292,7 +310,8 @@ impl Run {
         Ok(file.write(path, &session.encryption(&self.config.module, "plan")?)?)
     }
 
-    /// Asks for approval, unless there is nothing to do or `-auto-approve` is given.
+    /// Returns whether the plan may be applied. Asks the user, unless the plan has no changes or
+    /// `-auto-approve` is given.
     fn approve(&self, plan: &Plan) -> Outcome<bool> {
         let question = match plan.options.mode {
             PlanMode::Normal => "Do you want to perform these actions?",
@@ -313,16 +332,14 @@ impl Run {
         let text = if destroy {
             format!("\nDestroy complete! Resources: {} destroyed.", counts.remove)
         } else {
-            format!(
-                "\nApply complete! Resources: {}.",
-                counts.describe(["imported", "added", "changed", "destroyed", "forgotten"])
-            )
+            format!("\nApply complete! Resources: {}.", counts.describe(APPLIED_WORDS))
         };
         self.summarize(counts, if destroy { "destroy" } else { "apply" }, &text);
         self.show_outputs();
         Ok(self.store.unlock().map(|()| 0)?)
     }
 
+    /// Prints the state's outputs. The JSON message never holds a sensitive value.
     fn show_outputs(&self) {
         let ui = &self.session.ui;
         let mut outputs = outputs_json(&self.state);
@@ -374,6 +391,14 @@ fn action_name(action: Action) -> &'static str {
         Action::Delete => "delete",
         Action::Forget => "remove",
     }
+}
+
+/// Converts a change's reason from its name in the JSON plan to its name in the messages of `-json`.
+fn reason_name(name_in_plan: &str) -> String {
+    name_in_plan
+        .trim_start_matches("replace_because_")
+        .replace("replace_by_request", "requested")
+        .replace("replace_by_triggers", "replace_triggered_by")
 }
 
 /// Runs `plan`.
@@ -433,8 +458,10 @@ pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
     for round in 1..=MAX_ROUNDS {
         let plan = run.plan_and_show(options.clone())?;
         let deferred = plan.deferred.first().cloned();
-        let is_stuck =
-            round == MAX_ROUNDS || (round > 1 && !plan.changes.iter().any(Change::is_visible));
+
+        // If a further round has nothing to apply, the unknown values stay unknown.
+        let makes_no_progress = round > 1 && !plan.changes.iter().any(Change::is_visible);
+        let is_stuck = makes_no_progress || round == MAX_ROUNDS;
         if is_stuck && let Some(target) = &deferred {
             return fail(
                 "Instances are never known",
@@ -449,7 +476,7 @@ pub(crate) fn apply(mut session: Session, destroy: bool) -> Outcome {
         if !run.approve(&plan)? {
             run.session.ui.line(if destroy { "Destroy cancelled." } else { "Apply cancelled." });
             run.store.unlock()?;
-            return Ok(1);
+            return Ok(EXIT_CANCELLED);
         }
 
         // A later round must not replace the same object again.
@@ -499,7 +526,8 @@ fn apply_saved(mut session: Session, path: &str) -> Outcome {
     let config = saved.config(&mut session)?;
     saved.plan.options.variables = session.inputs.resolve(&config.module, &session.ui)?;
 
-    // Encryption that was turned on after the plan was saved protects its results too.
+    // The working directory's encryption settings take precedence over the saved ones, so that the
+    // new state is encrypted even if encryption was turned on after the plan was saved.
     let current = Module::parse(".", &read_directory(".")?)?;
     let store =
         session.store(if current.encryption.is_some() { &current } else { &config.module })?;
@@ -518,7 +546,7 @@ fn apply_saved(mut session: Session, path: &str) -> Outcome {
         return run.finish(counts, false);
     }
 
-    let done = counts.describe(["imported", "added", "changed", "destroyed", "forgotten"]);
+    let done = counts.describe(APPLIED_WORDS);
     run.summarize(counts, "apply", &format!("\nApply incomplete. Resources: {done}."));
     run.session.ui.diagnostic(&Diagnostic::warning(
         "Deferred resources remain",

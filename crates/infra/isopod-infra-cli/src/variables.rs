@@ -11,15 +11,21 @@ use isopod_infra_values::{Name, Value};
 use crate::ui::Ui;
 use crate::{Outcome, fail};
 
+/// A variable's value in the form in which it was given.
 #[derive(Clone)]
 enum Input {
+    /// The text of `TF_VAR_name`.
     Environment(String),
+    /// The text of `-var`, or the answer to a prompt.
     Argument(String),
+    /// An assignment in a variable file.
     File(Expr),
+    /// An evaluated value, from a saved plan or a test file.
     Decided(Value),
 }
 
-/// The strongest value given for each name.
+/// The input with the highest precedence for each name. Flags override automatic files, which
+/// override the environment.
 #[derive(Clone, Default)]
 pub(crate) struct Inputs {
     values: BTreeMap<Name, Input>,
@@ -27,6 +33,7 @@ pub(crate) struct Inputs {
     explicit: BTreeSet<Name>,
 }
 
+/// Reads a file as source text.
 pub(crate) fn read_source(path: &str) -> Result<std::sync::Arc<Source>> {
     std::fs::read_to_string(path).map(|text| Source::new(path, text)).map_err(|error| {
         Diagnostic::error("Failed to read file", format!("Cannot read {path}: {error}."))
@@ -34,31 +41,20 @@ pub(crate) fn read_source(path: &str) -> Result<std::sync::Arc<Source>> {
 }
 
 impl Inputs {
+    /// Reads the environment, the automatic files and the flags. `assignments` holds the name and
+    /// the argument of each `-var` and `-var-file`, in order.
     pub(crate) fn collect(assignments: &[(&str, String)]) -> Outcome<Self> {
-        let from_environment = std::env::vars_os().filter_map(|(name, value)| {
-            Some((
-                name.to_str()?.strip_prefix("TF_VAR_")?.into(),
-                Input::Environment(value.into_string().ok()?),
-            ))
-        });
-        let mut inputs = Self { values: from_environment.collect(), explicit: BTreeSet::new() };
+        let mut inputs = Self { values: from_environment(), explicit: BTreeSet::new() };
         inputs.add_automatic_files(".")?;
 
         // The flags are collected apart, to learn which names they set. They override the rest.
         let implicit = std::mem::take(&mut inputs.values);
         for (flag, value) in assignments {
-            match value.split_once('=') {
-                _ if *flag == "var-file" => inputs.add_file(value)?,
-                Some((name, text)) if !name.ends_with(' ') => {
-                    drop(inputs.values.insert(name.into(), Input::Argument(text.into())))
-                }
-                _ => {
-                    return fail(
-                        "Invalid -var option",
-                        "A -var option is a variable name and a value separated by an equals \
-                         sign, like -var=\"key=value\".",
-                    );
-                }
+            if *flag == "var-file" {
+                inputs.add_file(value)?;
+            } else {
+                let (name, text) = split_assignment(value)?;
+                inputs.values.insert(name.into(), Input::Argument(text.into()));
             }
         }
 
@@ -79,18 +75,19 @@ impl Inputs {
         matches!(self.values.get(name), Some(Input::File(_))) && !self.explicit.contains(name)
     }
 
+    /// Reads the variable files of a directory that need no flag.
     pub(crate) fn add_automatic_files(&mut self, directory: &str) -> Result<()> {
-        let names = std::fs::read_dir(directory)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|entry| entry.file_name().to_string_lossy().into_owned());
-        let mut names: Vec<_> = names
-            .filter(|name| {
-                let name = name.trim_end_matches(".json");
-                name == "terraform.tfvars" || name.ends_with(".auto.tfvars")
-            })
-            .collect();
+        // The directory of tests is optional. A working directory that cannot be opened is
+        // reported when its configuration is read, and some commands need no configuration.
+        let Ok(entries) = std::fs::read_dir(directory) else { return Ok(()) };
+
+        let mut names = Vec::new();
+        for entry in entries.flatten() {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if is_automatic_file(&name) {
+                names.push(name);
+            }
+        }
 
         // Later files override earlier ones: `terraform.tfvars` comes first, then the rest by name.
         names.sort_by_key(|name| (name.contains(".auto."), name.clone()));
@@ -114,6 +111,8 @@ impl Inputs {
     }
 
     /// Returns the values that can be read without knowing the type of their variable.
+    ///
+    /// An invalid input is left out. [`Self::value`] reports it if its variable is declared.
     pub(crate) fn untyped(&self) -> BTreeMap<Name, Value> {
         let value = |input: &Input| match input {
             Input::Environment(text) | Input::Argument(text) => Some(text.as_str().into()),
@@ -123,7 +122,8 @@ impl Inputs {
         self.values.iter().filter_map(|(name, input)| Some((name.clone(), value(input)?))).collect()
     }
 
-    /// Returns the value given for a variable. Text is an expression only if the type is a collection or `any`.
+    /// Returns the value given for a variable. Text is taken literally if the variable has no type
+    /// or a primitive one, and is parsed as an expression otherwise.
     pub(crate) fn value(&self, variable: &Variable) -> Result<Option<Value>> {
         let value = self.values.get(&variable.name).map(|input| match input {
             Input::Decided(value) => Ok(value.clone()),
@@ -208,6 +208,35 @@ impl Inputs {
         }
         diagnostics
     }
+}
+
+/// Returns the inputs that `TF_VAR_name` variables give.
+fn from_environment() -> BTreeMap<Name, Input> {
+    let inputs = std::env::vars_os().filter_map(|(key, value)| {
+        // A name that is not UTF-8 cannot be that of a declared variable.
+        let name = key.to_str()?.strip_prefix("TF_VAR_")?;
+        let input = Input::Environment(value.into_string().ok()?);
+        Some((name.into(), input))
+    });
+    inputs.collect()
+}
+
+/// Splits the `name=value` of a `-var` option. `name = value` is refused.
+fn split_assignment(assignment: &str) -> Outcome<(&str, &str)> {
+    match assignment.split_once('=') {
+        Some((name, text)) if !name.ends_with(' ') => Ok((name, text)),
+        _ => fail(
+            "Invalid -var option",
+            "A -var option is a variable name and a value separated by an equals sign, like \
+             -var=\"key=value\".",
+        ),
+    }
+}
+
+/// Tells whether a variable file of this name is read without a flag.
+fn is_automatic_file(name: &str) -> bool {
+    let name = name.trim_end_matches(".json");
+    name == "terraform.tfvars" || name.ends_with(".auto.tfvars")
 }
 
 /// Returns the question for a required variable that has no value.

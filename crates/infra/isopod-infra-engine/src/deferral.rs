@@ -50,6 +50,8 @@ impl Walk<'_> {
         let changes = lock(&self.changes);
         let disruptive: Vec<&Change> =
             changes.values().filter(|change| is_disruptive(change)).collect();
+        // A round that touches no existing object is safe. Guards and conditions forbid all
+        // disruptive changes alike, so their refusals name the first.
         let Some(first) = disruptive.first() else { return Ok(()) };
 
         let protected = self.dependencies_of_deferred_objects();
@@ -62,8 +64,8 @@ impl Walk<'_> {
             }
         }
 
-        if let Some(node) = self.deferred_with_objects().into_iter().find(|it| self.is_guarded(*it))
-        {
+        let with_objects = self.deferred_with_objects();
+        if let Some(node) = with_objects.into_iter().find(|node| self.may_prevent_destroy(*node)) {
             let reason = "has objects whose prevent_destroy may forbid this";
             return Err(self.refusal(node, first, reason).into());
         }
@@ -77,7 +79,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Names the blocks whose objects a refresh could not read.
+    /// Warns about each deferred block that has stored objects, since a refresh cannot read those.
     pub(crate) fn warn_of_unrefreshed_objects(&self) {
         for node in self.deferred_with_objects() {
             let detail = format!(
@@ -89,8 +91,8 @@ impl Walk<'_> {
         }
     }
 
-    /// Evaluates preconditions as far as their values are known. One stand-in takes the place of
-    /// instances that are unknown.
+    /// Evaluates a deferred block's preconditions as far as their values are known. If the block's
+    /// instances are unknown, the preconditions are evaluated once, for a placeholder instance.
     fn check_deferred_preconditions(
         &self,
         node: usize,
@@ -128,33 +130,37 @@ impl Walk<'_> {
             return false;
         }
 
-        // Nothing is evaluated in the instances of a module that are not known yet.
-        let expansion = self.graph.modules[self.graph.nodes[node].module].expansion();
         let checks = lock(&self.checks);
         let mut results = checks.get(&node).into_iter().flat_map(BTreeMap::values);
-        self.deferred[expansion].load(Relaxed)
-            || results.any(|(status, _)| *status != CheckStatus::Pass)
+        self.is_in_deferred_module(node) || results.any(|(status, _)| *status != CheckStatus::Pass)
     }
 
     /// Tells whether a deferred block has a `prevent_destroy` that is not known to be false.
-    fn is_guarded(&self, node: usize) -> bool {
+    fn may_prevent_destroy(&self, node: usize) -> bool {
         let Item::Resource(block) = self.graph.nodes[node].item else { return false };
         let Some(guard) = &block.prevent_destroy else { return false };
         let is_off = |scope: &dyn Scope| {
             let value = evaluate_as(guard, &Type::Bool, "Invalid value for prevent_destroy", scope);
+            // An error counts as "may be set", so that the round is refused.
             value.is_ok_and(|value| value.as_bool() == Some(false))
         };
         if is_off(&Constants) {
             return false;
         }
 
-        // Nothing is evaluated in the instances of a module that are not known yet.
         let module = self.graph.nodes[node].module;
-        self.deferred[self.graph.modules[module].expansion()].load(Relaxed)
+        self.is_in_deferred_module(node)
             || !self
                 .instances_of(module)
                 .iter()
                 .all(|instance| is_off(&ModuleScope(self, instance)))
+    }
+
+    /// Tells whether the instances of a node's module are unknown. Nothing in such a module has
+    /// been evaluated.
+    fn is_in_deferred_module(&self, node: usize) -> bool {
+        let expansion = self.graph.modules[self.graph.nodes[node].module].expansion();
+        self.deferred[expansion].load(Relaxed)
     }
 
     /// Lists the deferred blocks for which the state holds managed objects.
@@ -164,7 +170,8 @@ impl Walk<'_> {
         nodes.filter(|node| self.is_deferred(*node) && self.graph.is_managed(*node)).collect()
     }
 
-    /// Returns the blocks on which stored, deferred objects depend, each with one such dependent.
+    /// Maps the name of each block on which the stored objects of a deferred block depend to the
+    /// node of that deferred block. Of several such nodes, the first is kept.
     fn dependencies_of_deferred_objects(&self) -> HashMap<String, usize> {
         let deferred = self.deferred_with_objects();
         let state = lock(&self.state);
@@ -179,7 +186,8 @@ impl Walk<'_> {
             let mut pending = self.dependencies_to_record(node).to_vec();
             pending.push(self.graph.name(node));
 
-            // The first release recorded only the nearest dependencies, so records are followed on.
+            // A state from isopod's first release lists only direct dependencies, so the recorded
+            // dependencies are followed transitively.
             while let Some(name) = pending.pop() {
                 if protected.contains_key(&name) {
                     continue;
@@ -191,9 +199,12 @@ impl Walk<'_> {
         protected
     }
 
-    /// Returns OpenTofu's error for the unknown value that defers `node`.
+    /// Returns OpenTofu's error for the unknown value that defers `node`. `reason` completes a
+    /// sentence about `node`, and says why `change` is unsafe without it.
     fn refusal(&self, node: usize, change: &Change, reason: &str) -> Diagnostic {
         let graph = self.graph;
+
+        // The unknown value is in the first deferred node among `node` and its dependencies.
         let is_upstream = reachable(&graph.dependencies, [node]);
         let is_origin = |other: &usize| is_upstream[*other] && self.deferred[*other].load(Relaxed);
         let origin = graph.order.iter().copied().find(is_origin).unwrap_or(node);
@@ -232,7 +243,7 @@ impl Walk<'_> {
     }
 }
 
-/// Tells whether a change alters or ends an object that exists.
+/// Tells whether a change updates, replaces or deletes a managed object.
 fn is_disruptive(change: &Change) -> bool {
     change.id.address.resource.mode == Mode::Managed
         && (matches!(change.action, Action::Update | Action::Delete) || change.action.is_replace())

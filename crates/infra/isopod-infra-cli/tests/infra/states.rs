@@ -1,4 +1,7 @@
-//! Results stay with the state that they belong to: journals, saved plans, signals and encryption.
+//! Journals, saved plans, signals and encryption: the results of an apply reach the right state.
+//!
+//! A provisioner's `$PPID` is isopod, so `kill -KILL $PPID` simulates a crash during an apply.
+//! In the names of tests, "released" means written by the first release of isopod.
 
 use std::collections::HashMap;
 use std::process::Stdio;
@@ -12,8 +15,11 @@ use crate::fixture::{Project, serve};
 
 const COUNTED: &str =
     "variable \"n\" { default = 1 }\nresource \"terraform_data\" \"a\" { count = var.n }\n";
+/// The output of `state list` after an apply of [`COUNTED`] with `n=1`, and below with `n=2`.
 const ONE: &str = "terraform_data.a[0]\n";
 const TWO: &str = "terraform_data.a[0]\nterraform_data.a[1]\n";
+/// The code that the fixture reports for a process that a signal has killed.
+const KILLED: i32 = -1;
 const KEYS: &str = r#"
 key_provider "pbkdf2" "k" {
   passphrase = "correct horse battery staple"
@@ -23,7 +29,7 @@ method "aes_gcm" "m" { keys = key_provider.pbkdf2.k }
 method "unencrypted" "plain" {}
 "#;
 
-/// A server for the `http` backend with one state for each path.
+/// The data and the injected faults of a [`Server`].
 #[derive(Default)]
 struct States {
     states: HashMap<String, Vec<u8>>,
@@ -32,6 +38,7 @@ struct States {
     failures: Vec<u16>,
 }
 
+/// A server for the `http` backend with one state for each path.
 struct Server {
     url: String,
     shared: Arc<Mutex<States>>,
@@ -64,6 +71,7 @@ impl Server {
         String::from_utf8(self.lock().states.get(path).cloned().unwrap_or_default()).unwrap()
     }
 
+    /// Makes the state at `path` the project's backend.
     fn select(&self, project: &Project, path: &str) {
         project.write("backend.tf", "terraform {\nbackend \"http\" {}\n}\n");
         project.ok(&format!("init -reconfigure -backend-config=address={}{path}", self.url));
@@ -108,7 +116,7 @@ fn a_state_of_another_lineage_takes_nothing_from_a_journal() {
     let project = Project::with(
         "resource \"terraform_data\" \"b\" {\nprovisioner \"local-exec\" { command = \"kill -KILL $PPID\" }\n}\n",
     );
-    assert_eq!(project.run("apply -auto-approve").code, -1);
+    assert_eq!(project.run("apply -auto-approve").code, KILLED);
 
     project.write("terraform.tfstate", other.read("terraform.tfstate"));
     project.write("main.tf", COUNTED);
@@ -210,13 +218,14 @@ fn a_saved_plan_is_not_applied_with_other_variables() {
     project.write("a.auto.tfvars", "");
     assert!(succeeds_with("1", "apply saved"));
 
-    // A file that a flag has overruled does not count.
+    // A file's value is no mismatch if `-var` overrode it when the plan was saved.
     project.write("a.auto.tfvars", "n = \"2\"\n");
     project.ok("plan -var n=3 -out=saved");
     project.ok("apply saved");
 }
 
-/// Earlier releases read only version 1, and apply every change in it.
+/// A plan is narrowed by `-target` or `-exclude`. Earlier releases read only version 1 of the plan
+/// file, and would apply every change in it.
 #[test]
 fn a_narrowed_plan_is_saved_in_a_version_that_earlier_releases_refuse() {
     let project = Project::with("resource \"terraform_data\" \"a\" { count = 2 }\n");
@@ -499,6 +508,6 @@ fn state_out_gets_the_journaled_results_of_its_source() {
           provisioner "local-exec" { command = "test -e once || { touch once; kill -9 $PPID; }" }
         }"#,
     );
-    assert_eq!(project.run("apply -auto-approve").code, -1);
+    assert_eq!(project.run("apply -auto-approve").code, KILLED);
     assert!(project.ok("apply -auto-approve -state-out=other").contains("1 added"));
 }
