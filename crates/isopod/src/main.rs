@@ -18,6 +18,8 @@ static ALLOCATOR: isopod_sys::mimalloc::Selectable = isopod_sys::mimalloc::Selec
 
 fn main() -> ExitCode {
     isopod_command::version::set(env!("ISOPOD_VERSION"), env!("ISOPOD_COMMIT"));
+
+    // Compose's scheduled jobs use the cron parser of Kubernetes' CronJobs.
     #[cfg(any(feature = "engine", feature = "cluster"))]
     isopod_compose::jobs::set_cron(|expression, zone, since_s, now_s| {
         let timetable = isopod_kube_cron::Timetable::parse_crontab(expression, zone);
@@ -27,12 +29,17 @@ fn main() -> ExitCode {
     });
 
     let mut arguments: Vec<OsString> = std::env::args_os().collect();
+
+    // A command line that names a server runs there. Under another program's name, such as
+    // `kubectl`, the flags are that program's, so nothing is forwarded.
     #[cfg(feature = "operations")]
     if !parts::is_link(&arguments)
         && let Some(code) = isopod_site_cli::forward(&mut arguments)
     {
-        return ExitCode::from(u8::try_from(code).unwrap_or(1));
+        return exit_code(code);
     }
+
+    // A command that arrives over SSH gets the system's engine. A failure is already reported.
     #[cfg(feature = "engine")]
     if !isopod_cli::enter_account(&arguments) {
         return ExitCode::FAILURE;
@@ -40,19 +47,25 @@ fn main() -> ExitCode {
 
     let code = match isopod_command::find_part(PARTS, &mut arguments) {
         Some(part) => (part.main)(arguments),
-        None => commands(arguments),
+        None => run_command(arguments),
     };
-    ExitCode::from(u8::try_from(code).unwrap_or(1))
+    exit_code(code)
 }
 
-/// Everything that names no part is one of docker's commands.
+/// Converts a part's exit code. A code outside 0 to 255 is a failure, and must not wrap to 0.
+fn exit_code(code: i32) -> ExitCode {
+    u8::try_from(code).map_or(ExitCode::FAILURE, ExitCode::from)
+}
+
+/// Runs a command line that names no part as one of docker's commands.
 #[cfg(feature = "engine")]
-fn commands(arguments: Vec<OsString>) -> i32 {
+fn run_command(arguments: Vec<OsString>) -> i32 {
     isopod_cli::main_with_extension(arguments, PARTS, isopod_swarm_cli::EXTENSION)
 }
 
+/// Handles a command line that names no part, in a build without docker's commands.
 #[cfg(not(feature = "engine"))]
-fn commands(arguments: Vec<OsString>) -> i32 {
+fn run_command(arguments: Vec<OsString>) -> i32 {
     use isopod_command::{Program, run_without_commands};
 
     let program =

@@ -8,6 +8,7 @@ use isopod_status::main as status;
 ///
 /// A part is matched before docker's commands. One that shares a command's name, as `image build`
 /// does, needs [`Part::when`], so that `isopod image build .` still builds a Dockerfile.
+/// Where parts share a name, as the two `explain` do, the one with a condition comes first.
 pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "engine")]
     Part::new("engine", "Run the container engine (it starts by itself on first use)", engine)
@@ -171,19 +172,21 @@ pub(crate) const PARTS: &[Part] = &[
     Part::internal("dns-holder", isopod_network::dns::holder_main),
 ];
 
-/// Returns whether the program is called by the name of another, such as `kubectl`.
+/// Returns whether isopod was started under the name of one of its links, such as `kubectl`.
 #[cfg(feature = "operations")]
 pub(crate) fn is_link(arguments: &[std::ffi::OsString]) -> bool {
     let name = arguments.first().and_then(|program| std::path::Path::new(program).file_name());
     PARTS.iter().flat_map(|part| part.links).any(|link| name == Some(link.as_ref()))
 }
 
+/// Runs `backup` or `restore`, with the site's credentials for the storage if it has any.
 #[cfg(feature = "operations")]
 fn backup(arguments: Vec<std::ffi::OsString>) -> i32 {
     isopod_site::adopt_credentials(&arguments);
     isopod_backup::main(arguments)
 }
 
+/// Runs `status`, with a section for the site.
 #[cfg(feature = "operations")]
 fn status(arguments: Vec<std::ffi::OsString>) -> i32 {
     isopod_status::main_with_site(arguments, isopod_site::status_part)
@@ -222,18 +225,28 @@ const SWARM: Option<isopod_docker_api::Delegate> = Some(isopod_docker_api::Deleg
 #[cfg(all(feature = "engine", not(feature = "cluster")))]
 const SWARM: Option<isopod_docker_api::Delegate> = None;
 
-/// Executes the toolbox, which is a small binary of its own, beside this one or on `PATH`.
+/// Executes `isobox`, a separate binary, from isopod's own directory or else from `PATH`.
 #[cfg(feature = "toolbox")]
 fn toolbox(arguments: Vec<std::ffi::OsString>) -> i32 {
     use std::io::Write;
     use std::os::unix::process::CommandExt;
     use std::process::Command;
 
+    // The exit codes of a POSIX shell.
+    const EXIT_NOT_EXECUTABLE: i32 = 126;
+    const EXIT_NOT_FOUND: i32 = 127;
+
+    // An error here only moves the search to `PATH`, whose failure is reported below.
     let beside = std::env::current_exe().ok().and_then(|own| Some(own.parent()?.join("isobox")));
     let program = beside.filter(|file| file.is_file()).unwrap_or_else(|| "isobox".into());
     let failure = Command::new(&program).arg0("isobox").args(arguments.into_iter().skip(1)).exec();
+
     let text = format!("isopod: cannot run the toolbox {}: {failure}\n", program.display());
     // If standard error is closed, only the exit code is left.
     std::io::stderr().write_all(text.as_bytes()).ok();
-    if failure.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 }
+    if failure.kind() == std::io::ErrorKind::NotFound {
+        EXIT_NOT_FOUND
+    } else {
+        EXIT_NOT_EXECUTABLE
+    }
 }
