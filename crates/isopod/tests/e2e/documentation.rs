@@ -29,14 +29,14 @@ fn every_command_about_a_cluster_works() {
     check_pages("every_command_about_a_cluster_works", true);
 }
 
-/// Returns the files below a folder that have this extension, in order.
+/// Returns the files below a folder that have this extension, sorted. Skips `node_modules`.
 pub(super) fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).expect("the folder exists") {
         let path = entry.expect("reads").path();
         if path.is_dir() && !path.ends_with("node_modules") {
             found.extend(files(&path, extension));
-        } else if path.extension().is_some_and(|own| own == extension) {
+        } else if path.extension().is_some_and(|found| found == extension) {
             found.push(path);
         }
     }
@@ -48,11 +48,11 @@ pub(super) fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-fn starts_cluster(document: &Path) -> bool {
+fn needs_cluster(document: &Path) -> bool {
     WITH_A_CLUSTER.iter().chain(&ON_A_RUNNING_SERVER).any(|name| document.ends_with(name))
 }
 
-/// Runs either the pages that start a cluster, or the others.
+/// Runs either the pages that need a cluster, or the others.
 fn check_pages(name: &str, with_cluster: bool) {
     if !rustix::process::geteuid().is_root() {
         return skip(name, "containers with limits need root");
@@ -64,16 +64,18 @@ fn check_pages(name: &str, with_cluster: bool) {
     let root = repository();
     let mut documents = vec![root.join("README.md")];
     documents.extend(files(&root.join("docs"), "md"));
+    // `shop/guides.sh` runs these pages.
     let with_the_shop = ["docs/guides", "docs/start/tutorial.md"].map(|path| root.join(path));
-    documents.retain(|path| !with_the_shop.iter().any(|own| path.starts_with(own)));
-    documents.retain(|path| starts_cluster(path) == with_cluster);
+    documents.retain(|path| !with_the_shop.iter().any(|prefix| path.starts_with(prefix)));
+    documents.retain(|path| needs_cluster(path) == with_cluster);
     documents.sort();
 
     let failures: Vec<String> = documents.iter().filter_map(|path| run(path).err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 
-/// Returns a page's `sh` blocks after the set-up that it assumes, unless it has none.
+/// Returns a script of the set-up that a page assumes, followed by the page's `sh` blocks.
+/// Returns `None` for a page without such blocks.
 fn script_of(document: &Path) -> Option<String> {
     let text = std::fs::read_to_string(document).expect("a document is text");
     let commands = blocks(&text, "sh").join("\n");
@@ -88,16 +90,16 @@ fn script_of(document: &Path) -> Option<String> {
     Some(format!("set -ex\n{image}{server}{commands}"))
 }
 
+/// Runs the commands of a page. The error holds their output.
 fn run(document: &Path) -> Result<(), String> {
     let Some(script) = script_of(document) else { return Ok(()) };
     let dir = tempfile::tempdir().expect("temporary directory");
-    let path = prepare(dir.path());
+    let bin = prepare(dir.path());
 
     let mut command = Command::new("timeout");
     command.arg("1200").current_dir(dir.path()).stdin(std::process::Stdio::null());
-    command
-        .env("PATH", format!("{}:{}", path.display(), std::env::var("PATH").unwrap_or_default()));
-    if starts_cluster(document) {
+    command.env("PATH", format!("{}:{}", bin.display(), std::env::var("PATH").unwrap_or_default()));
+    if needs_cluster(document) {
         on_a_host(&mut command, &script);
     } else {
         with_own_engine(&mut command, dir.path(), &script);
@@ -139,7 +141,8 @@ fn with_own_engine(command: &mut Command, dir: &Path, script: &str) {
         .envs([("ETCDCTL_DIAL_TIMEOUT", "60s"), ("ETCDCTL_COMMAND_TIMEOUT", "60s")]);
 }
 
-/// Puts `rootfs.tar` and a `bin` with isopod's names into `dir`; returns the latter.
+/// Creates `rootfs.tar` and a `bin` directory with links to the programs under test in `dir`.
+/// Returns the path of `bin`.
 pub(super) fn prepare(dir: &Path) -> PathBuf {
     let bin = dir.join("bin");
     let rootfs = dir.join("rootfs");
@@ -149,14 +152,16 @@ pub(super) fn prepare(dir: &Path) -> PathBuf {
     for name in ["isopod", "isopod-runtime"] {
         symlink(super::isopod(), bin.join(name)).expect("links");
     }
-    // Built beside it; only the toolbox's chapters ask for it.
+    // `isobox` is built beside `isopod`. Only the pages about the toolbox need it.
     symlink(super::isopod().with_file_name("isobox"), bin.join("isobox")).expect("links");
+
     std::fs::copy("/bin/busybox", rootfs.join("bin/busybox")).expect("copies");
     let applets = Command::new("/bin/busybox").arg("--list").output().expect("busybox runs").stdout;
     for applet in String::from_utf8(applets).expect("names").lines().filter(|a| *a != "busybox") {
         symlink("busybox", rootfs.join("bin").join(applet)).expect("links");
     }
     std::fs::write(rootfs.join("etc/passwd"), "root:x:0:0:root:/root:/bin/sh\n").expect("writes");
+
     let mut tar = Command::new("tar");
     tar.arg("-C").arg(&rootfs).arg("-cf").arg(dir.join("rootfs.tar")).arg(".");
     assert!(tar.status().expect("tar runs").success());
@@ -172,7 +177,7 @@ fn blocks(text: &str, language: &str) -> Vec<String> {
         if let Some(info) = line.strip_prefix("```") {
             match open.take() {
                 None => open = Some((info.trim(), String::new())),
-                Some((own, content)) if own == language => blocks.push(content),
+                Some((opened, content)) if opened == language => blocks.push(content),
                 Some(_) => {}
             }
         } else if let Some((_, content)) = &mut open {
@@ -200,10 +205,11 @@ fn the_task_guides_are_short_and_need_no_shell_on_a_server() {
         let commands = [blocks(&text, "sh"), blocks(&text, "console")].concat().concat();
         lines += commands.lines().filter(|line| !line.is_empty()).count();
 
-        // A CI job has no isopod.
+        // Only the CI guide calls `ssh`, once, because a CI job has no isopod to reach the server.
+        let expected = usize::from(name == "ci");
         let remote =
-            commands.split_whitespace().filter(|it| ["scp", "ssh", "systemctl"].contains(it));
-        assert_eq!(remote.count(), usize::from(name == "ci"), "{name}");
+            commands.split_whitespace().filter(|word| ["scp", "ssh", "systemctl"].contains(word));
+        assert_eq!(remote.count(), expected, "{name}");
     }
     assert!(lines <= 60, "{lines} lines of commands");
 }

@@ -31,6 +31,7 @@ fn check_page(name: &str, expected: &str) {
         return std::fs::write(page_path(name), expected).expect("the page is written");
     }
 
+    // An unreadable page counts as empty, and so fails the comparison.
     let found = std::fs::read_to_string(page_path(name)).unwrap_or_default();
     let difference = found.lines().zip(expected.lines()).find(|(old, new)| old != new);
     assert!(
@@ -62,7 +63,9 @@ fn help(words: &str) -> String {
 
     let mut command = Command::new(super::isopod());
     command.arg0("isopod").args(words.split_whitespace()).arg("--help").env_clear();
-    command.args(words.is_empty().then_some("--all"));
+    if words.is_empty() {
+        command.arg("--all");
+    }
     let output = command.output().expect("isopod runs");
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("help is text");
 

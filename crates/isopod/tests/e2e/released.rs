@@ -6,14 +6,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
+/// The flags of each command, by the command's full name.
 type Commands = BTreeMap<String, BTreeSet<String>>;
 
-/// The names under which the binary is another program.
+/// The names of the links under which the binary acts as another program.
 const LINKS: &str = "apk dockerd etcd etcdctl etcdutl ignition isopod-runtime kube-apiserver kubectl \
     linuxkit terraform tofu vagrant";
 
-/// The most words of a command, as in `cluster snapshot save`.
+/// The greatest number of words in a command, as in `cluster snapshot save`.
 pub(super) const MAX_WORDS: usize = 3;
+
+/// The greatest number of words in an entry of a list of commands, as in `image build`.
+const MAX_LISTED_WORDS: usize = 2;
+
+/// The deepest indentation of a command or a flag. A deeper line continues a description.
+const MAX_INDENT: usize = 6;
 
 fn help(program: &str, words: &str) -> String {
     use std::os::unix::process::CommandExt;
@@ -21,14 +28,16 @@ fn help(program: &str, words: &str) -> String {
     let mut command = Command::new(super::isopod());
     command.arg0(program).args(words.split_whitespace()).arg("--help");
     let is_overview = program == "isopod" && words.is_empty();
-    let output = command.args(is_overview.then_some("--all")).output();
-    let output = output.expect("isopod runs");
+    if is_overview {
+        command.arg("--all");
+    }
+    let output = command.output().expect("isopod runs");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
 /// Returns the names in the first column of a help page's indented lines.
 fn first_column(page: &str) -> impl Iterator<Item = &str> {
-    let indented = |line: &&str| (1..=6).contains(&(line.len() - line.trim_start().len()));
+    let indented = |line: &&str| (1..=MAX_INDENT).contains(&(line.len() - line.trim_start().len()));
     let lines = page.lines().filter(indented).map(str::trim_start);
     lines.filter_map(|line| line.split('\t').next()?.split("  ").next())
 }
@@ -41,20 +50,28 @@ fn flags(page: &str) -> BTreeSet<String> {
 
 /// Returns the commands that a page lists in its sections.
 pub(super) fn subcommands(page: &str) -> Vec<String> {
-    let is_list = |section: &&str| {
-        let title = section.trim_start_matches('\n').lines().next().unwrap_or_default();
-        let title = title.to_lowercase();
-        let others = ["usage", "name", "version", "option", "flag", "example", "alias", "descr"];
-        title.ends_with(':') && !others.iter().any(|other| title.contains(other))
-    };
-    let is_word = |word: &str| {
+    let sections = page.split("\n\n").filter(|section| lists_commands(section));
+    sections.flat_map(first_column).filter_map(command_name).collect()
+}
+
+/// Tells whether a section has a title, and that title names nothing other than commands.
+fn lists_commands(section: &str) -> bool {
+    let title = section.trim_start_matches('\n').lines().next().unwrap_or_default().to_lowercase();
+    let others = ["usage", "name", "version", "option", "flag", "example", "alias", "descr"];
+    title.ends_with(':') && !others.iter().any(|other| title.contains(other))
+}
+
+/// Returns the command with which an entry of a list starts.
+///
+/// In docker's layout only one space may separate a long name from its description. Descriptions
+/// are capitalised, so the name ends before the first word that is not in lower case.
+fn command_name(entry: &str) -> Option<String> {
+    let is_lower_case = |word: &str| {
         word.starts_with(|c: char| c.is_ascii_lowercase())
             && word.chars().all(|c| c.is_ascii_lowercase() || c == '-')
     };
-    let names = page.split("\n\n").filter(is_list).flat_map(first_column);
-    // In docker's layout a single blank may follow a long name, and descriptions are capitalised.
-    let names = names.map(|name| name.split(' ').take_while(|w| is_word(w)).collect::<Vec<_>>());
-    names.filter(|words| (1..=2).contains(&words.len())).map(|words| words.join(" ")).collect()
+    let words: Vec<&str> = entry.split(' ').take_while(|word| is_lower_case(word)).collect();
+    (1..=MAX_LISTED_WORDS).contains(&words.len()).then(|| words.join(" "))
 }
 
 fn aliases(page: &str) -> Vec<String> {

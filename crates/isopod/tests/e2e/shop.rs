@@ -109,7 +109,7 @@ pub(super) mod long {
         has_prerequisites(&programs).then(|| isolated(script))
     }
 
-    /// Returns whether this is root and has the programs. Otherwise it reports the test as skipped.
+    /// Returns whether the test runs as root and finds the programs. If not, reports it as skipped.
     fn has_prerequisites(programs: &[&str]) -> bool {
         let has_all = is_root() && programs.iter().all(|program| peer(program).is_some());
         if !has_all {
@@ -118,7 +118,7 @@ pub(super) mod long {
         has_all
     }
 
-    /// `SHOP_SEED` repeats a run.
+    /// Returns `SHOP_SEED`, which repeats an earlier run, or else a seed that differs between runs.
     fn first_seed() -> u32 {
         let given = std::env::var("SHOP_SEED").map(|seed| seed.parse().expect("a number"));
         given.unwrap_or_else(|_| std::process::id())
@@ -128,6 +128,8 @@ pub(super) mod long {
         run("histories.py", target, &[&["--seed", &first_seed().to_string()], flags].concat());
     }
 
+    /// Runs a script with `target`, the base image and `flags` as its arguments. The target is
+    /// `engine` or `cluster`, or for `upgrade.sh` the folder of the last release.
     fn run(script: &str, target: &str, flags: &[&str]) {
         if !has_prerequisites(&["git", "mmdebstrap", "nft", "python3", "ssh"]) {
             return;

@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Plays seeded histories of releases with `isopod up --wait`, and with `docker compose up -d` on dockerd.
 
-It runs inside `scripts/hosts.sh isolate`. Once a step has settled, our site must not be down where theirs
-serves, and `up` must not have reported a version or a return that visitors do not get.
+It runs inside `scripts/hosts.sh isolate`. "Ours" is isopod's host, and "theirs" is dockerd's. Once a step has
+settled, our site must not be down where theirs serves. If `up` has reported a new version or a rollback, visitors
+must get what it reported.
 """
 
 import argparse
@@ -26,7 +27,7 @@ HANG_S = 900
 SLOW_S = 10
 CHECK = {"test": ["CMD", "/program", "check"], "interval": "3s", "retries": 2}
 IMPATIENT = ["--wait-timeout", "6"]
-# Two slow starts in a row, and the restart delay that has grown meanwhile.
+# The time that a site gets to come up. It covers two slow starts in a row, and the grown restart backoff.
 SETTLE_S = 45
 
 
@@ -162,13 +163,15 @@ class Site:
         (self.directory / "accidents").mkdir(parents=True)
 
     def command(self, ours, theirs, check=False):
+        """Runs isopod with the arguments `ours`, or the command `theirs`, whichever suits the host."""
         words = ["isopod", *ours] if self.host == "ours" else theirs
         return run("on", self.host, *words, directory=self.directory, check=check)
 
     def strike(self, name, fault, last_version):
+        """Gives a service a fault that affects all its versions up to `last_version`."""
         (self.directory / "accidents" / f"{name}-{fault}").write_text(f"{last_version}\n")
         if fault == "crash":
-            # A return may have removed the container.
+            # A rollback may have removed the container.
             restart = ["restart", f"h{self.seed}-{name}-1"]
             self.command(restart, ["docker", *restart])
         # The health check needs its retries to notice.
@@ -211,15 +214,18 @@ class Site:
 
 
 def violation(number, step, ours, theirs):
+    """Returns the promise that step `number` has broken, or None. Step N releases version N."""
+    has_rolled_back = "the services run release" in ours.output
     web = step.services["web"]
     if ours.version is None and theirs.version is not None:
         return "our site is down, and theirs serves"
     if ours.has_succeeded and ours.version not in (None, str(web["environment"]["VERSION"])):
         return "up has succeeded, and another version answers"
-    if "the services run release" in ours.output and ours.version == str(number):
-        return "up has reported a return, and the failed version answers"
+    if has_rolled_back and ours.version == str(number):
+        return "up has reported a rollback, and the failed version answers"
 
-    claims_to_serve = ours.has_succeeded or "the services run release" in ours.output
+    claims_to_serve = ours.has_succeeded or has_rolled_back
+    # `up` vouches for the site only if it has a domain, and if `up` did not excuse `web` as already failing.
     is_checked = "x-isopod" in web and "service web was failing before" not in ours.output
     if claims_to_serve and is_checked and ours.version is None:
         return "up has reported a working release, and the site is down"
@@ -269,6 +275,7 @@ def start_hosts():
     subprocess.run(["hosts", "create", "ours", "theirs"], check=True)
     subprocess.run(["hosts", "service", "theirs", "dockerd", "--userland-proxy=false"], check=True)
     deadline = time.monotonic() + HANG_S
+    # Waits for dockerd. After the deadline, `check` turns a failure into an exception.
     while run("on", "theirs", "docker", "version", check=time.monotonic() > deadline).returncode != 0:
         time.sleep(2)
     for host, client in [("ours", "isopod"), ("theirs", "docker")]:

@@ -1,13 +1,15 @@
 #!/bin/sh
-# The program of every service in compare.py. Its first argument is `start`, `check` or none, for a request.
+# The program of every service in compare.py. Its argument is `start`, or `check` for the health check.
+# Without an argument, it is the CGI script that answers a request.
 #
 #   NAME, VERSION   the service and its release
 #   FAULT           `crash` exits at once, and `sick` fails its checks and requests
-#   NEEDS           the services without which it exits at its start, and answers 502 later
-#   SCHEMA, STORE   the format to which it migrates the data of the service STORE. It refuses a later one.
+#   NEEDS           its backends. If one is down, the service exits at its start, or answers 502 once it runs.
+#   SCHEMA, STORE   the schema version to which it migrates the data of the service STORE. Newer data is refused.
 #   DELAY           the seconds until it listens, or until it ends if it is a JOB
 
-# /accidents/NAME-FAULT holds the last version that has this fault for a cause outside the compose file.
+# has_fault FAULT: a fault comes from the compose file, or from an accident outside of it.
+# An accident is the file /accidents/NAME-FAULT, which holds the last version that it affects.
 has_fault() {
     [ "${FAULT:-}" = "$1" ] && return
     [ -e "/accidents/$NAME-$1" ] && read -r last <"/accidents/$NAME-$1" && [ "$VERSION" -le "$last" ]
@@ -17,7 +19,7 @@ ask() { wget -q -O /dev/null "http://$1"; }
 has_backends() { for backend in ${NEEDS:-}; do ask "$backend/" || return; done; }
 die() { echo "$*" && exit 1; }
 
-# migrate OWNER SCHEMA
+# migrate KIND SCHEMA: creates a marker file for each version up to SCHEMA. Fails if the data is newer.
 migrate() {
     [ ! -e "/data/$1.$(($2 + 1))" ] || return
     for schema in $(seq "$2"); do : >"/data/$1.$schema"; done

@@ -3,6 +3,7 @@
 # The programs are in the image, because previews and limited keys may mount nothing of the host.
 export RESTIC_REPOSITORY=$PWD/repository RESTIC_PASSWORD=test HOME=/var/lib/home
 cp -r "${BASH_SOURCE[0]%/*}/../../../../operations/isopod-backup/testdata/repository" .
+# This `ssh` runs its command locally. With LIMITED, it runs the forced command of the authorized key, as sshd would.
 cat >/run/bin/ssh <<'SCRIPT'
 #!/bin/bash
 cd "$HOME" || exit
@@ -49,13 +50,13 @@ push two main
 push draft topic
 server compose -p shop exec -T web sh -c "'echo row >/data/row'"
 
-# A repository whose hook cannot be read is a gap.
+# The backup reports a Git repository whose hook it cannot read.
 hook=$HOME/shop.git/hooks/pre-receive
 mv "$hook" "$hook.kept" && mkdir "$hook"
 fails 'shop.git: cannot read it' isopod backup --dry-run
 rmdir "$hook" && mv "$hook.kept" "$hook"
 
-# On a busy machine the job may start during each attempt.
+# The backup is retried, because on a busy machine the scheduled job may keep starting during it.
 await isopod backup
 isopod uninstall --purge --yes
 rm -rf "$HOME" /var/lib/isopod

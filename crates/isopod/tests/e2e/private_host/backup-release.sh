@@ -52,7 +52,7 @@ id=$(ls /var/lib/repository/snapshots)
 [[ $(backup list) == *'complete, only shop'* ]]
 [[ $(backup files --backup "$id") != *neighbour* ]]
 
-# It asks first, and changes nothing while the backup is damaged.
+# A rollback of data asks first, and changes nothing while the backup is damaged.
 fails 'pass --yes' isopod rollback --data shop
 fails 'takes no service' isopod rollback --data --yes shop web
 cp -a /var/lib/repository /var/lib/intact
@@ -63,7 +63,8 @@ cp -a /var/lib/intact/. /var/lib/repository
 is '2 2 b b b' state
 is '2* 1 ' history
 
-# The server finishes it without the client and the first worker. The lock holds the restore back.
+# The server finishes a rollback even if its client and its first worker are killed.
+# Holding the backup lock pauses the restore until both are dead.
 echo '# edited' >>shop/compose.yaml
 exec 9>/var/lib/isopod/backup/lock
 flock 9
@@ -87,11 +88,11 @@ MIGRATE='rm /db/rows; false' fails 'Data is not rolled back' isopod up -d --back
 isopod rollback --data --yes shop
 is '2 2 a a a' state
 
-# The machine's backup is none of the project's, and its retention spares those.
+# The retention of machine backups does not delete the two backups that `up --backup` took.
 backup --keep-last 1
 is 3 grep -c complete <(backup list)
 
-# A password returns with the data also where the present release stays.
+# A restore brings back the password of the data, even with --keep-containers.
 echo late | isopod env set -p shop PASSWORD
 export RESTIC_PASSWORD=test
 [[ $(isopod restore --volume shop_db --yes 2>&1) == *'the password PASSWORD has changed'* ]]

@@ -21,7 +21,7 @@ isopod up -d /var/lib/shop
 echo later | isopod env set -p shop PASSWORD
 is 'later 2 row unnamed 70:71' database
 
-# The application has got an ID since, which the backup lacks.
+# The backup still restores over the application, which now has an ID that the backup lacks.
 isopod restore --project shop --yes
 is 'hush 2 row unnamed 70:71' database
 isopod backup

@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# The $RUNTIME's record has each release's output and commit, and marks one that fails after it was found good.
+# The output and the commit of each release are recorded, and a release that fails after its deployment is marked.
+# RUNTIME is `engine` or `cluster`.
 isopod import rootfs.tar demo
 flags=()
 if [ "$RUNTIME" = cluster ]; then
@@ -11,7 +12,8 @@ fi
 
 project=shop
 
-# up VERSION MODE SENDER
+# up VERSION MODE SENDER: releases VERSION from the directory SENDER. `web` exits at once unless MODE is `ok`.
+# The sender `Archive` passes the project as a tar stream.
 up() {
     local checkout=$project/$3
     mkdir -p "$checkout"
@@ -38,11 +40,13 @@ store() { echo "$1" | isopod env set -p "$project" "${@:2}"; }
 rollback() { isopod rollback --wait -p "$project" "$@"; }
 inside() { isopod compose -p "$project" exec -T "$@" </dev/null; }
 
-# step RESULT PAGE COMMAND...
+# step passes|fails PAGE COMMAND...: runs the command, and checks its result, the page of `web`,
+# and that `db` was started only once.
 step() {
     local result=passes
     echo "== $project: ${*:3}" >&2
     "${@:3}" || result=fails
+    # Only the first `up` needs --cluster.
     flags=()
     is "$1" echo $result
     is "$2" inside web cat /tmp/page
@@ -56,7 +60,7 @@ git -C "$checkout" add compose.yaml
 git -C "$checkout" -c user.name=a -c user.email=a@test commit -qm 'Open the shop'
 step fails '1  ' up 2 exit Laptop
 step passes '3  ' up 3 ok Laptop
-# The command may end with its container.
+# This breaks release 3 after its deployment. The exec may fail, because it ends its own container.
 inside web killall -HUP sleep || true
 [[ $(isopod releases -p "$project" --log 2) == *'Release 2 has failed'* ]]
 [[ $(isopod releases -p "$project" --log 3) == *'Release 3  Deployed'* ]]
@@ -64,13 +68,13 @@ fails 'no release 4' isopod releases -p "$project" --log 4
 is_marked() { [[ $(isopod apps | xargs) == *"$project $RUNTIME 3 failed later"*'-dirty Open the shop'* ]]; }
 await is_marked
 
-# The repository in an archive is not asked, since its configuration could run commands.
+# No commit is read from an archive's Git repository, since its configuration could run commands.
 mkdir "$project/Archive"
 cp -a "$checkout/.git" "$project/Archive"
 step passes '4  ' up 4 ok Archive
 [[ $(isopod apps) != *'Open the shop'* ]]
 
-# After a restore of its volumes, a cluster gets the password of that time back, and keeps it.
+# `rollback --passwords` brings back a release's password, to match restored volumes. Later releases keep it.
 if [ "$RUNTIME" = cluster ]; then
     step passes '4  early' store early PASSWORD --password
     step passes '4  late' store late PASSWORD

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The server has what a change of variables needs, and knows where the data is, whatever becomes of a checkout.
+# The server can apply changed variables and find the data, even after the checkout has moved or gone.
 isopod import rootfs.tar demo
 mkdir -p first/data
 cat >first/compose.yaml <<'YAML'
@@ -19,7 +19,7 @@ state() { isopod inspect -f '{{.State.Status}}' "shop-$1"; }
 VERSION=1 isopod up --wait first
 isopod exec shop-db-1 sh -c 'echo order >/data/rows'
 
-# Another checkout reaches the same data, and no release exchanges that for an empty directory.
+# Another checkout reaches the same data, and a release may not replace the data by an empty directory.
 mkdir second && cp first/compose.yaml second
 VERSION=2 isopod up --wait second
 is order isopod exec shop-db-1 cat /data/rows
@@ -42,7 +42,7 @@ grep -F 'The change of variables is not stored.' said
 is '1 hello-secret' web
 is 0 eval 'grep -c fatal /var/lib/isopod/apps/shop/variables.json || :'
 
-# A report that quotes the health check has no stored value.
+# `explain` masks stored values when it quotes the health check.
 isopod exec shop-web-1 touch /tmp/down
 await is unhealthy isopod inspect -f '{{.State.Health.Status}}' shop-web-1
 isopod explain shop >said || :

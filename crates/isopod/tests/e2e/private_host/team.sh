@@ -24,7 +24,7 @@ YAML
 echo 'services: {web: {environment: [STAGE=development]}}' >compose.override.yaml
 echo 'services: {web: {environment: [STAGE=production]}}' >production.yaml
 
-# A machine that is no server of a cluster does not stand in for the first.
+# If the first server is down, the second is not used, because it belongs to no cluster.
 printf 'ssh://lost\nssh://server\n' >.isopod-servers
 fails 'ssh://lost does not answer' isopod up
 echo server >.isopod-servers
@@ -51,7 +51,7 @@ key=$(variable KEY)
 isopod env set --generate KEY
 is "$key" variable KEY
 
-# A preview expires only if the repository says so.
+# A preview expires only after the days of --preview-days. This one is made three days old.
 git push server:shop main:old
 sed -i -E "s/(time_s.:)[0-9]+/\1$(date -d '3 days ago' +%s)/" ~/.local/share/isopod/sources/shop--old/state.json
 fails 'may have 1' git push server:shop main:new

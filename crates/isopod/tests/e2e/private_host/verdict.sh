@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# An old fault does not undo a fix, a migration is not cut off, and a return is checked.
+# How `up --wait` judges a release: a service that was already failing causes no rollback, a migration
+# is not interrupted, and a rollback is checked too. A file in `flags/` makes the service of that name fail.
 isopod import rootfs.tar demo
 mkdir -p shop/flags && cd shop || exit
 cat >compose.yaml <<'YAML'
@@ -27,7 +28,7 @@ versions() { for name in web db; do isopod exec "shop-$name-1" cat /tmp/version;
 health() { isopod inspect -f '{{.State.Health.Status}}' "shop-$1-1"; }
 up 1 1
 
-# A service that was broken gets a warning, unless nothing else is asked.
+# A service that was already failing only causes a warning. But an `up` that changes nothing fails.
 touch flags/mailer
 await is unhealthy health mailer
 up 2 1 2>said
@@ -37,7 +38,7 @@ fails 'shop-mailer-1 is unhealthy' up 2 1 --wait-timeout 2
 rm flags/mailer
 await is healthy health mailer
 
-# A database that is slow on its data is left running, and its release counts once it works.
+# A database that may be migrating is not rolled back. Once it is healthy, `up` accepts it without a restart.
 touch flags/db-2
 fails 'db may have changed the data already' up 2 2 --wait-timeout 3
 is '2 2' versions
@@ -47,16 +48,16 @@ await is healthy health db
 up 2 2
 is "$migrating" isopod inspect -f '{{.Id}} {{.State.StartedAt}}' shop-db-1
 
-# The earlier release no longer starts, and the message says so.
+# The rollback fails too, because the earlier release no longer starts. The message says so.
 touch flags/web-2 flags/web-3
 fails 'so has the return' up 3 2
 
-# The port of the container that keeps restarting is not in the way of its fix.
+# A container in a restart loop does not keep its port from the release that fixes it.
 up 4 2
 is '4 2' versions
 isopod down --volumes
 
-# A stored variable chooses the volume that is deleted, also over a default.
+# `down --volumes` names the volume by the stored variable, not by the compose file's default.
 mkdir ../stages && cd ../stages || exit
 cat >compose.yaml <<'YAML'
 services: {db: {image: demo, init: true, command: sleep 9999, volumes: ["db:/db"]}}
@@ -68,7 +69,7 @@ isopod up --wait
 isopod down --volumes
 is db-production isopod volume ls --quiet
 
-# A release and `status` agree on a health path, on redirects, and on restarts that are no loop.
+# `up` and `status` both accept a health path that redirects, and a few restarts that then stop.
 mkdir -p ../site/www/cgi-bin && cd ../site || exit
 cat >www/cgi-bin/index.cgi <<'SCRIPT'
 #!/bin/sh

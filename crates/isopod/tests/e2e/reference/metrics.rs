@@ -28,7 +28,7 @@ const NAMESPACES: &str = "aggregator apiserver authentication container etcd grp
 /// Labels that start like a metric.
 const LABELS: &str = "container_state grpc_code grpc_method grpc_service grpc_type";
 
-/// The sources give only the ends of the names of `kubelet_volume_stats_*`.
+/// The suffixes of `kubelet_volume_stats_*`. The sources do not spell these names out in full.
 const VOLUME_SUFFIXES: &str =
     "available_bytes capacity_bytes used_bytes inodes inodes_free inodes_used";
 
@@ -44,15 +44,19 @@ fn metric_name(literal: &str) -> Option<String> {
     (is_word && is_in(NAMESPACES, namespace) && !is_in(LABELS, literal)).then(|| literal.to_owned())
 }
 
-/// Returns the metrics of a file. A sentence belongs to the name before it, or if that has its help
-/// already, to the next name.
+/// Returns the help text of each metric in a source file, by the metric's name.
+///
+/// A help text is a string literal that ends in a full stop. It may precede or follow its name, so
+/// whichever comes first waits for the other.
 fn metrics(code: &str) -> BTreeMap<String, String> {
     let mut found: BTreeMap<String, String> = BTreeMap::new();
     let mut waiting_name = None;
     let mut waiting_help = None;
 
+    // Every second piece between double quotes is a string literal.
     for literal in code.split('"').skip(1).step_by(2) {
         if let Some(name) = metric_name(literal).filter(|name| !found.contains_key(name)) {
+            // A name may be repeated before its help text, but no other name may come between.
             let earlier = waiting_name.replace(name.clone());
             assert!(
                 earlier.as_ref().is_none_or(|earlier| *earlier == name),

@@ -2,38 +2,49 @@
 
 use super::{check_part, flags, help, source, table};
 
-/// A port's protocol, its number with the setting that changes it, its clients, and its purpose.
-type Row = (&'static str, (String, String), &'static str, &'static str);
-
-/// Returns the first port in a text such as `(default 6443)` or `(http://localhost:2379)`.
-fn first_port(text: &str) -> String {
-    let words = text.split(|c: char| !(c.is_ascii_digit() || c == '-' || c == '.'));
-    let mut ports = words.filter(|word| word.len() > 1 && !word.contains('.'));
-    ports.find(|word| word.starts_with(|c: char| c.is_ascii_digit())).expect("a port").to_owned()
+struct Port {
+    /// The default number, or a range such as `30000-32767`.
+    number: String,
+    /// The setting that changes the number, as Markdown. It is empty for a fixed port.
+    setting: String,
 }
 
-/// Returns the default port of a flag, and the flag with its command.
-fn flag(command: &str, name: &str) -> (String, String) {
+/// A row of a table: the protocol, the port, its clients, and its purpose.
+type Row = (&'static str, Port, &'static str, &'static str);
+
+/// Returns the first port or port range in a text such as `(default 6443)` or `(http://localhost:2379)`.
+fn first_port(text: &str) -> String {
+    // Dots stay within a word, so that an IP address can be told from a port.
+    let mut words = text.split(|c: char| !(c.is_ascii_digit() || c == '-' || c == '.'));
+    words.find(|word| is_port(word)).expect("a port").to_owned()
+}
+
+fn is_port(word: &str) -> bool {
+    word.len() > 1 && word.starts_with(|c: char| c.is_ascii_digit()) && !word.contains('.')
+}
+
+/// Returns the port that is a flag's default.
+fn flag(command: &str, name: &str) -> Port {
     let parsed = flags(command).into_iter().find(|flag| flag.name == name);
-    // The store and the registry have layouts of their own.
+    // The help of the store and of the registry is not in docker's layout, which `flags` parses.
     let description = parsed.map(|flag| flag.description).unwrap_or_else(|| {
         let help = help(command);
         help.rsplit_once(&format!(" --{name} ")).expect("the flag exists").1.to_owned()
     });
     let (_, default) = description.split_once('(').expect("a default");
-    (first_port(default), format!("`{command} --{name}`"))
+    Port { number: first_port(default), setting: format!("`{command} --{name}`") }
 }
 
-/// Returns the value of a constant, and the setting that replaces it.
-fn constant(path: &str, name: &str, setting: &str) -> (String, String) {
+/// Returns the port that the constant `name` holds in a source file.
+fn constant(path: &str, name: &str, setting: &str) -> Port {
     let source = source(path);
     let (_, value) = source.split_once(&format!("const {name}: u16 = ")).expect("the constant");
-    (first_port(&value.replace('_', "")), setting.to_owned())
+    Port { number: first_port(&value.replace('_', "")), setting: setting.to_owned() }
 }
 
 fn section(title: &str, ports: Vec<Row>) -> String {
-    let rows = ports.into_iter().map(|(protocol, (port, setting), clients, purpose)| {
-        [format!("{protocol} {port}"), clients.to_owned(), purpose.to_owned(), setting]
+    let rows = ports.into_iter().map(|(protocol, Port { number, setting }, clients, purpose)| {
+        [format!("{protocol} {number}"), clients.to_owned(), purpose.to_owned(), setting]
     });
     format!("## {title}\n\n{}\n", table(["port", "open it to", "carries", "changed by"], rows))
 }

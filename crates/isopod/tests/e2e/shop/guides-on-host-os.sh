@@ -9,12 +9,13 @@ releases=$1
 check_flags=(--files 15)
 health_pace='interval: 2m, start_interval: 3s, start_period: 20m, timeout: 2m'
 
-# The guides' other servers are these machines too, while they have no part of their own.
+# The guides name six servers, but there are only three machines. `new`, `other` and `d` each use a machine
+# at a point of the story where its own role does not need it.
 declare -A machine_of=([a]=a [b]=b [c]=c [new]=b [other]=c [d]=a)
 
 devbox() { command on laptop env -C "$work/rehearsal" VAGRANT_HOME="$work/boxes" isopod devbox "$@"; }
 
-# login HOST: prints the address that `rehearse` has printed.
+# login HOST: prints the host's SSH URL, from the output of `rehearse`.
 login() { awk -v name="${machine_of[$1]}" '$1 == name { print $2 }' "$work/printed"; }
 
 address() {
@@ -31,7 +32,7 @@ on() {
     esac
 }
 
-# Bash's own quoting of a newline is not POSIX.
+# quote WORD...: quotes for a POSIX shell. `printf %q` would write a newline in Bash's own syntax.
 quote() { for word; do printf "'%s' " "${word//\'/\'\\\'\'}"; done; }
 
 # provide HOST: lets root log in to the backups' machine, and shortens a release's trial.
@@ -74,13 +75,13 @@ make_hosts() {
     for host in a new; do echo "$(address $host) $host"; done | on laptop tee -a /etc/hosts >/dev/null
 }
 
-# Prints the guides' placeholders and their values, one a line.
+# Prints further --replace arguments for follow.py, one word on each line.
 placeholders() {
     for host in "${!machine_of[@]}"; do printf '%s\n' --replace "ssh://me@$host" "$(login "$host")"; done
     printf '%s\n' --replace me@a root@a
 }
 
-# The CDN's address would not pass the laptop's NAT, so this only follows the guide.
+# The laptop's NAT would hide the CDN's address, so this follows the guide without checking the proxy's log.
 cdn() { without_downtime follow --replace 'interval: 2s' "$health_pace" cdn; }
 
 is_healthy() { on "$1" isopod cluster status --check; }
@@ -96,7 +97,8 @@ reboot_each() {
     for host in c b a; do with_downtime reboot_machine $host; done
 }
 
-# upgrade_os VERSION [FLAG...]. QEMU's user network shows the laptop's loopback interface at 10.0.2.2.
+# upgrade_os VERSION [FLAG...]: publishes an OS release on the laptop, and upgrades the cluster to it.
+# QEMU's user network shows the laptop's loopback interface at 10.0.2.2.
 upgrade_os() {
     patiently laptop isopod host publish --key "$releases/signing.key" "$releases/$1" "127.0.0.1:5097/os:$1"
     laptop isopod cluster upgrade --host "$(login a)" --os-image "10.0.2.2:5097/os:$1" "${@:2}" 2>&1 | tee upgrade.log
@@ -112,6 +114,7 @@ all_run() {
 fails() { ! "$@"; }
 boot_ids() { for host in a b c; do boot_id $host; done; }
 
+# Release 2 cannot start pods. The first machine must roll back, and the other two must not reboot.
 release_without_veth() {
     boot_ids >boots
     with_downtime fails upgrade_os 2 --timeout 150s
@@ -120,7 +123,7 @@ release_without_veth() {
     [ "$(boot_ids | grep -cFf boots)" = 2 ]
 }
 
-# With three machines, the successor of `a` can only join after that has gone.
+# With three machines, the successor of `a` can only join after `a` has left.
 replace_running_machine() {
     point c
     with_downtime follow 'replace-a-machine/A running machine/1'

@@ -1,6 +1,9 @@
 #!/bin/bash
 # guides.sh BASE: takes examples/shop through the task guides of the manual, while a client places
 # orders. It runs inside `scripts/hosts.sh isolate`. BASE is an archive of Debian with the shop's packages.
+#
+# A story is a list of steps, which `play` runs. Other stories source this file, and override its
+# settings and functions.
 # shellcheck disable=SC1091,SC2016 # Other shells expand these.
 set -eE -o pipefail
 here=$(realpath "${0%/*}")
@@ -19,7 +22,7 @@ unset KUBECONFIG
 # For allow_ssh.
 . "$checkout/crates/testkit/isopod-cluster-suite/hosts/backup.sh"
 
-# A story on other machines replaces these.
+# A story that does not use simulated hosts overrides these functions.
 address() { hosts address "$1"; }
 login() { echo "ssh://me@$1"; }
 cut_power() { hosts power-off "$1"; }
@@ -41,7 +44,7 @@ laptop() { on laptop env -C /var/lib/shop PATH="$work/next:$PATH" CURL_CA_BUNDLE
 
 # follow [FLAG...] SECTION...: runs the commands of a guide's sections on the laptop, with this story's values.
 follow() {
-    # A reader answers these commands' questions.
+    # These commands ask for a confirmation, which a reader would type.
     local command agreed=() others
     for command in move restore uninstall 'cluster drain' 'cluster replace'; do
         agreed+=(--replace "isopod $command " "isopod $command --yes ")
@@ -69,13 +72,15 @@ client() {
 has_more_orders() { [ "$(wc -l <orders)" -gt "$1" ]; }
 read_note() { curl -fsS --cacert root.crt --connect-to "::$site:" "https://$domain/notes/first"; }
 nothing_is_lost() {
+    # `client` ends in exec, so it needs a subshell.
     (client check "${check_flags[@]}")
     patiently read_note
     [ "$(read_note)" = "$note" ]
 }
 serves() { laptop curl -fsS "https://$domain/"; }
 
-# with_downtime COMMAND...: runs it while orders are placed. None that was acknowledged may be lost.
+# with_downtime COMMAND...: runs the command while orders are placed. No acknowledged order may be lost.
+# Sets `any_request_failed` to 0 or 1.
 with_downtime() {
     client write &
     writer=$!
@@ -83,15 +88,15 @@ with_downtime() {
     "$@"
     patiently has_more_orders $(($(wc -l <orders) + 2))
     kill $writer
-    failed=0
-    wait $writer || failed=1
+    any_request_failed=0
+    wait $writer || any_request_failed=1
     nothing_is_lost
 }
 
-# without_downtime COMMAND...: the same, and no request may fail.
+# without_downtime COMMAND...: like with_downtime, but no request may fail.
 without_downtime() {
     with_downtime "$@"
-    [ $failed = 0 ]
+    [ $any_request_failed = 0 ]
 }
 
 # make_server HOST: gives it a /usr of its own with sshd and without isopod.
@@ -185,7 +190,7 @@ END
 END
 }
 
-# colleague_deploys HOST: runs `up` in a second checkout, which has no registry's login.
+# colleague_deploys HOST: runs `up` in a second checkout, without the login to the registry.
 colleague_deploys() {
     laptop cp -rT . /var/lib/colleague
     laptop env -C /var/lib/colleague DOCKER_CONFIG=/run/colleague isopod up --host "$(login "$1")"
@@ -208,7 +213,7 @@ set_up() {
     point a
 }
 
-# In place of a pull. The server builds, since only it has this image.
+# Imports the shop's base image in place of a pull. Only `a` gets the image, so builds must run there.
 import_base() {
     laptop isopod status --host "$(login a)" --install
     on a isopod import "$base" debian:12-slim
@@ -234,6 +239,7 @@ deploy() {
     with_downtime follow 'database/Change the password'
 }
 
+# X-Forwarded-For must count for a request from the CDN's address, and not for one from elsewhere.
 cdn() {
     without_downtime follow cdn
     on internet ip address add 198.51.100.1/32 dev eth0
@@ -265,14 +271,14 @@ back_up() {
     [ "$(on a isopod backup --dry-run 2>&1 | grep -c 'not on this machine')" = 0 ]
 }
 
-# note_backup: makes the backup that the guide's placeholder stands for.
-note_backup() {
+# take_backup: takes a backup, whose ID `follow` puts in place of the guides' 1a2b3c4d.
+take_backup() {
     on a isopod backup
     backup=$(on a isopod backup list | awk 'END { print $1 }')
 }
 
 restore() {
-    note_backup
+    take_backup
     laptop curl -fsS -X PUT -d damage "https://$domain/orders/1"
     follow 'restore/Choose a backup' 'restore/One file' 'restore/The whole project/1'
     patiently on a sh -c '! isopod ps | grep -E "starting|unhealthy"'
@@ -283,7 +289,7 @@ restore() {
     nothing_is_lost
 }
 
-# The story goes on with `a`, so that is not turned off.
+# The guide assumes that `a` is lost. It stays on here, because later steps use it.
 recover() {
     on a isopod backup
     follow 'restore/A lost server'
@@ -323,7 +329,7 @@ ci_on_cluster() {
 }
 
 restore_on_cluster() {
-    note_backup
+    take_backup
     laptop curl -fsS -X PUT -d damage "https://$domain/orders/1"
     follow 'restore/A project on a cluster'
     patiently serves

@@ -90,6 +90,7 @@ server() {
 
     fails 'needs --recovery-file' at a site backups set "$PWD/repository"
     at a site backups set "$PWD/repository" --recovery-file recovery --schedule '@every 3s' -e AWS_REGION=secret
+    # Waits for at least two pings.
     await says '^[2-9]' received ^/saved
     at a site backups set --schedule '@every 24h'
     [[ $(at a site show) != *secret* ]]
@@ -97,7 +98,7 @@ server() {
     [ "$(at a backup extract 'volume/shop_data/a $b' -)" = order ]
     says 'Verified shop' at a backup verify
 
-    # The agent outlives the engine, and the next one knows what has been sent.
+    # The site's agent outlives the engine. After the engine's restart, the alert is not sent again.
     on a isopod system shutdown
     await received '^mail Problem on a: engine: it has stopped'
     on a isopod ps
@@ -123,7 +124,7 @@ remove_isopod() {
         mount -t tmpfs -o mode=755 tmpfs "$HOSTS_DIR/bin"' "$HOSTS_DIR/$1-usr"
 }
 
-# upgrade_and_return HOST...: a longer file stands in for the next release.
+# upgrade_and_return HOST...: upgrades and rolls back. The next release is this binary with a line appended.
 upgrade_and_return() {
     mkdir next
     cp "$ISOPOD_BIN" next/isopod
@@ -169,6 +170,7 @@ cluster() {
     says 'c: site: no backup can be made' at a status
     at c site backups set "$PWD/repository" --recovery-file recovery
 
+    # One server, the announcer, sends the cluster's alerts. Its successor must not repeat them.
     on a isopod kubectl create service clusterip empty --tcp 80
     await received 'Problem on the cluster.*empty'
     announcer=$(on a isopod kubectl get secret -n kube-system isopod-site-alerts -o 'jsonpath={.data.document}' |
@@ -178,6 +180,7 @@ cluster() {
     await received "Problem on the cluster: cluster: [a-z]* $announcer "
     [ "$(received 'Problem on the cluster.*empty')" = 1 ]
 
+    # The dead server comes first in the list, so the laptop must fall back to another.
     printf 'ssh://me@%s\n' "$announcer" a b c | awk '!seen[$0]++' >shop/.isopod-servers
     says "Using ssh://me@[^$announcer]" on laptop env -C shop isopod site show
     grep hook output
@@ -198,16 +201,17 @@ agent() {
     fails 'is this server' at a site backups set --remote root@a
     at a site backups set --remote root@b --verify
     says root@b at a site show
-    # Having nothing to try is no failure.
+    # Verification succeeds while there is no project to verify.
     at a backup --verify-own --max-age 1s
 
     describe_shop
-    # A trial is healthy only with its data, and if production's domain is out of its reach.
+    # Verification runs a copy of the project in a namespace `verify-*`. There, this health check passes
+    # only if the data was restored, and if the production proxy cannot be reached.
     check="! grep verify- /etc/resolv.conf || { test -e /data/order && ! nc -w 2 $(hosts address a) 80 -e true; }"
     sed -i "s#healthcheck: .*#healthcheck: {test: '${check//&/\\&}', interval: 3s}\\
     x-isopod: {domain: shop.test, port: 80}\\
     deploy: {placement: {constraints: [node.hostname == b]}}#" shop/compose.yaml
-    # ufw's files count while it has loaded no rules.
+    # The firewall check reads ufw's configuration files, even though ufw has loaded no rules.
     on a sh -c 'mkdir -p /etc/ufw; cd /etc/ufw; echo ENABLED=yes >ufw.conf; : >user.rules'
     says 'ufw on a blocks' at a up --cluster shop
     grep 'no recent backup' output

@@ -2,6 +2,7 @@
 # Stands in for each program of the shop's compose file, by the name that it is called with.
 # An order is only its file, and the database stores nothing.
 
+# Answers one HTTP request on standard input. A PUT stores its body as an order's file.
 answer() {
     read -r method path _ || return
     length=0
@@ -11,14 +12,16 @@ answer() {
 
     cd /srv/uploads || return
     [ "$method" != PUT ] || head -c "$length" >"${path##*/}.txt" || return
-    # The dot keeps a final newline.
+    # Command substitution strips final newlines. The appended dot protects them, and is removed below.
     body=$(page && echo .) || return
     printf 'HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %s\r\n\r\n%s' $((${#body} - 1)) "${body%.}"
 }
 
+# Prints the body for $path.
 page() {
     case $path in
     /) sed -n 's/^RELEASE = \(.*\)/{"release": \1}/p' /settings.py ;;
+    # Turns the file names `./1.txt ./2.txt` into the JSON list `[1,2]`.
     /orders) echo ./* | sed 's/[^0-9 ]//g; s/ /,/g; s/.*/[&]/' ;;
     /uploads/*) cat "${path##*/}" ;;
     esac
@@ -32,6 +35,7 @@ serve() {
 }
 
 case ${0##*/} in
+# Under its own name, the script installs itself while the image is built.
 programs.sh)
     /bin/busybox mkdir -p /etc /srv/uploads
     /bin/busybox --install -s /bin
