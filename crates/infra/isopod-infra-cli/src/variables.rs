@@ -16,6 +16,8 @@ use crate::{Outcome, fail};
 enum Input {
     /// The text of `TF_VAR_name`.
     Environment(String),
+    /// A `TF_VAR_name` that is not UTF-8. It is an error only if the variable is declared.
+    InvalidEnvironment,
     /// The text of `-var`, or the answer to a prompt.
     Argument(String),
     /// An assignment in a variable file.
@@ -82,7 +84,12 @@ impl Inputs {
         let Ok(entries) = std::fs::read_dir(directory) else { return Ok(()) };
 
         let mut names = Vec::new();
-        for entry in entries.flatten() {
+        for entry in entries {
+            // Skipping a file would silently give its variables their defaults.
+            let entry = entry.map_err(|error| {
+                let detail = format!("Cannot read {directory}: {error}.");
+                Diagnostic::error("Failed to read directory", detail)
+            })?;
             let name = entry.file_name().to_string_lossy().into_owned();
             if is_automatic_file(&name) {
                 names.push(name);
@@ -118,6 +125,7 @@ impl Inputs {
             Input::Environment(text) | Input::Argument(text) => Some(text.as_str().into()),
             Input::File(expr) => evaluate(expr, &Constants).ok(),
             Input::Decided(value) => Some(value.clone()),
+            Input::InvalidEnvironment => None,
         };
         self.values.iter().filter_map(|(name, input)| Some((name.clone(), value(input)?))).collect()
     }
@@ -127,6 +135,10 @@ impl Inputs {
     pub(crate) fn value(&self, variable: &Variable) -> Result<Option<Value>> {
         let value = self.values.get(&variable.name).map(|input| match input {
             Input::Decided(value) => Ok(value.clone()),
+            Input::InvalidEnvironment => Err(variable.span.error(
+                "Invalid value for input variable",
+                format!("The value of TF_VAR_{} is not valid UTF-8.", variable.name),
+            )),
             Input::File(expr) => evaluate(expr, &Constants),
             Input::Environment(text) | Input::Argument(text)
                 if variable.ty.as_ref().is_none_or(|ty| ty.is_primitive()) =>
@@ -203,7 +215,7 @@ impl Inputs {
                         expr.span.file()
                     ),
                 )),
-                Input::Environment(_) | Input::Decided(_) => {}
+                Input::Environment(_) | Input::InvalidEnvironment | Input::Decided(_) => {}
             }
         }
         diagnostics
@@ -215,7 +227,7 @@ fn from_environment() -> BTreeMap<Name, Input> {
     let inputs = std::env::vars_os().filter_map(|(key, value)| {
         // A name that is not UTF-8 cannot be that of a declared variable.
         let name = key.to_str()?.strip_prefix("TF_VAR_")?;
-        let input = Input::Environment(value.into_string().ok()?);
+        let input = value.into_string().map_or(Input::InvalidEnvironment, Input::Environment);
         Some((name.into(), input))
     });
     inputs.collect()

@@ -4,6 +4,8 @@
 //! In the names of tests, "released" means written by the first release of isopod.
 
 use std::collections::HashMap;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -222,6 +224,20 @@ fn a_saved_plan_is_not_applied_with_other_variables() {
     project.write("a.auto.tfvars", "n = \"2\"\n");
     project.ok("plan -var n=3 -out=saved");
     project.ok("apply saved");
+}
+
+#[test]
+fn a_variable_that_is_not_utf8_does_not_fall_back_to_its_default() {
+    let project = Project::with(COUNTED);
+    let plan_with = |name: &str| {
+        let mut command = project.command("plan");
+        command.env(name, OsStr::from_bytes(b"\xff"));
+        Project::output(command)
+    };
+
+    let output = plan_with("TF_VAR_n");
+    assert!(output.code == 1 && output.stderr.contains("UTF-8"), "{}", output.stderr);
+    assert_eq!(plan_with("TF_VAR_undeclared").code, 0);
 }
 
 /// A plan is narrowed by `-target` or `-exclude`. Earlier releases read only version 1 of the plan
