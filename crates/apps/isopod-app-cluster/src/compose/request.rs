@@ -75,6 +75,11 @@ impl NewVolumes {
         }
     }
 
+    /// Returns the value of `--volume-size`, if the user has passed that flag.
+    pub(super) fn chosen_size(&self) -> Option<&str> {
+        self.size.as_deref()
+    }
+
     /// Returns the target of a conversion with these settings.
     pub(crate) fn target(&self, query: &Query) -> Target {
         let mut target = new_target(query);

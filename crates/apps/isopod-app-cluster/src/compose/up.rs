@@ -58,8 +58,9 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     // These checks come before the first change to the project's data and claims.
     let Draft { project, target, application, deployed, directories, .. } = &mut draft;
     lock::ensure_not_moving(client, &project.name).await?;
+    let size = request.new_volumes.chosen_size();
     let migration =
-        copies::Migration::plan(client, project, deployed, target, application, directories)
+        copies::Migration::plan(client, project, deployed, target, application, directories, size)
             .await?;
     deployed.claims.extend(migration.iter().flat_map(copies::Migration::new_claims));
     deployed.check_no_data_is_left_behind(application)?;

@@ -71,6 +71,8 @@ pub(crate) fn claim_directories(
 
 impl Migration {
     /// Returns the migration that gives a project's data the number of copies that its file names.
+    ///
+    /// A claim keeps its size, unless the user has passed `--volume-size`, which is `chosen_size`.
     pub(crate) async fn plan(
         client: &Client,
         project: &Project,
@@ -78,6 +80,7 @@ impl Migration {
         target: &Target,
         application: &Application,
         directories: &Directories,
+        chosen_size: Option<&str>,
     ) -> Result<Option<Self>> {
         let wants_two = project.is_replicated()?;
         // An old checkout, whose file merely lacks `copies`, must not take the second copy away.
@@ -95,7 +98,7 @@ impl Migration {
         let mut holders = BTreeSet::new();
         let old_claims = Vec::from_iter(deployed.claims.iter().map(view));
         for old in old_claims.iter().filter(|it| changes(it)) {
-            let claim = successor(old, target, wants_two)?;
+            let claim = successor(old, target, chosen_size, wants_two)?;
             volumes.push(Volume { claim, source: Source::Claim { uid: old.uid().into() } });
         }
         for (path, hostname) in directories {
@@ -271,6 +274,7 @@ fn names_copies(project: &Project) -> bool {
 fn successor(
     old: &PersistentVolumeClaim,
     target: &Target,
+    chosen_size: Option<&str>,
     wants_two: bool,
 ) -> Result<PersistentVolumeClaim> {
     let mut metadata = ObjectMeta::named(old.namespace(), old.name());
@@ -282,12 +286,9 @@ fn successor(
 
     let mut claim = PersistentVolumeClaim { metadata, ..PersistentVolumeClaim::default() };
     claim.spec.resources.requests = old.spec.resources.requests.clone();
-    // The default size must not replace the old one. A target does not say where its size came
-    // from, so a `--volume-size` that equals the default keeps the old size too.
-    let is_default_size = target.volume_size == Target::new("").volume_size;
-    if !is_default_size {
-        let size: Quantity =
-            target.volume_size.trim().parse().ok().context("--volume-size is invalid")?;
+    // The target's size may be only the default, which must not replace the old size.
+    if let Some(text) = chosen_size {
+        let size: Quantity = text.trim().parse().ok().context("--volume-size is invalid")?;
         claim.spec.resources.requests.insert(claims::STORAGE, size);
     }
     claim.spec.access_modes.clone_from(&old.spec.access_modes);
@@ -318,4 +319,22 @@ async fn choose_server(client: &Client, holders: &BTreeSet<String>) -> Result<No
             Vec::from_iter(holders.iter().map(String::as_str)).join(" and ")
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_chosen_size_replaces_the_old_size() {
+        let quantity = |text: &str| text.parse::<Quantity>().unwrap();
+        let mut old = PersistentVolumeClaim::default();
+        old.spec.resources.requests.insert(claims::STORAGE, quantity("1Gi"));
+
+        for (chosen, expected) in [(None, "1Gi"), (Some("2Gi"), "2Gi"), (Some("10Gi"), "10Gi")] {
+            let claim = successor(&old, &Target::new("shop"), chosen, true).unwrap();
+            let size = claim.spec.resources.requests.get(claims::STORAGE).unwrap();
+            assert!(*size == quantity(expected), "{chosen:?}");
+        }
+    }
 }
