@@ -17,7 +17,7 @@ pub(super) struct Job {
     pub(super) tier: Tier,
     /// The share of one processor that it keeps busy, in percent.
     pub(super) weight: u32,
-    /// The time after which it counts as hung, where that differs from the scheduler's.
+    /// The time after which it counts as hung, if that differs from the scheduler's limit.
     pub(super) limit: Option<Duration>,
 }
 
@@ -36,7 +36,8 @@ impl Job {
     }
 }
 
-/// Returns a job for each test of an executable, so that each has its own process and time.
+/// Returns a job for each test of an executable, so that each test has its own process and is timed
+/// alone. An executable that the plan lists as `whole` gets a single job.
 pub(super) fn tests(executable: &Executable, plan: &Plan) -> Result<Vec<Job>> {
     let target = if executable.kind == "lib" { "lib" } else { &executable.name };
     let prefix = format!("{}/{target}", executable.package());
@@ -78,7 +79,7 @@ pub(super) fn shellcheck(root: &Path, plan: &Plan) -> Job {
     Job::check("shellcheck", command, plan)
 }
 
-/// Returns whether shellcheck may read a file.
+/// Returns whether a file may be a shell script: its name ends in `.sh`, or has no extension.
 pub(super) fn is_shell_script(path: &str) -> bool {
     Path::new(path).extension().is_none_or(|extension| extension == "sh")
 }

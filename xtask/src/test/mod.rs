@@ -38,6 +38,9 @@ use schedule::Scheduler;
 use selection::{Change, Selection};
 use times::Times;
 
+/// The id of the check that the build had no warnings. It is no job, as the build itself lints.
+const LINTS: &str = "check/lints";
+
 /// The repository that a run tests.
 struct Workspace<'a> {
     root: &'a Path,
@@ -116,26 +119,18 @@ fn run_crates(
     crates: &[&str],
     selection: Option<&Selection<'_>>,
 ) -> Result<bool> {
-    // Asked before the build, which may replace this file.
+    // The path is looked up before the build, which may replace the running executable.
     let xtask = std::env::current_exe().context("find xtask")?;
     let started = Instant::now();
     let build = compile(workspace, &options.scope, crates)?;
     let build_time = started.elapsed();
 
     let logs = workspace.target.join("test-logs");
+    // The folder may not exist yet. A log that stays does no harm, as each job replaces its own.
     fs::remove_dir_all(&logs).ok();
     let variables = environment::prepare(&build, &options.scope, &logs.join("bin"))?;
 
-    let mut tests = list_tests(workspace, &build, crates)?;
-    if matches!(options.scope, Scope::Workspace) {
-        workspace.plan.check_defaults(&Vec::from_iter(tests.iter().map(|job| job.id.as_str())))?;
-    }
-    tests.retain(|job| selection.is_none_or(|selection| selection.includes(&job.id)));
-
-    let mut jobs = crate_checks(workspace, &build, crates, selection)?;
-    jobs.extend(repository_checks(workspace, &xtask, &options.scope, selection));
-    jobs.extend(tests);
-    jobs.retain(|job| options.includes(job));
+    let mut jobs = select_jobs(workspace, options, &build, &xtask, crates, selection)?;
     let reports_lints = options.tiers.contains(&Tier::Default) && options.matches(LINTS);
     ensure!(reports_lints || !jobs.is_empty(), "no test is selected");
 
@@ -153,7 +148,8 @@ fn run_crates(
         run_prerequisites(workspace, &jobs)?;
     }
 
-    // Groups are the longest chains. After them the slowest go first, so that no core idles late.
+    // The jobs of a group run one after another and so take longest: they start first. The other
+    // jobs start with the slowest, so that no processor idles at the end.
     let times = Times::read(&workspace.times_file());
     jobs.sort_by_key(|job| Reverse((job.group.is_some(), times.elapsed(&job.id), job.weight)));
 
@@ -170,13 +166,36 @@ fn run_crates(
     Ok(totals.failed == 0)
 }
 
+/// Returns the checks and tests of the built crates that the options and the selection ask for.
+fn select_jobs(
+    workspace: &Workspace<'_>,
+    options: &Options<'_>,
+    build: &Build,
+    xtask: &Path,
+    crates: &[&str],
+    selection: Option<&Selection<'_>>,
+) -> Result<Vec<Job>> {
+    let mut tests = list_tests(workspace, build, crates)?;
+    if matches!(options.scope, Scope::Workspace) {
+        workspace.plan.check_defaults(&Vec::from_iter(tests.iter().map(|job| job.id.as_str())))?;
+    }
+    tests.retain(|job| selection.is_none_or(|selection| selection.includes(&job.id)));
+
+    let mut jobs = crate_checks(workspace, build, crates, selection)?;
+    jobs.extend(repository_checks(workspace, xtask, &options.scope, selection));
+    jobs.extend(tests);
+    jobs.retain(|job| options.includes(job));
+    Ok(jobs)
+}
+
 /// Runs the steps that the jobs need, such as the build of an earlier release.
 fn run_prerequisites(workspace: &Workspace<'_>, jobs: &[Job]) -> Result<()> {
     let steps = jobs.iter().flat_map(|job| workspace.plan.prerequisites(&job.id));
     BTreeSet::from_iter(steps).into_iter().try_for_each(|id| ledger::run_step(workspace.root, id))
 }
 
-/// Where this run is a step of another, passes on its skips and counts as a test executable would.
+/// If this run is a job of an outer run, reports to that run as a test executable would: appends the
+/// skips to its file, and prints the counts in a `test result:` line.
 fn report_to_outer_run(outcomes: &[Outcome], totals: &Totals) -> Result<()> {
     let Some(path) = std::env::var_os(schedule::SKIPS_VARIABLE) else { return Ok(()) };
     let skips = outcomes.iter().flat_map(|outcome| &outcome.skips);
@@ -255,7 +274,8 @@ fn print_totals(workspace: &Workspace<'_>, totals: &Totals, build: Duration, tes
 
 /// Builds every target of the crates. For an area or a change, also builds the programs that tests run.
 fn compile(workspace: &Workspace<'_>, scope: &Scope<'_>, crates: &[&str]) -> Result<Build> {
-    let Workspace { root, plan, graph, .. } = workspace;
+    let Workspace { root, graph, .. } = workspace;
+    // Refuses an unknown crate before cargo starts.
     for name in crates {
         graph.directory_of(name)?;
     }
@@ -264,7 +284,8 @@ fn compile(workspace: &Workspace<'_>, scope: &Scope<'_>, crates: &[&str]) -> Res
     let mut arguments = vec!["--lib", "--bins", "--tests", "--examples"];
     arguments.extend(crates.iter().flat_map(|name| ["-p", name]));
     if matches!(scope, Scope::Changed { .. }) {
-        // In the same call, they get the features of a full run, and share its artifacts.
+        // Built in the same call of cargo, the programs get the features that they have in a full
+        // run, and so share its artifacts.
         let programs = environment::PROGRAMS.into_iter().map(|(_, name)| name);
         arguments
             .extend(programs.filter(|name| !crates.contains(name)).flat_map(|name| ["-p", name]));
@@ -272,7 +293,20 @@ fn compile(workspace: &Workspace<'_>, scope: &Scope<'_>, crates: &[&str]) -> Res
     let mut build = Build::default();
     build.run(root, &arguments)?;
 
-    let Scope::Area(area) = scope else { return Ok(build) };
+    if let Scope::Area(area) = scope {
+        compile_programs_of_area(workspace, area, &mut build)?;
+    }
+    Ok(build)
+}
+
+/// Builds an `isopod` with only the features that an area's tests need, and the separate programs
+/// that belong to those features.
+fn compile_programs_of_area(
+    workspace: &Workspace<'_>,
+    area: &str,
+    build: &mut Build,
+) -> Result<()> {
+    let Workspace { root, plan, graph, .. } = workspace;
     if graph.is_feature(area) {
         let features = Vec::from_iter(plan.features(area).map(|name| format!("isopod/{name}")));
         let features = features.join(",");
@@ -283,18 +317,17 @@ fn compile(workspace: &Workspace<'_>, scope: &Scope<'_>, crates: &[&str]) -> Res
             build.run(root, &["-p", companion])?;
         }
     }
-    Ok(build)
+    Ok(())
 }
 
 fn scheduler<'a>(options: &Options<'_>, logs: &'a Path) -> Scheduler<'a> {
     let processors = std::thread::available_parallelism().map_or(2, usize::from);
     let capacity = u32::try_from(processors * 100).unwrap_or(u32::MAX);
-    // A virtual machine shares the processors with all tests, and may last about as long.
+    // Long and peer runs get a higher limit: a test in a virtual machine shares the processors with
+    // all other tests, and may last about as long as the whole run.
     let limit = Duration::from_secs(if options.tiers == [Tier::Default] { 3600 } else { 7200 });
     Scheduler { capacity, max_jobs: options.max_jobs, limit, logs }
 }
-
-const LINTS: &str = "check/lints";
 
 /// Returns the build's warnings as the outcome of a check, which fails if there are any.
 fn lints(build: &Build, logs: &Path) -> Result<Outcome> {

@@ -106,22 +106,32 @@ impl<'a> Options<'a> {
         }
         let scope = Scope::choose(operand, crates, is_changed)?;
 
+        // Only a run of the whole workspace uses the ledger. Elsewhere, `--long` and `--peers`
+        // only choose tiers.
         if scope != Scope::Workspace {
             ensure!(!names_a_part, "--long=PART does not combine with an area, -p or --changed");
             parts.clear();
         }
-        if parts.is_empty() {
+
+        let options = Self { scope, filters, tiers, parts, budget, max_jobs, record, is_dry_run };
+        options.check_use_of_ledger()?;
+        Ok(options)
+    }
+
+    /// Refuses `--budget` in a run without the ledger, and `--resume` in a run with it.
+    fn check_use_of_ledger(&self) -> Result<()> {
+        if self.parts.is_empty() {
             ensure!(
-                budget.is_none(),
+                self.budget.is_none(),
                 "--budget needs --long or --peers, without an area, -p or --changed"
             );
         } else {
             ensure!(
-                record.is_none(),
+                self.record.is_none(),
                 "--long and --peers resume from the ledger: leave out --resume"
             );
         }
-        Ok(Self { scope, filters, tiers, parts, budget, max_jobs, record, is_dry_run })
+        Ok(())
     }
 
     pub(super) fn has_filters(&self) -> bool {
@@ -132,6 +142,7 @@ impl<'a> Options<'a> {
         self.tiers.contains(&job.tier) && self.matches(&job.id)
     }
 
+    /// Returns whether an id passes `--filter`.
     pub(super) fn matches(&self, id: &str) -> bool {
         self.filters.is_empty() || self.filters.iter().any(|part| id.contains(part))
     }

@@ -70,6 +70,12 @@ impl Plan {
         Ok(plan)
     }
 
+    /// Returns a test's tier. The first of these that applies decides:
+    ///
+    /// 1. The first line that matches the test is a `peers` line.
+    /// 2. The test is in a module named `long`, or else in one named `peers`.
+    /// 3. The first line that matches the test is a `long` or a `default` line.
+    ///
     /// Module names count only in integration tests: the product has modules named `peers` too.
     pub(super) fn tier(&self, id: &str, is_integration: bool) -> Tier {
         let name = id.splitn(3, '/').nth(2).unwrap_or_default();
@@ -83,7 +89,8 @@ impl Plan {
         }
     }
 
-    /// Fails if a `default` line matches none of the tests: a renamed one would leave CI unnoticed.
+    /// Fails if a `default` line matches none of the tests. Otherwise a test that is renamed would
+    /// silently drop out of the default run, and so out of CI.
     pub(super) fn check_defaults(&self, ids: &[&str]) -> Result<()> {
         for (_, pattern) in self.tiers.iter().filter(|(tier, _)| *tier == Tier::Default) {
             let is_used = ids.iter().any(|id| matches(pattern, id));
@@ -114,6 +121,7 @@ impl Plan {
         listed.map(|(step, _)| step.as_str())
     }
 
+    /// Returns every step that an `after` line names, possibly more than once.
     pub(super) fn prerequisite_steps(&self) -> impl Iterator<Item = &str> {
         self.prerequisites.iter().map(|(step, _)| step.as_str())
     }

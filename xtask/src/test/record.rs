@@ -10,7 +10,8 @@ use anyhow::{Context, Result};
 use super::report::Outcome;
 use super::schedule::Observer;
 
-/// A file with one test's id on each line. The caller names another when the sources change.
+/// A file with one test's id on each line. It says nothing of the sources, so the user must give
+/// `--resume` a new file after changing them.
 pub(super) struct Record {
     file: File,
     passed: BTreeSet<String>,

@@ -9,6 +9,7 @@ use super::plan::Plan;
 
 const SLOWEST: usize = 20;
 const FAILURE_LINES: usize = 60;
+const FAILURE_LINE_CHARS: usize = 2000;
 
 /// The result of one job.
 #[derive(Default)]
@@ -47,6 +48,8 @@ impl Outcome {
         results.filter_map(count).reduce(|sum, count| sum + count)
     }
 
+    /// Returns the job's counts. A job that prints none counts as one test. The harness reports a
+    /// test that skipped itself as passed, so such tests are subtracted from the passes.
     pub(super) fn totals(&self) -> Totals {
         // A suite skips single cases as `SUITE: GROUP/CASE: REASON`, and still ran the others.
         let is_case = |skip: &&String| {
@@ -127,7 +130,8 @@ fn failures(outcomes: &[Outcome]) -> String {
         let _ = writeln!(text, "\nFAILED {} (all output: {})", outcome.id, outcome.log.display());
         let lines: Vec<&str> = outcome.output.lines().collect();
         for line in &lines[lines.len().saturating_sub(FAILURE_LINES)..] {
-            let _ = writeln!(text, "  | {}", line.chars().take(2000).collect::<String>());
+            let _ =
+                writeln!(text, "  | {}", line.chars().take(FAILURE_LINE_CHARS).collect::<String>());
         }
     }
     text

@@ -73,7 +73,7 @@ impl Scheduler<'_> {
                         print(&format!("  FAILED {} ({})\n", outcome.id, outcome.log.display()));
                     }
                     observer.finished(&outcome)?;
-                    // Jobs start only after another has ended, so this is the time to ask.
+                    // A waiting job can start only when another ends, so ask the observer again now.
                     waiting.retain(|job| observer.admits(job));
                     running.remove(index);
                     outcomes.push(outcome);
@@ -109,7 +109,8 @@ impl Scheduler<'_> {
         let log = self.logs.join(format!("{name}.log"));
         // A file, not a pipe: a daemon that a test leaves behind cannot hold up the run.
         let output = File::create(&log).with_context(|| format!("create {}", log.display()))?;
-        // Tests append to this file, so an earlier run's must go.
+        // Tests append to this file, so an earlier run's must go. If `exists` hides an error,
+        // reading the file in `poll` reports it.
         let skips = log.with_extension("skips");
         if skips.exists() {
             fs::remove_file(&skips).with_context(|| format!("remove {}", skips.display()))?;
@@ -122,11 +123,13 @@ impl Scheduler<'_> {
         Ok(Running { id, group, weight, limit, child, log, started: Instant::now() })
     }
 
+    /// Returns the job's outcome if it has ended. Kills a job that has exceeded its limit.
     fn poll(&self, job: &mut Running) -> Result<Option<Outcome>> {
         if job.started.elapsed() > job.limit {
             print(&format!("  killing {} after {} s\n", job.id, job.limit.as_secs()));
             job.child.kill().and_then(|()| job.child.wait()).context("kill a test")?;
         }
+        // Reaping the child adds its processor time to the total, so the difference is the job's.
         let before = children_processor_time();
         let Some(status) = job.child.try_wait().context("wait for a test")? else {
             return Ok(None);
@@ -155,7 +158,8 @@ fn read_if_present(path: &Path) -> Result<String> {
 }
 
 /// Returns the processor time of the children that have been reaped: `cutime` and `cstime`, which
-/// proc_pid_stat(5) gives in hundredths of a second as fields 16 and 17.
+/// proc_pid_stat(5) gives in hundredths of a second as fields 16 and 17. The time is only
+/// informational, so it is zero if it cannot be read.
 fn children_processor_time() -> Duration {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     // The second field, the command's name, is in parentheses and may hold spaces.

@@ -1,7 +1,8 @@
 //! Finds the files that a crate includes or reads from outside its folder, by the `../` in their paths.
 //!
-//! A relative path may start at the file, at the crate or at a variable. So each folder that it
-//! could lead up to gives a candidate, and a candidate that names nothing does no harm.
+//! A path may be relative to the file, to the crate or to a variable, and the text does not say which.
+//! So it is resolved in every folder that its `../` could reach. A result that names no existing file
+//! does no harm.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,13 +12,14 @@ use anyhow::{Context, Result};
 
 use super::git;
 
-/// The end of a source file, where its unit tests are.
+/// Begins the unit tests of a source file. All text after it counts as test code.
 const TEST_MODULE: &str = "#[cfg(test)]\nmod tests {";
 
-/// A file that names another.
+/// A file that holds the path of another file or of a folder.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Referrer {
     pub(super) path: String,
+    /// Whether the reference is in the file's unit tests.
     pub(super) is_unit_test: bool,
 }
 
@@ -48,7 +50,7 @@ impl References {
         Ok(Self(references))
     }
 
-    /// Returns the files that name this one, or a folder above it.
+    /// Returns the files that refer to `path` or to a folder above it.
     pub(super) fn to<'a>(&'a self, path: &'a str) -> impl Iterator<Item = &'a Referrer> {
         let names = std::iter::once(path).chain(folders_above(path));
         names.filter_map(|name| self.0.get(name)).flatten()
@@ -60,7 +62,8 @@ pub(super) fn folders_above(path: &str) -> impl Iterator<Item = &str> {
     path.rmatch_indices('/').map(|(at, _)| &path[..at])
 }
 
-/// Returns the paths outside the folder `home` that a text of it may name.
+/// Returns the paths that `text`, which comes from a file in the folder `home`, may refer to.
+/// Paths inside `home`, and the folders above `home`, are left out.
 fn targets(home: &str, text: &str) -> Vec<String> {
     let is_comment = |line: &str| ["//", "# "].iter().any(|mark| line.trim().starts_with(mark));
     let ends_path = |character: char| !character.is_alphanumeric() && !"/._-".contains(character);
@@ -77,7 +80,9 @@ fn targets(home: &str, text: &str) -> Vec<String> {
         let levels = word.matches("../").count();
         for folder in folders_above(home).chain([""]).take(levels) {
             let target = Path::new(folder).join(tail);
-            if !target.starts_with(home) && !Path::new(home).starts_with(&target) {
+            let is_inside_home = target.starts_with(home);
+            let is_above_home = Path::new(home).starts_with(&target);
+            if !is_inside_home && !is_above_home {
                 targets.push(target.display().to_string());
             }
         }

@@ -2,7 +2,8 @@
 
 use crate::test::plan::matches;
 
-/// Stands for a name in a path, and for the same name in the tests' pattern.
+/// In a path pattern, matches a name up to the next `.` or `/`. In the tests' pattern of the same
+/// line, stands for that name.
 const STEM: char = '%';
 
 /// A line's first argument, paired with one of its further arguments.
@@ -20,6 +21,7 @@ pub(in crate::test) struct Rules {
     pub(super) embeds: Pairs,
     /// A step of `scripts/long.sh`, and tests that it runs.
     pub(super) runs: Pairs,
+    /// Patterns of the files that no test reads.
     inert: Vec<String>,
 }
 
@@ -62,7 +64,7 @@ impl Rules {
         tests_of(&self.reads, path)
     }
 
-    /// Returns the patterns of the tests that have a file to themselves.
+    /// Returns the patterns of the tests that an `only` line names as the readers of a file.
     pub(super) fn owners(&self, path: &str) -> Vec<String> {
         tests_of(&self.only, path)
     }
@@ -78,8 +80,10 @@ impl Rules {
     }
 }
 
+/// Returns the tests' pattern of each line whose path pattern matches `path`. For example, the line
+/// `only demo/% scripts/demo.d/%.sh` gives `demo/store` for `scripts/demo.d/store.sh`.
 fn tests_of(lines: &Pairs, path: &str) -> Vec<String> {
-    let tests = |(tests, pattern): &(String, String)| {
+    let tests_of_line = |(tests, pattern): &(String, String)| {
         let Some((head, tail)) = pattern.split_once(STEM) else {
             return matches(pattern, path).then(|| tests.clone());
         };
@@ -87,5 +91,5 @@ fn tests_of(lines: &Pairs, path: &str) -> Vec<String> {
         let (stem, rest) = rest.split_at(rest.find(['.', '/'])?);
         matches(tail, rest).then(|| tests.replace(STEM, stem))
     };
-    lines.iter().filter_map(tests).collect()
+    lines.iter().filter_map(tests_of_line).collect()
 }

@@ -1,6 +1,6 @@
 //! The repository's files, each with an identifier of its content.
 //!
-//! Git's object names serve as identifiers, so a file has the same one before and after its commit.
+//! Git's object names serve as identifiers, so committing a file does not change its identifier.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -41,7 +41,9 @@ impl Snapshot {
             match read_kind(&root.join(&path)).with_context(|| format!("read {path}"))? {
                 Kind::Missing => {}
                 Kind::Regular { mode } => regular.push((path, mode)),
-                Kind::Other(description) => drop(files.insert(path, description)),
+                Kind::Other(description) => {
+                    files.insert(path, description);
+                }
             }
         }
 

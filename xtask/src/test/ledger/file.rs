@@ -50,7 +50,7 @@ pub(super) struct Run {
     pub(super) verdict: Verdict,
     /// The hash of the sources that the entry depended on.
     pub(super) sources: String,
-    /// The time in UTC and in the form of RFC 3339, which sorts as text.
+    /// The time at which the run ended, in UTC and in the form of RFC 3339, which sorts as text.
     pub(super) finished: String,
     pub(super) duration: Duration,
 }
@@ -75,8 +75,8 @@ impl Ledger {
         }
     }
 
-    /// Changes the file, which is whole at every moment. It is read again first, since Git may have
-    /// brought in other results.
+    /// Applies `change` and replaces the file atomically. The file is read again first, since Git may
+    /// have brought in other results.
     pub(super) fn update(root: &Path, change: impl FnOnce(&mut Self)) -> Result<()> {
         let mut ledger = Self::read(root)?;
         change(&mut ledger);

@@ -1,5 +1,6 @@
-//! The ledger, `xtask/ledger.txt`: what each long and peer test and each step of `scripts/long.sh`
-//! last showed, and on which sources. `--long` and `--peers` run the entries that are due.
+//! The ledger, `xtask/ledger.txt`: the last result of each long test, peer test and step of
+//! `scripts/long.sh`, with a hash of the sources that it ran on. `--long` and `--peers` run the
+//! entries that are due: those that have not passed on the present sources.
 //!
 //! A default run never reads it.
 
@@ -33,14 +34,14 @@ use status::Survey;
 use steps::Step;
 pub(super) use steps::run_step;
 
-/// The entry that says whether the ledger has every test. Only a build tells their names, so without
-/// it a release would not notice a new one.
+/// The entry that says whether the ledger's list of tests is up to date. Listing the tests takes a
+/// build, so without this entry the check before a release would not notice a new test.
 const TEST_LIST: &str = "list/tests";
 
 /// The time that a test is expected to take before its first run.
 const TEST_ESTIMATE: Duration = Duration::from_secs(180);
 
-/// Variables that make tests try other programs or inputs than those that the sources say.
+/// Environment variables that replace the programs or inputs that tests use by default.
 const OVERRIDES: [&str; 17] = [
     "BACKUP_SEEDS",
     "CYCLES",
@@ -106,7 +107,8 @@ pub(crate) fn report(root: &Path, arguments: &[&str]) -> Result<()> {
     status::report(&Workspace::load(root)?, arguments, print)
 }
 
-/// Returns a variable of the environment under which a result says nothing about the sources.
+/// Returns the name of an override that is set in the environment. With one set, a test's result
+/// says nothing about the sources.
 pub(super) fn find_override() -> Option<String> {
     let programs = environment::PROGRAMS.map(|(program, _)| environment::variable_of(program));
     let mut variables = programs.into_iter().chain(OVERRIDES.map(String::from));
@@ -139,19 +141,11 @@ pub(super) fn run(
     check_prerequisites(workspace, &steps)?;
     Ledger::update(workspace.root, |ledger| relist_steps(ledger, workspace, &steps))?;
 
-    // Not test-logs/, which the test runs of some steps empty. The logs of earlier runs stay.
+    // Some steps start a test run of their own, which empties test-logs/, so the ledger's logs have
+    // another folder. The logs of earlier runs stay there.
     let logs = workspace.target.join("ledger-logs");
     fs::create_dir_all(&logs).with_context(|| format!("create {}", logs.display()))?;
-    let mut candidates = Vec::new();
-    if options.parts.iter().any(|part| matches!(part, Part::Tests | Part::Peers)) {
-        candidates = build_tests(workspace, &logs)?;
-        relist_tests(&recorder, &candidates)?;
-    }
-    candidates.extend(steps.iter().map(|step| Candidate {
-        job: step.job(workspace.root),
-        part: step.part,
-        estimate: step.estimate,
-    }));
+    let candidates = list_candidates(&recorder, options, &steps, &logs)?;
     let build_time = started.elapsed();
 
     let ledger = Ledger::read(workspace.root)?;
@@ -174,6 +168,29 @@ pub(super) fn run(
     print(&Survey::take(workspace)?.summary());
     print_totals(workspace, &totals, build_time, started.elapsed() - build_time);
     Ok(totals.failed == 0)
+}
+
+/// Returns the entries that can run: the tests, if the options ask for any, and then all steps.
+/// Listing the tests builds the workspace and updates the ledger's list of them.
+fn list_candidates(
+    recorder: &Recorder<'_>,
+    options: &Options<'_>,
+    steps: &[Step],
+    logs: &Path,
+) -> Result<Vec<Candidate>> {
+    let workspace = recorder.workspace;
+    let mut candidates = Vec::new();
+    if options.parts.iter().any(|part| matches!(part, Part::Tests | Part::Peers)) {
+        candidates = build_tests(workspace, logs)?;
+        relist_tests(recorder, &candidates)?;
+    }
+
+    candidates.extend(steps.iter().map(|step| Candidate {
+        job: step.job(workspace.root),
+        part: step.part,
+        estimate: step.estimate,
+    }));
+    Ok(candidates)
 }
 
 /// Builds the workspace, and returns its long and peer tests.
@@ -199,6 +216,7 @@ fn build_tests(workspace: &Workspace<'_>, logs: &Path) -> Result<Vec<Candidate>>
     Ok(candidates)
 }
 
+/// Makes `tests` the ledger's only tests, and records that the list is up to date.
 fn relist_tests(recorder: &Recorder<'_>, tests: &[Candidate]) -> Result<()> {
     let workspace = recorder.workspace;
     let listed = Vec::from_iter(tests.iter().map(|test| (test.job.id.as_str(), test.part)));
@@ -206,6 +224,7 @@ fn relist_tests(recorder: &Recorder<'_>, tests: &[Candidate]) -> Result<()> {
     recorder.record(TEST_LIST, Verdict::Passed, Duration::ZERO)
 }
 
+/// Makes `steps` and [`TEST_LIST`] the ledger's only entries that are not tests.
 fn relist_steps(ledger: &mut Ledger, workspace: &Workspace<'_>, steps: &[Step]) {
     let mut listed = Vec::from_iter(steps.iter().map(|step| (step.id.as_str(), step.part)));
     listed.push((TEST_LIST, Part::Tests));
@@ -217,6 +236,7 @@ fn is_step(workspace: &Workspace<'_>, id: &str) -> bool {
     !workspace.graph.has(id.split('/').next().unwrap_or(id))
 }
 
+/// Fails if an `after` line of the test plan names a step that does not exist.
 fn check_prerequisites(workspace: &Workspace<'_>, steps: &[Step]) -> Result<()> {
     for name in workspace.plan.prerequisite_steps() {
         let exists = steps.iter().any(|step| step.id == name);
@@ -225,7 +245,7 @@ fn check_prerequisites(workspace: &Workspace<'_>, steps: &[Step]) -> Result<()> 
     Ok(())
 }
 
-/// Keeps a second runner of the same checkout from losing the first one's results.
+/// Keeps a second runner of the same checkout from overwriting the first runner's results.
 struct Lock(File);
 
 impl Lock {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use super::Part;
-use super::file::{Ledger, Verdict};
+use super::file::{Ledger, Run, Verdict};
 use super::sources::Sources;
 use super::status::Status;
 use crate::test::jobs::Job;
@@ -19,6 +19,16 @@ pub(super) struct Candidate {
     pub(super) part: Part,
     /// The time that it is expected to take.
     pub(super) estimate: Duration,
+}
+
+/// An entry that should run. The fields are in the order by which the queue is sorted.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank<'a> {
+    status: Status,
+    last_finished: Option<&'a str>,
+    /// The position among the candidates.
+    index: usize,
+    id: String,
 }
 
 /// Returns the entries that are due, or that `--filter` names: first the failed ones, then those that
@@ -37,16 +47,13 @@ pub(super) fn choose(
         let status = Status::of(&id, ledger, sources)?;
         let last = ledger.last_run(&id);
         if let Some(run) = last {
-            // A failure or a skip may have ended early, and a build may have found its work done.
-            let is_typical = matches!(run.verdict, Verdict::Passed | Verdict::Partial)
-                && plan.prerequisite_steps().all(|step| step != id);
-            candidate.estimate =
-                if is_typical { run.duration } else { candidate.estimate.max(run.duration) };
+            candidate.estimate = revised_estimate(&candidate, run, plan);
         }
 
         let is_named = options.parts.contains(&candidate.part) && options.matches(&id);
         if is_named && (status.is_due() || options.has_filters()) {
-            wanted.push((status, last.map(|run| &run.finished), index, id.clone()));
+            let last_finished = last.map(|run| run.finished.as_str());
+            wanted.push(Rank { status, last_finished, index, id: id.clone() });
         } else if !status.is_due() {
             // It runs only as a prerequisite, and then most likely finds its work done.
             candidate.estimate = Duration::ZERO;
@@ -57,11 +64,10 @@ pub(super) fn choose(
         !wanted.is_empty() || !options.has_filters(),
         "no entry of the ledger matches --filter: for a default test, leave out --long and --peers"
     );
-    // By urgency, then by the time of the last run, then in the given order.
     wanted.sort();
 
     let mut queue = Vec::new();
-    for (.., id) in wanted {
+    for Rank { id, .. } in wanted {
         // An entry that can never fit must not spend the budget on its prerequisites.
         let may_fit = |it: &Candidate| options.budget.is_none_or(|budget| it.estimate <= budget);
         if available.get(&id).is_some_and(may_fit) {
@@ -70,4 +76,17 @@ pub(super) fn choose(
         }
     }
     Ok(queue)
+}
+
+/// Returns the time that an entry is expected to take, given its last run.
+fn revised_estimate(candidate: &Candidate, last: &Run, plan: &Plan) -> Duration {
+    // A failure or a skip may have ended early, and a prerequisite may have found its work done.
+    // The duration of such a run is only a lower bound.
+    let ran_to_the_end = matches!(last.verdict, Verdict::Passed | Verdict::Partial);
+    let is_prerequisite = plan.prerequisite_steps().any(|step| step == candidate.job.id);
+    if ran_to_the_end && !is_prerequisite {
+        last.duration
+    } else {
+        candidate.estimate.max(last.duration)
+    }
 }

@@ -19,15 +19,19 @@ pub(super) struct Recorder<'a> {
     pub(super) workspace: &'a Workspace<'a>,
     /// The sources as they were before the build.
     pub(super) sources: &'a Sources<'a>,
+    /// Whether the results of finished jobs go into the ledger. [`Self::record`] does not check this.
     pub(super) writes_results: bool,
+    /// The end of `--budget`.
     pub(super) deadline: Option<Instant>,
+    /// The expected duration of each queued entry, by id.
     pub(super) estimates: BTreeMap<String, Duration>,
     /// The entries that failed or did not start in this run.
     pub(super) unavailable: BTreeSet<String>,
 }
 
 impl Recorder<'_> {
-    /// Writes a result, unless the entry's sources changed meanwhile: it would be of neither state.
+    /// Writes a result, unless the entry's sources changed during the run. The entry may then have
+    /// tested a mix of the old and the new sources.
     pub(super) fn record(&self, id: &str, verdict: Verdict, duration: Duration) -> Result<()> {
         if !self.sources.are_unchanged_for(id)? {
             print(&format!("  not recorded: the sources of {id} changed during the run\n"));
@@ -44,7 +48,8 @@ impl Recorder<'_> {
 }
 
 impl Observer for Recorder<'_> {
-    /// An entry that has started is never cut off: it would leave its machines and mounts behind.
+    /// Admits an entry if its estimate fits the time that is left and no prerequisite is unavailable.
+    /// The budget never stops a running entry, which would leave its machines and mounts behind.
     fn admits(&mut self, job: &Job) -> bool {
         let estimate = self.estimates.get(&job.id).copied().unwrap_or_default();
         let left = self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
@@ -74,7 +79,8 @@ fn judge(outcome: &Outcome, plan: &Plan) -> Verdict {
     if totals.failed > 0 {
         return Verdict::Failed;
     }
-    // Nothing passes either when the filter of a step's `cargo test` matches no test.
+    // A job that passed no test counts as skipped, even if it reported no skip. That happens when
+    // the filter of a step's `cargo test` matches nothing.
     if totals.passed == 0 || !outcome.skips.iter().all(|skip| plan.allows_skip(skip)) {
         return Verdict::Skipped;
     }

@@ -17,6 +17,7 @@ pub(super) struct Sources<'a> {
     workspace: &'a Workspace<'a>,
     inputs: Inputs<'a>,
     snapshot: Snapshot,
+    /// The hash of each unit's files.
     units: BTreeMap<Unit, Vec<u8>>,
 }
 
@@ -38,6 +39,7 @@ impl<'a> Sources<'a> {
         Ok(Self { workspace, inputs, units: units.collect(), snapshot })
     }
 
+    /// Returns the hash of the files that an entry depends on, as the ledger stores it.
     pub(super) fn hash_of(&self, id: &str) -> Result<String> {
         let mut hasher = Sha256::new();
         if id == TEST_LIST {
@@ -58,7 +60,7 @@ impl<'a> Sources<'a> {
         Ok(hasher.finalize().iter().take(HASH_BYTES).map(|byte| format!("{byte:02x}")).collect())
     }
 
-    /// Returns whether the working tree still has these sources of an entry.
+    /// Returns whether an entry's sources in the working tree are still those of this snapshot.
     pub(super) fn are_unchanged_for(&self, id: &str) -> Result<bool> {
         let snapshot = Snapshot::of_working_tree(self.workspace.root)?;
         if self.snapshot.changes(&snapshot).iter().all(|path| *path == file::PATH) {

@@ -11,8 +11,8 @@ use crate::test::build::clear_crate_variables;
 use crate::test::jobs::Job;
 use crate::test::plan::Tier;
 
-/// More than any machine's processors, so that a step runs alone. Steps build in the same target
-/// folder and use fixed paths, and the entries that come `after` one rely on it.
+/// More than any machine's capacity, so that a step runs alone. Steps share one target folder and
+/// use fixed paths. Running alone also makes a prerequisite end before the entries that need it start.
 const WEIGHT: u32 = 1_000_000;
 
 /// The time after which a step counts as hung. Some are whole test runs or release builds.

@@ -17,8 +17,10 @@ pub(super) struct Change {
 }
 
 impl Change {
-    /// Compares the working tree with the commit at which `HEAD` left `base`, or the two ends of
-    /// `FROM..TO`. The base is by default the branch's upstream, and without one `HEAD`.
+    /// Compares the working tree with the merge base of `base` and `HEAD`. If `base` is `FROM..TO`,
+    /// compares `TO` with the merge base of `FROM` and `TO`.
+    ///
+    /// `base` defaults to the branch's upstream, or to `HEAD` if there is no upstream.
     pub(super) fn find(root: &Path, base: Option<&str>) -> Result<Self> {
         git::run(root, &["rev-parse", "HEAD"]).context("--changed needs a Git clone")?;
         let base = base.map_or_else(|| default_base(root), |base| Ok(base.to_owned()))?;
@@ -66,7 +68,8 @@ pub(super) struct Selection<'a> {
 impl<'a> Selection<'a> {
     pub(super) fn new(graph: &'a Graph, inputs: &'a Inputs<'a>, change: Change) -> Self {
         let mut units = BTreeMap::new();
-        // In reverse, so that a crate's own file comes before its part of the lock file.
+        // The first file of a unit is shown as the reason. `Cargo.lock#CRATE` sorts before the crate's
+        // own files, so going in reverse prefers those.
         for path in change.paths.iter().rev() {
             for unit in inputs.units_of(path) {
                 units.entry(unit).or_insert_with(|| path.clone());
@@ -87,12 +90,14 @@ impl<'a> Selection<'a> {
         self.units.contains_key(&Unit::Everything)
     }
 
+    /// Returns whether a test must run. An end-to-end test without a `covers` line always does.
     pub(super) fn includes(&self, id: &str) -> bool {
         let dependencies = self.inputs.of(id);
         dependencies.is_undeclared || self.units.keys().any(|unit| dependencies.includes(unit))
     }
 
-    /// Returns the crates that may have a selected test. Only a build tells their tests' names.
+    /// Returns the crates that may have a selected test. The names of a crate's tests are not known
+    /// before it is built, so this goes by the patterns.
     pub(super) fn crates_to_build(&self) -> Vec<&'a str> {
         let reached = self.reached_crates();
         let patterns = self.reached_patterns(&reached);
@@ -111,6 +116,7 @@ impl<'a> Selection<'a> {
         reasons.flatten().collect()
     }
 
+    /// Returns why all tests of a crate run, or `None` if the change does not reach them all.
     fn reason_for(&self, name: &str) -> Option<String> {
         let direct = [Unit::Everything, Unit::Code(name.into()), Unit::Tests(format!("{name}/*"))];
         if let Some(path) = direct.iter().find_map(|unit| self.units.get(unit)) {
@@ -120,7 +126,7 @@ impl<'a> Selection<'a> {
         Some(format!("depends on {changed}"))
     }
 
-    /// Returns the patterns of the further tests that run, with the reasons.
+    /// Returns the patterns of the tests that run outside the `reached` crates, with the reasons.
     fn reached_patterns(&self, reached: &BTreeMap<&str, String>) -> BTreeMap<&str, String> {
         let mut patterns = BTreeMap::new();
         for (pattern, crates) in self.inputs.declarations() {
@@ -141,7 +147,7 @@ impl<'a> Selection<'a> {
         patterns
     }
 
-    /// Returns the crates that may have an end-to-end test without a declaration.
+    /// Returns the crates that may have an end-to-end test without a `covers` line.
     fn undeclared_crates(&self) -> Vec<&'a str> {
         self.crate_names()
             .filter(|name| self.inputs.of(&format!("{name}/*")).is_undeclared)
