@@ -22,7 +22,8 @@ use references::{References, folders_above};
 pub(super) use rules::Rules;
 pub(super) use snapshot::Snapshot;
 
-/// The crate of the main program. It needs nearly every crate, so its tests go by their declarations.
+/// The crate of the main program. It needs nearly every crate, so its dependencies are not followed.
+/// The `covers` lines of the test plan say which crates each of its tests exercises.
 const PRODUCT: &str = "isopod";
 
 /// A set of files that the same tests depend on.
@@ -51,6 +52,7 @@ impl Dependencies<'_> {
             Unit::Everything => true,
             Unit::Code(name) => self.crates.contains(name.as_str()),
             Unit::Tests(pattern) => {
+                // The ids of a step are patterns too, so either side may be the wider one.
                 self.ids.iter().any(|id| matches(pattern, id) || matches(id, pattern))
             }
         }
@@ -123,7 +125,8 @@ impl<'a> Inputs<'a> {
         units.unwrap_or_else(|| [Unit::Everything].into())
     }
 
-    /// Returns the units that a file's place and the plan give it, if they say anything about it.
+    /// Returns the units that a file's place and the plan give it. The result is `None` if nothing is
+    /// known about the file, and an empty set if it is inert.
     fn own_units(&self, path: &str) -> Option<BTreeSet<Unit>> {
         if let Some(name) = manifests::crate_of_part(path) {
             return Some([Unit::Code(name.into())].into());
@@ -131,6 +134,7 @@ impl<'a> Inputs<'a> {
 
         let mut units = BTreeSet::from_iter(self.rules.owners(path).into_iter().map(Unit::Tests));
         let is_inert = self.rules.is_inert(path);
+        // An `only` or `inert` line takes the file out of its crate.
         if units.is_empty() && !is_inert {
             units.extend(self.rules.embedders(path).into_iter().map(Unit::Code));
             units.extend(locate(&self.folders, path).map(|place| place.unit_of(path)));
@@ -170,6 +174,7 @@ impl<'a> Inputs<'a> {
         let tests = self.rules.run_by(id);
         let mut crates = match id.strip_prefix("fuzz/") {
             Some(target) => self.fuzzed_by(root, target)?,
+            // The step depends only on the tests that it runs, whose crates are added below.
             None if declared.is_empty() && !tests.is_empty() => BTreeSet::new(),
             None => self.exercised(&declared),
         };
@@ -182,6 +187,7 @@ impl<'a> Inputs<'a> {
         Ok(Dependencies { crates, ids, is_undeclared: false })
     }
 
+    /// Returns the crates that a fuzz target's source names, with their dependencies.
     fn fuzzed_by(&self, root: &Path, target: &str) -> Result<BTreeSet<&'a str>> {
         let path = format!("fuzz/fuzz_targets/{target}.rs");
         let text =
@@ -215,6 +221,7 @@ impl<'a> Inputs<'a> {
         self.with_needs(roots)
     }
 
+    /// Returns these crates and all that they need, except for the dependencies of [`PRODUCT`].
     fn with_needs(&self, mut pending: Vec<&'a str>) -> BTreeSet<&'a str> {
         let mut crates = BTreeSet::new();
         while let Some(name) = pending.pop() {
@@ -238,7 +245,8 @@ impl<'a> Inputs<'a> {
 /// Fails if a line names an area or a crate that does not exist: it would select nothing.
 pub(super) fn check_rules(graph: &Graph, rules: &Rules) -> Result<()> {
     for (pattern, area) in &rules.covers {
-        let exists = graph.packages().any(|(name, own)| name == area || own.folder() == area);
+        // `exercised` goes by the tested area too, so a folder such as `commands` is not an area.
+        let exists = graph.packages().any(|(name, own)| name == area || own.tested_area() == area);
         ensure!(exists, "xtask/test-plan.txt: `covers {pattern}`: {area} is no area and no crate");
     }
     for (step, pattern) in &rules.runs {
@@ -274,6 +282,7 @@ impl Place<'_> {
     }
 }
 
+/// Returns the innermost crate whose folder holds a file.
 fn locate<'a>(folders: &BTreeMap<&'a str, &'a str>, path: &str) -> Option<Place<'a>> {
     let (folder, name) = folders_above(path).find_map(|folder| folders.get_key_value(folder))?;
     Some(Place { name, folder })
