@@ -47,6 +47,7 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let outcome = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["test", ref rest @ ..] => match test::run(&root(), rest) {
+            // The runner has already reported what failed.
             Ok(false) => return ExitCode::FAILURE,
             other => other.map(|_| ()),
         },
@@ -69,7 +70,7 @@ fn main() -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            print(&format!("error: {error:#}\n"));
+            print_error(&error);
             ExitCode::FAILURE
         }
     }
@@ -122,4 +123,9 @@ fn root() -> PathBuf {
 #[allow(clippy::print_stdout, reason = "printing is what this program is for")]
 fn print(text: &str) {
     print!("{text}");
+}
+
+#[allow(clippy::print_stderr, reason = "the output of some commands is redirected to a file")]
+fn print_error(error: &anyhow::Error) {
+    eprintln!("error: {error:#}");
 }
