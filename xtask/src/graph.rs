@@ -4,6 +4,7 @@
 //! 4 binary and test tools, 3 front ends, 2 services, 1 pure cores, 0 vocabulary.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -25,9 +26,9 @@ pub(crate) struct Package {
     pub(crate) needs: Vec<String>,
     /// Crates of the workspace that only its tests and examples need.
     pub(crate) test_needs: Vec<String>,
-    /// Its direct third-party dependencies.
+    /// Its direct third-party dependencies, without those for its tests.
     foreign: Vec<String>,
-    /// The same, with those for its tests.
+    /// Its direct third-party dependencies, including those for its tests.
     pub(crate) all_foreign: Vec<String>,
     features: Vec<String>,
     /// Whether cargo builds the library's unit tests; `None` without a library.
@@ -35,7 +36,8 @@ pub(crate) struct Package {
 }
 
 impl Package {
-    /// Returns the folder of `crates/` that holds the crate, directly or in a group.
+    /// Returns the folder of `crates/` that holds the crate, directly or in a group. For a crate
+    /// outside the areas, such as `isopod`, it returns the name of the parent folder.
     pub(crate) fn folder(&self) -> &str {
         let is_area = |path: &&Path| path.parent().is_some_and(|parent| parent.ends_with("crates"));
         let area = self.directory.ancestors().skip(1).take(2).find(is_area);
@@ -43,7 +45,8 @@ impl Package {
         folder.and_then(|name| name.to_str()).unwrap_or_default()
     }
 
-    /// Returns the area whose tests exercise it. That of a command line is the one that it fronts.
+    /// Returns the area whose tests exercise the crate. A crate in `commands/` counts for the area
+    /// that its commands control.
     pub(crate) fn tested_area(&self) -> &str {
         match self.folder() {
             "commands" if self.directory.ends_with("isopod-kube-cli") => "cluster",
@@ -131,12 +134,14 @@ impl Graph {
         Ok(&package.with_context(unknown)?.directory)
     }
 
-    /// A library without unit tests sets `test = false`, which saves compiling it twice. A test that
-    /// is added later would never run.
+    /// Checks that no library with `test = false` has unit tests, which would never run. A library
+    /// without unit tests sets that to save being compiled twice.
     pub(crate) fn check_unit_tests(&self, root: &Path, files: &[RustFile]) -> Vec<String> {
         let mut findings = Vec::new();
-        for (name, package) in self.packages.iter().filter(|(_, p)| p.tests_library == Some(false))
-        {
+        for (name, package) in &self.packages {
+            if package.tests_library != Some(false) {
+                continue;
+            }
             let sources = package.directory.join("src");
             let own = files.iter().filter(|file| root.join(&file.path).starts_with(&sources));
             findings.extend(own.filter(|file| file.has_tests()).map(|file| {
@@ -159,7 +164,7 @@ impl Graph {
         for (name, package) in &self.packages {
             for need in &package.needs {
                 let Some(below) = self.packages.get(need) else { continue };
-                // The commands of applications build on docker's, and the command lines on both.
+                // Within a layer, a crate may still use one of a lower area, as `apps` uses `engine`.
                 let builds_on = crate::areas::is_above(package.folder(), below.folder());
                 let is_upward = below.layer > package.layer;
                 let is_sideways = package.layer == below.layer && !builds_on;
@@ -187,7 +192,7 @@ impl Graph {
         misnamed.map(|(name, p)| format!("{name} lives in {}", p.directory.display())).collect()
     }
 
-    /// Compares the graph with the committed one, or rewrites that.
+    /// Compares the graph with the golden file, or rewrites the file if `UPDATE_EXPECT` is set.
     pub(crate) fn check_golden(&self, root: &Path) -> Result<Option<String>> {
         let path = root.join("xtask/golden/dependencies.txt");
         let text = self.render();
@@ -195,7 +200,12 @@ impl Graph {
             std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;
             return Ok(None);
         }
-        let golden = std::fs::read_to_string(&path).unwrap_or_default();
+        let golden = match std::fs::read_to_string(&path) {
+            Ok(golden) => golden,
+            // The finding below says how to create the file.
+            Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+            Err(error) => return Err(error).with_context(|| format!("read {}", path.display())),
+        };
         let difference = first_difference(&golden, &text);
         Ok(difference.map(|line| {
             format!("xtask/golden/dependencies.txt differs: {line}; UPDATE_EXPECT=1 cargo xtask tidy rewrites it for review")
@@ -225,7 +235,8 @@ fn parse(package: &Value, names: &[&str]) -> Result<(String, Package)> {
         .as_u64()
         .filter(|layer| *layer <= 4)
         .with_context(|| format!("{name}: [package.metadata.isopod] layer must be 0 to 4"))?;
-    let manifest = Path::new(package["manifest_path"].as_str().unwrap_or_default());
+    let manifest = package["manifest_path"].as_str().map(Path::new);
+    let manifest = manifest.with_context(|| format!("{name} has no manifest path"))?;
     let directory = manifest.parent().unwrap_or(manifest).to_path_buf();
 
     let dependencies = package["dependencies"].as_array().map(Vec::as_slice).unwrap_or_default();

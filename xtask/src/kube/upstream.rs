@@ -33,8 +33,8 @@ impl Release {
     /// Returns the directory of the module `k8s.io/NAME` in Go's cache.
     pub(super) fn download(self, name: &str) -> Result<PathBuf> {
         // The libraries of Kubernetes 1.x.y are published as 0.x.y.
-        let major = u32::from(name == "kubernetes");
-        let module = format!("k8s.io/{name}@v{major}.{}.{}", self.minor, self.patch);
+        let major = if name == "kubernetes" { "v1" } else { "v0" };
+        let module = format!("k8s.io/{name}@{major}.{}.{}", self.minor, self.patch);
         let output = Command::new("go")
             .args(["mod", "download", "-json", &module])
             // Inside a module, Go would edit its go.sum.
@@ -85,7 +85,8 @@ impl Sources {
         Self(MODULES.map(|name| (name, directory.join(name))).into())
     }
 
-    /// Returns the directory of a package, such as `api/core/v1`.
+    /// Returns the directory of a package, such as `api/core/v1`. Panics unless the path starts
+    /// with one of [`MODULES`].
     pub(super) fn package(&self, path: &str) -> PathBuf {
         let (module, rest) = path.split_once('/').unwrap_or((path, ""));
         self.0[module].join(rest)
@@ -112,7 +113,7 @@ fn subdirectories(directory: &Path) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in std::fs::read_dir(directory).with_context(context)? {
         let entry = entry.with_context(context)?;
-        if entry.path().is_dir() {
+        if std::fs::metadata(entry.path()).with_context(context)?.is_dir() {
             names.push(entry.file_name().to_string_lossy().into_owned());
         }
     }
