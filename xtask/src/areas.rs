@@ -15,7 +15,8 @@ const ABOVE: [(&str, &[&str]); 2] = [
     ("commands", &["apps", "cluster", "engine", "images", "store"]),
 ];
 
-/// The service crates that an area may use besides. `isopod` and the test tools may use any crate.
+/// The single crates that an area may use in addition to [`COMMON`] and [`ABOVE`]. `isopod` and the
+/// test tools may use any crate.
 const SERVICES: &[(&str, &[&str])] = &[
     (
         "engine",
@@ -121,16 +122,12 @@ pub(crate) fn check_dependencies(graph: &Graph) -> Vec<String> {
 }
 
 fn may_use(area: &str, other_area: &str, name: &str) -> bool {
-    let listed = SERVICES.iter().any(|(user, services)| *user == area && services.contains(&name));
-    match area {
-        "foundation" => other_area == area,
-        _ => {
-            other_area == area
-                || COMMON.contains(&other_area)
-                || listed
-                || is_above(area, other_area)
-        }
+    // The foundation lies below every other area, including `shared`.
+    if area == "foundation" {
+        return other_area == area;
     }
+    let listed = SERVICES.iter().any(|(user, services)| *user == area && services.contains(&name));
+    other_area == area || COMMON.contains(&other_area) || listed || is_above(area, other_area)
 }
 
 /// Reports whether an area lies above another.
@@ -139,6 +136,9 @@ pub(crate) fn is_above(area: &str, other_area: &str) -> bool {
 }
 
 /// Checks that every build of tests enables the same features: see `isopod-features`.
+///
+/// Each crate must depend on `isopod-features` and inherit its third-party dependencies from the
+/// workspace without adding features. `isopod-features` must name all of those dependencies.
 pub(crate) fn check_features(graph: &Graph) -> Result<Vec<String>> {
     let read = |directory: &Path| {
         let path = directory.join("Cargo.toml");

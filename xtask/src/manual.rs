@@ -15,6 +15,7 @@ type Pages = BTreeMap<PathBuf, String>;
 pub(crate) fn check(root: &Path) -> Result<Vec<String>> {
     let mut pages = Pages::new();
     collect(root, root, &mut pages)?;
+    // A target that cannot be examined is reported as missing, so no error goes unnoticed.
     Ok(findings(&pages, |path| root.join(path).exists()))
 }
 
@@ -81,12 +82,13 @@ fn prose(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Returns the targets of the relative links.
+/// Returns the targets of the relative links. A target with a `:` is taken for a URL.
 fn links(text: &str) -> impl Iterator<Item = &str> {
     let starts = prose(text).flat_map(|line| line.split("](").skip(1));
     starts.filter_map(|rest| Some(rest.split_once(')')?.0)).filter(|link| !link.contains(':'))
 }
 
+/// Returns the path of a link's target from the root. A `..` that leaves the root is kept.
 fn resolve(page: &Path, link: &str) -> PathBuf {
     let mut path = page.parent().map(Path::to_path_buf).unwrap_or_default();
     for part in Path::new(link).components() {

@@ -11,7 +11,7 @@ use std::{env, fs, io};
 
 /// The libraries that `std` names on glibc, besides the unwinder `gcc_s`.
 const LIBRARIES: [&str; 6] = ["c", "dl", "m", "pthread", "rt", "util"];
-/// The archives that need each other.
+/// The archives that refer to each other, and so must be searched as one `GROUP`.
 const CORE: &str = "-l:libc.a -l:libgcc_eh.a -l:libgcc.a";
 
 /// Prints the instructions for cargo, unless the flags have chosen a linkage.
@@ -42,10 +42,12 @@ pub(crate) fn emit() -> io::Result<()> {
     Ok(())
 }
 
-/// Some distributions keep it in a package of its own, such as `glibc-static`.
+/// Returns whether the linker finds `libc.a`, which some distributions keep in a package of its own,
+/// such as `glibc-static`. If the linker cannot run, the answer is no, and rustc reports the cause
+/// when it links.
 fn has_static_libc() -> bool {
     let linker = env::var_os("RUSTC_LINKER").unwrap_or("cc".into());
     let answer = Command::new(linker).arg("-print-file-name=libc.a").output();
-    // It repeats the bare name of a file that it does not find.
+    // The linker prints the bare name of a file that it does not find.
     answer.is_ok_and(|it| Path::new(String::from_utf8_lossy(&it.stdout).trim()).is_absolute())
 }

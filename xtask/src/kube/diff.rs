@@ -10,7 +10,7 @@ use super::readers::Readers;
 use super::upstream::{Release, Sources};
 use super::{PACKAGES, Packages};
 
-/// The files that are shown for one field.
+/// The most files that the report shows for one field.
 const READERS_SHOWN: usize = 3;
 
 /// The API of one release.
@@ -23,6 +23,7 @@ struct Api {
 struct Message {
     is_kind: bool,
     is_atomic: bool,
+    /// The fields by their JSON names. An embedded struct has no name, and gets the key `(TYPE)`.
     fields: BTreeMap<String, Field>,
 }
 
@@ -35,7 +36,7 @@ struct Field {
     closed_gates: Vec<String>,
 }
 
-/// The lines of the report, by section.
+/// The lines of the report, by section. [`Report::render`] has the title of each.
 #[derive(Default)]
 struct Report {
     packages: Vec<String>,
@@ -80,7 +81,8 @@ impl Api {
     }
 
     fn new(packages: &Packages, gates: Gates) -> Result<Self> {
-        // Kubernetes deletes a gate some releases after it has become permanent.
+        // An unknown gate counts as on: Kubernetes deletes a gate some releases after its feature
+        // has become permanent.
         let is_closed = |name: &&str| gates.get(*name).is_some_and(|gate| !gate.is_on);
 
         let mut messages = BTreeMap::new();
@@ -128,12 +130,14 @@ impl Api {
         enabled
     }
 
-    /// Returns the names by which code reaches a message: its own, and those of its fields in others.
+    /// Returns the names by which code may refer to a message: its own, and those of the fields that
+    /// have it as their type.
     fn holders<'a>(&'a self, message: &'a str) -> Vec<&'a str> {
         let mut holders = Vec::from_iter(message.rsplit('.').next());
         for (parent, Message { fields, .. }) in &self.messages {
             for (name, _) in fields.iter().filter(|(_, field)| field.element == message) {
-                // Every kind has a spec and a status, and an inline field has no name.
+                // `spec` and `status` would match any kind, and an embedded struct has no name, so
+                // the parent's name stands in for these.
                 if name == "spec" || name == "status" || name.starts_with('(') {
                     holders.extend(parent.rsplit('.').next());
                 } else {
@@ -195,9 +199,11 @@ impl Report {
         }
     }
 
+    /// Lists a new field with the files that name it, or as unread if there are none.
     fn add_field(&mut self, mut line: String, files: &[&Path]) {
         if files.is_empty() {
-            return self.unread.push(line);
+            self.unread.push(line);
+            return;
         }
 
         for file in files.iter().take(READERS_SHOWN) {

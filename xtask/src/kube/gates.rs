@@ -7,7 +7,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::upstream::Release;
 
-/// A generated file with each gate's stages, the oldest first, and with sorted keys in each.
+/// A generated file with each gate's stages, the oldest first. [`parse`] relies on the order of a
+/// stage's keys: `default` and `preRelease`, then `version`, then any `minCompatibilityVersion`.
 const LIST: &str = "test/compatibility_lifecycle/reference/versioned_feature_list.yaml";
 
 /// The state of a gate in one release.
@@ -28,10 +29,12 @@ pub(super) fn load(release: Release) -> Result<Gates> {
     parse(&text, release.minor).with_context(context)
 }
 
+/// Returns the state of each gate in Kubernetes 1.`minor`.
 fn parse(text: &str, minor: u32) -> Result<Gates> {
     let mut gates = Gates::new();
     let mut name = "";
     let mut gate = Gate::default();
+    // The stage that the last insertion replaced.
     let mut earlier = None;
     for line in text.lines() {
         match line.trim_start_matches([' ', '-']).split_once(": ") {
@@ -45,7 +48,8 @@ fn parse(text: &str, minor: u32) -> Result<Gates> {
                     earlier = gates.insert(name.to_owned(), gate.clone());
                 }
             }
-            // By default a server stays compatible with the previous release, and skips such a stage.
+            // By default a server stays compatible with the previous release. It skips a stage that
+            // needs the current release, so the stage before applies.
             Some(("minCompatibilityVersion", value)) if value == format!("\"1.{minor}\"") => {
                 gates.insert(name.to_owned(), earlier.take().unwrap_or_default());
             }

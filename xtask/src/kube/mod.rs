@@ -135,6 +135,7 @@ fn add_borrowed_types(
         let mut whole = read(&path)?;
         let borrowed =
             whole.types.remove(&name).with_context(|| format!("{path} has no type {name}"))?;
+        // The imports and constants stay, since the borrowed type may need them.
         whole.types.clear();
         packages.entry(path).or_insert(whole).types.insert(name, borrowed);
     }
@@ -210,6 +211,7 @@ fn is_atomic(markers: &Markers) -> bool {
     markers.get("structType") == Some("atomic")
 }
 
+/// Returns the lines of one message in the table.
 fn message(
     packages: &Packages,
     path: &str,
@@ -237,6 +239,7 @@ fn row(packages: &Packages, path: &str, field: &Field) -> Result<Option<Row>> {
         Some("") => INLINE,
         Some(name) => name,
     };
+    // The tag has the form `protobuf:"bytes,3,opt,name=spec"`.
     let number = field.tag("protobuf").get(1).copied();
     let number = number.with_context(|| format!("{name} has no number"))?;
 
@@ -246,14 +249,18 @@ fn row(packages: &Packages, path: &str, field: &Field) -> Result<Option<Row>> {
     Ok(Some(Row { name: name.to_owned(), number: number.to_owned(), field_type, options }))
 }
 
+/// Returns the options that a field's tags and markers give it. The field must have a `json` tag.
 fn field_options(package: &Package, field: &Field) -> Vec<String> {
     let (json, markers) = (field.tag("json"), &field.markers);
     let mut options: Vec<String> =
         json.iter().skip(1).filter(|o| o.starts_with("omit")).map(|o| (*o).to_owned()).collect();
     let is_optional = markers.get("optional").is_some() || json.contains(&"omitempty");
-    if (markers.get("required").is_some() || !is_optional) && !json[0].is_empty() {
+    let is_required = markers.get("required").is_some() || !is_optional;
+    let is_inline = json[0].is_empty();
+    if is_required && !is_inline {
         options.push("required".into());
     }
+
     options.extend(field.tag("patchStrategy").iter().map(|strategy| format!("patch={strategy}")));
     options.extend(field.tag("patchMergeKey").iter().map(|key| format!("merge-key={key}")));
     options.extend(markers.get("listType").map(|list| format!("list={list}")));
@@ -261,6 +268,8 @@ fn field_options(package: &Package, field: &Field) -> Vec<String> {
     if markers.get("mapType").or(markers.get("structType")) == Some("atomic") {
         options.push("atomic".into());
     }
+
+    // A default is a literal or `ref(CONSTANT)`. It is left out if the package lacks that constant.
     options.extend(markers.get("default").and_then(|value| {
         let Some(constant) = value.strip_prefix("ref(") else {
             return Some(format!("default={value}"));
@@ -283,6 +292,8 @@ fn resolve(
         "string" | "bool" | "int32" | "int64" | "float64" => return Ok(go_type.into()),
         _ => {}
     }
+
+    // Maps, pointers and lists.
     let map = go_type.strip_prefix("map[").and_then(|rest| Some(("{}", rest.split_once(']')?.1)));
     let wrapped = ["*", "[]"].into_iter().find_map(|p| Some((p, go_type.strip_prefix(p)?)));
     if let Some((prefix, inner)) = map.or(wrapped) {
@@ -292,6 +303,8 @@ fn resolve(
         }
         return Ok(format!("{prefix}{element}"));
     }
+
+    // Named types.
     let (path, name) = locate(packages, path, go_type).context("unknown import")?;
     if let Some((_, word)) = CUSTOM.iter().find(|(custom, _)| *custom == name) {
         return Ok((*word).into());

@@ -39,6 +39,7 @@ impl Readers {
             return;
         }
 
+        // Unit tests and comments read no field, and neither does the pattern `field: _,`.
         let lines = source.lines().map(str::trim).take_while(|line| *line != "mod tests {");
         let code = lines.filter(|line| !line.starts_with("//") && !line.ends_with(": _,"));
         let words = code.flat_map(|line| line.split(|it: char| !it.is_alphanumeric() && it != '_'));

@@ -17,6 +17,7 @@ pub(super) struct Executable {
     pub(super) path: PathBuf,
     pub(super) name: String,
     pub(super) is_test: bool,
+    /// Cargo's kind of target, such as `lib`, `bin` or `test`.
     pub(super) kind: String,
     /// The folder of its crate.
     pub(super) directory: PathBuf,
@@ -65,6 +66,7 @@ impl Build {
             let is_repeated =
                 message["message"]["level"] == "warning" && !self.warnings.insert(text.to_owned());
             if !is_repeated {
+                // A closed stderr changes no result: cargo's status and `warnings` decide.
                 std::io::stderr().write_all(text.as_bytes()).ok();
             }
         }
@@ -92,13 +94,15 @@ fn library(message: &Value) -> Option<(String, PathBuf)> {
     Some((name, metadata.with_extension("rlib")))
 }
 
-/// Finds a program of the Rust toolchain on `PATH`.
+/// Finds a program of the Rust toolchain on `PATH`. Like a shell, it passes over directories that
+/// cannot be searched.
 pub(super) fn tool(name: &str) -> Result<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path).map(|dir| dir.join(name)).find(|file| file.is_file());
     found.with_context(|| format!("{name} is not on PATH: run `rustup component add clippy`"))
 }
 
+/// Returns a command for the cargo that built xtask.
 pub(super) fn cargo(root: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO"));
     clear_crate_variables(&mut command);

@@ -26,7 +26,7 @@ pub(super) fn variable_of(program: &str) -> String {
 }
 
 /// Links the product's binaries into `directory`, where a later build does not replace them, and
-/// returns the variables.
+/// returns the variables. A program whose variable the caller has already set is left out.
 pub(super) fn prepare(
     build: &Build,
     scope: &Scope<'_>,
@@ -50,6 +50,7 @@ pub(super) fn prepare(
     }
 
     let isopod = directory.join("isopod");
+    // The link is missing if isopod was not built or is overridden. The digest only saves time.
     if isopod.exists() {
         variables.push(("ISOPOD_TEST_DIGEST".into(), describe_digest(&isopod)?.into()));
     }

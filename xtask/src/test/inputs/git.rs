@@ -1,4 +1,4 @@
-//! Calls of Git. None of them writes to the repository.
+//! Calls of Git. They take no optional locks, so a query never writes to the repository.
 
 use std::path::Path;
 use std::process::{Command, Output};

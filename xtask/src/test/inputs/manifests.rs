@@ -10,7 +10,8 @@ use anyhow::Result;
 const MANIFEST: &str = "Cargo.toml";
 const LOCK_FILE: &str = "Cargo.lock";
 
-/// Names every third-party crate and has no code. Its part would change with each of them.
+/// The crate that names every third-party crate and has no code. It gets no part of the lock file,
+/// since that part would change with every dependency.
 const UNIFIER: &str = "isopod-features";
 
 /// Replaces the two files by their parts. `read` returns a file's text.
@@ -70,6 +71,7 @@ impl<'a> Locked<'a> {
                 Some("version") => package.version = value,
                 Some("source") => package.source = value,
                 Some("checksum") => package.checksum = value,
+                // Only the items of `dependencies` are indented.
                 Some("") if !value.is_empty() => package.dependencies.push(value),
                 _ => {}
             }
@@ -105,6 +107,7 @@ fn third_parties(member: &Locked<'_>, by_name: &BTreeMap<&str, Vec<&Locked<'_>>>
 }
 
 /// Gives each member the lines that have its name as their key: its path and its profiles.
+/// All other lines form the common part, which keeps the path `Cargo.toml`.
 fn split_manifest(text: &str, members: &BTreeSet<&str>) -> BTreeMap<String, String> {
     let mut parts = BTreeMap::<String, String>::new();
     let mut table = "";
@@ -113,8 +116,9 @@ fn split_manifest(text: &str, members: &BTreeSet<&str>) -> BTreeMap<String, Stri
             table = line;
         }
         let key = line.split([' ', '.']).next().unwrap_or_default();
-        let is_whole = line.matches('{').count() == line.matches('}').count();
-        let path = if members.contains(key) && is_whole {
+        // An inline table that spans lines stays in the common part, which reaches every test.
+        let has_balanced_braces = line.matches('{').count() == line.matches('}').count();
+        let path = if members.contains(key) && has_balanced_braces {
             format!("{MANIFEST}#{key}")
         } else {
             MANIFEST.to_owned()
