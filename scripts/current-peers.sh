@@ -51,7 +51,7 @@ kubernetes_go() (
     CGO_ENABLED=0 go "$verb" -mod=mod -gcflags=all=-dwarf=false -ldflags="$linker_flags" "$@"
 )
 
-# use_kubernetes: its programs, optimised. No distribution follows upstream closely enough.
+# use_kubernetes: builds Kubernetes' programs, optimised. No distribution follows upstream closely enough.
 use_kubernetes() {
     programs=$target/kubernetes-$(kubernetes_version)/bin
     for program in kubectl kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubelet; do

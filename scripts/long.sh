@@ -10,6 +10,8 @@
 # The release that the crates' APIs must be compatible with.
 released=c87baaba
 
+# The steps build/COMMIT make the old versions that the tests of upgrades start from: c87baaba is 0.2.0,
+# and de186f59 and 1b831ed8 are two builds of 0.1.0.
 list_steps() {
     cat <<END
 tests 20 build/de186f59
@@ -44,7 +46,8 @@ run_step() {
     build/de186f59) build_released de186f59 "${ISOPOD_RELEASED:?scripts/test --long sets it}" ;;
     build/c87baaba) build_released c87baaba "${ISOPOD_RELEASED_APPS:?scripts/test --long sets it}" ;;
     build/1b831ed8) build_last_release ;;
-    # Built here, where no test's time limit applies. With a test's variables, cargo would start over.
+    # A step of its own, so that no test's time limit applies. Cargo would also rebuild everything
+    # under a test's environment variables.
     build/arm64) scripts/package --arch arm64 --fast "$target/arm64" ;;
     build/release) build ;;
     api/semver) compare_api "$released" ;;
@@ -136,11 +139,11 @@ compare_api() {
 fuzz() {
     command -v cargo-fuzz >/dev/null || cargo install --quiet --locked cargo-fuzz
     need g++
-    # From nothing a fuzzer spends its minutes on finding the names of fields.
+    # Without seeds, a fuzzer spends its minutes on finding the names of fields.
     mkdir -p "fuzz/corpus/$1"
     [ ! -d "fuzz/seeds/$1" ] || cp "fuzz/seeds/$1"/* "fuzz/corpus/$1"
-    # cargo-fuzz wants unstable flags of the compiler; a stable one takes them under this name.
-    # libFuzzer needs the C library as a shared one, unlike the product. The parsers are safe
+    # cargo-fuzz passes unstable flags, which a stable compiler accepts with RUSTC_BOOTSTRAP.
+    # libFuzzer needs a shared C library, so RUSTFLAGS replaces our static linking. The parsers are safe
     # Rust, in which a sanitizer would only halve the number of inputs.
     RUSTC_BOOTSTRAP=1 RUSTFLAGS="-C relocation-model=pic" cargo fuzz run --sanitizer none "$1" -- \
         -max_total_time=$((fuzz_minutes * 60)) -timeout=10 -rss_limit_mb=2048 -max_len=65536
@@ -174,7 +177,7 @@ soak() {
             cargo test --locked --release --package isopod-store --test store -- clusters_lose_nothing
         ;;
     store-kills)
-        # The store's members are killed 500 times, and cut off 167 times.
+        # Each round kills three members of the store and cuts one off, which makes about 500 kills.
         ISOPOD_TEST_KILLS=167 \
             cargo test --locked --package isopod-etcd-api --test cluster -- members_killed_and_cut_off
         ;;

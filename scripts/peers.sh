@@ -1,4 +1,4 @@
-# Sourced by scripts/test --peers: installs the peers that Debian lacks, from conda-forge.
+# Sourced by scripts/test --peers: installs the peers, from Debian, conda-forge, npm, PyPI and Go modules.
 
 need containernetworking-plugins haproxy knot tcpdump vagrant wireguard-go wireguard-tools
 # Debian's Vagrant rewrites a file below /usr when it first runs, and the tests mount that read-only.

@@ -1,5 +1,5 @@
-# Sourced by demo, test and bench: finds what is missing on a Debian machine and installs it,
-# then builds isopod. POSIX shell, idempotent.
+# Sourced by the other scripts: changes to the repository's root, and defines functions that install
+# missing Debian packages and build isopod. POSIX shell, idempotent.
 
 set -eu
 cd "$(dirname "$0")/.."
@@ -90,7 +90,8 @@ have_rust() {
 }
 
 # release CARGO_ARGUMENT...: a release build. It aborts on panic, so it needs no unwind tables, which
-# would be a tenth of its size. A profile cannot say this. isopod's build.rs drops those that remain.
+# would be a tenth of its size. Cargo's profiles have no setting for them, so a flag turns them off, and
+# isopod's build.rs drops the tables that remain.
 # The programs name no folder of this machine, so the same commit builds the same bytes elsewhere.
 release() {
     rust_flags="'-Cforce-unwind-tables=no'"
@@ -109,14 +110,14 @@ release() {
         cargo build --release --locked --config "target.'cfg(all())'.rustflags = [$rust_flags]" "$@"
 }
 
-# rename_folder FOLDER NAME: adds the flags that make the compilers write NAME for FOLDER.
+# rename_folder FOLDER NAME: extends $rust_flags and $c_flags, so that the compilers write NAME for FOLDER.
 rename_folder() {
     case $1 in *\'*) fail "a release cannot be built with a quote in the path $1" ;; esac
     rust_flags="$rust_flags, '--remap-path-prefix=$1=$2'"
     c_flags="$c_flags '-ffile-prefix-map=$1=$2'"
 }
 
-# use_built: succeeds if ISOPOD_BIN names a binary that is already built, with the others beside it.
+# use_built: if ISOPOD_BIN is set, copies it to $isopod and succeeds. The other programs must lie beside it.
 use_built() {
     [ -n "${ISOPOD_BIN:-}" ] || return 1
     isopod=$ISOPOD_BIN

@@ -1,5 +1,6 @@
 # Sourced by scripts/bench: the growth of a repository when nothing has changed, the peak memory
-# of a backup and a restore, and the pause. GIGABYTES (10 by default) needs twice as much free disk.
+# of a backup and a restore, and how long a backup pauses a database.
+# GIGABYTES (10 by default) is the size of the data. The run needs twice as much free disk.
 
 say "Backup"
 need iproute2 nftables util-linux time
@@ -10,6 +11,7 @@ if [ "$free" -lt $((2 * gigabytes + 2)) ]; then
     return 0
 fi
 
+# run.sh GIGABYTES
 cat >"$work/run.sh" <<'END'
 set -eu
 hosts create a

@@ -49,12 +49,13 @@ await() {
     done
 }
 
+# cpu_ms: prints the CPU time of the servers. Fields 14 and 15 of stat are utime and stime.
 cpu_ms() {
     for pid in $servers; do cat "/proc/$pid/stat"; done |
         awk -v ticks="$(getconf CLK_TCK)" '{ sum += $14 + $15 } END { printf "%d\n", sum * 1000 / ticks }'
 }
 
-# post RESOURCE COUNT BODY: creates objects, 16 at a time.
+# post RESOURCE COUNT BODY: creates objects, 16 at a time. curl makes a request for each n in the range.
 post() {
     $curl --fail-early --parallel --parallel-max 16 --header 'Content-Type: application/json' \
         --data "$3" "$api/$1?n=[1-$2]" >/dev/null || fail "cannot create $1"

@@ -39,7 +39,7 @@ class Server:
         context = ssl.create_default_context(cafile=pki / "ca.crt")
         context.load_cert_chain(pki / "admin.crt", pki / "admin.key")
         self.connection = http.client.HTTPSConnection("127.0.0.1", port, context=context, timeout=120)
-        # Admission refuses pods without it, and no controller runs.
+        # Admission refuses pods without the default ServiceAccount, and no controller runs to create it.
         self.send("POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "default"}})
 
     def send(self, method: str, path: str, body: Manifest | None = None) -> tuple[int, Any]:
@@ -108,10 +108,12 @@ def mutate(original: Manifest, dice: random.Random) -> tuple[Manifest, str]:
 
 
 def is_listed_difference(own: Verdict, expected: Verdict) -> bool:
-    """Returns whether isopod only skips a device selector's types, or some faults of a schema that it refuses."""
+    """Returns whether docs/reference/differences/kube-apiserver.md lists this difference."""
+    # Both refuse a CRD, but isopod reports only some of the faults in its schema.
     if own.code == expected.code and own.causes and own.causes < expected.causes:
         return all(".openAPIV3Schema." in field for field, _ in expected.causes - own.causes)
 
+    # isopod accepts a device selector whose CEL expression has a type error, since it checks only the syntax.
     in_selector = [field.endswith(".cel.expression") for field, _ in expected.causes]
     return own.code == 201 and bool(in_selector) and all(in_selector)
 

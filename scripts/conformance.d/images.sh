@@ -13,7 +13,7 @@ for image in $("$work/bin/e2e.test" --list-images | sed -n "s|^$registry/||p" | 
     glibc-dns-testing | ipc-utils | perl) stage=debian ;;
     *) stage=${image%:*} ;;
     esac
-    # The rest serve only tests that are left out.
+    # An image without a stage serves only tests that are left out.
     grep -q " AS $stage\$" "$work/context/Dockerfile" || continue
     # The label gives two versions of an image two IDs.
     isopod build --quiet --network none --target "$stage" --label "name=$image" \

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 # The most tests in one run of Ginkgo, which writes its report only at the end. All parallel
-# conformance tests fit into one, in which Ginkgo starts the `[Slow]` ones first.
+# conformance tests fit into a single run, so Ginkgo can start the `[Slow]` tests first.
 BATCH = 500
 # Tests that need a cloud, SSH, a restart of a node, an optional feature, or a driver's image.
 EXCLUDED = re.compile(

@@ -58,7 +58,8 @@ spec:
 END
 }
 
-# As DRBD's manual has it: a whole disk, internal metadata, protocol C, and defaults otherwise.
+# configure_drbd PRIMARY: mounts a DRBD device at /mnt of the machine with that number.
+# It follows DRBD's manual: a whole disk, internal metadata, protocol C, and defaults otherwise.
 # The minor is in isopod's range, or the nodes would refuse to share the module.
 configure_drbd() {
     for each in 1 2; do
@@ -98,7 +99,7 @@ set_up() {
     for volume in $volumes; do measure "$volume" 4 >/dev/null; done
 }
 
-# measure VOLUME CLIENTS: prints the transactions a second.
+# measure VOLUME CLIENTS: prints the transactions a second, and fails if pgbench reports none.
 measure() {
     pgbench --no-vacuum --protocol prepared --port "$(port_of "$1")" --client "$2" --time "$DURATION" >pgbench.log
     sed -n 's/^tps = \([0-9.]*\).*/\1/p' pgbench.log | grep .

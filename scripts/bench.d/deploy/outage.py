@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """outage.py engine|cluster RUNS: requests a site during good and crashing releases.
 
-It runs inside `scripts/hosts.sh isolate`. The program listens at once, so none of the wait is its own.
+It runs inside `scripts/hosts.sh isolate`. The site listens at once, so isopod causes all of the wait.
 """
 
 import http.client
@@ -84,7 +84,7 @@ def main():
     subprocess.run(["hosts", "create", "server"], check=True)
     subprocess.run(["on", "server", "isopod", "import", archive, "base"], stdout=subprocess.DEVNULL, check=True)
 
-    # Without it, `up --cluster` starts the local server.
+    # hosts.sh sets KUBECONFIG, but `up --cluster` starts a local server only if it is unset.
     del os.environ["KUBECONFIG"]
     flags = ["--cluster"] if runtime == "cluster" else []
     release(flags, 0, crashes=False)
@@ -92,6 +92,7 @@ def main():
     crashing = []
     for version in range(1, int(runs) + 1):
         good.append(release(flags, version, crashes=False))
+        # A release that crashes is rolled back, so the site must still serve this version.
         crashing.append(release(flags, version, crashes=True))
 
     report(f"{runtime}: a good release", good, 2, may_fail=False)
