@@ -4,7 +4,7 @@
 //! running slot's files are never touched, so some complete entry exists at every instant.
 
 use std::fs::{self, File};
-use std::io::{Seek, SeekFrom};
+use std::io::{ErrorKind, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use isopod_base::files::{FileError, replace, sync_directory};
@@ -25,6 +25,8 @@ pub struct Slots {
     running: Slot,
     /// Sorted by the loader's preference, the best first.
     entries: Vec<Entry>,
+    /// The entry files that could not be read, so that their slots are unknown.
+    unreadable: Vec<PathBuf>,
     grub: Option<bios::Files>,
     is_bios_boot: bool,
     _lock: Option<File>,
@@ -33,12 +35,12 @@ pub struct Slots {
 impl Slots {
     /// Reads the entries on a mounted ESP. `cmdline` is that of the running kernel.
     pub fn read(esp: &Path, cmdline: &str) -> Result<Self> {
-        let entries = read_entries(esp)?;
+        let Listing { entries, unreadable } = list_entries(esp)?;
         let running = entries.iter().find(|entry| entry.root_hash() == root_hash(cmdline));
         let running = running.ok_or_else(|| refuse("the running system is in neither slot"))?.slot;
         let grub = bios::Files::on(esp);
         let is_bios_boot = bios::has_booted(cmdline);
-        Ok(Self { esp: esp.into(), running, entries, grub, is_bios_boot, _lock: None })
+        Ok(Self { esp: esp.into(), running, entries, unreadable, grub, is_bios_boot, _lock: None })
     }
 
     /// Like [`Self::read`], but first waits for other processes that change the slots.
@@ -96,6 +98,7 @@ impl Slots {
         }
 
         // The slot has no entry from here until all of its files are on the disk.
+        self.remove_unreadable_entries()?;
         self.remove_entries(slot, None)?;
         forget_slot(&file, &mut table, slot).map_err(failed())?;
         for ((index, blob), id) in images().zip(ids) {
@@ -208,6 +211,18 @@ impl Slots {
         self.remove_entries(entry.slot, Some(name.as_str()))
     }
 
+    /// Deletes the entry files that could not be read. The boot loader might still read such a file,
+    /// and boot a half-written slot. The running slot keeps the entry that it was identified by.
+    fn remove_unreadable_entries(&self) -> Result<()> {
+        for path in &self.unreadable {
+            match fs::remove_file(path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                outcome => outcome.map_err(FileError::at("remove", path))?,
+            }
+        }
+        Ok(())
+    }
+
     /// Deletes a slot's entries, apart from the one with the file name `except`.
     fn remove_entries(&mut self, slot: Slot, except: Option<&str>) -> Result<()> {
         let is_obsolete =
@@ -218,7 +233,9 @@ impl Slots {
         }
         sync_directory(&self.esp.join(ENTRIES))?;
 
-        let former = std::mem::replace(&mut self.entries, read_entries(&self.esp)?);
+        let Listing { entries, unreadable } = list_entries(&self.esp)?;
+        self.unreadable = unreadable;
+        let former = std::mem::replace(&mut self.entries, entries);
         if let Some(grub) = &self.grub {
             let is_gone = |old: &u64| self.entries.iter().all(|entry| entry.generation != *old);
             let generations = former.iter().map(|entry| entry.generation);
@@ -240,13 +257,37 @@ pub(crate) fn forget_slot(disk: &File, table: &mut Table, slot: Slot) -> std::io
 pub(crate) const ENTRIES: &str = "loader/entries";
 
 /// Returns the entries on a mounted ESP, sorted by the loader's preference, the best first.
+///
+/// Files that cannot be read are left out, so that a damaged entry does not prevent a rollback or
+/// an update. [`Slots::stage`] deletes them.
 pub fn read_entries(esp: &Path) -> Result<Vec<Entry>> {
+    Ok(list_entries(esp)?.entries)
+}
+
+/// The contents of [`ENTRIES`], without the entries of other systems.
+struct Listing {
+    entries: Vec<Entry>,
+    unreadable: Vec<PathBuf>,
+}
+
+fn list_entries(esp: &Path) -> Result<Listing> {
     let directory = esp.join(ENTRIES);
-    let files = fs::read_dir(&directory).map_err(FileError::at("read", &directory))?.flatten();
-    let read = |file: fs::DirEntry| {
-        Entry::parse(file.file_name().to_str()?, &fs::read_to_string(file.path()).ok()?)
-    };
-    let mut entries: Vec<_> = files.filter_map(read).collect();
+    let mut entries: Vec<Entry> = Vec::new();
+    let mut unreadable = Vec::new();
+    for file in fs::read_dir(&directory).map_err(FileError::at("read", &directory))? {
+        let file = file.map_err(FileError::at("read", &directory))?;
+        let name = file.file_name().display().to_string();
+        let is_own = name.starts_with("isopod-") && name.ends_with(".conf");
+        if !is_own {
+            continue;
+        }
+        match fs::read_to_string(file.path()) {
+            Ok(text) => entries.extend(Entry::parse(&name, &text)),
+            Err(error) if error.kind() == ErrorKind::IsADirectory => {}
+            Err(_) => unreadable.push(file.path()),
+        }
+    }
+
     if let Some(grub) = bios::Files::on(esp) {
         for entry in &mut entries {
             let attempts = grub.attempts(entry.generation);
@@ -254,5 +295,5 @@ pub fn read_entries(esp: &Path) -> Result<Vec<Entry>> {
         }
     }
     entries.sort_by_key(|entry| (entry.tries_left == Some(0), std::cmp::Reverse(entry.generation)));
-    Ok(entries)
+    Ok(Listing { entries, unreadable })
 }

@@ -355,6 +355,19 @@ fn slots_take_a_share_of_the_smallest_disk() -> Result<()> {
 }
 
 #[test]
+fn an_update_deletes_an_unreadable_entry() -> Result<()> {
+    let scratch = installed()?;
+    let damaged = "root/boot/loader/entries/isopod-7+3.conf";
+    scratch.write(damaged, [0xff_u8])?;
+
+    let mut slots = Slots::lock(&scratch.path("root/boot"), &scratch.read("root/proc/cmdline")?)?;
+    slots.stage(&scratch.path("disk"), &release(&scratch, 2)?, &KernelArguments::default())?;
+    assert!(!scratch.path(damaged).exists());
+    assert_eq!(boot(&scratch)?, "2");
+    Ok(())
+}
+
+#[test]
 fn an_interrupted_or_unconfirmed_update_leaves_the_old_release() -> Result<()> {
     let scratch = installed()?;
     let slots = || {
