@@ -1,7 +1,7 @@
 //! A release: a root image, its hash tree, a unified kernel image, and their description.
 
 use std::fs::{self, File};
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
 use isopod_base::files::FileError;
@@ -132,6 +132,7 @@ impl Release {
         self.files().iter().fold(0, |sum, (_, blob)| sum.saturating_add(blob.size))
     }
 
+    /// Returns the PARTUUIDs of the root and the verity partition: the halves of the root hash.
     pub(crate) fn partition_ids(&self) -> Option<[[u8; 16]; 2]> {
         let (data, hashes) = self.root_hash.split_at_checked(32)?;
         Some([uuid::parse(data)?, uuid::parse(hashes)?])
@@ -178,6 +179,8 @@ impl Directory {
         };
         let description = serde_json::to_vec_pretty(&release).map_err(refuse)?;
         Release::parse(&description)?;
+
+        // The description comes last, so that a new directory opens only once it is complete.
         fs::create_dir_all(path).map_err(FileError::at("create", path))?;
         let files = release.files().map(|(name, _)| name).into_iter().zip([
             root,
@@ -210,10 +213,10 @@ impl Directory {
         let file = self.path.join(BIOS_LOADER);
         match loader {
             Some(loader) => isopod_base::files::replace(&file, loader, 0o644)?,
-            None if file.exists() => {
-                fs::remove_file(&file).map_err(FileError::at("remove", &file))?
-            }
-            None => {}
+            None => match fs::remove_file(&file) {
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                outcome => outcome.map_err(FileError::at("remove", &file))?,
+            },
         }
         Ok(())
     }
@@ -221,8 +224,10 @@ impl Directory {
     /// Returns the loader for a BIOS, if the release has one.
     pub fn bios_loader(&self) -> Result<Option<Vec<u8>>> {
         let file = self.path.join(BIOS_LOADER);
-        let loader = file.exists().then(|| fs::read(&file)).transpose();
-        Ok(loader.map_err(FileError::at("read", &file))?)
+        match fs::read(&file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            outcome => Ok(Some(outcome.map_err(FileError::at("read", &file))?)),
+        }
     }
 
     pub(crate) fn boot_loader(&self) -> Result<Vec<u8>> {
