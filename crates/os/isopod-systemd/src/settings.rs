@@ -266,7 +266,10 @@ impl Settings {
                     _ => return unsupported(),
                 }
             }
-            "RestartSec" => unit.restart_delay_ms = milliseconds(value)?.unwrap_or_default(),
+            "RestartSec" => match milliseconds(value)? {
+                Some(delay_ms) => unit.restart_delay_ms = delay_ms,
+                None => return unsupported(),
+            },
             "TimeoutSec" | "TimeoutStartSec" | "TimeoutStopSec" => {
                 let timeout = Timeout::parse(value)?;
                 if key != "TimeoutStopSec" {
@@ -560,6 +563,11 @@ mod tests {
         let text = format!("[Service]\nExecStart=/a\n{lines}");
         directory.entries.insert("a.service".into(), Entry::File(text));
         translate_extended(&directory).0.pop().expect("it runs")
+    }
+
+    #[test]
+    fn an_infinite_restart_delay_is_not_taken_for_zero() {
+        assert_eq!(service("RestartSec=5\nRestartSec=infinity").restart_delay_ms, 5000);
     }
 
     #[test]
