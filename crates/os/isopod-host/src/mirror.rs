@@ -50,11 +50,23 @@ pub(crate) struct Mirror {
 }
 
 impl Mirror {
-    /// Returns `None` for a host with one boot disk.
+    /// Returns `None` for a host with one boot disk, or whose boot disk is unknown or unreadable.
     pub(crate) fn of(host: &Host) -> Option<Self> {
-        let recorded = host.root.read(MIRROR_ID).ok().filter(|id| !id.is_empty());
-        let id = recorded.or_else(|| mirror_id(&read_table(&host.disk().ok()?).ok()?))?;
-        Some(Self { id })
+        // If the record cannot be read, the partition table has the same UUID.
+        let recorded = host.root.read(MIRROR_ID).unwrap_or_default();
+        if !recorded.is_empty() {
+            return Some(Self { id: recorded });
+        }
+
+        // The installer has no boot disk, and neither has a root below a directory.
+        let disk = host.disk().ok()?;
+        match read_table(&disk) {
+            Ok(table) => mirror_id(&table).map(|id| Self { id }),
+            Err(error) => {
+                tracing::warn!("cannot tell whether {} is mirrored: {error:#}", disk.display());
+                None
+            }
+        }
     }
 
     /// Returns the disks that can be read now.
@@ -78,22 +90,29 @@ impl Mirror {
     }
 
     fn mount_newest_esp(&self, host: &Host) -> Result<()> {
-        // Each change raises the generation. Of two ESPs with the same one, that whose loader has
-        // run has fewer tries left.
+        // Each change raises the generation. If the generations are equal, the ESP that the boot
+        // loader has run from is ahead, and has fewer tries left.
         let progress = |esp: &Path| {
             let entries = read_entries(esp)?;
             let generation = entries.iter().map(|entry| entry.generation).max();
             let tries: u32 = entries.iter().filter_map(|entry| entry.tries_left).sum();
             Ok((generation, Reverse(tries)))
         };
-        let rank = |disk: &PathBuf| Reverse(with_esp(host, disk, progress).ok());
+        // An ESP that cannot be read ranks last.
+        let rank = |disk: &PathBuf| match with_esp(host, disk, progress) {
+            Ok(progress) => Reverse(Some(progress)),
+            Err(error) => {
+                tracing::warn!("cannot read the ESP of {}: {error:#}", disk.display());
+                Reverse(None)
+            }
+        };
         let disk = self.disks().into_iter().min_by_key(rank).context("no boot disk can be read")?;
 
         crate::esp::mount(&partition(&disk, ESP_PARTITION)?, &host.path(ESP)?)?;
         Ok(host.root.write(CHOSEN_DISK, disk.display().to_string().as_bytes(), 0o644)?)
     }
 
-    /// Mounts the other ESP on `/boot` if the disk of the present one has failed.
+    /// Mounts the other disk's ESP on `/boot` if the disk that is mounted there has failed.
     pub(crate) fn follow_survivor(&self, host: &Host) -> Result<()> {
         let disk = host.disk()?;
         let esp = host.path(ESP)?;
@@ -104,7 +123,7 @@ impl Mirror {
             return Ok(());
         }
         tracing::warn!("{} has failed, so the other disk's ESP takes over", disk.display());
-        // The new mount covers the old one if that stays.
+        // If the unmount fails, the new mount covers the old.
         unmount(&esp, UnmountFlags::DETACH).ok();
         self.mount_newest_esp(host)
     }
@@ -164,7 +183,7 @@ impl Mirror {
             outcome => outcome,
         }?;
 
-        // Without a file system, the boot that has both disks again must still find both marks.
+        // The marks stay while the array has no file system, so that a later boot can format it.
         if isopod_block::probe::file(array.as_os_str()).is_some() {
             for (member, part) in &marked {
                 erase_mark(&File::options().write(true).open(member)?, part)?;
@@ -201,7 +220,10 @@ pub(crate) fn has_booted_stale_release(host: &Host) -> Result<bool> {
         return Ok(false);
     }
     let slots = Slots::read(&host.path(ESP)?, &host.cmdline()?);
-    Ok(!slots.is_ok_and(|slots| slots.next().slot == slots.running().slot))
+    // Reading fails if the running release is in neither slot, and then it is stale too. Any other
+    // failure costs only one reboot, because the disks now have the same entries.
+    let is_current = slots.is_ok_and(|slots| slots.next().slot == slots.running().slot);
+    Ok(!is_current)
 }
 
 /// Tests whether a configuration has Butane's `boot_device.mirror`.
@@ -240,6 +262,7 @@ fn add(host: &Host, disk: &Path, wipe: bool) -> Result<()> {
          alone: use --wipe to erase it"
     );
 
+    // An ESP that does not mount is new or damaged. The copy below fills it again.
     if disk != own && with_esp(host, &disk, |_| Ok(())).is_err() {
         let esp = partition(&disk, ESP_PARTITION)?;
         ensure!(

@@ -67,7 +67,8 @@ fn read_flag(flags: &Parsed, name: &str) -> Result<Vec<u8>> {
 fn keygen(name: &str) -> Result<()> {
     let (private, public) = isopod_update::generate_key()?;
     let file = format!("{name}.key");
-    ensure!(!Path::new(&file).exists(), "{file} exists already");
+    let exists = Path::new(&file).try_exists().with_context(|| format!("cannot check {file}"))?;
+    ensure!(!exists, "{file} exists already");
     replace(Path::new(&file), private.as_bytes(), 0o600)?;
     Ok(replace(Path::new(&format!("{name}.pub")), public.as_bytes(), 0o644)?)
 }
@@ -100,7 +101,8 @@ fn install(flags: &Parsed) -> Result<()> {
     say(format_args!("Installed version {} on {disks}.", release.release().version))
 }
 
-/// Tests whether a release has mdadm. One without the record of its build gets the benefit of the doubt.
+/// Tests whether a release has mdadm. Only `build.json` tells, and an installation does not need
+/// that file. So a release whose `build.json` is missing or unreadable is assumed to have mdadm.
 fn has_mdadm(release: &Path) -> bool {
     // An installer has the packages of its release.
     if release == Path::new(image::INSTALLER_RELEASE) {

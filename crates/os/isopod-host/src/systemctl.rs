@@ -13,8 +13,9 @@ use crate::{Action, Exit, journalctl, rescue, say, unit_files};
 
 /// Ignition's file, so that `apply` shows and undoes what `enable` and `disable` have changed.
 const PRESETS: &str = "/etc/systemd/system-preset/20-ignition.preset";
-/// The unit of a cluster's server, and its settings.
-const SERVER: (&str, &str) = ("isopod-server.service", "/etc/isopod/server.yaml");
+/// The unit of a cluster's server.
+const SERVER_UNIT: &str = "isopod-server.service";
+const SERVER_SETTINGS: &str = "/etc/isopod/server.yaml";
 const SUFFIXES: [&str; 7] =
     [".device", ".mount", ".service", ".socket", ".swap", ".target", ".timer"];
 /// The exit statuses of the LSB for a unit that does not run, and for one that is unknown.
@@ -91,18 +92,22 @@ fn run(host: &Host, flags: &Parsed) -> Result<()> {
 }
 
 /// Completes a name with `.service`, unless it is one of init's own units, such as `host-boot`.
+///
+/// Init's own units have no suffix, and are recognized by their names and their log files. A file
+/// that cannot be examined counts as missing, which only selects the usual form of the name.
 pub(crate) fn unit_name(host: &Host, name: &str) -> String {
     let has_own_log = host.path(&format!("/var/log/{name}.log")).is_ok_and(|path| path.exists());
     let is_own = has_own_log && (name == "network" || name.starts_with("host-"));
     let is_complete = is_own || SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
     let name = if is_complete { name.into() } else { format!("{name}.service") };
 
-    // A configuration may have a unit of its own by the name of an alias.
+    // `isopod.service` is an alias of the engine's unit, unless the host has a file of that name.
     let file = host.path(&format!("/etc/systemd/system/{name}"));
     if file.is_ok_and(|file| file.exists()) { name } else { canonical_name(&name).into() }
 }
 
-/// A start succeeds although a condition of the unit does not hold, as under systemd.
+/// Warns of the units that were skipped because a condition does not hold. As under systemd, their
+/// start counts as a success.
 fn warn_of_skipped(host: &Host, names: &[String]) -> Result<()> {
     for UnitStatus { name, state, message, .. } in host.init()?.status()? {
         if state == State::Skipped && names.contains(&name) {
@@ -115,9 +120,9 @@ fn warn_of_skipped(host: &Host, names: &[String]) -> Result<()> {
 /// Creates an empty settings file for the server, whose unit is skipped without one. An enabled
 /// server then runs with the defaults, as it does on other systems.
 fn create_missing_settings(host: &Host, names: &[String]) -> Result<()> {
-    let (unit, settings) = SERVER;
-    if names.iter().any(|name| name == unit) && !host.path(settings)?.exists() {
-        host.root.write(settings, b"", 0o600)?;
+    let names_server = names.iter().any(|name| name == SERVER_UNIT);
+    if names_server && !host.path(SERVER_SETTINGS)?.try_exists().context(SERVER_SETTINGS)? {
+        host.root.write(SERVER_SETTINGS, b"", 0o600)?;
     }
     Ok(())
 }
@@ -236,7 +241,7 @@ fn query(host: &Host, verb: &str, names: &[String], is_quiet: bool) -> Result<()
     if any_matches { Ok(()) } else { Err(Exit(code).into()) }
 }
 
-/// Puts a line for each unit first in the preset file, where it decides.
+/// Puts a line for each unit at the top of the preset file, because the first match decides.
 fn set_preset(host: &Host, verb: &str, names: &[String]) -> Result<()> {
     let mut directory = host.unit_directory()?;
     let new_lines: String = names.iter().map(|name| format!("{verb} {name}\n")).collect();

@@ -1,5 +1,6 @@
 //! `timer`: the process of a `.timer` unit, which asks init to start the timer's service.
 
+use std::io::ErrorKind;
 use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
@@ -111,11 +112,19 @@ pub(crate) fn parse<'a>(assignments: impl IntoIterator<Item = &'a String>) -> Re
 /// Returns the Unix time at which a persistent timer last elapsed, or else first started.
 pub(crate) fn stamp_time(host: &Host, name: &str) -> Result<Option<i64>> {
     let stamp = host.path(&format!("{STAMPS}/{name}"))?;
-    let Ok(time) = stamp.metadata().and_then(|found| found.modified()) else { return Ok(None) };
+    let time = match stamp.metadata().and_then(|found| found.modified()) {
+        Ok(time) => time,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) => {
+            // The stamp only serves to catch up on a missed run.
+            tracing::warn!("cannot read {}: {error}", stamp.display());
+            return Ok(None);
+        }
+    };
     Ok(Some(time.duration_since(SystemTime::UNIX_EPOCH)?.as_secs().try_into()?))
 }
 
-/// The runs of a timer's unit.
+/// The starts and ends of a timer's unit, as polls of init show them.
 #[derive(Default)]
 struct Watch {
     observed: Observed,
@@ -142,7 +151,8 @@ impl Watch {
     }
 }
 
-/// Returns the name of the zone that `/etc/localtime` links to.
+/// Returns the name of the zone that `/etc/localtime` links to. Only the link's target names a zone
+/// (localtime(5)), so without a readable link the zone is UTC.
 pub(crate) fn local_zone(host: &Host) -> Result<String> {
     let target = std::fs::read_link(host.root.join("/etc/localtime")?).unwrap_or_default();
     let target = target.display().to_string();

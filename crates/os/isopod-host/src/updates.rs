@@ -1,5 +1,8 @@
 //! `status`, `update` and `rollback`.
 
+use std::fs;
+use std::io::ErrorKind;
+
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::{Flag, Operands, Parsed, boolean, text};
 use isopod_init_config::Request;
@@ -187,9 +190,16 @@ pub(crate) fn stage(host: &Host, image: &str, accept: Accept) -> Result<Option<S
 
 /// Returns the public keys that may sign a release. Fails if there is none.
 fn trusted_keys(host: &Host) -> Result<Vec<String>> {
+    let listing: std::io::Result<Vec<fs::DirEntry>> =
+        fs::read_dir(host.path(KEYS)?).and_then(|files| files.collect());
+    let files = match listing {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        listing => listing.with_context(|| format!("cannot list the keys in {KEYS}"))?,
+    };
+
     let mut keys = Vec::new();
-    for file in std::fs::read_dir(host.path(KEYS)?).into_iter().flatten().flatten() {
-        match std::fs::read_to_string(file.path()) {
+    for file in files {
+        match fs::read_to_string(file.path()) {
             Ok(key) => keys.push(key),
             Err(error) => tracing::warn!("cannot read the key {}: {error}", file.path().display()),
         }
