@@ -1,4 +1,4 @@
-//! Gives the binary its linkage.
+//! Links the binary statically, even where `.cargo/config.toml` is not read.
 
 #[path = "../../../xtask/src/static_link.rs"]
 mod static_link;

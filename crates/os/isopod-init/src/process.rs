@@ -118,6 +118,7 @@ fn build_environment(
     environment.extend(unit.environment.clone());
     for path in &unit.environment_files {
         let text = match path.strip_prefix('-') {
+            // As in systemd, the prefix ignores every failure to read the file.
             Some(path) => fs::read_to_string(path).unwrap_or_default(),
             None => fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?,
         };
@@ -162,6 +163,9 @@ fn enter_working_directory(unit: &UnitFile) -> Result<()> {
 }
 
 /// Returns the fields of the passwd or group entry with this name or id; none if it is missing.
+///
+/// An image need not have these files, so a file that cannot be read counts as empty. A name then
+/// fails as unknown, and a number stands for itself.
 fn lookup(file: &str, key: &str) -> Vec<String> {
     let text = fs::read_to_string(file).unwrap_or_default();
     let mut entries =
@@ -209,6 +213,8 @@ fn group_id(group: &str) -> Result<Gid> {
     Ok(Gid::from_raw(gid.with_context(|| format!("unknown user or group {group}"))?))
 }
 
+/// Returns the groups that list `user` as a member. As in [`lookup`], a file that cannot be read
+/// counts as empty.
 fn supplementary_groups(user: &str) -> Vec<Gid> {
     let text = fs::read_to_string("/etc/group").unwrap_or_default();
     let gid_if_member = |line: &str| {
@@ -219,6 +225,7 @@ fn supplementary_groups(user: &str) -> Vec<Gid> {
     text.lines().filter_map(gid_if_member).collect()
 }
 
+/// Parses a `KEY=VALUE` line of an environment file. Comments and other lines give `None`.
 fn assignment(line: &str) -> Option<(String, String)> {
     let (key, value) =
         line.trim().split_once('=').filter(|(key, _)| !key.starts_with(['#', ';']))?;

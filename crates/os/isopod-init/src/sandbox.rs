@@ -2,6 +2,7 @@
 
 use std::ffi::CString;
 use std::fs::{self, File};
+use std::io::{ErrorKind, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
@@ -47,7 +48,7 @@ pub(crate) fn set_attributes(process: &Process) -> Result<()> {
     if let Some(score) = oom_score_adjust {
         match fs::write("/proc/self/oom_score_adj", score.to_string()) {
             // Like systemd, this runs the unit in a container that may not lower the score.
-            Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {}
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
             written => written.context("cannot adjust the OOM score")?,
         }
     }
@@ -97,7 +98,7 @@ pub(crate) fn enter(name: &str, sandbox: &Sandbox) -> Result<()> {
         mount("/", "/", "", &["rslave"])?;
         change_mounts(name, sandbox)?;
     }
-    for capability in known_capabilities(sandbox.dropped_capabilities) {
+    for capability in in_bounding_set(sandbox.dropped_capabilities) {
         thread::remove_capability_from_bounding_set(capability)?;
     }
     if sandbox.ambient_capabilities != 0 {
@@ -109,7 +110,7 @@ pub(crate) fn enter(name: &str, sandbox: &Sandbox) -> Result<()> {
 /// Applies the settings that must follow the change of user.
 pub(crate) fn finish(sandbox: &Sandbox) -> Result<()> {
     let ambient = sandbox.ambient_capabilities & !sandbox.dropped_capabilities;
-    for capability in known_capabilities(ambient) {
+    for capability in in_bounding_set(ambient) {
         let mut sets = thread::capabilities(None)?;
         sets.inheritable |= capability;
         thread::set_capabilities(None, sets)?;
@@ -129,8 +130,9 @@ pub(crate) fn remove_private_tmp(name: &str) {
     }
 }
 
-/// Returns the capabilities of a mask that are in the bounding set.
-fn known_capabilities(mask: u64) -> impl Iterator<Item = CapabilitySet> {
+/// Returns the capabilities of a mask that are in the bounding set. The query fails for a
+/// capability that this kernel does not know, and no process can have such a capability.
+fn in_bounding_set(mask: u64) -> impl Iterator<Item = CapabilitySet> {
     let bits = (0..u64::BITS).map(|number| 1 << number).filter(move |bit| mask & bit != 0);
     bits.map(CapabilitySet::from_bits_retain)
         .filter(|capability| thread::capability_is_in_bounding_set(*capability).unwrap_or(false))
@@ -154,18 +156,23 @@ fn change_mounts(name: &str, sandbox: &Sandbox) -> Result<()> {
     Ok(())
 }
 
+/// Returns the changes of the mount namespace. Those for `paths` come first, the strictest last.
 fn plan(name: &str, sandbox: &Sandbox) -> Result<Vec<(PathBuf, Change)>> {
     let mut changes = Vec::new();
     let mut paths = sandbox.paths.clone();
     paths.sort_by_key(|(_, access)| *access);
     for (path, access) in paths {
         let path = match fs::canonicalize(path.trim_start_matches('-')) {
-            Err(_) if path.starts_with('-') => continue,
+            Err(error) if path.starts_with('-') => {
+                warn_unless_missing(&path, &error);
+                continue;
+            }
             found => found.with_context(|| format!("cannot find {path}"))?,
         };
         let change = match access {
             Access::ReadWrite => detach(&path)?,
             Access::ReadOnly => Change::ReadOnly,
+            // If a directory is taken for a file, the mount fails and the unit does not start.
             Access::Inaccessible if path.is_dir() => Change::Hide,
             Access::Inaccessible => {
                 File::create(INACCESSIBLE_FILE)?
@@ -189,12 +196,21 @@ fn plan(name: &str, sandbox: &Sandbox) -> Result<Vec<(PathBuf, Change)>> {
         changes.retain(|(path, _)| !path.starts_with("/dev"));
         changes.push(("/dev".into(), Change::EmptyDev));
         for path in PSEUDO_DEVICES.map(|device| Path::new("/dev").join(device)) {
+            // A device that cannot be examined is left out, which only restricts the unit further.
             if path.exists() {
                 changes.push((path.clone(), detach(&path)?));
             }
         }
     }
     Ok(changes)
+}
+
+/// Reports an optional path that may exist, but gets no mount because it cannot be resolved.
+fn warn_unless_missing(path: &str, error: &std::io::Error) {
+    if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) {
+        // A warning that cannot be written must not stop the unit.
+        writeln!(std::io::stderr(), "the sandbox skips {path}: {error}").ok();
+    }
 }
 
 fn detach(path: &Path) -> Result<Change> {
