@@ -40,6 +40,13 @@ struct Connection {
     device: Option<String>,
 }
 
+/// A network device that init has set up.
+struct Device {
+    name: String,
+    /// The path of the file that configures the device, or empty if there is none.
+    source: String,
+}
+
 /// The options before the object.
 #[derive(Default)]
 struct Format<'a> {
@@ -79,7 +86,8 @@ fn run(flags: &Parsed) -> Result<()> {
         }
         ["id" | "uuid", name] | [name] if is("delete") => {
             let path = host.root.join(&find(&host, name)?.path)?;
-            ensure!(path.exists(), "{name} has no file: a device without one always uses DHCP");
+            let has_file = path.try_exists().with_context(|| path.display().to_string())?;
+            ensure!(has_file, "{name} has no file: a device without one always uses DHCP");
             fs::remove_file(&path).with_context(|| format!("cannot remove {}", path.display()))
         }
         _ => bail!("connection {verb} is not supported, or has the wrong operands"),
@@ -115,28 +123,23 @@ fn split_options<'a>(mut words: &'a [&'a str]) -> Result<(Format<'a>, &'a [&'a s
 
 /// Returns the keyfiles, and then a connection for each Ethernet device that no file configures.
 fn connections(host: &Host) -> Result<Vec<Connection>> {
-    let mut devices = Vec::new();
-    for record in drop_ins(&host.root, &[DEVICE_SOURCES], "")? {
-        let name = record.rsplit('/').next().unwrap_or_default().to_owned();
-        devices.push((name, host.root.read(&record)?));
-    }
+    let mut devices = active_devices(host)?;
 
     let mut connections = Vec::new();
     for path in drop_ins(&host.root, &[KEYFILES], ".nmconnection")? {
         let keyfile = Keyfile::parse(&host.root.read(&path)?).with_context(|| path.clone())?;
         // A made-up connection stays active when it gets its file.
-        let device = devices.iter().position(|(name, source)| {
+        let index = devices.iter().position(|Device { name, source }| {
             *source == path || (source.is_empty() && keyfile.interface_name() == name)
         });
-        let device = device.map(|index| devices.remove(index).0);
+        let device = index.map(|index| devices.remove(index).name);
         connections.push(Connection { path, keyfile, device });
     }
 
-    let is_hardware = |name: &str| {
-        host.path(&format!("/sys/class/net/{name}/device")).is_ok_and(|path| path.exists())
-    };
-    for (name, _) in devices.iter().filter(|(name, source)| source.is_empty() && is_hardware(name))
-    {
+    for Device { name, source } in &devices {
+        if !source.is_empty() || !is_hardware(host, name) {
+            continue;
+        }
         let is_free = |id: &String| connections.iter().all(|other| other.name() != id);
         let mut ids =
             (1..=connections.len() + 1).map(|number| format!("Wired connection {number}"));
@@ -149,6 +152,20 @@ fn connections(host: &Host) -> Result<Vec<Connection>> {
         });
     }
     Ok(connections)
+}
+
+fn active_devices(host: &Host) -> Result<Vec<Device>> {
+    let mut devices = Vec::new();
+    for record in drop_ins(&host.root, &[DEVICE_SOURCES], "")? {
+        let name = record.rsplit('/').next().unwrap_or_default().to_owned();
+        devices.push(Device { name, source: host.root.read(&record)? });
+    }
+    Ok(devices)
+}
+
+/// Tests for the link `device`, which virtual interfaces lack. Every user can read it in sysfs.
+fn is_hardware(host: &Host, name: &str) -> bool {
+    host.path(&format!("/sys/class/net/{name}/device")).is_ok_and(|path| path.exists())
 }
 
 impl Connection {
@@ -220,6 +237,9 @@ fn add(host: &Host, settings: &[&str]) -> Result<()> {
 }
 
 /// Returns a path for a connection's keyfile that no other has.
+///
+/// A user who may not search the directory gets a path too, because listing connections needs one.
+/// That user cannot write there, so no keyfile is replaced.
 fn path_for(host: &Host, id: &str) -> Result<String> {
     let mut stem = format!("{KEYFILES}/{}", id.replace('/', "_"));
     while host.path(&format!("{stem}.nmconnection"))?.exists() {

@@ -56,7 +56,7 @@ pub(crate) enum Role {
     Dependency,
 }
 
-/// Adds a package's files, and returns whether the package is of a kind that is installed.
+/// Adds a package's files. Returns `false`, and adds nothing, for one of [`SKIPPED_PACKAGES`].
 pub(crate) fn install(root: &mut Tree, deb: &Deb, role: Role) -> Result<bool> {
     let name = &deb.package.name;
     if SKIPPED_PACKAGES.contains(&name.as_str()) {
@@ -70,10 +70,7 @@ pub(crate) fn install(root: &mut Tree, deb: &Deb, role: Role) -> Result<bool> {
         if SKIPPED_DIRECTORIES.iter().any(|directory| short.starts_with(directory)) {
             continue;
         }
-        let is_hidden_by = |directory: &&str| {
-            *directory != "/etc" && path.starts_with(&format!("{}/", &directory[1..]))
-        };
-        if WRITABLE.iter().any(is_hidden_by) {
+        if is_hidden_at_boot(&path) {
             tracing::warn!(
                 "{name}: /{path} is left out, because the host keeps its own files there"
             );
@@ -102,6 +99,13 @@ pub(crate) fn install(root: &mut Tree, deb: &Deb, role: Role) -> Result<bool> {
         root.insert("lib64", Node::symlink("usr/lib64"))?;
     }
     Ok(true)
+}
+
+/// Tests whether a path, given without its leading slash, is in a directory that the host replaces
+/// by a writable one. `/etc` is an overlay, so the image's files stay visible there.
+fn is_hidden_at_boot(path: &str) -> bool {
+    let mut replaced = WRITABLE.into_iter().filter(|directory| *directory != "/etc");
+    replaced.any(|directory| path.starts_with(&format!("{}/", &directory[1..])))
 }
 
 fn is_applet(node: &Node) -> bool {

@@ -68,6 +68,7 @@ fn run(flags: &Parsed) -> Result<()> {
         [kind @ ("container" | "image" | "network" | "volume"), "exists", name] => {
             return if exists(&host, kind, name)? { Ok(()) } else { Err(Exit(1).into()) };
         }
+        // The name is the last word, unless `--ignore` follows it.
         [kind @ ("network" | "volume"), "create", .., name, "--ignore"]
         | [kind @ ("network" | "volume"), "create", .., name]
             if words.contains(&"--ignore") =>
@@ -122,7 +123,8 @@ fn exists(host: &Host, kind: &str, name: &str) -> Result<bool> {
     if answers { Ok(false) } else { Err(Exit(PODMAN_FAILURE).into()) }
 }
 
-/// Returns a container's state, or `None` if it does not exist.
+/// Returns a container's state, or `None` if it does not exist or the engine does not answer.
+/// Callers treat both as a container that does not run yet.
 fn state(host: &Host, name: &str) -> Result<Option<State>> {
     let mut inspect = docker(host)?;
     let output = inspect
@@ -252,6 +254,7 @@ fn own_limits() -> impl Iterator<Item = String> {
 /// Removes a container. It is stopped first, so that it gets its stop signal and timeout.
 fn remove_container(host: &Host, name: &str) -> Result<()> {
     if exists(host, "container", name)? {
+        // If the stop fails, `rm --force` kills the container.
         docker(host)?.args(["stop", "--", name]).stdout(Stdio::null()).status()?;
         let removed = docker(host)?.args(["rm", "--force", "--", name]).output()?;
         ensure!(removed.status.success(), "{}", String::from_utf8_lossy(&removed.stderr).trim());
@@ -259,6 +262,7 @@ fn remove_container(host: &Host, name: &str) -> Result<()> {
     Ok(())
 }
 
+/// A flag with its dashes, and its value.
 type Flag<'a> = (&'a str, Option<&'a str>);
 
 /// Splits the arguments of `run` into flags with their values, and the image with its command.

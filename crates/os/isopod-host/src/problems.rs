@@ -11,7 +11,7 @@ use crate::rescue::RESCUE_REASON;
 use crate::volumes::mdadm::{self, Health};
 use crate::{mirror, reserve, timesync, volumes};
 
-/// A unit that waits for a restart after so many earlier ones is not about to recover.
+/// The number of restarts from which a unit that is restarting again counts as failing.
 const CRASH_LOOP_RESTARTS: u32 = 3;
 
 /// Something that needs attention. `isopod status` reads it as JSON.
@@ -115,10 +115,6 @@ fn failed_units(units: &[UnitStatus]) -> Vec<Problem> {
         state => state == State::Failed,
     };
     let failed = || units.iter().filter(has_failed);
-    let holds_back = |mount: &UnitStatus, unit: &UnitStatus| {
-        mount.kind == Kind::Mount
-            && unit.message == Some(format!("it requires {}, which failed", mount.name))
-    };
 
     let describe = |unit: &UnitStatus| {
         let name = &unit.name;
@@ -138,6 +134,13 @@ fn failed_units(units: &[UnitStatus]) -> Vec<Problem> {
         unit.kind != Kind::Mount && failed().any(|mount| holds_back(mount, unit))
     };
     failed().filter(|unit| !is_named_with_mount(unit)).map(describe).collect()
+}
+
+/// Tests whether `unit` has failed because `mount` has. Init reports that cause only as a message,
+/// so this text must match that of isopod-init's scheduler. Otherwise both are reported separately.
+fn holds_back(mount: &UnitStatus, unit: &UnitStatus) -> bool {
+    mount.kind == Kind::Mount
+        && unit.message == Some(format!("it requires {}, which failed", mount.name))
 }
 
 #[cfg(test)]

@@ -82,6 +82,7 @@ fn successor(old: &Recipe, version: Option<&str>) -> Result<Recipe> {
         None => next_version(&old.version).context("the last version is invalid: use --version")?,
     };
 
+    // Apt can update only a kernel that is named by its package.
     if old.kernel.as_deref().is_none_or(apt::is_file) {
         match old.components.get(KERNEL_COMPONENT).and_then(|release| metapackage(release)) {
             Some(name) => recipe.kernel = Some(name),

@@ -10,7 +10,7 @@ use isopod_command::Operands;
 use crate::host::{DISK_FLAGS, Host, ROOT_FLAGS};
 use crate::{Action, data, reserve, say};
 
-/// The runs of e2fsck. A repair can uncover more damage, so only a run without any is believed.
+/// The most runs of e2fsck. A repair can uncover more damage, so it runs until it finds none.
 const MAX_RUNS: usize = 4;
 /// The lowest exit status with which e2fsck says that it could not check at all.
 const OPERATIONAL_ERROR: i32 = 8;

@@ -56,6 +56,7 @@ fn run(host: &Host, is_query: bool) -> Result<()> {
     }
 
     let mut ntpd = Command::new("ntpd");
+    // `-wqd` prints the offsets and quits without setting the clock. `-n` stays in the foreground.
     ntpd.arg(if is_query { "-wqd" } else { "-n" });
     ntpd.args(servers.iter().flat_map(|server| ["-p", server]));
     Err(ntpd.exec()).context("cannot run ntpd")
@@ -86,7 +87,8 @@ pub(crate) fn read(root: &Root) -> Result<(Servers, Vec<Finding>)> {
     let mut servers = Servers::default();
     let mut findings = Vec::new();
     for file in [SETTINGS.to_owned()].into_iter().chain(drop_ins) {
-        // The service is not root. Failing on a private file would make every update unhealthy.
+        // The service does not run as root, so a file may be unreadable. That is only reported,
+        // because a failed unit would make every update count as unhealthy.
         let text = root.read(&file).map_err(anyhow::Error::from);
         let lines = text.and_then(|text| Ok(isopod_systemd::parse(&text)?));
         let notes = match lines {

@@ -45,7 +45,7 @@ pub(crate) fn edit(host: &Host, name: &str, reads_stdin: bool) -> Result<()> {
         run_editor(&host.root.read(&path)?)?
     };
 
-    // The parser skips such lines, as systemd's does, and the change would have no effect.
+    // Like systemd's, the parser skips lines before the first section, so they would have no effect.
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     let first = lines.find(|line| !line.starts_with(['#', ';']));
     ensure!(

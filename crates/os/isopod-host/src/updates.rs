@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::ErrorKind;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_command::{Flag, Operands, Parsed, boolean, text};
 use isopod_init_config::Request;
 use isopod_update::{Entry, Remote, Slot, Slots, Source};
@@ -150,23 +150,25 @@ pub(crate) fn stage(host: &Host, image: &str, accept: Accept) -> Result<Option<S
         return Ok(None);
     }
     let version = &release.version;
-    let running = &slots.running().version;
-    match slots.passive().filter(holds) {
-        Some(entry) if entry.slot == slots.next().slot => {
-            Baseline::record(host, &release.root_hash)?;
-            return Ok(Some(version.clone()));
-        }
-        _ if accept == Accept::Any => {}
-        // Replaying an old signed release must not bring back its vulnerabilities.
-        _ if !release.is_newer_than(running) => {
-            bail!("version {version} is not newer than {running}: use --force")
-        }
-        Some(_) if accept == Accept::Newer => {
-            bail!("version {version} was rolled back: use --force to try it again")
-        }
-        _ => {}
+    let earlier_copy = slots.passive().filter(holds);
+    let is_staged = earlier_copy.is_some_and(|entry| entry.slot == slots.next().slot);
+    if is_staged {
+        Baseline::record(host, &release.root_hash)?;
+        return Ok(Some(version.clone()));
     }
+
     if accept != Accept::Any {
+        // Replaying an old signed release must not bring back its vulnerabilities.
+        let running = &slots.running().version;
+        ensure!(
+            release.is_newer_than(running),
+            "version {version} is not newer than {running}: use --force"
+        );
+        // A newer release that is in the passive slot and does not boot next was rolled back.
+        ensure!(
+            earlier_copy.is_none() || accept == Accept::Rejected,
+            "version {version} was rolled back: use --force to try it again"
+        );
         release.check_fallback_to(isopod_base::version::current())?;
     }
 

@@ -105,6 +105,7 @@ impl<'a> Image<'a> {
         called
     }
 
+    /// Tests whether the host has a program, given by its path or by a name to search for.
     pub(super) fn has(&self, program: &str) -> bool {
         if !program.starts_with('/') {
             return SEARCH_PATH.iter().any(|directory| self.has(&format!("{directory}/{program}")));
@@ -112,17 +113,21 @@ impl<'a> Image<'a> {
         let path = real_path(program);
         let short = path.strip_prefix("/usr").unwrap_or(&path).trim_start_matches('/');
         let is_built_in = APPLETS.split_whitespace().chain(OWN_PROGRAMS).any(|own| own == short);
+        is_built_in || self.configured.contains(&path) || self.is_probably_downloaded(&path)
+    }
 
-        // A program in a writable place that the configuration names twice is probably downloaded.
+    /// Guesses whether the host fetches a program itself. The program must be in a writable place,
+    /// and the configuration must name it or its directory twice: to download it, and to run it.
+    fn is_probably_downloaded(&self, path: &str) -> bool {
         let is_writable = ["/var/", "/etc/", "/run/", "/tmp/"]
             .iter()
             .any(|directory| path.starts_with(directory));
         let directory = path.rsplit_once('/').map_or("", |(directory, _)| directory);
         let named = self.texts.values().flat_map(|text| paths_in(text)).map(real_path);
-        let mentions =
-            named.filter(|other| *other == path || other.trim_end_matches('/') == directory);
+        let mentions = named
+            .filter(|other| other.as_str() == path || other.trim_end_matches('/') == directory);
 
-        is_built_in || self.configured.contains(&path) || (is_writable && mentions.count() > 1)
+        is_writable && mentions.count() > 1
     }
 }
 

@@ -50,6 +50,7 @@ fn a_program_whose_loader_the_image_lacks_is_refused() -> Result<()> {
     let assemble = "assemble build --cache cache --format tar --name release";
     for (variable, command, program) in [
         ("ISOPOD_INIT_BIN", BUILD.to_owned(), "/sbin/isopod-init"),
+        // `--program` names this program, so no variable is needed.
         ("UNUSED", BUILD.replace("stand-in", "/bin/true"), "/usr/bin/isopod"),
         ("ISOBOX_BIN", format!("{assemble} toolbox.yml"), "/bin/isobox"),
         ("ISOBOX_BIN", format!("{assemble} service.yml"), "/bin/isobox"),
@@ -103,7 +104,7 @@ fn a_release_holds_its_images_and_becomes_a_box() -> Result<()> {
     assert!(table.contains("No problems found") && table.contains("isopod-data"), "{table}");
     shell(&scratch, "for each in a.raw a.vmdk a.qcow2; do qemu-img compare box.img $each; done")?;
 
-    // Only an init that knows the mode is installed as a set-user-ID program.
+    // Init is installed as the set-user-ID `sudo` only if it contains sudo's usage text.
     let list_setuid = "unsquashfs -ll release/root.img | awk '/^-..s/ {print $1, $NF}'";
     assert_eq!(shell(&scratch, list_setuid)?, "");
     scratch.write("stand-in", SUDO_USAGE)?;

@@ -10,6 +10,7 @@ const CONFIG: &str = r#"{"ignition": {"version": "3.4.0"},
   "storage": {"files": [{"path": "/var/rows", "contents": {"source": "data:,precious%20rows"}}]}}"#;
 
 /// `boot SCRIPT` boots the disk in a mount namespace, and runs the script on the booted host.
+/// `zero BLOCK` overwrites a block of the data partition with zeros.
 const MACHINE: &str = r#"
 mkdir -p root/var root/run root/sbin root/usr/lib/systemd/system; ln -s var/home root/home; cp /sbin/e2fsck root/sbin
 for unit in sshd app; do printf '[Service]\nExecStart=/a\n' >root/usr/lib/systemd/system/$unit.service; done

@@ -7,7 +7,6 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use isopod_init_config::{Request, Response};
-
 use isopod_update::{Directory, Entry, KernelArguments, Slots, Source};
 
 use crate::Scratch;
@@ -42,6 +41,12 @@ pub(crate) fn installed() -> Result<Scratch> {
     Ok(scratch)
 }
 
+/// Creates `good.key`, and makes the host trust it.
+fn trust_new_key(scratch: &Scratch) -> Result<()> {
+    scratch.run("host keygen good")?;
+    scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)
+}
+
 /// Acts as systemd-boot: picks an entry and counts the attempt. Checks that the entry's kernel and
 /// root are whole, and returns its version.
 fn boot(scratch: &Scratch) -> Result<String> {
@@ -54,6 +59,7 @@ fn boot(scratch: &Scratch) -> Result<String> {
                 .map(|it| (name, it)),
         );
     }
+
     let best = entries
         .into_iter()
         .max_by_key(|(_, entry)| (entry.tries_left != Some(0), entry.generation));
@@ -62,9 +68,19 @@ fn boot(scratch: &Scratch) -> Result<String> {
         let counted = format!("isopod-{}+{}-1.conf", entry.generation, tries - 1);
         std::fs::rename(directory.join(name), directory.join(counted))?;
     }
+
+    check_slot(scratch, &entry)?;
+    scratch.write("root/proc/cmdline", &entry.options)?;
+    Ok(entry.version)
+}
+
+/// Checks that an entry's kernel and root hold the bytes that [`release`] gives its version.
+fn check_slot(scratch: &Scratch, entry: &Entry) -> Result<()> {
     let version: u8 = entry.version.parse()?;
     let kernel = format!("root/boot/isopod/{:?}.efi", entry.slot).to_lowercase();
     assert_eq!(std::fs::read(scratch.path(&kernel))?, [version; 100]);
+
+    // A root's PARTUUID is the first half of its root hash.
     let disk = std::fs::File::open(scratch.path("disk"))?;
     let table = isopod_block::partitions::Table::read(&disk)?.context("no table")?;
     let id = isopod_block::uuid::parse(&entry.root_hash().context("no hash")?[..32])
@@ -73,8 +89,7 @@ fn boot(scratch: &Scratch) -> Result<String> {
     let mut image = [0; 8192];
     std::os::unix::fs::FileExt::read_exact_at(&disk, &mut image, root.start * 512)?;
     assert_eq!(image, [version; 8192]);
-    scratch.write("root/proc/cmdline", &entry.options)?;
-    Ok(entry.version)
+    Ok(())
 }
 
 /// Runs a command against an init without units, until it asks for a reboot.
@@ -159,8 +174,7 @@ fn signed_updates_are_confirmed_or_rolled_back() -> Result<()> {
 fn an_update_that_skips_a_minor_release_of_isopod_needs_force() -> Result<()> {
     let scratch = installed()?;
     let (_registry, address) = scratch.registry()?;
-    scratch.run("host keygen good")?;
-    scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)?;
+    trust_new_key(&scratch)?;
     let minor: u64 = env!("CARGO_PKG_VERSION_MINOR").parse()?;
     for (version, ahead) in [(2, 1), (3, 2)] {
         let isopod = format!("{}.{}.7", env!("CARGO_PKG_VERSION_MAJOR"), minor + ahead);
@@ -183,8 +197,7 @@ fn an_update_that_skips_a_minor_release_of_isopod_needs_force() -> Result<()> {
 fn a_refused_update_leaves_the_records_of_the_slots_alone() -> Result<()> {
     let scratch = installed()?;
     let (_registry, address) = scratch.registry()?;
-    scratch.run("host keygen good")?;
-    scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)?;
+    trust_new_key(&scratch)?;
     for version in [2, 3] {
         release(&scratch, version)?;
         scratch.run(&format!("host publish --key good.key v{version} {address}/os:{version}"))?;
@@ -207,8 +220,7 @@ fn a_refused_update_leaves_the_records_of_the_slots_alone() -> Result<()> {
 fn an_update_that_loses_an_address_falls_back() -> Result<()> {
     let scratch = installed()?;
     let (_registry, address) = scratch.registry()?;
-    scratch.run("host keygen good")?;
-    scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)?;
+    trust_new_key(&scratch)?;
     scratch.write("root/etc/isopod/host.yaml", "healthy_for: 0s\nhealth_timeout: 1s")?;
     release(&scratch, 2)?;
     scratch.run(&format!("host publish --key good.key v2 {address}/os"))?;
@@ -233,8 +245,7 @@ fn publish_and_update_use_the_stored_login() -> Result<()> {
     let auth =
         format!("auth: {{htpasswd: {{realm: r, path: {}}}}}", scratch.path("users").display());
     let (_registry, address) = scratch.registry_with(&auth)?;
-    scratch.run("host keygen good")?;
-    scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)?;
+    trust_new_key(&scratch)?;
     release(&scratch, 2)?;
     let publish = format!("host publish --key good.key v2 {address}/os");
     let update = format!("host update {HOST} {address}/os");
@@ -258,8 +269,7 @@ fn publish_and_update_use_the_stored_login() -> Result<()> {
 fn a_cluster_step_updates_retries_and_rolls_back() -> Result<()> {
     let scratch = installed()?;
     let (_registry, address) = scratch.registry()?;
-    scratch.run("host keygen good")?;
-    scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)?;
+    trust_new_key(&scratch)?;
     release(&scratch, 2)?;
     scratch.run(&format!("host publish --key good.key v2 {address}/os:2"))?;
     let apply = format!("cluster-step apply {address}/os:2");
@@ -287,8 +297,7 @@ fn a_cluster_step_updates_retries_and_rolls_back() -> Result<()> {
 fn a_cluster_step_stages_without_a_reboot_and_applies_without_the_registry() -> Result<()> {
     let scratch = installed()?;
     let (registry, address) = scratch.registry()?;
-    scratch.run("host keygen good")?;
-    scratch.write("root/etc/isopod/update-keys/good.pub", scratch.read("good.pub")?)?;
+    trust_new_key(&scratch)?;
     release(&scratch, 2)?;
     for version in [1, 2] {
         scratch.run(&format!("host publish --key good.key v{version} {address}/os:{version}"))?;
