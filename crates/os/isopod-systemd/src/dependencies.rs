@@ -68,7 +68,7 @@ type Units = BTreeMap<String, Settings>;
 
 /// Translates all units, and reports everything that is not honoured.
 ///
-/// [`Unit`] cannot express every condition. A unit with such a one is left out, and reported.
+/// [`Unit`] cannot express every condition. A unit that needs more is left out, and reported.
 pub fn translate(directory: &UnitDirectory) -> (Vec<Unit>, Vec<Note>) {
     let (files, mut notes) = translate_extended(directory);
     let mut units = Vec::new();
@@ -208,7 +208,8 @@ fn enable(directory: &UnitDirectory, enabled: &BTreeSet<String>, units: &mut Uni
         links.extend(owners.map(|it| (it.owner.clone(), name.as_str(), it.is_required)));
     }
 
-    // An owner that is a unit pulls the other in. A target of the boot enables it.
+    // An owner that exists as a unit gets the linked unit as a dependency. Boot targets usually do
+    // not exist as units, so a link from such a target enables the linked unit instead.
     for (owner, name, required) in links {
         if let Some(Settings { unit: UnitFile { unit, .. }, .. }) = units.get_mut(&owner) {
             let list = if required { &mut unit.requires } else { &mut unit.wants };
@@ -341,15 +342,16 @@ fn resolve_name(directory: &UnitDirectory, known: &BTreeSet<String>, name: &str)
 struct MountOrder {
     name: String,
     target: PathBuf,
+    /// Whether the mount is ordered after a unit other than a device.
     waits_for_unit: bool,
 }
 
-/// Orders mounts after their parents, and services after mounts, as `local-fs.target` does.
-fn order_after_mounts(units: &mut Units) {
+fn mount_orders(units: &Units) -> Vec<MountOrder> {
+    // The units that another unit's `Before=` names.
     let delayed: BTreeSet<String> =
         units.values().flat_map(|other| other.unit.before.clone()).collect();
     let mut mounts = Vec::new();
-    for (name, Settings { unit, .. }) in units.iter() {
+    for (name, Settings { unit, .. }) in units {
         if let Some(mount) = &unit.mount {
             // A device waits for no unit, so it closes no cycle.
             let follows_a_unit = unit.after.iter().any(|other| suffix(other) != "device");
@@ -360,23 +362,31 @@ fn order_after_mounts(units: &mut Units) {
             });
         }
     }
+    mounts
+}
 
+/// Orders mounts after their parents, and services after mounts, as `local-fs.target` does.
+fn order_after_mounts(units: &mut Units) {
+    let mounts = mount_orders(units);
     for (name, Settings { unit, mounts_for, default_dependencies, .. }) in units {
         let unit = &mut unit.unit;
         for MountOrder { name: other, target, .. } in mounts.iter().filter(|it| it.name != *name) {
+            // A unit needs the mounts above its `RequiresMountsFor=`, its mount point and its source.
             let own = unit
                 .mount
                 .iter()
                 .flat_map(|mount| [mount.target.as_path(), Path::new(&mount.source)]);
             let mut paths = mounts_for.iter().map(Path::new).chain(own);
+            let needs_mount = paths.any(|path| path.starts_with(target));
+
             // Ordering every service after a mount that itself waits for one would be a cycle.
-            let waits = mounts
+            let may_close_cycle = mounts
                 .iter()
                 .any(|above| above.waits_for_unit && target.starts_with(&above.target));
-            if paths.any(|path| path.starts_with(target)) {
+            if needs_mount {
                 unit.requires.push(other.clone());
                 unit.after.push(other.clone());
-            } else if *default_dependencies && unit.kind != Kind::Mount && !waits {
+            } else if *default_dependencies && unit.kind != Kind::Mount && !may_close_cycle {
                 unit.after.push(other.clone());
             }
         }
@@ -399,7 +409,7 @@ fn order_after_preparation(units: &mut Units) {
         for (name, settings) in units.iter_mut().filter(|(name, _)| !earlier.contains(*name)) {
             let unit = &mut settings.unit;
             let waits = match first {
-                IMAGES_UNIT => unit.after.iter().any(|other| other == "docker.service"),
+                IMAGES_UNIT => unit.after.iter().any(|other| other == ENGINE_UNIT),
                 _ => settings.default_dependencies && suffix(name) == "service",
             };
             if waits && !unit.after.iter().any(|other| other == first) {

@@ -25,6 +25,9 @@ const TIMER_COMMAND: [&str; 3] = ["/usr/bin/isopod", "host", "timer"];
 /// systemd's `DefaultTimeoutStartSec` and `DefaultTimeoutStopSec`.
 const DEFAULT_TIMEOUT_MS: u64 = 90_000;
 
+/// Stands for an infinite stop timeout, which the unit format cannot express. It is 49 days.
+const LONGEST_STOP_TIMEOUT_MS: u64 = u32::MAX as u64;
+
 /// A translated unit whose dependencies still have systemd's names.
 pub(crate) struct Settings {
     pub(crate) unit: UnitFile,
@@ -33,6 +36,7 @@ pub(crate) struct Settings {
     pub(crate) installed_in: Vec<InstallLink>,
     /// The targets of the boot that require this unit.
     pub(crate) required_by: Vec<String>,
+    /// The paths of `RequiresMountsFor=`.
     pub(crate) mounts_for: Vec<String>,
     pub(crate) default_dependencies: bool,
     pub(crate) notes: Vec<String>,
@@ -152,7 +156,7 @@ impl Settings {
             return Ok(());
         }
 
-        // Guards and sockets fail closed: the unit does not run without them.
+        // Guards and sockets fail closed: with an invalid value, the unit does not run.
         let refused =
             |source| UnitError::Refused { key: key.clone(), value: value.clone(), source };
         if let Some(guard) = Guard::of(line) {
@@ -186,6 +190,7 @@ impl Settings {
         match guard {
             Guard::Condition(test) => self.conditions.add(test, value),
             Guard::Assertion(test) => self.assertions.add(test, value),
+            // `assign` tells whether it knows the key, which `Guard::of` has checked already.
             Guard::Sandbox => self.sandbox.assign(key, value).map(drop),
         }
     }
@@ -276,7 +281,7 @@ impl Settings {
                     self.start_timeout = Some(timeout);
                 }
                 if key != "TimeoutStartSec" {
-                    unit.stop_timeout_ms = timeout.limit_ms().unwrap_or(u32::MAX.into());
+                    unit.stop_timeout_ms = timeout.limit_ms().unwrap_or(LONGEST_STOP_TIMEOUT_MS);
                 }
             }
             "KillMode" if value == "process" => unit.kill_mode = KillMode::Process,
@@ -318,7 +323,7 @@ impl Settings {
                 for word in words(value)? {
                     match word.split_once('=') {
                         Some((name, value)) => {
-                            drop(unit.environment.insert(name.into(), value.into()))
+                            unit.environment.insert(name.into(), value.into());
                         }
                         None => {
                             self.notes.push(format!("Environment=: {word:?} is not NAME=VALUE"))
@@ -406,6 +411,7 @@ impl Settings {
                     .extend(devices::path_of(&unit.name).map(|path| devices::wait_for(&path)));
                 self.default_dependencies = false;
             }
+            // A target runs nothing, and stays active.
             _ => (unit.kind, unit.remain_after_exit) = (Kind::Oneshot, true),
         }
         Ok(())

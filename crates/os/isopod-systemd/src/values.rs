@@ -37,13 +37,16 @@ fn tokens(text: &str) -> Result<Vec<Option<String>>, ValueError> {
         if quote.is_some() {
             return Err(ValueError::UnclosedQuote);
         }
-        tokens.push((first != ';' || word != ";").then_some(word));
+        // A quoted or escaped `;` starts with another character, and is an ordinary word.
+        let is_separator = first == ';' && word == ";";
+        tokens.push(if is_separator { None } else { Some(word) });
     }
 }
 
-/// Appends the character that follows a backslash. An unknown escape stays as it is.
+/// Decodes and appends the escape that follows a backslash. An unknown escape stays as it is.
 fn push_escape(word: &mut String, letters: &mut Peekable<Chars<'_>>) {
     let Some(letter) = letters.next() else { return word.push('\\') };
+    // Consumes `count` digits, if they give a valid character other than NUL after `prefix`.
     let mut numeric = |prefix: &str, count: usize, radix: u32| {
         let digits: String = letters.clone().take(count).collect();
         let code = u32::from_str_radix(&format!("{prefix}{digits}"), radix).ok();
@@ -116,11 +119,13 @@ pub(crate) fn boolean(text: &str) -> Result<bool, ValueError> {
 
 /// Parses a count with an optional binary suffix, such as `64K`.
 pub(crate) fn size(text: &str) -> Result<u64, ValueError> {
+    let invalid = || ValueError::Number(text.into());
     let digits = text.trim_end_matches(char::is_alphabetic);
-    let power = ["", "K", "M", "G", "T"].iter().position(|unit| *unit == &text[digits.len()..]);
-    let number = digits.trim().parse::<u64>().ok();
-    let size = number.zip(power).and_then(|(number, power)| number.checked_mul(1 << (10 * power)));
-    size.ok_or_else(|| ValueError::Number(text.into()))
+    let suffix = &text[digits.len()..];
+    let power =
+        ["", "K", "M", "G", "T"].iter().position(|unit| *unit == suffix).ok_or_else(invalid)?;
+    let number: u64 = digits.trim().parse().map_err(|_| invalid())?;
+    number.checked_mul(1 << (10 * power)).ok_or_else(invalid)
 }
 
 /// Returns the milliseconds of a finite time span of systemd.time(7), or `None` for any other text.
