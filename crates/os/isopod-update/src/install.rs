@@ -29,9 +29,14 @@ const SECTOR_BYTES: u64 = 512;
 
 const ESP_LABEL: &str = "ISOPOD-ESP";
 const MIN_ESP_BYTES: u64 = 128 * MIB;
+const MAX_ESP_BYTES: u64 = 1 << 30;
 const MIN_ROOT_BYTES: u64 = 256 * MIB;
-/// Each slot takes this fraction of the disk, up to [`MAX_SHARE_BYTES`].
-const SLOTS_PER_DISK: u64 = 10;
+const MAX_ROOT_BYTES: u64 = 1 << 40;
+/// A root partition is so many times as large as its verity partition. The hash tree takes about
+/// 1/127 of the root, with 32 bytes for each block of 4 KiB.
+const ROOT_TO_VERITY_RATIO: u64 = 64;
+/// Each slot takes the disk's size divided by this, up to [`MAX_SHARE_BYTES`].
+const SHARE_DIVISOR: u64 = 10;
 const MAX_SHARE_BYTES: u64 = 2048 * MIB;
 const MIN_DATA_BYTES: u64 = 64 * MIB;
 
@@ -61,9 +66,12 @@ fn install_on(
     config: Option<&[u8]>,
 ) -> Result<()> {
     let bios_loader = source.bios_loader()?;
-    bios_loader.as_deref().map(bios::check_loader).transpose()?;
+    if let Some(loader) = &bios_loader {
+        bios::check_loader(loader)?;
+    }
+
+    // The disks of a mirror get the same slots, and one PARTUUID for their data partitions.
     let data_id = uuid::mixed(uuid::random());
-    // The disks of a mirror get the same slots.
     let smallest_bytes = targets.iter().map(|target| target.bytes).min().unwrap_or_default();
     let root_bytes = slot_bytes(source.release().root.size, smallest_bytes);
     let mut tables = Vec::new();
@@ -112,6 +120,7 @@ pub fn partition_like(model: &Table, disk: &Path, wipe: bool) -> Result<()> {
         }
     }
 
+    // The data partition ends at the last whole MiB of the disk.
     let end = table.usable().1 + 1;
     let data = &mut table.parts[DATA_INDEX];
     data.sectors = (end - end % (MIB / SECTOR_BYTES)).saturating_sub(data.start);
@@ -158,7 +167,8 @@ impl<'a> Target<'a> {
         Ok(Self { path, file, device, bytes })
     }
 
-    /// Returns the same pair for all names of a disk or file.
+    /// Returns the device number of a disk, or the device and inode numbers of an image file. They
+    /// are the same for all of its names.
     fn identity(&self) -> Result<(u64, u64)> {
         let node = self.file.metadata().map_err(FileError::at("read", self.path))?;
         Ok(if self.device.is_some() { (node.rdev(), 0) } else { (node.dev(), node.ino()) })
@@ -205,8 +215,8 @@ fn contents(file: &File, disk: &Path) -> std::io::Result<Option<String>> {
 /// Returns the size of a slot's root. Only a new installation can change it, so it leaves room for
 /// releases of twice the size, and for much larger ones if the disk can spare that.
 fn slot_bytes(release_bytes: u64, disk_bytes: u64) -> u64 {
-    let share = (disk_bytes / SLOTS_PER_DISK).min(MAX_SHARE_BYTES);
-    release_bytes.saturating_mul(2).max(share).clamp(MIN_ROOT_BYTES, 1 << 40)
+    let share = (disk_bytes / SHARE_DIVISOR).min(MAX_SHARE_BYTES);
+    release_bytes.saturating_mul(2).max(share).clamp(MIN_ROOT_BYTES, MAX_ROOT_BYTES)
 }
 
 /// Returns the partition table of a new installation. The data partition gets its smallest size,
@@ -215,9 +225,11 @@ fn lay_out(source: &Directory, disk_bytes: u64, root_bytes: u64, with_bios: bool
     let release = source.release();
     let [root_id, verity_id] =
         release.partition_ids().ok_or_else(|| refuse("invalid root hash"))?;
-    // GRUB needs a second copy of each kernel.
+    // The ESP has room for two kernels of twice the size. GRUB needs a second copy of each.
     let kernel_copies = if with_bios { 8 } else { 4 };
-    let esp_bytes = release.kernel.size.saturating_mul(kernel_copies).clamp(MIN_ESP_BYTES, 1 << 30);
+    let esp_bytes =
+        release.kernel.size.saturating_mul(kernel_copies).clamp(MIN_ESP_BYTES, MAX_ESP_BYTES);
+    let verity_bytes = root_bytes / ROOT_TO_VERITY_RATIO;
     let root = Uuid::root(architecture(source));
     let verity = Uuid::root_verity(architecture(source));
 
@@ -226,9 +238,9 @@ fn lay_out(source: &Directory, disk_bytes: u64, root_bytes: u64, with_bios: bool
     for (index, (label, kind, id, bytes)) in [
         ("isopod-esp", Uuid::ESP, uuid::random(), esp_bytes),
         ("isopod-root-a", root, root_id, root_bytes),
-        ("isopod-verity-a", verity, verity_id, root_bytes / 64),
+        ("isopod-verity-a", verity, verity_id, verity_bytes),
         ("isopod-root-b", root, uuid::random(), root_bytes),
-        ("isopod-verity-b", verity, uuid::random(), root_bytes / 64),
+        ("isopod-verity-b", verity, uuid::random(), verity_bytes),
         ("isopod-data", Uuid::LINUX_DATA, uuid::random(), MIN_DATA_BYTES),
     ]
     .into_iter()
@@ -251,6 +263,8 @@ fn lay_out(source: &Directory, disk_bytes: u64, root_bytes: u64, with_bios: bool
             ..Part::default()
         };
     }
+
+    // The last MiB holds the backup GPT.
     let needed_mib = start * SECTOR_BYTES / MIB + 1;
     if disk_bytes < needed_mib * MIB {
         return Err(refuse(format!("the disk is too small: it needs {needed_mib} MiB")));
