@@ -162,7 +162,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
 #[test]
 fn power_cuts_lose_nothing_acknowledged() {
     let mut random = Random::new(3);
-    for seed in 0..40 {
+    for trial in 0..40 {
         let dir = TempDir::new().unwrap();
         let disk = FaultyDisk::default();
         let config = StoreConfig {
@@ -187,11 +187,11 @@ fn power_cuts_lose_nothing_acknowledged() {
             });
             disk.crash(&mut random);
         }
-        let store = Store::open(config).unwrap_or_else(|error| panic!("seed {seed}: {error:?}"));
+        let store = Store::open(config).unwrap_or_else(|error| panic!("trial {trial}: {error:?}"));
         run(async {
             store.wait_ready().await.unwrap();
             let found = get(&store, "counter").await.map_or(0, |text| text.parse().unwrap());
-            assert!(found >= acknowledged, "seed {seed}: {found} of {acknowledged}");
+            assert!(found >= acknowledged, "trial {trial}: {found} of {acknowledged}");
         });
     }
 }
@@ -252,7 +252,7 @@ fn a_second_member_is_added_before_it_runs() {
         store.publish().await.unwrap();
         let added = store.member_add(vec!["http://a:1".to_owned()], false, 1).await.unwrap();
         assert!(store.membership().members.contains_key(&added.id));
-        // Nothing can be decided from here on.
+        // The quorum is now two, and the second member does not run.
         assert!(store.propose(put("key", "value")).await.is_err());
     });
 }
