@@ -34,7 +34,7 @@ pub fn generate(seed: u64) -> History {
             (Command::Restore, Root)
         } else {
             let mut commands = std::iter::repeat_with(|| random.command(index));
-            let command = commands.find(|it| record.admits(it)).expect("there is no end");
+            let command = commands.find(|it| record.admits(it)).expect("the iterator is infinite");
             let actor = random.pick(actors(&command));
             (command, actor)
         };
@@ -45,7 +45,7 @@ pub fn generate(seed: u64) -> History {
     History { name: format!("seed{seed}"), project, steps }
 }
 
-/// Returns those who may run a command.
+/// Returns the actors that may run a command.
 fn actors(command: &Command) -> &'static [Actor] {
     match command {
         Command::Up(_, Archive | Push)

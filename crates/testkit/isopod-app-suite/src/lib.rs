@@ -1,8 +1,9 @@
 //! Histories of a team's commands, which run unchanged on the fake runtime, the engine and the cluster.
 //!
 //! The application is a site, a worker and a database. The site shows its version, the variable
-//! `GREETING` and the password `PASSWORD`, and does not start with `WEB_MODE=exit`. A model of the record
-//! says what must hold after each command. A runner of a real runtime gets the histories as JSON.
+//! `GREETING` and the password `PASSWORD`, and does not start with `WEB_MODE=exit`. A model of the
+//! server's record of releases and variables says what must hold after each command. The programs
+//! that run histories on a real runtime get them as JSON.
 //!
 //! ```
 //! let first = &isopod_app_suite::generate(1).steps[0];
@@ -49,7 +50,7 @@ pub struct Project {
 pub struct Step {
     /// The command.
     pub command: Command,
-    /// The one who runs it.
+    /// The login, key or dashboard through which it is run.
     pub actor: Actor,
     /// The index of the server through which it goes, if there are several.
     pub server: usize,
@@ -65,11 +66,11 @@ pub enum Command {
     Up(u32, Sender),
     /// Deploys a version whose site exits at once.
     BrokenUp(u32, Sender),
-    /// Deploys a version through a server that cannot reach the record.
+    /// Deploys a version through a server that cannot reach the record of releases.
     CutOffUp(u32, Sender),
     /// Deploys a version while somebody else sets the greeting.
     UpAndGreet(u32, String),
-    /// `env set NAME`
+    /// `env set NAME`, with either `GREETING`, or `WEB_MODE=exit`, which fails.
     Set(&'static str, String),
     /// `env set --password PASSWORD`
     SetPassword(String),
@@ -96,7 +97,7 @@ pub enum Command {
 pub enum Sender {
     /// `up --host` from one checkout.
     Laptop,
-    /// The same from another, on another machine.
+    /// `up --host` from a second checkout, on another machine.
     Colleague,
     /// `up -`
     Archive,
@@ -104,7 +105,7 @@ pub enum Sender {
     Push,
 }
 
-/// The way to the server.
+/// The kind of access with which a command is run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Actor {
     /// A login as root.

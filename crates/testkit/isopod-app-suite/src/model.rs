@@ -1,10 +1,11 @@
-//! A model of the record, which predicts the result of each command.
+//! A model of the server's record of releases and variables, which predicts the result of each command.
 
 use crate::{Command, Expected};
 
 /// The number of different releases that a rollback can reach.
 const KEPT_RELEASES: usize = 5;
 
+/// A release, as the site's page shows it.
 #[derive(Clone, Default, PartialEq, Eq)]
 struct Site {
     version: u32,
@@ -12,16 +13,20 @@ struct Site {
     password: String,
 }
 
+/// The predicted state of one application.
 #[derive(Clone, Default)]
 pub(crate) struct Record {
     /// The different good releases. The last one runs.
     good: Vec<Site>,
-    /// Whether there are earlier ones, which depend on the order of two commands.
+    /// Whether there are releases before `good` that the model cannot predict, because they depend
+    /// on which of the two commands of `UpAndGreet` came first.
     has_unknown_past: bool,
     /// The stored variables, with the version that runs.
     next: Site,
+    /// Whether a deployment or a change of a variable has failed since the last good release.
     has_last_failed: bool,
     replicas: Option<u32>,
+    /// Whether the worker runs, or `None` if the model cannot tell.
     has_worker: Option<bool>,
     rows: u32,
     has_moved: bool,
@@ -44,6 +49,7 @@ impl Record {
         }
     }
 
+    /// Advances the model by a command, and returns what must hold afterwards.
     pub(crate) fn apply(&mut self, command: &Command) -> Expected {
         let may_restart =
             self.good.is_empty() || matches!(command, Command::Move | Command::Restore);
@@ -52,6 +58,7 @@ impl Record {
             self.good.last().map(|it| format!("{},{},{}", it.version, it.greeting, it.password));
 
         let Self { replicas, has_worker, rows, .. } = *self;
+        // The runner adds a row after each step, unless the application is down.
         self.rows += u32::from(page.is_some());
         Expected { passes, page, replicas, has_worker, rows, may_restart }
     }
@@ -75,11 +82,16 @@ impl Record {
                 self.commit(self.next.clone());
             }
             Command::CutOffUp(..) => return false,
-            Command::BrokenUp(..) | Command::Set(..) => {
-                if matches!(command, Command::BrokenUp(..)) {
-                    // It may have started the worker before it failed.
-                    self.has_worker.take_if(|runs| !*runs);
+            Command::BrokenUp(..) => {
+                // The deployment may have started a stopped worker before it failed.
+                if self.has_worker == Some(false) {
+                    self.has_worker = None;
                 }
+                self.has_last_failed = true;
+                return false;
+            }
+            // The only other setting is `WEB_MODE=exit`, with which the site does not start.
+            Command::Set(..) => {
                 self.has_last_failed = true;
                 return false;
             }
@@ -112,6 +124,9 @@ impl Record {
         self.commit(self.next.clone());
     }
 
+    /// Returns the release that a rollback deploys: after a failure the last good release, and
+    /// otherwise the newest that differs from the running one. A rollback keeps the current
+    /// password, as the database does, so a release that differs only in its password is skipped.
     fn rollback_target(&self) -> Option<Site> {
         let running = self.good.last()?;
         let with_password =
@@ -120,6 +135,7 @@ impl Record {
         reachable.find(|site| self.has_last_failed || site != running)
     }
 
+    /// Records `site` as the good release that runs.
     fn commit(&mut self, site: Site) {
         self.has_last_failed = false;
         self.next.version = site.version;
