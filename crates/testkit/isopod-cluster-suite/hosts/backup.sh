@@ -35,17 +35,20 @@ allow_ssh() {
         for host; do printf 'Host %s\nHostName %s\n' "$host" "$(hosts address "$host")"; done
     } | on "$client" tee /etc/ssh/ssh_config >/dev/null
 
+    # Where sshd is not installed, scripts/setup.sh unpacks it to $ISOPOD_SSHD_ROOT, which is laid over /usr.
     for host; do
         hosts service "$host" sh -ec '[ -z "$0" ] || [ ! -x "$0/usr/sbin/sshd" ] || mount -t overlay -o "lowerdir=$0/usr:/usr" overlay /usr
             mkdir -p /run/sshd; exec /usr/sbin/sshd "$@"' "${ISOPOD_SSHD_ROOT:-}" \
             -D -e -f /dev/null -h "$PWD/key" -o StrictModes=no -o KexAlgorithms=curve25519-sha256 \
             -o "AuthorizedKeysFile=$PWD/key.pub .ssh/authorized_keys" -o "SetEnv=PATH=$PATH" -o 'Subsystem=sftp internal-sftp'
     done
+
     for host; do
         for _ in $(seq 1200); do
-            ! on "$client" ssh "$host" true 2>/dev/null || continue 2
+            if on "$client" ssh "$host" true 2>/dev/null; then continue 2; fi
             sleep 0.2
         done
+        # The last attempt shows its error.
         on "$client" ssh "$host" true || return
     done
 }
@@ -86,7 +89,8 @@ round_trip() (
 )
 
 # kill_at CALLS COUNT COMMAND...: runs a command on host a, and kills it when one of its threads
-# begins its COUNTth call of one of these kinds. Succeeds if the command got that far.
+# begins its COUNTth call of one of these kinds. Succeeds if the command got that far, and
+# returns 1 if it finished first. If the command fails by itself, the calling shell exits.
 kill_at() {
     calls=$1 count=$2
     shift 2
@@ -150,6 +154,7 @@ lose() {
 
 # shop RELEASE [SERVICE]: deploys, from host a, two services on the nodes a and b. `web` writes the
 # file N once `db` has N - 1, and `db` once `web` has N. So at any instant they are at most one apart.
+# SERVICE is a further line of `services`. If $BACKUP is not empty, `up` gets --backup.
 shop() {
     mkdir -p shop
     cat >shop/compose.yaml <<EOF
@@ -218,18 +223,18 @@ volumes: {the_data: {}}
 EOF
 }
 
-# ledger_write TEXT: writes to all its data, on the host $HOST or a.
+# ledger_write TEXT: writes to all of the ledger's data, on the host $HOST or a.
 ledger_write() {
     on "${HOST:-a}" isopod compose -p ledger exec -T my_db sh -c "echo $1 | tee /data/row /anonymous/file >/uploads/file"
 }
 
-# ledger_state: prints its release, its variables, the runs of its job, and its data.
+# ledger_state: prints the ledger's release, its variables, the runs of its job, and its data.
 ledger_state() {
     on "${HOST:-a}" isopod compose -p ledger exec -T my_db sh -c 'echo $(cat /image /config/setting /run/secrets/token) $PASSWORD $COLOUR \
         $(cat /data/schema) $(cat /data/row /anonymous/file /uploads/file)'
 }
 
-# ledger_set NAME VALUE [FLAG...]
+# ledger_set NAME VALUE [FLAG...]: sets a variable of the ledger with `env set`.
 ledger_set() {
     name=$1 value=$2
     shift 2

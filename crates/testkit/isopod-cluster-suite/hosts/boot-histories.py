@@ -31,7 +31,7 @@ HOSTS = Path(os.environ["HOSTS_DIR"])
 HAS_CLOCKS = platform.machine() == "x86_64" and os.environ.get("ISOPOD_TEST_CLOCKS") != "0"
 # Two years are beyond a certificate's life, and two hours are a hardware clock in local time.
 CLOCK_OFFSETS_S = [-730 * 86400, -7200, 7200, 730 * 86400]
-# It only tells a cluster that never heals from a slow machine. The time is printed.
+# Generous, so that a slow machine is not taken for a cluster that never heals. The real time is printed.
 PATIENCE_S = 240
 JOBS = "/apis/batch/v1/namespaces/default/jobs"
 
@@ -98,7 +98,7 @@ def check_nodes(api):
 
 
 def check_jobs(api, history):
-    """Runs a Job on each node, which takes the controllers, the scheduler, the agent and the engine."""
+    """Runs a Job on each node, which needs the controllers, the scheduler, the agent and the engine."""
     jobs = {it["metadata"]["name"]: it["status"] for it in api.call(f"{JOBS}?labelSelector={history}")["items"]}
     for host in MACHINES:
         name = f"{history}-{host}"
@@ -123,8 +123,9 @@ def check_status(numbers):
 
 def check_health(numbers, history):
     for host in SERVERS:
-        api = Api(host, numbers[host])
-        api.call("/readyz")
+        Api(host, numbers[host]).call("/readyz")
+
+    api = Api(SERVERS[-1], numbers[SERVERS[-1]])
     check_nodes(api)
     check_jobs(api, history)
     check_status(numbers)
@@ -169,11 +170,12 @@ def draw_faults(draw, host, number):
 
 
 def play(draw, numbers):
+    """Cuts the power of some machines, boots them with faults, and ends those. Updates `numbers`."""
     cut = draw.sample(MACHINES, draw.randint(1, len(MACHINES)))
     run("hosts", "power-off", *cut)
 
-    # One server keeps its address, or the machines could not find each other. The pool is small,
-    # so that they often get each other's.
+    # One server keeps its address, or the machines could not find each other. The pool of
+    # addresses is small, so that a machine often gets the former address of another.
     anchor = draw.choice(SERVERS)
     moving = [host for host in cut if host != anchor and draw.random() < 0.5]
     free = sorted(set(range(1, 7)) - {numbers[host] for host in MACHINES if host not in moving})
@@ -192,12 +194,13 @@ def play(draw, numbers):
         time.sleep(draw.uniform(0, 20 if draw.random() < 0.1 else 3))
         host = draw.choice(waiting)
         queues[host].pop(0)()
-        # A fault must have begun before it can end.
+        # A fault must have begun before it can end. boot.sh then removes the fault's file.
         while any(Path().glob(f"{host}.*")):
             time.sleep(0.1)
 
 
 def main():
+    # Each machine is at 192.0.2.NUMBER.
     numbers = {host: index + 1 for index, host in enumerate(MACHINES)}
     start()
     await_health(numbers, "start")

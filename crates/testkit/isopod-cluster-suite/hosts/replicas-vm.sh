@@ -11,7 +11,7 @@ repository=$HOSTS/../../../..
 vm_system() (
     set -e
     system=$VM_SYSTEMS/$1
-    # The host OS contains the program under test.
+    # The host OS contains the program under test, so it is built again when that has changed.
     [ "$1" != host-os ] || cksum <"$ISOPOD_BIN" | cmp -s - "$system/program.sum" || rm -rf "$system"
     [ ! -d "$system" ] || exit 0
     rm -rf --one-file-system "$system.new"
@@ -31,7 +31,8 @@ vm_system() (
     mv "$system.new" "$system"
 )
 
-# Its root cannot be changed afterwards, so it is always v2, an agent of v1.
+# Builds the host OS in the working directory. Its root file system cannot be changed afterwards, so
+# the machine's settings are built in: it is always v2, an agent of v1.
 build_host_os() {
     vm_settings tree 2 agent 'server: https://192.0.2.101:6443'
     install -D /bin/busybox tree/usr/bin/busybox
@@ -63,8 +64,8 @@ vm_settings() (
 )
 
 # vm_create N SYSTEM ROLE [LINE...]: makes the disks of a `server` or an `agent` with these settings.
-# It gets the files of the directory `files`.
-# It runs in a new shell, because `set -e` has no effect within a condition.
+# A Debian machine's root also gets the contents of the directory `files`.
+# The work runs in a new shell, because `set -e` has no effect within a condition.
 vm_create() { sh -ec '. "$HOSTS/replicas-vm.sh"; make_disks "$@"' sh "$@"; }
 
 make_disks() (
@@ -73,7 +74,11 @@ make_disks() (
     ip tuntap add "tap$number" mode tap
     ip link set "tap$number" up master switch
     vm_new_disk "$number"
-    [ ! -f "$system/box.img" ] || exec qemu-img convert -O raw "$system/box.img" "v$number.root"
+    if [ -f "$system/box.img" ]; then
+        # The image of the host OS is complete: see `build_host_os`.
+        qemu-img convert -O raw "$system/box.img" "v$number.root"
+        exit
+    fi
 
     ln -s "$system/vmlinuz" "v$number.kernel"
     cp --sparse=always "$system/root.img" "v$number.root"
@@ -116,7 +121,7 @@ vm_new_disk() {
 }
 
 # vm_images SCRIPT: runs a script with an engine that is not emulated, and adds its images to `files`.
-# The engine syncs its layers after 40 s. Without that, each machine would unpack them again.
+# The engine syncs its layers after 40 s, hence the sleep. Each machine would unpack unsynced layers again.
 vm_images() {
     mkdir -p files/var/lib/isopod /var/lib/isopod && mount --bind files/var/lib/isopod /var/lib/isopod &&
         sh -ec "$1" && sleep 50 && engine=$(isopod system info --format '{{.EnginePid}}') && kill "$engine" &&
@@ -126,7 +131,7 @@ vm_images() {
 # vm_on N: powers a machine on. A file vN.spare becomes its disk /dev/vdb.
 vm_on() (
     number=$1
-    # A busy host spoils the TSC's calibration, and other clocks are slow. BogoMIPS is twice its MHz.
+    # A busy host spoils the TSC's calibration, and other clocks are slow. BogoMIPS is twice the TSC's MHz.
     tsc_khz=$(awk '/^bogomips/ { printf "%d", $3 * 500; exit }' /proc/cpuinfo)
     # Without random addresses, the emulator translates each program only once.
     set -- -kernel "v$number.kernel" -append "console=ttyS0 quiet root=/dev/nvme0n1 rw rootwait
@@ -135,7 +140,7 @@ vm_on() (
         cryptomgr.notests init_on_alloc=0 systemd.service_watchdogs=0"
     [ -f "v$number.kernel" ] || set -- -bios /usr/share/ovmf/OVMF.fd
     [ ! -f "v$number.spare" ] || set -- "$@" -drive "file=v$number.spare,format=raw,if=virtio"
-    # The session gets the weight of the test kit's other machines, since it stands for many daemons.
+    # The emulator stands for many daemons, so its scheduler autogroup gets nice -10, as the test kit's other VMs do.
     setsid sh -c 'echo -10 2>/dev/null >/proc/self/autogroup; exec "$@"' sh \
         qemu-system-x86_64 -M q35,hpet=off -accel tcg -cpu Westmere -m 1536 -nodefaults -display none "$@" \
         -serial "file:v$number.console" -pidfile "v$number.pid" \
@@ -153,12 +158,14 @@ vm_signal() { kill "-$1" "$(cat "v$2.pid")"; }
 # vm_off N: cuts a machine's power.
 vm_off() { vm_signal KILL "$1" && await_exit "$(cat "v$1.pid")"; }
 
+# await_exit PID: waits until every thread of a process is gone or a zombie.
 await_exit() { while grep -qs '^State:.[^Z]' "/proc/$1"/task/*/status; do sleep 0.1; done; }
 
 # vm_break_disk N: makes all IO on the disk of the volumes fail, until the next power-on.
 vm_break_disk() { echo drive_del storage | socat -t 5 - "UNIX:v$1.monitor" >/dev/null; }
 
-# vm N SCRIPT: runs a script on a machine.
+# vm N SCRIPT: runs a script on a machine, and fails if the script does. The shell on port 23 cannot
+# pass on an exit status, so it prints "status N" as the last line.
 vm() {
     answer=$(printf '(set -e; %s\n) </dev/null 2>&1; echo "status $?"; exit\n' "$2" |
         socat -t 900 - "TCP:192.0.2.10$1:23,connect-timeout=3") || return

@@ -17,6 +17,7 @@ eventually() {
     done
 }
 
+# Prints the logs and states that help to explain a failure.
 describe_nodes() {
     tail -n 5 v?.log v?.console
     isopod cluster volumes list
@@ -74,8 +75,8 @@ up_on_v1() {
         COPIES=$1 ${2:-} isopod up --cluster --volume-size 48Mi"
 }
 
-# start_machines SYSTEM SYSTEM SYSTEM: starts three machines. Each is a VM and a member of the store
-# that share their fate: the servers a and b, and the witness c.
+# start_machines SYSTEM SYSTEM SYSTEM: starts three machines. Each consists of a VM and a simulated
+# host with a member of the store, which fail together: v1 and the server a, v2 and the server b, v3 and the witness c.
 start_machines() {
     hosts create a b c && hosts service a isopod server --disable-agent --token secret && hosts kubeconfig a &&
         hosts service b isopod server --disable-agent --token secret --server https://192.0.2.1:6443 &&
@@ -85,9 +86,11 @@ start_machines() {
 }
 
 has_members() { [ "$(isopod cluster status -o json | jq '[.servers[] | select(.healthy)] | length')" = "$1" ]; }
+
+# host_of N: prints the simulated host that belongs to the machine N.
 host_of() { echo "$1" | tr 123 abc; }
 
-# machine_signal SIGNAL N...
+# machine_signal SIGNAL N...: signals the VM and the simulated host of each machine.
 machine_signal() {
     signal=$1
     shift
@@ -147,14 +150,17 @@ END
 
 deploy_shop() { write_shop && on a isopod up --cluster --volume-size 48Mi shop; }
 
-# group FIELD: prints a field of the group, and a node as its number.
+# group FIELD: prints a field of the first group of replicated volumes. The node vN is printed as N.
 group() { isopod cluster volumes list -o json | jq -r ".[0].$1" | sed 's/^v//'; }
+
+# is FIELD VALUE: succeeds if a field of the group has this value.
 is() { [ "$(group "$1")" = "$2" ]; }
 
 await_writes() { eventually "[ \$(wc -l <acknowledged) -gt $(($(wc -l <acknowledged) + 2)) ]"; }
 
 # has_writes N PATTERN: fails unless two volumes of a machine have every acknowledged write.
 has_writes() {
+    # `sed p` doubles each line, since each entry must be in both volumes.
     sort acknowledged | sed p >expected
     vm "$1" "cat $2/log" | sort | comm -23 expected - >lost
     [ ! -s lost ] || { echo "lost: $(cat lost)" >&2 && false; }
@@ -163,7 +169,8 @@ has_writes() {
 writes_go_on() { await_writes && has_writes "$(group primary)" '/run/isopod-replicas/*/volumes/*'; }
 drain() { isopod cluster drain --yes "v$1"; }
 
-# fails_over COMMAND...: runs a command with the primary's number, which the file `old` keeps.
+# fails_over COMMAND...: runs a command with the primary's number, and waits for the standby to take
+# over. The file `old` keeps that number.
 fails_over() {
     group primary >old
     successor=$(group standby)
@@ -173,6 +180,7 @@ fails_over() {
 recovers() { eventually is copies 2 && eventually isopod cluster status --check && writes_go_on; }
 
 # Compares every block of the two copies, while the file system is frozen.
+# The first 36 MiB of a copy are DRBD's metadata, and are skipped.
 copies_are_equal() {
     sum='dd if=$(echo /var/lib/isopod/cluster/storage/replicas/*/copy-*.img) bs=1M skip=36 iflag=direct status=none | md5sum'
     vm "$(group primary)" "fsfreeze --freeze /run/isopod-replicas/*/; $sum" >first

@@ -36,6 +36,7 @@ CLOCK_GETTIME = """
 
 
 def table(*command):
+    """Returns the words of each line of a command's output."""
     return (line.split() for line in subprocess.check_output(command, text=True).splitlines())
 
 
@@ -52,7 +53,11 @@ def locate(program, function):
     if symbol is None:
         raise SystemExit(f"{program} has no symbol {function}: wrong clocks need a program that is not stripped")
     text = next(it for it in table("objdump", "-h", program) if ".text" in it)
-    return int(symbol[0], 16) - int(text[3], 16) + int(text[5], 16), int(symbol[1], 16)
+
+    # The columns of nm: address, size, type, name. Those of objdump: index, name, size, VMA, LMA, file offset.
+    address, size = int(symbol[0], 16), int(symbol[1], 16)
+    text_address, text_offset = int(text[3], 16), int(text[5], 16)
+    return address - text_address + text_offset, size
 
 
 def install():
@@ -69,7 +74,7 @@ def install():
         copy.seek(offset)
         copy.write(code)
 
-    # As `cargo xtask test` does for the original, this spares each boot the hashing of the program.
+    # This spares each boot the hashing of the copy. `cargo xtask test` does the same for the unpatched program.
     with link.open("rb") as copy:
         digest = hashlib.file_digest(copy, "sha256").hexdigest()
     facts = link.stat()

@@ -35,7 +35,7 @@ def harmonise_request(request):
         if not key.startswith(own)
     }
 
-    # The order of these means nothing, and the kubelet's is random for the first two.
+    # The order of these means nothing, and the kubelet's variables and DNS options are in random order.
     config["envs"] = {it["key"]: it.get("value", "") for it in config.get("envs", [])}
     config.get("dnsConfig", {}).get("options", []).sort()
     security.get("maskedPaths", []).sort()

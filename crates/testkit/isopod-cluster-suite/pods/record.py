@@ -26,6 +26,7 @@ PODS = f"/api/v1/namespaces/{generate.NAMESPACE}/pods"
 REQUESTS = "/run/cri-requests.jsonl"
 BATCH_PODS = 20
 BATCH_MILLICORES = 900 * os.cpu_count()
+# The most pods of a batch that have pod-level `resources`.
 BATCH_POD_LEVEL_REQUESTS = 4
 # A batch is at rest once nothing has changed in this many polls, a second apart.
 QUIET_POLLS = 4
@@ -106,6 +107,14 @@ def has_ended(pod):
     return pod["status"].get("phase") in ("Succeeded", "Failed")
 
 
+def runs_as_expected(container, behaviour):
+    """Returns whether a container has started, with the readiness and the restart that its behaviour leads to."""
+    should_be_ready = behaviour != "unready"
+    if not container.get("started") or container["ready"] != should_be_ready:
+        return False
+    return behaviour != "restarts" or container["restartCount"] > 0
+
+
 def is_at_rest(case, pod, blocked):
     """Returns whether a pod has ended, is blocked, or has each container in the state that its behaviour leads to."""
     status = pod["status"]
@@ -116,31 +125,31 @@ def is_at_rest(case, pod, blocked):
     if case.is_blocked:
         return case.name in blocked
 
-    running = 0
+    # The pod goes on as long as a main container runs or is stuck.
+    has_lasting_main = False
     for container in status.get("initContainerStatuses", []) + status["containerStatuses"]:
         state = container["state"]
         behaviour = case.behaviours[container["name"]]
         is_main = container["name"].endswith("main")
         if state.get("waiting", {}).get("reason") in STUCK:
             if not is_main:
+                # The containers after a stuck init container never start.
                 return True
-            running += 1
+            has_lasting_main = True
         elif behaviour == "exits":
-            is_final = state.get("terminated", {}).get("exitCode") == 0
-            if not is_final and not ("terminated" in state and is_main and pod["spec"]["restartPolicy"] == "Never"):
+            has_succeeded = state.get("terminated", {}).get("exitCode") == 0
+            stays_failed = "terminated" in state and is_main and pod["spec"]["restartPolicy"] == "Never"
+            if not (has_succeeded or stays_failed):
                 return False
-        elif not container.get("started") or container["ready"] == (behaviour == "unready"):
+        elif not runs_as_expected(container, behaviour):
             return False
-        elif behaviour == "restarts" and container["restartCount"] == 0:
-            return False
-        else:
-            running += is_main
-    # Otherwise the pod is about to end.
-    return running > 0
+        elif is_main:
+            has_lasting_main = True
+    return has_lasting_main
 
 
 def settle(holds):
-    """Returns the pods by name, once all satisfy a condition and stay as they are."""
+    """Returns the pods by name, once they satisfy a condition and stay as they are, or else after PATIENCE_S."""
     deadline = time.monotonic() + PATIENCE_S
     quiet, previous = 0, None
     while True:
@@ -164,11 +173,13 @@ def blocked_pods():
 def first_processes():
     """Returns the first process of each container, by the container's ID."""
     found = {}
+    # In descending order, so that the lowest PID is the one that stays.
     for pid in sorted((int(name) for name in os.listdir("/proc") if name.isdigit()), reverse=True):
         try:
             if container := re.search(r"/kubepods/.*/([0-9a-f]{64})", read(f"/proc/{pid}/cgroup")):
                 found[container[1]] = pid
         except OSError:
+            # The process has ended since it was listed.
             continue
     return found
 
@@ -226,7 +237,9 @@ def inspect_cgroups(process):
             for file in files:
                 if os.path.exists(full := f"/sys/fs/cgroup/{controllers}{group}/{file}"):
                     settings[f"{level} {file}"] = read(full).strip()
-        settings["path"] = path[path.find("/kubepods") :] if files and "/kubepods" in path else settings.get("path")
+        settings.setdefault("path", None)
+        if files and "/kubepods" in path:
+            settings["path"] = path[path.find("/kubepods") :]
     return settings
 
 
@@ -238,13 +251,13 @@ def inspect(pid):
     for name in ("Uid", "Gid", "Groups"):
         status[name] = [int(number) - root_id for number in status[name]]
 
-    def is_nodes(kind):
+    def is_shared_with_node(kind):
         return os.readlink(f"{process}/ns/{kind}") == os.readlink(f"/proc/self/ns/{kind}")
 
     return {
         "status": status,
         "id count": id_count,
-        "node's namespaces": [it for it in ("net", "ipc", "pid", "uts", "user") if is_nodes(it)],
+        "node's namespaces": [it for it in ("net", "ipc", "pid", "uts", "user") if is_shared_with_node(it)],
         "arguments": read(f"{process}/cmdline").split("\0"),
         "environment": dict(it.split("=", 1) for it in read(f"{process}/environ").split("\0") if it),
         "directory": os.readlink(f"{process}/cwd"),
@@ -333,9 +346,10 @@ def run(batch):
         }
 
     call("DELETE", PODS)
-    for name, pod in settle(lambda pods: all(map(has_ended, pods.values()))).items():
+    for name, deleted_pod in settle(lambda pods: all(map(has_ended, pods.values()))).items():
+        # A pod that had ended before its deletion has its final status in the record already.
         if not has_ended(pods[name]):
-            records[name]["deleted"] = pod["status"]
+            records[name]["deleted"] = deleted_pod["status"]
         call("PATCH", f"{PODS}/{name}", {"metadata": {"finalizers": None}})
     kubectl("wait", "--for=delete", "--timeout=120s", "pods", "--all")
     kubectl("delete", "pvc", "--all", "--wait=false")

@@ -36,6 +36,7 @@ pub fn run(test: &str, case: &Case) -> Result<()> {
     if std::env::var_os(INSIDE).is_some() { run_inside(case) } else { enter(test, case) }
 }
 
+/// Runs the test again, inside new namespaces.
 fn enter(test: &str, case: &Case) -> Result<()> {
     let mut command = Command::new("sh");
     command.args([SCRIPT, "isolate"]).arg(std::env::current_exe()?).args(["--exact", test]);
@@ -53,7 +54,8 @@ fn enter(test: &str, case: &Case) -> Result<()> {
     Ok(())
 }
 
-/// Returns the cache of the systems for `replicas-vm.sh`. A case has no network to fill it from.
+/// Builds the systems that a case needs for `replicas-vm.sh`, and returns their cache directory.
+/// Building needs the network, so it must happen before the case enters its namespaces.
 fn vm_systems(case: &Case) -> Result<PathBuf> {
     let cache = std::env::home_dir().context("HOME is not set")?.join(".cache/isopod-testkit");
     fs::create_dir_all(&cache)?;
@@ -80,7 +82,8 @@ fn run_inside(case: &Case) -> Result<()> {
         .map_err(|error| anyhow::anyhow!("{error:#}\n{}", logs(&root)))
 }
 
-/// Returns the end of each host's log.
+/// Returns the end of each host's log. This only adds to the report of a failure, so a file that
+/// cannot be read counts as empty.
 fn logs(root: &Path) -> String {
     let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default();
     let tail = |name: &str| {

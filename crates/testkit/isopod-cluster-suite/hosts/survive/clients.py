@@ -12,8 +12,9 @@ from pathlib import Path
 
 MACHINES = (1, 2, 3)
 CONNECT_TIMEOUT_S = 2
-# A write that waits on a frozen or paused primary must still be heard if that acknowledges it.
+# Long, so that a late acknowledgement from a frozen or paused primary is still recorded.
 ANSWER_TIMEOUT_S = 300
+# The most unanswered writes of one client through one machine.
 WAITING_MAX = 4
 FAILURES = (OSError, ValueError, http.client.HTTPException)
 

@@ -97,7 +97,7 @@ def await_writes(clients: list[Client]) -> None:
 
 
 def await_health(clients: list[Client]) -> None:
-    """Waits for two copies of everything. The records may be older than the kernels' states."""
+    """Waits for two copies of everything. It asks DRBD too, since the cluster's status may lag behind."""
     check = """isopod cluster status --check >/dev/null 2>&1
         for each in 1 2 3; do vm $each 'cat /proc/drbd || :' 2>/dev/null; done"""
 
@@ -110,9 +110,10 @@ def await_health(clients: list[Client]) -> None:
 
 
 def verify(client: Client) -> int:
-    """Ends the run if an acknowledged write is missing. Returns the number of those."""
+    """Ends the run if an acknowledged write is missing. Returns the number of acknowledged writes."""
     expected = client.acknowledged()
 
+    # Only a failed read is repeated. An answer that lacks a write is a loss.
     def has_all() -> bool:
         if lost := expected - client.read(MACHINES[0]):
             sys.exit(f"{client.name} has lost {sorted(lost)}")
@@ -161,6 +162,7 @@ def main() -> None:
             print(line, file=file)
         print(line, flush=True)
 
+    # The last check fetches every file again.
     shop.whole_files.clear()
     count = sum(verify(client) for client in clients)
     print(f"{len(PLAN)} faults, {count} acknowledged writes, none lost")

@@ -20,6 +20,8 @@ use tokio::net::{TcpListener, UnixListener};
 const REGISTRY: &str = "/var/lib/kubelet/plugins_registry";
 /// The compression flag and the length before each gRPC message.
 const PREFIX_BYTES: usize = 5;
+/// The gRPC status of a successful call.
+const STATUS_OK: u16 = 0;
 
 /// Serves until the process ends.
 pub(crate) fn serve() {
@@ -34,19 +36,19 @@ async fn listen() -> Result<()> {
     let health = TcpListener::bind("192.0.2.1:50051").await?;
     loop {
         tokio::select! {
-            accepted = driver.accept() => connection(accepted?.0),
-            accepted = health.accept() => connection(accepted?.0),
+            accepted = driver.accept() => serve_connection(accepted?.0),
+            accepted = health.accept() => serve_connection(accepted?.0),
         }
     }
 }
 
-fn connection(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
+fn serve_connection(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
     let service = hyper::service::service_fn(|request: http::Request<Incoming>| async {
         let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
         let body = request.into_body().collect().await?.to_bytes();
-        let status = refusal(&method, &body[PREFIX_BYTES..])?;
+        let status = status_of(&method, &body[PREFIX_BYTES..])?;
         let message =
-            if status == 0 { answer(&method, &body[PREFIX_BYTES..])? } else { Vec::new() };
+            if status == STATUS_OK { answer(&method, &body[PREFIX_BYTES..])? } else { Vec::new() };
         let data = [&[0][..], &u32::try_from(message.len())?.to_be_bytes(), &message].concat();
         let trailers = http::HeaderMap::from_iter([("grpc-status".parse()?, status.into())]);
         let frames =
@@ -58,15 +60,16 @@ fn connection(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
     tokio::spawn(server.serve_connection(TokioIo::new(stream), service));
 }
 
-/// Returns the status of a call. One with the volume ID `METHOD-CODE` fails with that code, and so
-/// does every call with `Volume-CODE`.
-fn refusal(method: &str, request: &[u8]) -> Result<u16> {
+/// Returns the gRPC status of a call. The volume ID `SUFFIX-CODE` makes each method whose name ends
+/// with `SUFFIX` fail with that code: `StageVolume-13` fails `NodeStageVolume`, and `Volume-5` fails
+/// every method that changes the volume.
+fn status_of(method: &str, request: &[u8]) -> Result<u16> {
     if !method.ends_with("Volume") {
-        return Ok(0);
+        return Ok(STATUS_OK);
     }
     let id = VolumeId::decode(request)?.id;
-    let Some((_, code)) = id.split_once('-').filter(|(own, _)| method.ends_with(own)) else {
-        return Ok(0);
+    let Some((_, code)) = id.split_once('-').filter(|(suffix, _)| method.ends_with(suffix)) else {
+        return Ok(STATUS_OK);
     };
     log(method, &id)?;
     Ok(code.parse()?)
@@ -104,6 +107,7 @@ fn answer(method: &str, request: &[u8]) -> Result<Vec<u8>> {
             Ok(Vec::new())
         }
         "NodeGetInfo" => {
+            // There is no limit unless a case has written the file.
             let mut info = NodeInfo { node_id: "mock-node".into(), ..NodeInfo::default() };
             if let Ok(limit) = fs::read_to_string("/run/csi-limit") {
                 info.max_volumes_per_node = limit.trim().parse()?;
@@ -141,6 +145,7 @@ fn change_volume(method: &str, request: &[u8]) -> Result<()> {
         }
         "NodeUnpublishVolume" | "NodeUnstageVolume" => {
             let request = VolumeAtPath::decode(request)?;
+            // The path may be missing, or a block device. Neither must fail the call.
             fs::remove_dir_all(&request.path).ok();
             request.volume_id
         }
@@ -154,6 +159,7 @@ fn publish(request: &NodePublishVolume) -> Result<()> {
     let target = request.target_path.as_str();
     let is_block = request.volume_capability.as_ref().is_some_and(|it| it.mount.is_none());
     if is_block {
+        // The status is ignored, since a repeated call finds the device there. The case checks it.
         Command::new("mknod").args([target, "b", "7", "99"]).status()?;
         return Ok(());
     }
