@@ -9,8 +9,8 @@
 //! `$` begins a shell command, `>` continues it on the next line. What is expected of it follows:
 //! `|` lines are its whole standard output (`<*>` stands for anything within a line, a `| <**>`
 //! line for any number of lines), `empty` says that there is none, `+` and `-` a piece that is in
-//! the output and one that is not, `!` a piece of standard error, `?` the exit status (0 if not
-//! said, `? *` for any). Lines that begin with `#` do not count.
+//! the output and one that is not, `!` a piece of standard error, `?` the exit status (0 by
+//! default, `? *` for any). Lines that begin with `#` are comments.
 //!
 //! Commands run in order, each in a shell of its own, with the suite's variables and tools. An
 //! expectation may use a variable as `${NAME}`. The words after a case's name are its needs, such as
@@ -43,11 +43,15 @@ pub struct Case {
 pub(crate) struct Step {
     pub(crate) line: usize,
     pub(crate) command: String,
+    /// The whole standard output (`|`), or `None` for any.
     pub(crate) stdout: Option<Vec<String>>,
+    /// Patterns that must be in the standard output (`+`).
     pub(crate) has: Vec<String>,
+    /// Patterns that must not be in the standard output (`-`).
     pub(crate) lacks: Vec<String>,
+    /// Patterns that must be in the standard error (`!`).
     pub(crate) complains: Vec<String>,
-    /// `None` for any.
+    /// The exit status (`?`), or `None` for any.
     pub(crate) status: Option<i32>,
 }
 
@@ -135,8 +139,10 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<Case>> {
     Ok(cases)
 }
 
+/// The script of the tool `await`, which repeats a command until it succeeds.
+///
 /// It gives up before [`COMMAND_SECONDS`] pass, so that it can say what it waited for. The pauses
-/// grow, because each attempt takes the processors from what it waits for.
+/// grow, because each attempt takes processor time from the program under test.
 ///
 /// The shell drops the status of a wait in a pipeline or in the background. So a wait that gives up
 /// also notes that in the file [`FAILED_WAITS`], which fails the case.
@@ -202,25 +208,25 @@ impl Case {
         self.steps.iter().map(|step| step.command.as_str())
     }
 
-    /// Runs the commands in `directory`, until one misses its expectations. `own` sees each command
-    /// first, and returns `Some` for a built-in of the suite, which then gets no shell.
+    /// Runs the commands in `directory`, until one misses its expectations. `run_builtin` sees each
+    /// command first, and returns `Some` for a built-in of the suite, which then gets no shell.
     pub fn carry_out(
         &self,
         directory: &Path,
         environment: &[(&str, String)],
-        mut own: impl FnMut(&str) -> Option<Result<()>>,
+        mut run_builtin: impl FnMut(&str) -> Option<Result<()>>,
     ) -> Result<()> {
         let expand = |text: &str| {
             environment.iter().fold(text.to_owned(), |text, (key, value)| {
                 text.replace(&format!("${{{key}}}"), value)
             })
         };
-        // Apart from `directory`, which cases list, archive and use as a build context.
+        // The file is outside `directory`, which cases list, archive and use as a build context.
         let failed_waits =
             tempfile::NamedTempFile::new().context("cannot make a file for await")?;
 
         for step in &self.steps {
-            if let Some(done) = own(&step.command) {
+            if let Some(done) = run_builtin(&step.command) {
                 done.with_context(|| format!("line {}: {}", step.line, step.command))?;
                 continue;
             }
@@ -298,6 +304,7 @@ impl Step {
 const ANY: &str = "<*>";
 const ANY_LINES: &str = "<**>";
 
+/// Returns whether a part of some line matches the pattern.
 fn has(text: &str, pattern: &str) -> bool {
     text.lines().any(|line| matches(&format!("{ANY}{pattern}{ANY}"), line))
 }
@@ -314,7 +321,7 @@ fn lines_match(expected: &[String], lines: &[&str]) -> bool {
     }
 }
 
-/// Whether a line is like a pattern with `<*>` in it.
+/// Returns whether a whole line matches a pattern, in which `<*>` stands for any text.
 fn matches(pattern: &str, line: &str) -> bool {
     let Some((first, others)) = pattern.split_once(ANY) else { return pattern == line };
     let (middle, last) = others.rsplit_once(ANY).unwrap_or(("", others));

@@ -20,9 +20,9 @@ use crate::{Limited, NetworkSandbox, ProcessGuard, TempDir, is_root, peer, temp_
 const BUILD_SCRIPT: &str = include_str!("debian.sh");
 
 /// Limits in seconds, sized for software emulation on a busy machine.
-const BUILD_LIMIT: u64 = 1800;
-const BOOT_LIMIT: u64 = 900;
-const SCRIPT_LIMIT: u64 = 900;
+const BUILD_LIMIT_S: u64 = 1800;
+const BOOT_LIMIT_S: u64 = 900;
+const SCRIPT_LIMIT_S: u64 = 900;
 
 const SSH_OPTIONS: [&str; 7] = [
     "-Fnone",
@@ -66,7 +66,7 @@ pub struct Debian {
 }
 
 impl Debian {
-    /// Returns the first prerequisite that this machine lacks.
+    /// Returns the first prerequisite that the host lacks.
     #[must_use]
     pub fn missing_prerequisite() -> Option<String> {
         let programs = ["qemu-system-x86_64", "mmdebstrap", "mke2fs", "ssh", "curl"];
@@ -113,7 +113,7 @@ impl Debian {
         let arguments = "root=/dev/nvme0n1 rw mitigations=off";
         let mut vm =
             emulated_machine(hardware.architecture, image.join("vmlinuz"), None, arguments);
-        // The oldest processors that we support. A Raspberry Pi 4 has the second.
+        // The oldest processors that we support. The Cortex-A72 is that of a Raspberry Pi 4.
         let is_x86 = hardware.architecture == Architecture::X86_64;
         vm.cpu_model = Some(if is_x86 { "qemu64" } else { "cortex-a72" }.to_owned());
         (vm.cpus, vm.memory_mib) = (hardware.cpus, hardware.memory_mib);
@@ -137,7 +137,7 @@ impl Debian {
 
     /// Logs in as `user`, runs a shell script with `set -ex`, and returns its trimmed output.
     pub fn run(&self, user: &str, script: &str) -> Result<String> {
-        self.run_within(SCRIPT_LIMIT, user, script)
+        self.run_within(SCRIPT_LIMIT_S, user, script)
     }
 
     /// Like [`Self::run`], for a script that counts as hung only after `seconds`.
@@ -165,7 +165,7 @@ impl Debian {
             }
             holds
         };
-        Limited::seconds(BOOT_LIMIT).until(what, poll).with_context(|| {
+        Limited::seconds(BOOT_LIMIT_S).until(what, poll).with_context(|| {
             let console = fs::read(self.scratch.path().join("console")).unwrap_or_default();
             format!("the console shows:\n{}", String::from_utf8_lossy(&console))
         })
@@ -181,7 +181,7 @@ impl Debian {
 fn make_files_disk(files: &Path, disk: &Path) -> Result<()> {
     let mut mke2fs = Command::new(peer("mke2fs").context("mke2fs is not installed")?);
     mke2fs.args(["-q", "-t", "ext4", "-d"]).arg(files).arg(disk).arg("2G");
-    succeed(&mut mke2fs, BUILD_LIMIT)?;
+    succeed(&mut mke2fs, BUILD_LIMIT_S)?;
     Ok(())
 }
 
@@ -195,7 +195,7 @@ fn cached_image(architecture: Architecture, suite: &str, packages: &[&str]) -> R
 
     let lock = File::create(image.with_extension("lock"))?;
     lock.lock()?;
-    if image.exists() {
+    if image.try_exists().with_context(|| format!("cannot look for {}", image.display()))? {
         return Ok(image);
     }
 
@@ -203,6 +203,8 @@ fn cached_image(architecture: Architecture, suite: &str, packages: &[&str]) -> R
     // The namespace keeps the bootstrap's mounts from outliving it.
     let mut build = Command::new("unshare");
     build.arg("--mount");
+    // A foreign architecture's programs need an emulator in binfmt_misc. Unless the host is seen to
+    // have one, the script registers it within a user namespace, which leaves the host unchanged.
     let is_registered =
         Path::new(&format!("/proc/sys/fs/binfmt_misc/qemu-{architecture}")).exists();
     if architecture != Architecture::HOST && !is_registered {
@@ -211,11 +213,12 @@ fn cached_image(architecture: Architecture, suite: &str, packages: &[&str]) -> R
     }
     build.args(["sh", "-c", BUILD_SCRIPT, "debian.sh"]);
     build.arg(work.path()).args([architecture.oci_name(), suite]).args(packages);
-    succeed(&mut build, BUILD_LIMIT).with_context(|| format!("cannot build Debian {suite}"))?;
+    succeed(&mut build, BUILD_LIMIT_S).with_context(|| format!("cannot build Debian {suite}"))?;
     fs::rename(work.keep(), &image)?;
     Ok(image)
 }
 
+/// Runs a command that must succeed, and returns its trimmed output.
 fn succeed(command: &mut Command, limit_s: u64) -> Result<String> {
     let output = Limited::seconds(limit_s).output(command)?;
     let [stdout, stderr] =
