@@ -59,6 +59,12 @@ const JOURNAL: u64 = 8;
 /// The first inode that is not reserved, and the last that a new file system uses.
 const LOST_AND_FOUND: u64 = 11;
 
+/// The size of the root directory.
+const ROOT_BLOCKS: u64 = 1;
+/// The block numbers that an inode without extents holds itself.
+const DIRECT_BLOCKS: u64 = 12;
+/// The smallest file system that is made.
+const LEAST_BLOCKS: u64 = 60;
 /// Blocks that a group must have beside its metadata.
 const LEAST_DATA_BLOCKS: u64 = 50;
 /// The smallest journal that the kernel accepts.
@@ -70,7 +76,7 @@ const GROWTH_FACTOR: u64 = 1024;
 
 struct FormatOptions {
     journal: bool,
-    /// Whether files are mapped by extents. The journal is only ever written as one.
+    /// Whether files are mapped by extents. A journal needs them: it is written as a single extent.
     extents: bool,
     dir_index: bool,
     resize_inode: bool,
@@ -88,13 +94,13 @@ struct FormatOptions {
 fn mke2fs(cx: &mut Context<'_>) -> Result<Status> {
     let mut requested = FormatOptions::new(cx.applet.name.ends_with('4'));
     let mut force = false;
-    let mut dry = false;
+    let mut dry_run = false;
     let mut quiet = false;
     let mut arguments = cx.parse(&SPEC);
     while let Some(option) = arguments.next()? {
         match option {
             'F' => force = true,
-            'n' => dry = true,
+            'n' => dry_run = true,
             'q' => quiet = true,
             'j' => requested.set_ext4(true),
             't' => requested.set_type(&arguments.text()?)?,
@@ -130,7 +136,7 @@ fn mke2fs(cx: &mut Context<'_>) -> Result<Status> {
     if !quiet {
         layout.print_summary(cx, &requested)?;
     }
-    if !dry {
+    if !dry_run {
         layout.write(&target, &requested)?;
     }
     Ok(Status::SUCCESS)
@@ -240,9 +246,10 @@ impl Layout {
         let is_small = target.bytes < 512 << 20;
         let block_bytes = requested.block_bytes.unwrap_or(if is_small { 1024 } else { 4096 });
         let blocks = target.bytes / block_bytes;
+        // The superblock is at byte 1024, so with the smallest blocks, block 0 belongs to no group.
         let first_block = u64::from(block_bytes == 1024);
         let group_blocks = 8 * block_bytes;
-        if blocks < 60 {
+        if blocks < LEAST_BLOCKS {
             return Err(target.too_small());
         }
         if blocks > u64::from(u32::MAX) && !requested.is_64bit {
@@ -292,14 +299,14 @@ impl Layout {
     /// Leaves off a last group that would hold next to nothing but its metadata.
     fn drop_short_last_group(&mut self) {
         let last = self.groups - 1;
-        if last > 0 && self.length(last) < self.overhead(last) + LEAST_DATA_BLOCKS {
+        if last > 0 && self.group_length(last) < self.overhead(last) + LEAST_DATA_BLOCKS {
             self.groups = last;
             self.blocks = self.first_block + last * self.group_blocks;
         }
     }
 
     /// Shortens the journal, and then gives up the reserved descriptor blocks, until the first group
-    /// has room. The journal is one extent in that group, which small blocks make short.
+    /// has room. The journal is one extent in that group, and small blocks make a group short.
     fn shrink_to_first_group(&mut self) {
         while self.journal_blocks > LEAST_JOURNAL_BLOCKS && self.is_first_group_full() {
             self.journal_blocks /= 2;
@@ -310,7 +317,7 @@ impl Layout {
     }
 
     fn is_first_group_full(&self) -> bool {
-        self.used(0) >= self.length(0)
+        self.used_blocks(0) >= self.group_length(0)
     }
 
     /// Returns the descriptor blocks to reserve. The resize inode lists them in one block, by 32-bit
@@ -323,16 +330,18 @@ impl Layout {
     }
 
     /// `lost+found` is preallocated, since fsck cannot allocate blocks on a full disk.
-    fn lost_blocks(&self) -> u64 {
-        (16_384 / self.block_bytes).min(12)
+    fn lost_and_found_blocks(&self) -> u64 {
+        (16_384 / self.block_bytes).min(DIRECT_BLOCKS)
     }
 
-    fn start(&self, group: u64) -> u64 {
+    /// Returns the number of a group's first block.
+    fn group_start(&self, group: u64) -> u64 {
         self.first_block + group * self.group_blocks
     }
 
-    fn length(&self, group: u64) -> u64 {
-        (self.blocks - self.start(group)).min(self.group_blocks)
+    /// Returns the number of blocks in a group. The last group may be short.
+    fn group_length(&self, group: u64) -> u64 {
+        (self.blocks - self.group_start(group)).min(self.group_blocks)
     }
 
     fn descriptor_blocks(&self) -> u64 {
@@ -343,23 +352,29 @@ impl Layout {
         self.inodes_per_group * self.inode_bytes / self.block_bytes
     }
 
-    /// Blocks of a group before its bitmaps.
-    fn copies(&self, group: u64) -> u64 {
-        if has_copy(group) { 1 + self.descriptor_blocks() + self.reserved_gdt_blocks } else { 0 }
+    /// Returns the blocks of a group before its bitmaps: its copy of the superblock and of the
+    /// descriptors, if it has one.
+    fn superblock_copy_blocks(&self, group: u64) -> u64 {
+        if has_superblock(group) {
+            1 + self.descriptor_blocks() + self.reserved_gdt_blocks
+        } else {
+            0
+        }
     }
 
-    /// Blocks of a group before its data.
+    /// Returns the blocks of a group before its data: any copies, two bitmaps and the inode table.
     fn overhead(&self, group: u64) -> u64 {
-        self.copies(group) + 2 + self.inode_blocks()
+        self.superblock_copy_blocks(group) + 2 + self.inode_blocks()
     }
 
-    /// Blocks of a group that are in use.
-    fn used(&self, group: u64) -> u64 {
+    /// Returns the blocks of a group that are in use. All initial files are in the first group.
+    fn used_blocks(&self, group: u64) -> u64 {
         if group != 0 {
             return self.overhead(group);
         }
         let resize_blocks = u64::from(self.reserved_gdt_blocks > 0);
-        self.overhead(0) + 1 + self.lost_blocks() + self.journal_blocks + resize_blocks
+        let directory_blocks = ROOT_BLOCKS + self.lost_and_found_blocks();
+        self.overhead(0) + directory_blocks + self.journal_blocks + resize_blocks
     }
 
     fn print_summary(&self, cx: &mut Context<'_>, requested: &FormatOptions) -> Result<()> {
@@ -384,8 +399,8 @@ impl Layout {
             self.inodes_per_group,
         )?;
         let copies: Vec<String> = (1..self.groups)
-            .filter(|&group| has_copy(group))
-            .map(|group| self.start(group).to_string())
+            .filter(|&group| has_superblock(group))
+            .map(|group| self.group_start(group).to_string())
             .collect();
         if !copies.is_empty() {
             writeln!(cx.stdout, "Superblock backups stored on blocks:\n\t{}", copies.join(", "))?;
@@ -421,7 +436,7 @@ pub(crate) fn taken_bits(bytes: u64, used: u64, valid: u64) -> Vec<u8> {
 }
 
 /// Returns whether a group has a superblock under `sparse_super`: 0, 1, and the powers of 3, 5 and 7.
-fn has_copy(group: u64) -> bool {
+fn has_superblock(group: u64) -> bool {
     let is_power = |base: u64| {
         let mut power = base;
         while power < group {
@@ -459,7 +474,7 @@ mod tests {
 
     #[test]
     fn few_groups_have_copies() {
-        let found: Vec<u64> = (0..100).filter(|&group| has_copy(group)).collect();
+        let found: Vec<u64> = (0..100).filter(|&group| has_superblock(group)).collect();
         assert_eq!(found, [0, 1, 3, 5, 7, 9, 25, 27, 49, 81]);
     }
 }

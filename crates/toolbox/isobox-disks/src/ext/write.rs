@@ -3,7 +3,10 @@
 use isobox_applet::Result;
 
 use super::on_disk::*;
-use super::{FormatOptions, JOURNAL, LOST_AND_FOUND, Layout, RESIZE, ROOT, has_copy, taken_bits};
+use super::{
+    DIRECT_BLOCKS, FormatOptions, JOURNAL, LOST_AND_FOUND, Layout, RESIZE, ROOT, ROOT_BLOCKS,
+    has_superblock, taken_bits,
+};
 use crate::ext_checksum::{DIRECTORY_TAIL_BYTES, seal_superblock};
 use crate::formatting::{Record, Target, now};
 use crate::uuid;
@@ -13,25 +16,25 @@ impl Layout {
     pub(super) fn write(&self, target: &Target<'_>, requested: &FormatOptions) -> Result<()> {
         let block = self.block_bytes;
         // No signature of an earlier format may remain before the superblock.
-        target.zero(0, (self.start(0) * block).max(SUPERBLOCK_OFFSET).min(target.bytes))?;
+        target.zero(0, (self.group_start(0) * block).max(SUPERBLOCK_OFFSET).min(target.bytes))?;
         let mut descriptors = Record::new((self.descriptor_blocks() * block) as usize);
         let mut free_blocks = 0;
         for group in 0..self.groups {
-            free_blocks += self.length(group) - self.used(group);
+            free_blocks += self.group_length(group) - self.used_blocks(group);
             let descriptor = self.write_group(target, requested, group)?;
             descriptors.put((group * self.descriptor_bytes) as usize, &descriptor.0);
         }
 
-        let data = self.start(0) + self.overhead(0);
-        self.write_directories(target, requested, data)?;
-        let journal_start = data + 1 + self.lost_blocks();
+        let root_block = self.group_start(0) + self.overhead(0);
+        self.write_directories(target, requested, root_block)?;
+        let journal_start = root_block + ROOT_BLOCKS + self.lost_and_found_blocks();
         let journal = self.write_journal(target, requested, journal_start)?;
         self.write_resize_inode(target, requested, journal_start + self.journal_blocks)?;
 
         let mut superblock = self.superblock(requested, free_blocks);
         superblock.put(S_JNL_BLOCKS, &journal);
-        for group in (0..self.groups).rev().filter(|&group| has_copy(group)) {
-            target.write((self.start(group) + 1) * block, &descriptors.0)?;
+        for group in (0..self.groups).rev().filter(|&group| has_superblock(group)) {
+            target.write((self.group_start(group) + 1) * block, &descriptors.0)?;
             // A backup is never clean, so that e2fsck checks everything when it has to use one.
             superblock.u16(S_STATE, (group == 0).into());
             superblock.u16(S_BLOCK_GROUP_NR, group.min(u16::MAX.into()));
@@ -39,10 +42,12 @@ impl Layout {
                 seal_superblock(&mut superblock);
             }
             if group == 0 {
-                // After a power cut, a file system that has its superblock is complete.
+                // Everything else is synced first, so that the new superblock never describes
+                // structures that a power cut has lost.
                 target.finish()?;
             }
-            let offset = if group == 0 { SUPERBLOCK_OFFSET } else { self.start(group) * block };
+            let offset =
+                if group == 0 { SUPERBLOCK_OFFSET } else { self.group_start(group) * block };
             target.write(offset, &superblock.0)?;
         }
         target.finish()
@@ -56,30 +61,34 @@ impl Layout {
         group: u64,
     ) -> Result<Record> {
         let block = self.block_bytes;
-        let bits = self.start(group) + self.copies(group);
-        let taken = if group == 0 { LOST_AND_FOUND } else { 0 };
-        target.zero((bits + 2) * block, self.inode_blocks() * block)?;
+        let block_bitmap = self.group_start(group) + self.superblock_copy_blocks(group);
+        let inode_bitmap = block_bitmap + 1;
+        let inode_table = block_bitmap + 2;
+        let used_inodes = if group == 0 { LOST_AND_FOUND } else { 0 };
+        target.zero(inode_table * block, self.inode_blocks() * block)?;
 
         // The second 32 bytes hold the upper halves, and are cut off without `64bit`.
         let mut descriptor = Record::new(64);
         for (at, location) in [
-            (BG_BLOCK_BITMAP_LO, bits),
-            (BG_INODE_BITMAP_LO, bits + 1),
-            (BG_INODE_TABLE_LO, bits + 2),
+            (BG_BLOCK_BITMAP_LO, block_bitmap),
+            (BG_INODE_BITMAP_LO, inode_bitmap),
+            (BG_INODE_TABLE_LO, inode_table),
         ] {
             descriptor.u32s(&[(at, location), (at + BG_UPPER_HALVES, location >> 32)]);
         }
-        descriptor.u16(BG_FREE_BLOCKS_COUNT_LO, self.length(group) - self.used(group));
-        descriptor.u16(BG_FREE_INODES_COUNT_LO, self.inodes_per_group - taken);
+        descriptor.u16(BG_FREE_BLOCKS_COUNT_LO, self.group_length(group) - self.used_blocks(group));
+        descriptor.u16(BG_FREE_INODES_COUNT_LO, self.inodes_per_group - used_inodes);
+        // The first group has the root directory and `lost+found`.
         descriptor.u16(BG_USED_DIRS_COUNT_LO, if group == 0 { 2 } else { 0 });
 
-        // The last group's bitmap is needed for the padding behind its blocks.
+        // With `metadata_csum`, the kernel derives the bitmaps of an unused group. The last group's
+        // are written all the same, to mark the padding behind its blocks.
         let is_derived = requested.metadata_csum && group != 0 && group != self.groups - 1;
         if !is_derived {
-            let blocks = taken_bits(block, self.used(group), self.length(group));
-            let inodes = taken_bits(block, taken, self.inodes_per_group);
-            target.write(bits * block, &blocks)?;
-            target.write((bits + 1) * block, &inodes)?;
+            let blocks = taken_bits(block, self.used_blocks(group), self.group_length(group));
+            let inodes = taken_bits(block, used_inodes, self.inodes_per_group);
+            target.write(block_bitmap * block, &blocks)?;
+            target.write(inode_bitmap * block, &inodes)?;
             if let Some(seed) = requested.seed() {
                 for (at, bitmap) in [
                     (BG_BLOCK_BITMAP_CSUM_LO, &blocks[..]),
@@ -96,7 +105,7 @@ impl Layout {
         if let Some(seed) = requested.seed() {
             let uninit = if is_derived { BG_INODE_UNINIT | BG_BLOCK_UNINIT } else { 0 };
             descriptor.u16(BG_FLAGS, BG_INODE_ZEROED | uninit);
-            descriptor.u16(BG_ITABLE_UNUSED_LO, self.inodes_per_group - taken);
+            descriptor.u16(BG_ITABLE_UNUSED_LO, self.inodes_per_group - used_inodes);
             seed.seal_descriptor(group, &mut descriptor);
         }
         Ok(descriptor)
@@ -112,7 +121,7 @@ impl Layout {
         if let Some(seed) = requested.seed() {
             seed.seal_inode(number, &mut inode);
         }
-        let table = (self.start(0) + self.copies(0) + 2) * self.block_bytes;
+        let table = (self.group_start(0) + self.superblock_copy_blocks(0) + 2) * self.block_bytes;
         target.write(table + (number - 1) * self.inode_bytes, &inode.0)
     }
 
@@ -157,11 +166,12 @@ impl Layout {
         inode
     }
 
+    /// Writes the root directory to the block `root_block`, and `lost+found` to the blocks after it.
     fn write_directories(
         &self,
         target: &Target<'_>,
         requested: &FormatOptions,
-        data: u64,
+        root_block: u64,
     ) -> Result<()> {
         let block = self.block_bytes;
         let entry = |bytes: &mut Record, at: usize, inode: u64, length: u64, name: &[u8]| {
@@ -183,20 +193,25 @@ impl Layout {
         entry(&mut root, 0, ROOT, 12, b".");
         entry(&mut root, 12, ROOT, 12, b"..");
         entry(&mut root, 24, LOST_AND_FOUND, room - 24, b"lost+found");
-        write(data, ROOT, &mut root)?;
+        write(root_block, ROOT, &mut root)?;
 
         let mut lost = Record::new(block as usize);
         entry(&mut lost, 0, LOST_AND_FOUND, 12, b".");
         entry(&mut lost, 12, ROOT, room - 12, b"..");
-        write(data + 1, LOST_AND_FOUND, &mut lost)?;
+        write(root_block + 1, LOST_AND_FOUND, &mut lost)?;
         let mut empty = Record::new(block as usize);
         entry(&mut empty, 0, 0, room, b"");
-        for index in 1..self.lost_blocks() {
-            write(data + 1 + index, LOST_AND_FOUND, &mut empty)?;
+        for index in 1..self.lost_and_found_blocks() {
+            write(root_block + 1 + index, LOST_AND_FOUND, &mut empty)?;
         }
 
-        self.write_inode(target, requested, ROOT, self.inode(requested, 0o40_755, 3, data, 1))?;
-        let lost = self.inode(requested, 0o40_700, 2, data + 1, self.lost_blocks());
+        self.write_inode(
+            target,
+            requested,
+            ROOT,
+            self.inode(requested, 0o40_755, 3, root_block, 1),
+        )?;
+        let lost = self.inode(requested, 0o40_700, 2, root_block + 1, self.lost_and_found_blocks());
         self.write_inode(target, requested, LOST_AND_FOUND, lost)
     }
 
@@ -236,25 +251,25 @@ impl Layout {
         Ok(copy)
     }
 
-    /// Writes the file that owns the reserved descriptor blocks. Its doubly indirect block, `index`,
-    /// lists those of the first group, and each of them lists its copies in the other groups.
+    /// Writes the file that owns the reserved descriptor blocks. Its doubly indirect block, at
+    /// `dind_block`, lists those of the first group, and each of them lists its copies in the other groups.
     fn write_resize_inode(
         &self,
         target: &Target<'_>,
         requested: &FormatOptions,
-        index: u64,
+        dind_block: u64,
     ) -> Result<()> {
         if self.reserved_gdt_blocks == 0 {
             return Ok(());
         }
         let block = self.block_bytes;
         let numbers_per_block = block / 4;
-        let backups: Vec<u64> = (1..self.groups).filter(|&group| has_copy(group)).collect();
+        let backups: Vec<u64> = (1..self.groups).filter(|&group| has_superblock(group)).collect();
 
         let mut reserved = Record::new(block as usize);
         let first = self.descriptor_blocks();
         for position in first..first + self.reserved_gdt_blocks {
-            let number = self.start(0) + 1 + position;
+            let number = self.group_start(0) + 1 + position;
             reserved.u32((position % numbers_per_block * 4) as usize, number);
 
             let mut copies = Record::new(block as usize);
@@ -263,10 +278,10 @@ impl Layout {
             }
             target.write(number * block, &copies.0)?;
         }
-        target.write(index * block, &reserved.0)?;
+        target.write(dind_block * block, &reserved.0)?;
 
         // The file reaches to the end of what a doubly indirect block can map, and has no extents.
-        let size = (12 + numbers_per_block + numbers_per_block.pow(2)) * block;
+        let size = (DIRECT_BLOCKS + numbers_per_block + numbers_per_block.pow(2)) * block;
         let owned_blocks = 1 + self.reserved_gdt_blocks * (1 + backups.len() as u64);
         let mut inode = self.inode(requested, 0o100_600, 1, 0, 0);
         inode.put(I_BLOCK, &[0; I_BLOCK_BYTES]);
@@ -275,7 +290,7 @@ impl Layout {
             (I_SIZE_HIGH, size >> 32),
             (I_BLOCKS_LO, owned_blocks * block / 512),
         ]);
-        inode.u32s(&[(I_FLAGS, 0), (I_BLOCK_DIND, index)]);
+        inode.u32s(&[(I_FLAGS, 0), (I_BLOCK_DIND, dind_block)]);
         self.write_inode(target, requested, RESIZE, inode)
     }
 
