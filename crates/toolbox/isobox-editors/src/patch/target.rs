@@ -18,10 +18,11 @@ pub(crate) struct Target<'d> {
     root: BorrowedFd<'d>,
     /// The file's name in messages.
     name: OsString,
-    /// The name that the content is read from: another one if git renames or copies.
+    /// The name that the content is read from. It differs from `name` in a git rename or copy.
     source: OsString,
-    /// Whether the user chose it; then it may be anywhere.
-    chosen: bool,
+    /// Whether the user named the file on the command line. Only then may it be outside `root`.
+    is_operand: bool,
+    /// The open `source`, or `None` if the patch creates the file.
     old: Option<OwnedFd>,
 }
 
@@ -38,7 +39,7 @@ impl<'d> Target<'d> {
                 root,
                 name: name.to_owned(),
                 source: name.to_owned(),
-                chosen: true,
+                is_operand: true,
                 old: None,
             };
             return target.opened(patch);
@@ -53,7 +54,7 @@ impl<'d> Target<'d> {
             root,
             name: name.clone(),
             source: source.clone(),
-            chosen: false,
+            is_operand: false,
             old: None,
         };
         match (old, new) {
@@ -77,14 +78,16 @@ impl<'d> Target<'d> {
         }
     }
 
+    /// Returns whether the file can be reached. This only chooses between the two names of a patch,
+    /// so any error counts as "no". `opened` reports the error of the name that is chosen.
     fn is_there(&self) -> bool {
         self.open(&self.source, OFlags::PATH).is_ok()
     }
 
-    /// Opens a name, in the directory unless the user chose it.
+    /// Opens a name. Unless the user gave it, it must stay below `root` and pass no symbolic link.
     fn open(&self, name: &OsStr, flags: OFlags) -> Result<OwnedFd, Errno> {
         let flags = flags | OFlags::CLOEXEC | OFlags::NOFOLLOW;
-        if self.chosen {
+        if self.is_operand {
             let flags = flags.difference(OFlags::NOFOLLOW);
             return rustix::fs::openat(self.root, name, flags, Mode::empty());
         }
@@ -92,6 +95,7 @@ impl<'d> Target<'d> {
         openat2(self.root, name, flags, Mode::empty(), resolve)
     }
 
+    /// Opens `source`, which must be a regular file. It may be missing if the patch creates it.
     fn opened(mut self, patch: &FilePatch) -> Result<Self> {
         match self.open(&self.source, OFlags::RDONLY | OFlags::NONBLOCK) {
             Ok(file) => {
@@ -171,7 +175,8 @@ impl<'d> Target<'d> {
             }
             old => {
                 let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-                let status = old.as_ref().and_then(|old| rustix::fs::fstat(old).ok());
+                let status = old.as_ref().map(rustix::fs::fstat).transpose();
+                let status = status.map_err(|errno| Error::path(&self.source, errno))?;
                 let as_before = status.map(|status| Mode::from_raw_mode(status.st_mode & 0o777));
                 let mode = mode.or(as_before).unwrap_or(Mode::from_raw_mode(0o666));
                 let new = rustix::fs::openat(&parent, base, flags, mode)
@@ -239,8 +244,8 @@ impl<'d> Target<'d> {
     }
 }
 
-/// A name without its first components; by default without all but the last. Slashes that follow
-/// each other count as one.
+/// Removes the first `strip` components of a name, or by default all but the last. Consecutive
+/// slashes count as one. Fails if the rest is empty or absolute, or contains `..`.
 fn strip_name(name: &[u8], strip: Option<usize>) -> Result<OsString> {
     let mut rest = name;
     let mut stripped = 0;
