@@ -41,6 +41,7 @@ const SPEC: Spec = Spec::new("AwvSa:t:T:", "");
 
 /// The number of connections from other addresses after which a transfer is given up.
 const MAX_FOREIGN_CONNECTIONS: usize = 8;
+const COMMAND_OK: &str = "200 Operation successful";
 const NO_DATA_CONNECTION: &str = "425 Use PASV first";
 
 fn ftpd(cx: &mut Context<'_>) -> Result<Status> {
@@ -96,6 +97,7 @@ fn ftpd(cx: &mut Context<'_>) -> Result<Status> {
 struct Session<'s, 'a> {
     cx: &'s mut Context<'a>,
     root: OwnedFd,
+    /// The server's end of the control connection.
     own: SocketAddr,
     client: IpAddr,
     writable: bool,
@@ -119,6 +121,7 @@ impl Session<'_, '_> {
         let mut reader = BufReader::new(control);
         while let Some(line) = wire::line(&mut reader)? {
             let (verb, argument) = line.split_once(' ').unwrap_or((&line, ""));
+            // Telnet control codes may precede a command, as they do `ABOR` (RFC 959, 4.1.3).
             let verb =
                 verb.trim_start_matches(|c: char| !c.is_ascii_alphabetic()).to_ascii_uppercase();
             if verb == "QUIT" {
@@ -150,26 +153,29 @@ impl Session<'_, '_> {
         write_all(self.cx.stdout.fd(), format!("{text}\r\n").as_bytes()).map_err(Error::output)
     }
 
+    /// Carries out a command, and returns its reply.
     fn command(&mut self, verb: &str, argument: &str) -> Result<String> {
-        let ok = "200 Operation successful".to_owned();
         match verb {
-            "USER" => return Ok("331 Specify password".to_owned()),
+            "USER" => Ok("331 Specify password".to_owned()),
             "PASS" => {
                 self.logged_in = true;
-                return Ok("230 Operation successful".to_owned());
+                Ok("230 Operation successful".to_owned())
             }
-            "SYST" => return Ok("215 UNIX Type: L8".to_owned()),
-            "NOOP" | "OPTS" => return Ok(ok),
+            "SYST" => Ok("215 UNIX Type: L8".to_owned()),
+            "NOOP" | "OPTS" => Ok(COMMAND_OK.to_owned()),
             "FEAT" => {
                 let list = " EPSV\r\n PASV\r\n REST STREAM\r\n MDTM\r\n SIZE";
-                return Ok(format!("211-Features:\r\n{list}\r\n211 Ok"));
+                Ok(format!("211-Features:\r\n{list}\r\n211 Ok"))
             }
-            _ if !self.logged_in => return Ok("530 Login with USER+PASS".to_owned()),
-            _ => {}
+            _ if !self.logged_in => Ok("530 Login with USER+PASS".to_owned()),
+            _ => self.command_after_login(verb, argument),
         }
+    }
+
+    fn command_after_login(&mut self, verb: &str, argument: &str) -> Result<String> {
         let path = self.path(argument);
         match verb {
-            "TYPE" | "MODE" | "STRU" | "ALLO" => Ok(ok),
+            "TYPE" | "MODE" | "STRU" | "ALLO" => Ok(COMMAND_OK.to_owned()),
             "PWD" | "XPWD" => Ok(format!("257 \"{}\"", self.cwd.replace('"', "\"\""))),
             "CWD" | "CDUP" | "XCWD" => {
                 let path = if verb == "CDUP" { self.path("..") } else { path };
@@ -180,7 +186,7 @@ impl Session<'_, '_> {
             "PASV" | "EPSV" => self.listen(verb == "EPSV"),
             "PORT" | "EPRT" => Ok("502 Use PASV or EPSV".to_owned()),
             "REST" => {
-                // Taken for 0, it would make the next upload truncate the file.
+                // An invalid offset must not count as 0: the next upload would truncate the file.
                 let Ok(offset) = argument.trim().parse::<u64>() else {
                     return Ok("501 Invalid offset".to_owned());
                 };
@@ -238,7 +244,8 @@ impl Session<'_, '_> {
         })
     }
 
-    /// Accepts the data connection, which must come from the client's address.
+    /// Accepts the data connection, which must come from the client's address. Returns `None` if
+    /// no `PASV` or `EPSV` has come before, or if too many others have connected instead.
     fn accept_data(&mut self) -> Result<Option<TcpStream>> {
         let Some(listener) = self.passive.take() else { return Ok(None) };
         self.reply("150 Opening data connection")?;
@@ -272,7 +279,8 @@ impl Session<'_, '_> {
         let name = without_options(argument);
         let directory = self.open(&self.path(name), OFlags::RDONLY | OFlags::DIRECTORY)?;
         let Some(data) = self.accept_data()? else { return Ok(NO_DATA_CONNECTION.to_owned()) };
-        // The listing is the output of the `ls` applet, with CRLF line endings.
+        // The listing is the output of the `ls` applet, with CRLF line endings. Its status is
+        // ignored: if `ls` fails on some entries, the client still gets the others.
         let arguments = vec![if long { "-lA" } else { "-1A" }.into()];
         let (text, _) = inner::output_of(self.cx, "ls", arguments, directory.as_fd())?;
         let text = String::from_utf8_lossy(&text).replace('\n', "\r\n");
