@@ -85,20 +85,25 @@ fn tftp(cx: &mut Context<'_>) -> Result<Status> {
     }
     let words = arguments.operands_between(1, 2)?;
     let opcode = opcode.ok_or_else(|| Error::usage("-g or -p is required"))?;
-    let last = |name: &OsString| isobox_applet::tree::last_part(name).to_owned();
+    let base_name = |name: &OsString| isobox_applet::tree::last_part(name).to_owned();
     let (local, remote) = match (local, remote) {
         (Some(local), Some(remote)) => (local, remote),
-        (Some(local), None) => (local.clone(), last(&local)),
-        (None, Some(remote)) => (last(&remote), remote),
+        (Some(local), None) => (local.clone(), base_name(&local)),
+        (None, Some(remote)) => (base_name(&remote), remote),
         (None, None) => return Err(Error::usage("-l FILE or -r FILE is required")),
     };
 
     let address = resolve_one(&words[0].to_string_lossy(), None)?;
-    let number =
+    let server_port =
         words.get(1).map_or(Ok(DEFAULT_PORT), |word| port(&word.to_string_lossy(), "udp"))?;
     let socket = UdpSocket::bind((any(address.is_ipv6()), 0))
         .map_err(|error| failed("open a socket", &error))?;
-    let mut peer = Peer { socket, address: SocketAddr::new(address, number), fixed: false, block };
+    let mut peer = Peer {
+        socket,
+        address: SocketAddr::new(address, server_port),
+        is_port_known: false,
+        block,
+    };
 
     let request = request_packet(opcode, &remote, block);
     if opcode == RRQ {
@@ -137,6 +142,15 @@ fn is_oack(packet: &[u8]) -> bool {
     packet.starts_with(&OACK.to_be_bytes())
 }
 
+/// Returns the error that an ERROR packet reports. The packet may be truncated.
+fn reported_error(packet: &[u8]) -> Error {
+    // Every error code fits in the lower of its two bytes.
+    let code = packet.get(HEADER_BYTES - 1).copied().unwrap_or(0);
+    let text = packet.get(HEADER_BYTES..).unwrap_or_default();
+    let text = String::from_utf8_lossy(text.split(|b| *b == 0).next().unwrap_or(b""));
+    Error::message(format!("server error: ({code}) {text}"))
+}
+
 fn download(cx: &mut Context<'_>, peer: &mut Peer, request: &[u8], local: &OsStr) -> Result<()> {
     let answer =
         peer.exchange(request, |packet| packet.starts_with(&header(DATA, 1)) || is_oack(packet))?;
@@ -161,8 +175,10 @@ fn upload(cx: &Context<'_>, peer: &mut Peer, request: &[u8], local: &OsStr) -> R
 struct Peer {
     socket: UdpSocket,
     address: SocketAddr,
-    /// Whether the port is known. A server answers from a new one, and then only that one counts.
-    fixed: bool,
+    /// Whether the port in `address` is final. A server answers a request from a new port, and
+    /// from then on packets from any other port are ignored.
+    is_port_known: bool,
+    /// The size of a full block, in bytes.
     block: usize,
 }
 
@@ -181,21 +197,17 @@ impl Peer {
                     Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                     Err(error) => return Err(broken(error)),
                 };
-                let known = if self.fixed {
+                let is_from_peer = if self.is_port_known {
                     sender == self.address
                 } else {
                     sender.ip() == self.address.ip()
                 };
                 let answer = &buffer[..length];
-                if known && answer.starts_with(&ERROR.to_be_bytes()) {
-                    let text = answer.get(HEADER_BYTES..).unwrap_or_default();
-                    let text =
-                        String::from_utf8_lossy(text.split(|b| *b == 0).next().unwrap_or(b""));
-                    let code = answer.get(3).copied().unwrap_or(0);
-                    return Err(Error::message(format!("server error: ({code}) {text}")));
+                if is_from_peer && answer.starts_with(&ERROR.to_be_bytes()) {
+                    return Err(reported_error(answer));
                 }
-                if known && fits(answer) {
-                    (self.address, self.fixed) = (sender, true);
+                if is_from_peer && fits(answer) {
+                    (self.address, self.is_port_known) = (sender, true);
                     return Ok(answer.to_vec());
                 }
             }
@@ -322,11 +334,11 @@ fn tftpd(cx: &mut Context<'_>) -> Result<Status> {
     let given: UdpSocket = cx.stdin.try_clone_to_owned().map_err(broken)?.into();
     let mut request = vec![0; 1500];
     let (length, client) = given.recv_from(&mut request).map_err(broken)?;
-    // The transfer has a port of its own, so that the service's is free for others.
+    // The transfer has a port of its own, so that the service's port is free for other clients.
     let own = given.local_addr().map_err(broken)?;
     let socket = UdpSocket::bind(SocketAddr::new(own.ip(), 0)).map_err(broken)?;
     drop(given);
-    let mut peer = Peer { socket, address: client, fixed: true, block: DEFAULT_BLOCK };
+    let mut peer = Peer { socket, address: client, is_port_known: true, block: DEFAULT_BLOCK };
 
     let root = cx.open_with(directory, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())?;
     if let Some(user) = user {
@@ -385,7 +397,7 @@ fn serve(
         accepted += &format!("blksize\0{}\0", peer.block);
     }
     if option(&options, "tsize").is_some() && !is_write {
-        let size = rustix::fs::fstat(&file).map_or(0, |status| status.st_size);
+        let size = rustix::fs::fstat(&file).map_err(|errno| Error::path(&name, errno))?.st_size;
         accepted += &format!("tsize\0{size}\0");
     }
     let oack = [&OACK.to_be_bytes()[..], accepted.as_bytes()].concat();
