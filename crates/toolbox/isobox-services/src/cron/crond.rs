@@ -177,6 +177,8 @@ impl Daemon {
     /// Reads what has changed since the last minute.
     fn refresh(&mut self, cx: &mut Context<'_>) {
         let update = self.directory.join(UPDATE);
+        // The file is usually missing. If it is unreadable, no change is lost: creating or removing
+        // it changes the directory's modification time, and then all crontabs are read.
         let names = std::fs::read_to_string(&update).unwrap_or_default();
         // If the file stays, the tables are only read once more.
         std::fs::remove_file(&update).ok();
@@ -188,6 +190,8 @@ impl Daemon {
         }
     }
 
+    /// Returns `None` if the directory cannot be reached. That differs from the time of the last
+    /// successful read, so `read_all` runs and logs the error.
     fn directory_mtime(&self) -> Option<SystemTime> {
         std::fs::metadata(&self.directory).and_then(|status| status.modified()).ok()
     }
@@ -197,20 +201,30 @@ impl Daemon {
         // Usually there is no such file.
         std::fs::remove_file(self.directory.join(UPDATE)).ok();
         self.read_at_mtime = self.directory_mtime();
-        let entries = std::fs::read_dir(&self.directory).into_iter().flatten();
-        for entry in entries.filter_map(std::result::Result::ok) {
+        if let Err(error) = self.read_directory(cx) {
+            // This makes `refresh` try again.
+            self.read_at_mtime = None;
+            let text = format!("can't read '{}': {}", self.directory.display(), errno_text(&error));
+            self.say(cx, NORMAL, &text);
+        }
+    }
+
+    fn read_directory(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        for entry in std::fs::read_dir(&self.directory)? {
+            let entry = entry?;
             // Names with a dot are temporary files and notes.
             if let Some(name) = entry.file_name().to_str().filter(|name| !name.contains('.')) {
                 self.read(cx, name);
             }
         }
+        Ok(())
     }
 
     /// Reads one user's jobs in place of those that are known.
     fn read(&mut self, cx: &mut Context<'_>, name: &str) {
         self.tabs.retain(|tab| tab.user != name);
         let is_plain_name = !name.contains(['/', '.']);
-        let user = match find(name) {
+        let user = match find_user(name) {
             Ok(user) if is_plain_name => user,
             _ => return self.say(cx, VERBOSE, &format!("ignoring file '{name}' (no such user)")),
         };
@@ -225,9 +239,9 @@ impl Daemon {
             }
         };
 
-        let (jobs, wrong) = parse(&String::from_utf8_lossy(&bytes));
-        for why in wrong {
-            self.say(cx, NORMAL, &format!("user {name}: {why}"));
+        let (jobs, problems) = parse(&String::from_utf8_lossy(&bytes));
+        for problem in problems {
+            self.say(cx, NORMAL, &format!("user {name}: {problem}"));
         }
         self.tabs.push(Tab { user: name.to_owned(), jobs });
     }
@@ -301,19 +315,15 @@ impl Daemon {
             let done = self.running.swap_remove(at);
             let Some((to, mut output)) = done.mail else { continue };
             let header_bytes = mail_header(&to, &done.command).len() as u64;
-            let has_output = output.metadata().is_ok_and(|status| status.len() > header_bytes);
-            if has_output
-                && output.rewind().is_ok()
-                && let Err(error) = send_mail(cx, &done.user, &output)
-            {
+            if let Err(error) = mail_output(cx, &done.user, &mut output, header_bytes) {
                 self.say(cx, NORMAL, &format!("can't send mail to {to}: {error}"));
             }
         }
     }
 }
 
-/// Tells whether the `@reboot` jobs are due. The mark is gone after a start of the machine, where
-/// `/var/run` is recreated. A daemon that may not write there runs them at each of its starts.
+/// Tells whether the `@reboot` jobs are due. The first daemon after a boot creates a marker file in
+/// `/var/run`, which each boot empties. A daemon that may not write there runs them at every start.
 fn is_first_start() -> bool {
     let own_uid = rustix::process::geteuid();
     let suffix = if own_uid.is_root() { String::new() } else { format!(".{}", own_uid.as_raw()) };
@@ -324,7 +334,7 @@ fn is_first_start() -> bool {
 }
 
 fn start(cx: &mut Context<'_>, name: &str, job: &Job) -> Result<Running> {
-    let user = find(name)?;
+    let user = find_user(name)?;
     let shell = job.variable("SHELL").unwrap_or("/bin/sh").to_owned();
     let mail = match job.variable("MAILTO").filter(|to| !to.is_empty()) {
         Some(to) => {
@@ -363,7 +373,7 @@ fn mail_header(to: &str, command: &str) -> String {
     format!("To: {to}\nSubject: cron: {command}\n\n")
 }
 
-fn find(name: &str) -> Result<User> {
+fn find_user(name: &str) -> Result<User> {
     let user = users::users().into_iter().find(|user| user.name == name);
     user.ok_or_else(|| Error::message(format!("can't get uid for {name}")))
 }
@@ -382,8 +392,18 @@ fn enter_account(cx: &mut Context<'_>, user: &User) -> Result<()> {
     Ok(())
 }
 
+/// Sends `mail`, unless the job has written nothing after its header.
+fn mail_output(cx: &mut Context<'_>, name: &str, mail: &mut File, header_bytes: u64) -> Result<()> {
+    let unreadable = |error: io::Error| Error::doing("can't read", "the output", error);
+    if mail.metadata().map_err(unreadable)?.len() <= header_bytes {
+        return Ok(());
+    }
+    mail.rewind().map_err(unreadable)?;
+    send_mail(cx, name, mail)
+}
+
 fn send_mail(cx: &mut Context<'_>, name: &str, text: &File) -> Result<()> {
-    let user = find(name)?;
+    let user = find_user(name)?;
     let words = ["sendmail", "-ti"].map(OsString::from);
     daemon::start(cx, &words, None, &mut |cx| {
         daemon::redirect(text, &[0])?;
