@@ -21,15 +21,19 @@ fn add_shortcuts() {
     let (Ok(out), Ok(target)) = (var("OUT_DIR"), var("TARGET")) else { return };
     let directories: Vec<&Path> = Path::new(&out).ancestors().collect();
     // TARGET_DIR/TRIPLE/PROFILE/build/PACKAGE/out
-    let [_, _, _, profile, triple, all, ..] = directories[..] else { return };
+    let [_, _, _, profile, triple, target_dir, ..] = directories[..] else { return };
     let Some(name) = profile.file_name() else { return };
-    if triple.file_name() != Some(target.as_ref()) || var("HOST").as_ref() != Ok(&target) {
+    let has_triple_directory = triple.file_name() == Some(target.as_ref());
+    let runs_on_host = var("HOST").as_ref() == Ok(&target);
+    if !has_triple_directory || !runs_on_host {
         return;
     }
-    let links = all.join(name);
-    let _exists = std::fs::create_dir(&links);
+
+    // The links usually exist already. They are only a convenience, so no error fails the build.
+    let links = target_dir.join(name);
+    std::fs::create_dir(&links).ok();
     for program in ["isobox", "isopod"] {
         let binary = Path::new("..").join(&target).join(name).join(program);
-        let _exists = std::os::unix::fs::symlink(binary, links.join(program));
+        std::os::unix::fs::symlink(binary, links.join(program)).ok();
     }
 }

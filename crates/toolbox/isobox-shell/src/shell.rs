@@ -39,6 +39,7 @@ pub(crate) type Run<T = i32> = Result<T, Escape>;
 pub(crate) struct Shell {
     pub names: Names,
     pub vars: Vars,
+    /// The defined functions, by the index of their `Name`.
     pub(crate) functions: Vec<Option<Rc<Function>>>,
     pub(crate) aliases: Aliases,
     pub(crate) options: Options,
@@ -47,9 +48,9 @@ pub(crate) struct Shell {
     pub(crate) arg0: Vec<u8>,
     /// The name by which the shell was called, without directories.
     pub(crate) applet: Vec<u8>,
-    /// The script that is read, if it has a name.
+    /// The name of the running script, for error messages.
     pub(crate) script_name: Option<Vec<u8>>,
-    /// The builtin that runs, which messages name.
+    /// The name of the running builtin, for error messages.
     pub(crate) builtin_name: Option<&'static str>,
     /// `$?`
     pub(crate) status: i32,
@@ -76,7 +77,7 @@ pub(crate) struct Shell {
     pub(crate) subshell: bool,
     /// The nesting depth of subshells that run without a fork.
     pub(crate) contained: u32,
-    /// The directory to come back to after such a subshell.
+    /// The working directory to restore when a subshell without a fork ends.
     pub(crate) directory: Option<std::os::fd::OwnedFd>,
     /// The logical working directory.
     pub(crate) pwd: Vec<u8>,
@@ -93,14 +94,14 @@ pub(crate) struct Shell {
     pub(crate) process_substitutions: Vec<usize>,
     /// Pipe ends that a forked subshell must close.
     pub(crate) close_in_copy: Vec<std::os::fd::RawFd>,
-    /// Lists of fields to use again.
+    /// Field lists that are kept for reuse, to save allocations.
     pub(crate) spare_fields: Vec<Fields>,
     /// The text of the command that was read last, for lists of jobs.
     pub(crate) text: Rc<[u8]>,
     /// The variables that arithmetic is evaluating, to detect one that refers to itself.
     pub(crate) arithmetic_stack: Vec<Name>,
-    /// The status that `exit` without arguments takes within a trap, and how many functions ran
-    /// when the trap began.
+    /// The status that `exit` without arguments takes within a trap, and the value of
+    /// `functions_running` when the trap began.
     pub(crate) trap_status: Option<(i32, u32)>,
 }
 
@@ -118,12 +119,7 @@ impl Shell {
             options: Options::default(),
             positional: Rc::new(Vec::new()),
             arg0: arg0.to_vec(),
-            applet: arg0
-                .rsplit(|&byte| byte == b'/')
-                .next()
-                .map(|name| name.strip_prefix(b"-").unwrap_or(name))
-                .unwrap_or_default()
-                .to_vec(),
+            applet: applet_name(arg0).to_vec(),
             script_name: None,
             builtin_name: None,
             status: 0,
@@ -206,6 +202,7 @@ impl Shell {
         Err(Escape::Abort(2))
     }
 
+    /// Reports an attempt to change a read-only variable, which ends the script.
     pub(crate) fn read_only<T>(&mut self, error: &ReadOnly) -> Run<T> {
         let text = [&self.names.text(error.0)[..], b": is read only"].concat();
         self.fail(text)
@@ -232,7 +229,7 @@ impl Shell {
         }
     }
 
-    /// A variable's value.
+    /// Returns a copy of a variable's value.
     pub(crate) fn variable(&mut self, name: Name) -> Option<Vec<u8>> {
         self.vars.value(name).map(<[u8]>::to_vec)
     }
@@ -287,7 +284,7 @@ impl Shell {
         self.fail(if in_function { "function nesting too deep" } else { "nesting too deep" })
     }
 
-    /// The value of a special or positional parameter.
+    /// Returns the value of `$?`, `$#`, `$$`, `$!`, `$-` or `$0`, or `None` if it is unset.
     pub(crate) fn special(&self, which: u8) -> Option<Cow<'_, [u8]>> {
         Some(match which {
             b'?' => number(i64::from(self.status)),
@@ -306,6 +303,12 @@ impl Shell {
 
 /// The size above which a builtin's output is flushed before it ends.
 const OUT_BYTES: usize = 64 * 1024;
+
+/// Returns `arg0` without its directories, and without the `-` that marks a login shell.
+fn applet_name(arg0: &[u8]) -> &[u8] {
+    let name = arg0.rsplit(|&byte| byte == b'/').next().unwrap_or_default();
+    name.strip_prefix(b"-").unwrap_or(name)
+}
 
 fn number(value: i64) -> Cow<'static, [u8]> {
     Cow::Owned(crate::vars::decimal(value, &mut [0; 20]).to_vec())

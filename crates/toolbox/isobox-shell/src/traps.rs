@@ -7,19 +7,22 @@ use isopod_sys::caught::{self, Action};
 use crate::shell::{Escape, Run, Shell};
 use crate::signal;
 
+/// The number under which the EXIT trap is kept among the signals.
+const EXIT: i32 = 0;
+
 /// The installed traps.
 #[derive(Debug, Default)]
 pub(crate) struct Traps {
-    /// By signal, EXIT being 0; an empty text ignores the signal.
+    /// The commands of each trap, by signal number or `EXIT`. An empty text ignores the signal.
     actions: Vec<Option<Rc<[u8]>>>,
-    /// Runs after a command that `set -e` would end the shell for.
+    /// The ERR trap, which runs after a command that `set -e` would end the shell for.
     error: Option<Rc<[u8]>>,
     /// In a subshell, the parent's traps. `trap` lists them until the subshell sets one.
     listed: Option<Vec<(i32, Rc<[u8]>)>>,
-    /// Signals that were ignored when the shell started. Only the bits of `asked_at_start` are valid.
+    /// Signals that were ignored when the shell started. Only the bits of `looked_up` are valid.
     ignored_at_start: u64,
     /// Signals whose initial disposition has been looked up.
-    asked_at_start: u64,
+    looked_up: u64,
     /// Signals with our handler.
     caught: u64,
     /// Signals that the shell, not the script, ignores.
@@ -28,7 +31,7 @@ pub(crate) struct Traps {
 
 /// Returns a signal's bit in a mask. EXIT has none.
 fn bit(signal: i32) -> u64 {
-    if signal > 0 { 1 << (signal - 1) } else { 0 }
+    if signal > EXIT { 1 << (signal - 1) } else { 0 }
 }
 
 impl Traps {
@@ -41,7 +44,7 @@ impl Traps {
         Self::default()
     }
 
-    /// Whether a signal has commands to run.
+    /// Whether any signal, or EXIT, has commands to run.
     pub(crate) fn has_commands(&self) -> bool {
         self.actions.iter().flatten().any(|text| !text.is_empty())
     }
@@ -57,8 +60,8 @@ impl Traps {
     }
 
     fn ignored_at_start(&mut self, signal: i32) -> bool {
-        if self.asked_at_start & bit(signal) == 0 {
-            self.asked_at_start |= bit(signal);
+        if self.looked_up & bit(signal) == 0 {
+            self.looked_up |= bit(signal);
             if caught::is_ignored(signal) {
                 self.ignored_at_start |= bit(signal);
             }
@@ -73,12 +76,12 @@ impl Traps {
         if self.actions.len() <= index {
             self.actions.resize(index + 1, None);
         }
-        if which > 0 && !interactive && self.ignored_at_start(which) {
+        if which > EXIT && !interactive && self.ignored_at_start(which) {
             // POSIX: a non-interactive shell cannot trap or reset a signal ignored on entry.
             return;
         }
         self.actions[index] = text.map(Rc::from);
-        if which > 0 {
+        if which > EXIT {
             self.apply(which, interactive);
         }
     }
@@ -123,7 +126,8 @@ impl Traps {
         }
     }
 
-    /// Stop signals from the terminal are for jobs, not for the shell that controls them.
+    /// Ignores the terminal's stop signals while job control is `on`: they are meant for the jobs.
+    /// A signal that has a trap is left alone.
     pub(crate) fn shield_job_control(&mut self, on: bool) {
         for which in [signal::TSTP, signal::TTIN, signal::TTOU] {
             if self.actions.get(which as usize).is_some_and(Option::is_some) {
@@ -155,7 +159,8 @@ impl Traps {
         for (which, slot) in self.actions.iter_mut().enumerate() {
             if let Some(text) = slot {
                 listed.push((which as i32, Rc::clone(text)));
-                if which == 0 || !text.is_empty() {
+                let is_ignored_signal = which as i32 != EXIT && text.is_empty();
+                if !is_ignored_signal {
                     *slot = None;
                 }
             }
@@ -186,8 +191,9 @@ impl Traps {
             if self.actions.get(which as usize).is_none_or(Option::is_none) {
                 // These signals can always be ignored.
                 caught::set_action(which, Action::Ignore).ok();
+                // They count as ignored on entry, so the command cannot trap or reset them.
                 self.ignored_at_start |= bit(which);
-                self.asked_at_start |= bit(which);
+                self.looked_up |= bit(which);
             }
         }
     }
@@ -285,7 +291,7 @@ impl Shell {
         outcome
     }
 
-    /// The exit status of a shell that ends, after the commands of its EXIT trap.
+    /// Runs the pending traps and the EXIT trap of a shell that ends, and returns its exit status.
     pub(crate) fn end(&mut self, outcome: Run) -> i32 {
         let mut status = match outcome {
             Ok(status)
@@ -298,7 +304,7 @@ impl Shell {
         {
             status = other;
         }
-        let action = self.traps.actions.first_mut().and_then(Option::take);
+        let action = self.traps.actions.get_mut(EXIT as usize).and_then(Option::take);
         if let Some(text) = action
             && !text.is_empty()
         {
