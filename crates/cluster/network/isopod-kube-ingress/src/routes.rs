@@ -18,7 +18,7 @@ const HTTPS_PORT: u16 = 443;
 /// The annotation of a Service with the namespaces whose Ingresses it may authenticate.
 const SHARE_WITH: &str = "proxy.isopod.io/share-with";
 /// The characters at which the literal prefix of a path pattern ends.
-const METACHARACTERS: [char; 8] = ['(', '[', '\\', '.', '*', '?', '+', '{'];
+const METACHARACTERS: [char; 9] = ['(', '[', '\\', '.', '*', '?', '+', '{', '$'];
 const HIGHEST_PRIORITY: i64 = i64::MAX;
 
 /// A fault in an Ingress, to be reported as an Event.
@@ -239,19 +239,21 @@ impl Routes {
             return;
         }
         for path in &spec.paths {
-            let (matcher, priority) = match path_match(path, annotations.has_patterns(), false) {
-                Ok(matcher) => (matcher, annotations.priority()),
+            let (matchers, priority) = match path_match(path, annotations.has_patterns(), false) {
+                Ok(matcher) => (vec![matcher], annotations.priority()),
                 // The requests that an invalid pattern was meant for are unknown, so every path
-                // with its literal prefix is closed, whatever other rules say.
+                // with the literal prefix of an alternative is closed, whatever other rules say.
                 Err(_) => {
-                    let prefix = path.text.split(METACHARACTERS).next().unwrap_or_default();
-                    (PathMatch::Text(prefix.to_owned()), Some(HIGHEST_PRIORITY))
+                    let prefixes = alternatives(path.text).into_iter().map(literal_prefix);
+                    (Vec::from_iter(prefixes.map(PathMatch::Text)), Some(HIGHEST_PRIORITY))
                 }
             };
-            let mut route = Route::new(ingress.key().to_string(), path.host, matcher);
-            route.priority = priority;
-            route.middlewares.push(Middleware::Refuse);
-            self.config.routes.push(route);
+            for matcher in matchers {
+                let mut route = Route::new(ingress.key().to_string(), path.host, matcher);
+                route.priority = priority;
+                route.middlewares.push(Middleware::Refuse);
+                self.config.routes.push(route);
+            }
         }
     }
 
@@ -298,4 +300,37 @@ fn path_match(path: &Path<'_>, has_patterns: bool, is_exact: bool) -> Result<Pat
 
 fn pattern(text: &str) -> Result<Pattern, Fault> {
     Pattern::try_from(text.to_owned()).map_err(|error| Fault::Invalid("path".into(), error))
+}
+
+/// Splits a pattern, which may be invalid, at each `|` outside groups and character classes.
+fn alternatives(text: &str) -> Vec<&str> {
+    let mut depth = 0_usize;
+    let mut is_in_class = false;
+    let mut is_escaped = false;
+
+    let mut found = Vec::new();
+    let mut start = 0;
+    for (position, character) in text.char_indices() {
+        match character {
+            _ if is_escaped => is_escaped = false,
+            '\\' => is_escaped = true,
+            _ if is_in_class => is_in_class = character != ']',
+            '[' => is_in_class = true,
+            '(' => depth += 1,
+            ')' => depth = depth.saturating_sub(1),
+            '|' if depth == 0 => {
+                found.push(&text[start..position]);
+                start = position + 1;
+            }
+            _ => {}
+        }
+    }
+    found.push(&text[start..]);
+    found
+}
+
+/// Returns the text of an alternative up to its first metacharacter, without a leading `^`.
+fn literal_prefix(alternative: &str) -> String {
+    let unanchored = alternative.trim_start_matches('^');
+    unanchored.split(METACHARACTERS).next().unwrap_or_default().to_owned()
 }

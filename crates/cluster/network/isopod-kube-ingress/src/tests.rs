@@ -263,6 +263,25 @@ fn a_closed_ingress_covers_what_it_would_have_taken() {
 }
 
 #[test]
+fn an_invalid_pattern_closes_each_of_its_alternatives() {
+    for (pattern, request, is_open) in [
+        ("/admin|/x(?!y)", "/admin/users", false),
+        ("/admin|/x(?!y)", "/xz", false),
+        ("/admin|/x(?!y)", "/other", true),
+        ("/x(?!y)|^/admin$", "/admin", false),
+        ("/x[(](?!y)|/admin", "/admin", false),
+        (r"/x\((?!y)|/admin", "/admin", false),
+        ("/admin(/|$)(?!y)", "/admin", false),
+        ("/admin(/|$)(?!y)", "/other", true),
+    ] {
+        let faulty = ingress("shop", pattern, "nginx/use-regex=true");
+        let routes = build(&[ingress("shop", "/", ""), faulty]);
+        let backend = routes.backend("shop.test", request, false);
+        assert_eq!(backend.is_some(), is_open, "{pattern} {request}");
+    }
+}
+
+#[test]
 fn paths_match_in_any_spelling() {
     for (rule, annotations, request, is_found) in [
         ("/café", "", "/caf%c3%a9/menu", true),
