@@ -33,7 +33,7 @@ pub(crate) struct Resources {
 
 /// Returns a pod's effective requests: CPU in millicores, and the rest in whole units.
 pub fn effective_requests(pod: &Pod) -> BTreeMap<String, i64> {
-    let Resources { standard, mut extended, .. } = Resources::of_pod(pod, &Granted::default());
+    let Resources { standard, mut extended, .. } = Resources::total_of(pod, &Granted::default());
     extended.extend(STANDARD.map(String::from).into_iter().zip(standard));
     extended
 }
@@ -64,12 +64,17 @@ impl Resources {
         self
     }
 
+    /// Returns the room that a pod takes on its node, and the part that draws on a reservation.
+    pub(crate) fn of_pod(pod: &Pod, granted: &Granted) -> Self {
+        Self::total_of(pod, granted).with_reservation(pod)
+    }
+
     /// Returns the room that a pod takes on its node.
     ///
     /// A request of the pod itself replaces that of its containers, and the runtime's overhead comes
     /// on top. During a resize, the pod holds the larger of its old and its new total. If the node
     /// has refused the resize, only the old one counts.
-    pub(crate) fn of_pod(pod: &Pod, granted: &Granted) -> Self {
+    fn total_of(pod: &Pod, granted: &Granted) -> Self {
         let mut desired = Self::of_containers(pod, &Self::of_container);
         let mut total = Self::of_containers(pod, &|own| Self::of_running_container(pod, own));
         if let Some(resources) = &pod.spec.resources {
@@ -87,7 +92,7 @@ impl Resources {
         // changed again.
         total.raise_to(&Self::from_list(&granted.allocated));
         total.standard[PODS] = 1;
-        total.with_reservation(pod)
+        total
     }
 
     /// Returns the most that a pod's containers request at any time of its life.
