@@ -155,7 +155,8 @@ fn scale_of(plan: &mut Plan<'_>, pod: &Pod, reference: &OwnerReference) -> Optio
         return match plan.ask::<Scale>(Query::Get(format!("{path}/scale")))? {
             Ok(scale) => Some((scale.metadata.uid, scale.spec.replicas)),
             Err(failure) => {
-                tracing::warn!("cannot read {path}/scale: {}", failure.message);
+                // The budget gets an Event. A kind without this subresource fails on every retry.
+                tracing::debug!("cannot read {path}/scale: {}", failure.message);
                 None
             }
         };
