@@ -154,21 +154,21 @@ pub(super) fn ip_address(spec: &Cursor<'_>, old: Option<&Value>) {
 
 pub(super) fn service_cidr(spec: &Cursor<'_>, old: Option<&Value>) {
     let ranges = spec.get("cidrs");
+    // An update may add a range for dual stack, but neither change nor remove a range.
+    let old_ranges = old.map(|old| old["spec"]["cidrs"].items()).unwrap_or_default();
+    if ranges.items().count() < old_ranges.len() {
+        return ranges.invalid("field is immutable");
+    }
+
     ranges.need("at least one CIDR required");
     if ranges.items().count() > 2 {
         ranges.invalid("may only hold up to 2 values");
     }
-
-    // An update may add a range for dual stack, but neither change nor remove a range.
-    let old_ranges = old.map(|old| old["spec"]["cidrs"].items()).unwrap_or_default();
     for (index, range) in ranges.items().enumerate() {
         range.check(|text| canonical(text, cidr));
         if old_ranges.get(index).is_some_and(|old| old != range.value) {
             range.invalid("field is immutable");
         }
-    }
-    if ranges.items().count() < old_ranges.len() {
-        ranges.invalid("field is immutable");
     }
 }
 
