@@ -101,6 +101,8 @@ fn mark_binds(project: &mut Project, root: &Path, namer: &mut Namer) -> Result<V
             match has_content(&source) {
                 Ok(true) => {}
                 Ok(false) => continue,
+                // A path outside the project, such as `/root/data`, would not be sent in any case.
+                Err(_) if !source.starts_with(root) => continue,
                 Err(error) => {
                     warnings.push(not_examined(mount, &source, &error));
                     continue;
