@@ -267,6 +267,7 @@ fn is_directory(path: &Path) -> bool {
     match fs::symlink_metadata(path) {
         Ok(meta) => meta.is_dir(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => false,
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => false,
         Err(error) => {
             tracing::warn!(path = %path.display(), %error, "cannot inspect a layer's directory");
             false
