@@ -111,7 +111,7 @@ fn clone_below(root: BorrowedFd<'_>, path: &str) -> io::Result<OwnedFd> {
 }
 
 /// Runs `work` on a new thread that may change its mount namespace.
-fn aside<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     std::thread::scope(|scope| {
         let thread = scope.spawn(|| {
             // A thread that shares its root directory with others may not change namespaces.
