@@ -5,6 +5,7 @@
 //! an earlier isopod, and `env set` before the first deployment, put them, so newer values come from there.
 
 use std::collections::BTreeSet;
+use std::sync::Once;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -153,7 +154,10 @@ impl<'a> Store<'a> {
     async fn read_with_revision(&self) -> Result<(Document, String)> {
         let found = match self.client.find(&Resource::SECRETS, &self.key).await {
             // A user who may not read Secrets can still deploy a project that needs none.
-            Err(error) if error.code() == 403 => None,
+            Err(error) if error.code() == 403 => {
+                warn_of_unread_variables(self.project);
+                None
+            }
             found => found.context("cannot read the project's variables")?,
         };
         let Some(secret) = found else { return Ok(Default::default()) };
@@ -163,7 +167,8 @@ impl<'a> Store<'a> {
     }
 
     /// Changes the document, and returns it. Before the first deployment there is no namespace to
-    /// store it in, which is an error only if `must_be_stored`.
+    /// store it in, and a user may lack the right to write Secrets. Either is an error only if
+    /// `must_be_stored`.
     pub(super) async fn update(
         &self,
         must_be_stored: bool,
@@ -250,6 +255,16 @@ impl<'a> Store<'a> {
     }
 }
 
+/// Warns once, although a command reads the variables several times.
+fn warn_of_unread_variables(project: &str) {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| {
+        warn(format!(
+            "you may not read the Secrets of {project}, so any stored variables are left out"
+        ));
+    });
+}
+
 /// Gives the cluster the variables that only this server's engine has, as after an upgrade from
 /// an earlier isopod. The engine may start later than the server, or never.
 pub(super) async fn migrate(client: &Client) {
@@ -260,12 +275,16 @@ pub(super) async fn migrate(client: &Client) {
         }
 
         let peer = Peer { engine, is_node: true };
+        // One project that keeps failing must not hold back the others.
+        let mut outcome = Ok(true);
         for record in peer.engine.client.apps().list_readable().await?.records {
-            if let Place::Cluster { namespace } = &record.place {
-                Store::new(client, &record.name, namespace).synchronize(Some(&peer)).await?;
+            let Place::Cluster { namespace } = &record.place else { continue };
+            let store = Store::new(client, &record.name, namespace);
+            if let Err(error) = store.synchronize(Some(&peer)).await {
+                outcome = Err(error.context(format!("project {}", record.name)));
             }
         }
-        Ok(true)
+        outcome
     };
 
     for number in 1..=MIGRATION_ATTEMPTS {
