@@ -22,6 +22,8 @@ const SERVERS_TIMEOUT: Duration = Duration::from_secs(120);
 /// The pause between backups for which the defaults of `backup.yaml` are meant.
 const DEFAULT_PAUSE_HOURS: i64 = 24;
 
+const CONFLICT: &str = "someone else has just changed the backups; try again";
+
 pub(crate) fn survey() -> Result<Survey> {
     let record = read()?;
     let manual_backups = match record.backups {
@@ -46,23 +48,27 @@ pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<
     derive_age_limits(&mut backups)?;
     if backups.verifies && Cluster::of_this_machine()?.is_some() {
         note(
-            "warning: a cluster's trial has production's secrets, and reaches programs that listen on its node itself",
+            "warning: verification runs a copy of each application with production's secrets. On a cluster, the copy can reach programs that listen on its node",
         );
     }
 
     // A repository that was there before must not be replaced by an empty one on the wrong disk.
     let Survey { record, manual_backups, .. } = survey()?;
+    let stored_revision = record.backups.as_ref().map(|it| it.revision.clone());
     let earlier = record.backups.or(manual_backups);
     let is_known = earlier.is_some_and(|it| it.access.repository == backups.access.repository);
     note(format!("Testing {} from {}", backups.access.location()?, host_name()));
     repository::test(&backups.access, if is_known { Need::Write } else { Need::Create })?;
 
+    // The journal of a recovery goes first, or the agent would copy its access over the new one. A
+    // command that is bound to be refused must leave it.
+    ensure!(stored_revision == base, CONFLICT);
     crate::recovery::discard()?;
     let revision = isopod_base::id::full();
     backups.revision.clone_from(&revision);
     change(|record| {
         let current = record.backups.replace(backups).map(|it| it.revision);
-        ensure!(current == base, "someone else has just changed the backups; try again");
+        ensure!(current == base, CONFLICT);
         Ok(())
     })?;
 

@@ -93,7 +93,8 @@ server() {
     # Waits for at least two pings.
     await says '^[2-9]' received ^/saved
     at a site backups set --schedule '@every 24h'
-    [[ $(at a site show) != *secret* ]]
+    shown=$(at a site show)
+    [[ $shown == *repository* && $shown != *secret* ]]
     await at a backup
     [ "$(at a backup extract 'volume/shop_data/a $b' -)" = order ]
     says 'Verified shop' at a backup verify
@@ -164,7 +165,9 @@ cluster() {
     at a cluster add ssh://me@b ssh://me@c
     await says 'c: no problem' at b status
     at c backup
-    says "$(at b cluster proxy ls | head -n 1)" at b proxy ls
+    routes=$(at b cluster proxy ls)
+    [ -n "$routes" ]
+    says "${routes%%$'\n'*}" at b proxy ls
 
     fails 'c: there is no repository' at b site backups set /var/lib/only-here --recovery-file recovery
     says 'c: site: no backup can be made' at a status
