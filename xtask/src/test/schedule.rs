@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
@@ -135,12 +136,17 @@ impl Scheduler<'_> {
             return Ok(None);
         };
         let skips = read_if_present(&job.log.with_extension("skips"))?;
+        let mut output = read_if_present(&job.log)?;
+        // A killed test has no chance to say why it has ended.
+        if status.signal().is_some() {
+            output.push_str(&format!("\nended by {status}\n"));
+        }
         Ok(Some(Outcome {
             id: job.id.clone(),
             success: status.success(),
             time: job.started.elapsed(),
             processor_time: children_processor_time().saturating_sub(before),
-            output: read_if_present(&job.log)?,
+            output,
             skips: skips.lines().filter_map(|l| l.strip_prefix("SKIP: ")).map(Into::into).collect(),
             log: job.log.clone(),
         }))
@@ -208,10 +214,9 @@ mod tests {
         assert_eq!(outcomes[2].skips, ["c: no root"]);
 
         let impatient = Scheduler { limit: Duration::ZERO, ..scheduler };
-        assert!(
-            !impatient.run(vec![job("d", None, "exec sleep 600")], &mut None).expect("runs")[0]
-                .success
-        );
+        let hung = impatient.run(vec![job("d", None, "exec sleep 600")], &mut None).expect("runs");
+        assert!(!hung[0].success);
+        assert!(hung[0].output.contains("SIGKILL"), "{}", hung[0].output);
     }
 
     #[test]
