@@ -23,6 +23,10 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for judging the applications, each of whose sites may take 8 s to fail.
 const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(30);
 const PROBLEM_CHARACTERS_MAX: usize = 200;
+/// The start of the subject of a pod through which isopod makes a node fetch an image. Such a pod
+/// is never meant to be ready. `isopod-kube-operations` names and labels it in `probe.rs`.
+const IMAGE_PROBE_PREFIX: &str = "pod/fetch-image-";
+const WITHOUT_IMAGE_PROBES: &str = "--selector=!isopod.io/image-probe";
 
 /// The pods that are ready, and all that should be.
 #[derive(Serialize)]
@@ -163,6 +167,7 @@ pub(crate) fn report(all: &[Process]) -> Report {
     if items(&status["servers"]).len() == 2 {
         advice.push("two servers stop when either fails: isopod cluster add".to_owned());
     }
+    advice.extend(upgrade_note(&status["upgrade"]));
 
     let mut report = Report::running("cluster", summary, faults, status);
     report.notes.extend(advice);
@@ -178,6 +183,16 @@ pub(crate) fn report(all: &[Process]) -> Report {
         }
     }
     report
+}
+
+/// Describes an upgrade that is under way. `upgrade` is that field of `cluster status`.
+fn upgrade_note(upgrade: &Value) -> Option<String> {
+    let state = match text(&upgrade["phase"]) {
+        "upgrading" => format!("{} of {} machines are done", upgrade["done"], upgrade["total"]),
+        "rolling-back" => "its rollback is unfinished".to_owned(),
+        _ => return None,
+    };
+    Some(format!("upgrade to {}: {state}", text(&upgrade["target"])))
 }
 
 /// Reports a machine on which no server runs.
@@ -267,6 +282,12 @@ fn is_container_exit(problem: &Problem) -> bool {
     problem.problem.starts_with("container ") && problem.problem.contains(" with code ")
 }
 
+/// Returns whether a problem only says that a container is in its first minute, and has not passed
+/// its startup probe yet. Like [`is_container_exit`], this relies on the wording.
+fn is_container_start(problem: &Problem) -> bool {
+    problem.problem.starts_with("container ") && problem.problem.ends_with(" is still starting")
+}
+
 /// Returns a fault for each application whose last release has failed, or whose record is unreadable.
 fn failed_releases(records: Vec<Result<Application, String>>) -> Vec<Fault> {
     let fault = |record: Result<Application, String>| {
@@ -299,10 +320,13 @@ fn workload_faults(survey: &isopod_diagnosis::Report, flag: &str) -> Vec<Fault> 
     // A node's problem has no namespace, and `cluster status` has reported it.
     for problem in survey.problems.iter().filter(|problem| !problem.namespace.is_empty()) {
         let (namespace, subject) = (&problem.namespace, &problem.subject);
-        if seen.insert((namespace, subject)) {
+        if !subject.starts_with(IMAGE_PROBE_PREFIX) && seen.insert((namespace, subject)) {
             let cause = isopod_command::output::ellipsis(&problem.problem, PROBLEM_CHARACTERS_MAX);
             let line = format!("{subject}: {cause}: isopod explain{flag} -n {namespace} {subject}");
-            faults.push(Fault::new(format!("{namespace}/{subject}"), line));
+            let is_own = |it: &&Problem| it.namespace == *namespace && it.subject == *subject;
+            let is_starting = survey.problems.iter().filter(is_own).all(is_container_start);
+            faults
+                .push(Fault { is_starting, ..Fault::new(format!("{namespace}/{subject}"), line) });
         }
     }
     faults
@@ -313,7 +337,7 @@ fn count_pods(flag: &str) -> Result<PodCount> {
     // For the pods of a lost node, the column READY keeps its last value. Only the condition Ready
     // is updated, so that is what counts.
     let format = r#"--output=jsonpath={range .items[*]}{.status.conditions[?(@.type=="Ready")].status},{.metadata.deletionTimestamp}{"\n"}{end}"#;
-    let lines = ask(&["kubectl", "get", "pods", "-A", format, active, flag])?;
+    let lines = ask(&["kubectl", "get", "pods", "-A", format, active, WITHOUT_IMAGE_PROBES, flag])?;
 
     let mut pods = PodCount { ready: 0, total: 0 };
     for (ready, deleted_at) in lines.lines().filter_map(|line| line.split_once(',')) {
@@ -329,6 +353,34 @@ fn count_pods(flag: &str) -> Result<PodCount> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn image_probes_are_no_faults_and_a_start_hides_none() {
+        let mut survey = isopod_diagnosis::Report::default();
+        for (subject, problem) in [
+            ("pod/fetch-image-rgbkt", "the pod is not ready"),
+            ("deployment/web", "container web is still starting"),
+            ("deployment/db", "container db is still starting"),
+            ("deployment/db", "the pod's node is not ready"),
+        ] {
+            let own = Cause::new(problem, "").of(subject);
+            survey.problems.push(Problem { namespace: "a".into(), subject: subject.into(), ..own });
+        }
+
+        let faults = workload_faults(&survey, "");
+        let found = Vec::from_iter(faults.iter().map(|it| (it.key.as_str(), it.is_starting)));
+        assert_eq!(found, [("a/deployment/web", true), ("a/deployment/db", false)]);
+    }
+
+    #[test]
+    fn only_an_unfinished_upgrade_is_noted() {
+        for (phase, expected) in
+            [("upgrading", Some("upgrade to 2.0: 1 of 3 machines are done")), ("complete", None)]
+        {
+            let upgrade = json!({"phase": phase, "target": "2.0", "done": 1, "total": 3});
+            assert_eq!(upgrade_note(&upgrade).as_deref(), expected);
+        }
+    }
 
     #[test]
     fn pods_that_cannot_be_counted_are_not_zero() {

@@ -89,7 +89,11 @@ impl Findings {
             match state {
                 State::Stopped if *part == "engine" => add("", "it has stopped"),
                 State::Unknown | State::Degraded if faults.is_empty() => add("", summary),
-                _ => faults.iter().for_each(|fault| add(&fault.key, &fault.line)),
+                _ => {
+                    for fault in faults.iter().filter(|fault| !fault.is_starting) {
+                        add(&fault.key, &fault.line);
+                    }
+                }
             }
         }
         problems
@@ -104,6 +108,11 @@ impl Findings {
     pub fn due(&self, ledger: &mut Ledger, now_s: i64, hold_s: i64) -> Vec<Alert> {
         ledger.observe(&self.0, now_s, hold_s)
     }
+}
+
+/// Returns the note of the part `site` for a server that reports no problem.
+pub fn healthy_note(server: &str) -> String {
+    format!("{server}: no problem")
 }
 
 /// Returns the time of this machine's last complete backup, in seconds since the epoch.

@@ -9,11 +9,12 @@ use isopod_cli_extension::engine::TLS_FLAGS;
 use isopod_command::output::{print_json, sanitize, stdout};
 use isopod_command::{Flag, Parsed, boolean, list};
 use isopod_diagnosis::Certificate;
+use isopod_yaml::lenient::items;
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::connection::Connection;
-use crate::monitor::{SiteProbe, remote_name};
+use crate::monitor::{SiteProbe, healthy_note, remote_name};
 use crate::processes::Process;
 use crate::{
     Action, FLAGS, alerts, block_on, cluster, engine, outlook, parts, supervisors, wants_json,
@@ -122,11 +123,13 @@ pub(crate) struct Fault {
     /// Its identity within a part, which stays the same while counts and causes change.
     pub(crate) key: String,
     pub(crate) line: String,
+    /// Whether it is only a start in progress, which `status` shows but no alert reports.
+    pub(crate) is_starting: bool,
 }
 
 impl Fault {
     pub(crate) fn new(key: impl Into<String>, line: String) -> Self {
-        Self { key: key.into(), line }
+        Self { key: key.into(), line, is_starting: false }
     }
 
     /// Returns a fault whose text does not change.
@@ -214,6 +217,7 @@ fn run(flags: &Parsed, site: SiteProbe) -> Result<i32> {
     let mut reports = collect(flags, &machine, cluster::full_report)?;
     if matches!(machine, Machine::Local) {
         reports.extend(site().map(Report::from));
+        drop_outdated_notes(&mut reports);
     }
 
     let code = if is_check { exit_code(&reports, required) } else { 0 };
@@ -238,6 +242,17 @@ fn run(flags: &Parsed, site: SiteProbe) -> Result<i32> {
         )?,
     }
     Ok(code)
+}
+
+/// Drops the site's good news of servers that are down. A server's last report outlives it.
+fn drop_outdated_notes(reports: &mut [Report]) {
+    let Some(cluster) = reports.iter().find(|it| it.part == "cluster") else { return };
+    let down = items(&cluster.details["servers"]).iter().filter(|it| it["healthy"] == false);
+    let outdated = Vec::from_iter(down.filter_map(|it| it["name"].as_str()).map(healthy_note));
+
+    for site in reports.iter_mut().filter(|it| it.part == "site") {
+        site.notes.retain(|note| !outdated.contains(note));
+    }
 }
 
 /// Fails if `--require` names a part that this machine can never report.
@@ -332,11 +347,11 @@ fn screen(mut reports: Vec<Report>) -> Result<String> {
     let mut text = String::new();
     for Report { part, state, summary, notes, .. } in &reports {
         let state = format!("{state:?}").to_lowercase();
-        writeln!(text, "{part:11} {state:10}{}", sanitize(summary))?;
+        writeln!(text, "{part:12} {state:10}{}", sanitize(summary))?;
         let more = notes.len().checked_sub(NOTES_MAX).filter(|more| *more > 0);
         let more = more.map(|more| format!("and {more} more"));
         for note in notes.iter().take(NOTES_MAX).chain(&more) {
-            writeln!(text, "{:22}{}", "", sanitize(note))?;
+            writeln!(text, "{:23}{}", "", sanitize(note))?;
         }
     }
     if !stopped.is_empty() {
@@ -349,6 +364,21 @@ fn screen(mut reports: Vec<Report>) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_that_is_down_is_not_called_healthy() {
+        let details = serde_json::json!({
+            "servers": [{"name": "b", "healthy": false}, {"name": "c", "healthy": true}],
+        });
+        let notes = vec![healthy_note("b"), healthy_note("c")];
+        let mut reports = [
+            Report { details, ..Report::new("cluster", State::Degraded, "") },
+            Report { notes, ..Report::new("site", State::Running, "") },
+        ];
+
+        drop_outdated_notes(&mut reports);
+        assert_eq!(reports[1].notes, ["c: no problem"]);
+    }
 
     #[test]
     fn a_monitor_gets_the_worst_state() {

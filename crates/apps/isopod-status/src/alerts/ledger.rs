@@ -63,9 +63,13 @@ impl Alert {
     /// Returns it as one line about a machine.
     pub fn line(&self, host: &str) -> String {
         let Self { part, message, .. } = self;
+        // The part `cluster` of "the cluster" is named once.
+        let is_whole = host.strip_prefix("the ") == Some(part.as_str());
+        let place = if is_whole { host.to_owned() } else { format!("{host}: {part}") };
+
         isopod_command::output::sanitize(&match self.status {
-            Change::Firing => format!("Problem on {host}: {part}: {message}"),
-            Change::Resolved => format!("Resolved on {host}: {part}: {message}"),
+            Change::Firing => format!("Problem on {place}: {message}"),
+            Change::Resolved => format!("Resolved on {place}: {message}"),
             Change::Test => format!("Test from {host}: {message}"),
         })
     }
@@ -143,7 +147,9 @@ impl Ledger {
                 State::Degraded if faults.is_empty() => _ = add(WHOLE, summary.clone()),
                 _ => {}
             }
-            faults.iter().for_each(|fault| _ = add(&fault.key, fault.line.clone()));
+            for fault in faults.iter().filter(|fault| !fault.is_starting) {
+                add(&fault.key, fault.line.clone());
+            }
             if *state != State::Stopped && DAEMONS.contains(part) {
                 self.expected.insert((*part).to_owned());
             }
@@ -230,6 +236,17 @@ mod tests {
         ] {
             assert_eq!(play(rounds), expected, "{rounds}");
         }
+    }
+
+    #[test]
+    fn a_start_fires_no_alert() {
+        let start = Fault { is_starting: true, ..Fault::plain("web".into()) };
+        let faults = vec![start, Fault::plain("server b is down".into())];
+        let reports = [Report::running("cluster", String::new(), faults, Value::Null)];
+
+        let due = Ledger::default().observe(&reports, 0, 0);
+        let lines = Vec::from_iter(due.iter().map(|alert| alert.line("the cluster")));
+        assert_eq!(lines, ["Problem on the cluster: server b is down"]);
     }
 
     #[test]

@@ -180,7 +180,7 @@ cluster() {
         base64 -d | sed -n 's/.*"announcer": "\(.\)".*/\1/p')
     deploy --cluster
     hosts power-off "$announcer"
-    await received "Problem on the cluster: cluster: [a-z]* $announcer "
+    await received "Problem on the cluster: [a-z]* $announcer "
     [ "$(received 'Problem on the cluster.*empty')" = 1 ]
 
     # The dead server comes first in the list, so the laptop must fall back to another.
