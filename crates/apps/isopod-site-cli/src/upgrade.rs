@@ -56,7 +56,10 @@ fn run(site: Site, flags: &Parsed) -> Result<()> {
     }
     if others.len() > followers.len() {
         let others = others.join(", ");
-        note(format!("warning: of {others}, those that are not named keep their units and isobox"));
+        note(format!(
+            "warning: systemd units and isobox are replaced only on the machines that you name. \
+             Add ssh://USER@HOST for each of the cluster's other machines: {others}"
+        ));
     }
 
     match request {

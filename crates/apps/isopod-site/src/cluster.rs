@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use isopod_base::times::Timestamp;
 use isopod_kube_client::{Client, Config, Error, Key, Query, Resource};
 use isopod_kube_types::core::{Node, Secret};
 use isopod_kube_types::{Json, Meta};
@@ -69,6 +70,18 @@ impl Cluster {
         let mut servers = self.nodes(SERVER_LABEL.to_owned())?;
         servers.retain(|name| *name != own);
         Ok(servers)
+    }
+
+    /// Returns whether a node has joined less than `age_max` ago.
+    pub(crate) fn is_new_node(&self, name: &str, age_max: Duration) -> Result<bool> {
+        let key = Key::new("", name);
+        let Some(node) = self.run(self.client.find(&Resource::NODES, &key))? else {
+            return Ok(false);
+        };
+        let Some(created) = node["metadata"]["creationTimestamp"].as_str() else {
+            return Ok(false);
+        };
+        Ok(Timestamp::parse(created)?.elapsed_at(Timestamp::now()) < age_max)
     }
 
     /// Returns the names of the nodes that are no servers.

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::Result;
-use isopod_status::monitor::{Problem, SitePart};
+use isopod_status::monitor::{self, Problem, SitePart};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Cluster, Stored};
@@ -16,6 +17,8 @@ pub(crate) const SILENT: &str = "it does not report; it may be down, or run an o
 const REFRESH_S: i64 = 2 * 60;
 /// The age beyond which a report is ignored, and its server counts as silent.
 const AGE_MAX_S: i64 = 10 * 60;
+/// The time that a server has for its first report after it has joined.
+const FIRST_REPORT_TIME: Duration = Duration::from_secs(2 * 60);
 const PROBLEMS_MAX: usize = 100;
 
 /// The findings of one machine's agent.
@@ -108,6 +111,10 @@ fn describe(record: &Record, part: &mut SitePart) {
 
     if record.backups.is_some() {
         part.notes.extend(crate::agent::rival_note());
+        // The part `backup` is absent until the first run, as on a new or recovered server.
+        if monitor::last_backup_s().is_none() {
+            part.notes.push("this machine has made no backup yet: isopod backup".to_owned());
+        }
     }
 }
 
@@ -122,9 +129,14 @@ fn examine(part: &mut SitePart) -> Result<()> {
 
     let Some(cluster) = Cluster::of_this_machine()? else { return Ok(()) };
     for (server, report) in of_other_servers(&cluster)? {
+        if report.is_none() && cluster.is_new_node(&server, FIRST_REPORT_TIME)? {
+            part.notes.push(format!("{server}: it has just joined, and has not reported yet"));
+            continue;
+        }
+
         let problems = report.map_or_else(|| vec![Problem::new("", SILENT)], |it| it.problems);
         if problems.is_empty() {
-            part.notes.push(format!("{server}: no problem"));
+            part.notes.push(monitor::healthy_note(&server));
         }
         let name = |it: Problem| {
             Problem::new(format!("{server}/{}", it.key), format!("{server}: {}", it.line))
