@@ -3,6 +3,8 @@
 //! Such a backup is complete, since it holds all that the machine has. But retention would soon
 //! delete the last copy of what is gone, so the backup that holds it is kept until somebody decides.
 
+use isopod_kube_workload::object_name;
+
 use crate::engine::COPY_LABEL;
 use crate::host_image::HostImage;
 use crate::manifest::{Data, Dump, LastCopy, Loss, Manifest, Outcome, Owner};
@@ -116,9 +118,25 @@ fn loss_of_dump(old: &Dump, current: &Manifest) -> Option<Loss> {
 /// Returns the size of the dump with a name, or else of the largest one of its service.
 fn dump_size(manifest: &Manifest, label: &str, service: Option<&str>) -> Option<u64> {
     let named = manifest.dumps.iter().find(|dump| dump.label() == label);
-    let siblings =
-        manifest.dumps.iter().filter(|it| service.is_some() && it.service.as_deref() == service);
+    let siblings = manifest.dumps.iter().filter(|dump| match (dump.service.as_deref(), service) {
+        (Some(one), Some(other)) => is_same_service(one, other),
+        _ => false,
+    });
     named.or_else(|| siblings.max_by_key(|dump| dump.size_bytes))?.size_bytes
+}
+
+/// Compares two values of [`Dump::service`]. A service stays the same when its project moves between
+/// an engine and a cluster.
+fn is_same_service(one: &str, other: &str) -> bool {
+    one == other
+        || deployment_of(one).as_deref() == Some(other)
+        || deployment_of(other).as_deref() == Some(one)
+}
+
+/// Returns the Deployment that an engine's compose service becomes on a cluster.
+fn deployment_of(service: &str) -> Option<String> {
+    let (project, name) = service.strip_prefix("service/")?.split_once('/')?;
+    Some(format!("deployment/{}/{}", object_name(project), object_name(name)))
 }
 
 fn is_recovered(copy: &LastCopy, current: &Manifest) -> bool {
@@ -192,6 +210,23 @@ mod tests {
             (&[("db-1", 0), ("db-1", 0), ("mq-1", 0)], ""),
         ] {
             assert_eq!(kept_by_last(dumps.iter().map(manifest)), expected, "{dumps:?}");
+        }
+    }
+
+    #[test]
+    fn a_dump_follows_its_service_between_an_engine_and_a_cluster() {
+        let manifest = |service: &str| {
+            let (name, service) = (service.to_owned(), Some(service.to_owned()));
+            let dump = Dump { name, service, size_bytes: Some(900), renamed: None };
+            Manifest { dumps: vec![dump], ..Manifest::default() }
+        };
+
+        for (services, expected) in [
+            (["service/shop/db", "deployment/shop/db"], ""),
+            (["deployment/shop/db", "service/shop/db"], ""),
+            (["service/shop/db", "deployment/blog/db"], "Left 0"),
+        ] {
+            assert_eq!(kept_by_last(services.into_iter().map(manifest)), expected, "{services:?}");
         }
     }
 
