@@ -45,6 +45,12 @@ pub(super) fn not_loaded(manifest: &Manifest) -> impl Iterator<Item = &Dump> {
     manifest.dumps.iter().filter(move |dump| loads.iter().all(|load| load.dump.name != dump.name))
 }
 
+/// Returns whether the backup also has the files of a dump's container, so that nobody need load it.
+pub(super) fn is_redundant(manifest: &Manifest, dump: &Dump) -> bool {
+    let container = manifest.containers.iter().find(|it| name_of(it) == dump.container());
+    container.is_some_and(|it| has_all_data(manifest, it))
+}
+
 fn has_all_data(manifest: &Manifest, container: &ContainerInspect) -> bool {
     let outcome = |mount: &MountPoint| match mount.kind.as_str() {
         "volume" => {

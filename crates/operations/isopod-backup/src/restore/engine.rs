@@ -1,5 +1,6 @@
 //! The engine's share of a restore: images, volumes, the host's files, networks and containers.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
@@ -8,6 +9,7 @@ use isopod_client::api::{RemoveOptions, optional};
 use isopod_docker_types::{ContainerInspect, Filters, NetworkInspect, Socket, Volume};
 
 use super::containers::{container_request, network_request, socket_request, volume_request};
+use super::dependencies::Dependencies;
 use super::dumps::{self, Load};
 use super::release::{ContainerPlan, is_up};
 use super::selection::Selection;
@@ -289,9 +291,24 @@ impl<'a> EnginePlan<'a> {
         };
         names.sort_by_key(|name| (started_at(name).is_none(), started_at(name)));
 
+        let mut dependencies = Dependencies::read(session);
+        let mut pending: BTreeSet<&str> = names.iter().copied().collect();
         let mut failures = Vec::new();
         for name in names {
-            if let Err(error) = self.start_container(session, name, flawed) {
+            if !pending.remove(name) {
+                continue;
+            }
+
+            // A dependency that was once restarted comes too late in that order. If it cannot start
+            // early, it is tried again in its own turn, which reports the failure.
+            for early in dependencies.in_start_order(name) {
+                if pending.contains(early.as_str())
+                    && self.start_container(session, &early, flawed, &mut dependencies).is_ok()
+                {
+                    pending.remove(early.as_str());
+                }
+            }
+            if let Err(error) = self.start_container(session, name, flawed, &mut dependencies) {
                 failures.push(format!("container/{name} is not started: {error:#}"));
             }
         }
@@ -303,6 +320,7 @@ impl<'a> EnginePlan<'a> {
         session: &Session<'_>,
         name: &str,
         flawed: &[Transfer<'_>],
+        dependencies: &mut Dependencies,
     ) -> Result<()> {
         let engine = session.engine;
         // `create_containers` has already reported a container that could not be created.
@@ -323,6 +341,7 @@ impl<'a> EnginePlan<'a> {
         if let Some(load) = self.failed_loads.iter().find(|it| it.concerns(name, labels)) {
             bail!("{} is not loaded", load.dump.label());
         }
+        dependencies.wait(session, name);
         note(format!("Starting container/{name}"));
         Ok(engine.run(engine.client.containers().start(name))?)
     }

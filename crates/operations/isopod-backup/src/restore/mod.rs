@@ -4,6 +4,7 @@ pub(crate) mod application;
 mod cluster;
 mod containers;
 mod copy;
+mod dependencies;
 mod dumps;
 mod engine;
 mod files;
@@ -284,7 +285,12 @@ fn restore_selection(
 
     for dump in dumps::not_loaded(&manifest) {
         let command = format!("isopod backup dump {} {}", dump.name, backup.short_id());
-        say(format!("A dump was not loaded; if it is needed, `{command}` prints it."));
+        let label = dump.label();
+        if failures.is_empty() && dumps::is_redundant(&manifest, dump) {
+            say(format!("The restored files make {label} unnecessary; `{command}` prints it."));
+        } else {
+            say(format!("{label} was not loaded; if it is needed, `{command}` prints it."));
+        }
     }
     ensure!(failures.is_empty(), "the rest is restored, but:\n  {}", failures.join("\n  "));
     say(format!("Restored backup {}", backup.short_id()));

@@ -51,8 +51,9 @@ impl Outline {
             return Ok(());
         }
         confirm(
-            "The current state of what is marked REPLACE will be lost. Go on?",
-            "nothing was changed; pass --yes to lose the current state of what is marked REPLACE",
+            "The current state of what is marked REPLACE or REMOVE will be lost. Go on?",
+            "nothing was changed; pass --yes to lose the current state of what is marked REPLACE \
+             or REMOVE",
         )
     }
 
@@ -72,6 +73,11 @@ impl Outline {
     pub(super) fn replace(&mut self, what: impl AsRef<str>) {
         self.is_destructive = true;
         self.step("REPLACE", what);
+    }
+
+    pub(super) fn remove(&mut self, what: impl AsRef<str>) {
+        self.is_destructive = true;
+        self.step("REMOVE", what);
     }
 }
 

@@ -133,9 +133,7 @@ impl<'a> ContainerPlan<'a> {
         let mut projects = manifest.containers.iter().map(|it| it.config.labels.get(PROJECT_LABEL));
         let is_project_restored = project.is_some() && projects.any(|saved| saved == project);
         if may_be_of_other_release && is_project_restored {
-            outline.replace(format!(
-                "container/{name}: the backup's release has none, so it is removed"
-            ));
+            outline.remove(format!("container/{name}: the backup's release has none"));
             self.to_remove.insert(name.to_owned(), container.id.clone());
         }
 

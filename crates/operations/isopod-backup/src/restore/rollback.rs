@@ -144,9 +144,9 @@ fn restore_on_engine(
     }
     ensure!(failures.is_empty(), "{}", failures.join("; "));
 
-    for dump in dumps::not_loaded(&manifest) {
+    for dump in dumps::not_loaded(&manifest).filter(|it| !dumps::is_redundant(&manifest, it)) {
         let command = format!("isopod backup dump {} {}", dump.name, backup.short_id());
-        warn(format!("a dump was not loaded; if it is needed, `{command}` prints it"));
+        warn(format!("{} was not loaded; if it is needed, `{command}` prints it", dump.label()));
     }
     Ok(())
 }
@@ -222,7 +222,12 @@ fn print_heading(backup: &Backup) {
 fn print_plan(plan: &Plan<'_>, manifest: &Manifest) {
     plan.outline.steps.iter().for_each(say);
     for dump in dumps::not_loaded(manifest) {
-        say(format!("skip     dump/{}: you must load it yourself, if it is needed", dump.name));
+        let reason = if dumps::is_redundant(manifest, dump) {
+            "the restored files make it unnecessary"
+        } else {
+            "you must load it yourself, if it is needed"
+        };
+        say(format!("skip     {}: {reason}", dump.label()));
     }
 }
 

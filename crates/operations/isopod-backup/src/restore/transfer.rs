@@ -45,7 +45,7 @@ impl<'a> Staged<'a> {
         let name = data.name();
         session.create_parents(target)?;
 
-        let step = format!("Restoring {name}");
+        let step = format!("Reading {name} from the backup");
         let write = || session.reader.stage(&data.saved_path(), target);
         let stage = match with_progress(session.repository, &step, write) {
             Err(Error::Damaged(_)) => {
@@ -84,6 +84,7 @@ impl<'a> Staged<'a> {
             let is_flawed = data.is_partial || !stage.damaged().is_empty();
             let keeps_previous = is_flawed && occupied.contains(target);
 
+            note(format!("Restoring {name}"));
             let previous = stage.install(keeps_previous).with_context(|| name.clone())?;
             let Some(previous) = previous else { continue };
             if keeps_previous {

@@ -32,6 +32,7 @@ fn data_comes_back_with_the_release_that_wrote_it() {
     machine.fails("restore --volume shop_data --yes", &["nothing was changed", "another image"]);
     let plan = machine.ok("restore --project shop --yes", "");
     assert!(plan.contains("REPLACE  container/shop-db-1"), "{plan}");
+    assert!(plan.contains("REMOVE   container/shop-worker-1"), "{plan}");
     assert_eq!(machine.ok("ps -a --format {{.Names}}={{.Image}}", ""), "shop-db-1=demo\n");
     assert_eq!(machine.ok("exec shop-db-1 cat /data/table", ""), "row\n");
 }

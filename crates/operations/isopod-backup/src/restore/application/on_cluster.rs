@@ -297,8 +297,7 @@ fn describe_controllers(present: &[Value], wanted: &[Value], outline: &mut Outli
         }
     }
     for object in present.iter().filter(|it| !wanted.iter().any(|own| is_same_object(it, own))) {
-        outline
-            .replace(format!("{}: the backup's release has none, so it is removed", label(object)));
+        outline.remove(format!("{}: the backup's release has none", label(object)));
     }
 }
 
@@ -385,7 +384,7 @@ impl Changes {
         // The backup lacks the remaining objects. Only those that belong to a release are deleted.
         present.retain(|object| role(object) == Some(Ownership::Release));
         for object in &present {
-            outline.replace(format!("{}: the backup has none, so it is removed", label(object)));
+            outline.remove(format!("{}: the backup has none", label(object)));
         }
         self.to_delete = present;
     }
