@@ -5,6 +5,7 @@ mod backups;
 pub mod drain;
 mod preflight;
 mod projects;
+mod recovery;
 pub mod replace;
 
 use std::collections::BTreeMap;
@@ -138,11 +139,7 @@ async fn await_successors(
     let has_left = |pod: &Pod| left.iter().any(|it| it.uid() == pod.uid());
 
     let mut controllers = BTreeMap::new();
-    // A pod that runs once may have ended before it is seen.
-    let keeps_running = |pod: &&Pod| {
-        pod.controller().is_some_and(|it| it.kind != "Job") && pod.annotation(RUN_ONCE).is_none()
-    };
-    for pod in left.iter().filter(keeps_running) {
+    for pod in left.iter().filter(|pod| keeps_running(pod)) {
         let own = before.iter().filter(|it| owner(it) == owner(pod));
         let count = own.filter(|it| it.is_active() && it.is_ready() || has_left(it)).count();
         controllers.insert(owner(pod), Replicas { pod, count });
@@ -167,6 +164,11 @@ async fn await_successors(
         }
     }
     Ok(())
+}
+
+/// Reports whether a pod can be waited for. One that runs once may have ended before it is seen.
+fn keeps_running(pod: &Pod) -> bool {
+    pod.controller().is_some_and(|it| it.kind != "Job") && pod.annotation(RUN_ONCE).is_none()
 }
 
 /// Waits until the pods that mount a transfer's volumes are ready. A command that was interrupted

@@ -18,7 +18,7 @@ use isopod_kube_workload::extension::SINGLETON;
 use super::backups::{Backup, Repository, SETTINGS};
 use super::{
     Last, Request, ask, await_successors, await_users, follow, last_transfer, movable_paths,
-    other_rows, preflight, print_plan, report_volumes, say,
+    other_rows, preflight, print_plan, recovery, report_volumes, say,
 };
 
 /// The question that follows the plan.
@@ -97,7 +97,8 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
         pod.spec.node_name == *name && pod.is_terminating() && transfer.is_used_by(pod)
     };
     inventory.pods.extend(survey.pods.iter().filter(was_evicted).cloned());
-    await_successors(client, request, &survey.pods, &inventory.pods).await
+    await_successors(client, request, &survey.pods, &inventory.pods).await?;
+    recovery::await_projects(client, request, &transfer, &inventory.pods).await
 }
 
 fn is_server(survey: &Survey, name: &str) -> bool {
@@ -271,7 +272,8 @@ impl Restores<'_> {
         };
 
         let age = ago(backup.time).to_lowercase();
-        let origin = format!("backup {} of {}, {age}", backup.short_id(), backup.time.rfc3339());
+        let time = Timestamp::from_nanos(i128::from(backup.time.seconds()) * 1_000_000_000);
+        let origin = format!("backup {} of {}, {age}", backup.short_id(), time.rfc3339());
         self.rows.push(format!("RESTORE\t{kind} {name}\ton {target}, from {origin}"));
         let users = self.survey.pods.iter().filter(|pod| is_user(pod)).cloned().collect();
         self.chosen.push(ChosenBackup { name, users, time: backup.time, origin });
@@ -323,7 +325,8 @@ async fn resume(client: &Client, request: &Request, transfer: &Transfer) -> Resu
         let origin = volume.backup.as_ref().map(|id| format!("has its data from backup {id:.8}"));
         say(&format!("{} {}.", volume.claim(), origin.as_deref().unwrap_or("is empty")))?;
     }
-    await_users(client, request, transfer).await
+    await_users(client, request, transfer).await?;
+    recovery::await_projects(client, request, transfer, &[]).await
 }
 
 async fn finish_transfer(client: &Client, transfer: &Transfer) -> Result<()> {
