@@ -260,10 +260,22 @@ async fn delete_claims(client: &Client, Manifest { object: set, .. }: &Manifest)
 }
 
 pub(crate) async fn delete(client: &Client, resource: &Resource, object: &Value) -> Result<()> {
+    if delete_quietly(client, resource, object).await? {
+        writeln!(stdout(), "{} deleted", manifests::label(object))?;
+    }
+    Ok(())
+}
+
+/// Deletes an object, and returns whether it still existed.
+pub(crate) async fn delete_quietly(
+    client: &Client,
+    resource: &Resource,
+    object: &Value,
+) -> Result<bool> {
     match client.delete(resource, &object.key(), &json!({"propagationPolicy": "Background"})).await
     {
-        Ok(_) => Ok(writeln!(stdout(), "{} deleted", manifests::label(object))?),
-        Err(error) if error.is_not_found() => Ok(()),
+        Ok(_) => Ok(true),
+        Err(error) if error.is_not_found() => Ok(false),
         Err(error) => {
             Err(error).with_context(|| format!("cannot delete {}", manifests::label(object)))
         }

@@ -20,6 +20,9 @@ use tokio::time::sleep;
 use super::Interrupted;
 use crate::moving;
 
+/// Stands for the command while a server drives a release.
+pub(super) const SERVER_RELEASE: &str = "a release on the server";
+
 const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 /// The time without a renewal after which the holder counts as dead. Each side measures it, so
 /// clocks need not agree.
@@ -145,12 +148,21 @@ async fn find(client: &Client, key: &Key) -> Result<Option<Lease>> {
     Ok(client.find(&Resource::LEASES, key).await?.as_ref().map(Lease::from_json).transpose()?)
 }
 
+/// Describes the lock's holder to those who wait for it.
+fn describe_holder(command: &str, author: &str) -> String {
+    if command == SERVER_RELEASE {
+        format!("{command} ({author})")
+    } else {
+        format!("`{command}` of {author}")
+    }
+}
+
 async fn try_to_take(client: &Client, key: &Key, command: &str) -> Result<Attempt> {
     let author = apps::request(command, Operation::Lock).author;
     let mut lease = Lease::default();
     lease.metadata.name.clone_from(&key.name);
     lease.metadata.namespace.clone_from(&key.namespace);
-    lease.spec.holder_identity = Some(format!("`{command}` of {}", author.name));
+    lease.spec.holder_identity = Some(describe_holder(command, &author.name));
     lease.spec.lease_duration_seconds = Some(EXPIRY.as_secs().cast_signed());
 
     match client.create(&Resource::LEASES, &lease.to_json()).await {

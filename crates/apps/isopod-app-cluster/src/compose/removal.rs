@@ -17,7 +17,7 @@ use super::super::server::{self, Policy};
 use super::history::History;
 use super::{Loaded, load, lock, of_services, warn};
 use crate::Address;
-use crate::commands::delete;
+use crate::commands::{delete, delete_quietly};
 
 /// The kinds of a service's objects, in the order of deletion.
 pub(super) const RESOURCES: [Resource; 9] = [
@@ -66,7 +66,16 @@ pub(super) async fn prune(
     spared: &[Resource],
 ) -> Result<()> {
     for (resource, object) in objects(client, query).await? {
-        if !history.needs(&object) && !spared.contains(&resource) {
+        if history.needs(&object) || spared.contains(&resource) {
+            continue;
+        }
+
+        // These are isopod's records, and the copies of files that only expired releases mount. A
+        // line about them would read as the loss of the user's secrets.
+        if [Resource::SECRETS, Resource::CONFIG_MAPS].contains(&resource) {
+            delete_quietly(client, &resource, &object).await?;
+            tracing::debug!(object = %label(&object), "deleted an object of an expired release");
+        } else {
             delete(client, &resource, &object).await?;
         }
     }

@@ -316,9 +316,10 @@ impl<'a> Rollout<'a> {
     async fn report_failure(&self, component: &Component) -> Result<()> {
         let name = component.name.as_str();
         let cause = explain(self.client, component, self.query, self.options).await;
+        let brief = self.brief_cause(component).await;
         let message = match self.began.elapsed() > self.timeout {
             true => format!("{name} is not ready after {} s{cause}", self.timeout.as_secs()),
-            false => format!("{name} failed{cause}"),
+            false => format!("{name} failed{brief}{cause}"),
         };
 
         let is_optional = self.guidance.policies.get(name).is_some_and(|it| it.is_optional);
@@ -328,6 +329,16 @@ impl<'a> Rollout<'a> {
         ensure!(self.guidance.outlasts_failures || is_optional || blocks_nobody, "{message}");
         warn(message);
         Ok(())
+    }
+
+    /// Returns the end of a failure's first line, which is all that the release's record keeps.
+    async fn brief_cause(&self, component: &Component) -> String {
+        // Without the cause, the failure is still worth reporting.
+        let Some(object) = current(self.client, component).await else { return String::new() };
+        let pods = self.client.list(&Resource::PODS, self.query).await.unwrap_or_default();
+
+        let problem = pods.iter().filter(|pod| is_current(pod, &object)).find_map(pod_problem);
+        problem.map(|problem| format!(": {problem}")).unwrap_or_default()
     }
 
     /// Returns the controllers of the services that are applied, and still waited for.
@@ -394,6 +405,7 @@ async fn apply<'a>(
 ) -> Result<Vec<&'a Value>> {
     let own = super::of_services(query, [&component.object_name]);
     let new = controller(component);
+    let mut deployment_before = None;
 
     // An earlier controller must not run beside the new one. A finished Job runs again, as
     // compose starts an exited container again.
@@ -412,6 +424,8 @@ async fn apply<'a>(
             } else if resource != Resource::DEPLOYMENTS {
                 // Applying sets a Deployment's replicas, but does not undo the stop of the others.
                 lifecycle::resume(client, &old).await?;
+            } else {
+                deployment_before = Some(old);
             }
         }
     }
@@ -429,17 +443,30 @@ async fn apply<'a>(
         applied.with_context(|| format!("cannot apply {} of {}", label(object), component.name))?;
     }
 
+    let mut has_changed = match deployment_before {
+        Some(before) => has_new_generation(client, component, &before).await,
+        None => true,
+    };
     // A container that runs once and has ended runs again only in a new pod.
     for pod in client.list(&Resource::PODS, &own).await? {
         if final_exit_code(&pod).is_some() && is_current(&pod, new) {
+            has_changed = true;
             match client.delete(&Resource::PODS, &pod.key(), &Value::Null).await {
                 Err(error) if !error.is_not_found() => return Err(error.into()),
                 _ => {}
             }
         }
     }
-    writeln!(stdout(), "{} applied", label(new))?;
+    if has_changed {
+        writeln!(stdout(), "{} applied", label(new))?;
+    }
     Ok(withheld)
+}
+
+/// Reports whether a service's controller has changed. One that cannot be read counts as changed.
+async fn has_new_generation(client: &Client, component: &Component, before: &Value) -> bool {
+    let now = current(client, component).await;
+    now.is_none_or(|now| now["metadata"]["generation"] != before["metadata"]["generation"])
 }
 
 /// Gives a stopped service its objects, and leaves it stopped. A Job is left out, since it would run.
@@ -502,6 +529,30 @@ fn closed_port(pod: &Value) -> Option<(i64, Duration)> {
     let started = status["state"]["running"]["startedAt"].seconds()?;
     let seconds = isopod_base::times::Timestamp::now().seconds().saturating_sub(started).max(0);
     (status["started"] != true).then(|| (port, Duration::from_secs(seconds.unsigned_abs())))
+}
+
+/// Describes a pod's problem in a few words. Unlike a finding, they never quote the container's
+/// output, which may hold secrets.
+fn pod_problem(pod: &Value) -> Option<String> {
+    if pod.is_condition_true("Ready") {
+        return None;
+    }
+
+    let status = &pod["status"]["containerStatuses"][0];
+    let runs = [&status["state"]["terminated"], &status["lastState"]["terminated"]];
+    if let Some(run) = runs.into_iter().find(|run| run.is_object()) {
+        return Some(match run["reason"].text() {
+            "OOMKilled" => "its container ran out of memory".to_owned(),
+            _ => format!("its container exited with code {}", run["exitCode"].int()),
+        });
+    }
+    if let Some(reason) = status["state"]["waiting"]["reason"].as_str() {
+        return Some(format!("its container cannot start ({})", sanitize(reason)));
+    }
+    if let Some((port, _)) = closed_port(pod) {
+        return Some(format!("its port {port} is closed"));
+    }
+    status["state"]["running"].is_object().then(|| "its container is not ready".to_owned())
 }
 
 /// Returns a service's controller for a diagnosis, which does without one that cannot be read.
@@ -672,6 +723,27 @@ async fn await_ports(client: &Client, service: &Value) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pods_problem_quotes_no_output() {
+        let crash = json!({"terminated": {"exitCode": 1, "message": "password=secret"}});
+        let waiting = |reason: &str| json!({"waiting": {"reason": reason}});
+        for (status, expected) in [
+            (
+                json!({"state": waiting("CrashLoopBackOff"), "lastState": crash}),
+                Some("its container exited with code 1"),
+            ),
+            (
+                json!({"state": waiting("ErrImagePull")}),
+                Some("its container cannot start (ErrImagePull)"),
+            ),
+            (json!({"state": {"running": {}}}), Some("its container is not ready")),
+            (json!({}), None),
+        ] {
+            let pod = json!({"status": {"containerStatuses": [status]}});
+            assert_eq!(pod_problem(&pod).as_deref(), expected, "{pod}");
+        }
+    }
 
     #[test]
     fn readiness_counts_only_without_interruption() {

@@ -210,7 +210,7 @@ pub(crate) async fn resume(
         site::finish(client, &mut history).await
     };
 
-    match lock::hold_if_free(client, project, query, "a release on the server", work).await {
+    match lock::hold_if_free(client, project, query, lock::SERVER_RELEASE, work).await {
         Ok(Some(())) => Ok(()),
         Ok(None) => {
             tracing::debug!(request = request_id, "another driver has the project's lock");
