@@ -168,7 +168,7 @@ impl Cluster {
         if !(*is_unresolved || name.is_qualified || suggestion.is_some()) {
             return None;
         }
-        let listing = self.kubectl(object, "get services -A");
+        let listing = format!("`isopod kubectl{} get services -A`", self.connection_flags);
         let advice = match suggestion {
             Some(other) => format!("Did you mean {other}? {listing} lists the names."),
             None => format!("Create it, or correct the name. {listing} lists the names."),
