@@ -205,6 +205,16 @@ async fn set(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         let [project, server] = [project, server].map(|text| sanitize(text));
         writeln!(stderr(), "The project {project} keeps its own CA, {server}.")?;
     }
+
+    // On a cluster's node the engine's proxy usually has no route, and the user means the Ingresses.
+    let sets_monitoring = flags.given("access-log") || flags.given("metrics-address");
+    if sets_monitoring && report.status.routes.is_empty() {
+        writeln!(
+            stderr(),
+            "This engine has no routes yet. For a cluster's sites, set ingress-access-log or \
+             ingress-metrics-address in /etc/isopod/server.yaml on each server, and restart it."
+        )?;
+    }
     check_serving(&report.status)?;
     Ok(0)
 }
