@@ -6,6 +6,7 @@ use std::process::Command;
 
 /// A project before and after, as a diff.
 const SHOP: &str = r#"# The shop
++name: "shop"
 services:
   web:
     build: .   # Django
@@ -46,7 +47,9 @@ fn run(directory: &Path, line: &str) -> (bool, String) {
 #[test]
 fn it_writes_only_when_told_and_keeps_the_layout() {
     let directory = tempfile::tempdir().unwrap();
-    let here = directory.path();
+    let shop = directory.path().join("Shop");
+    let here = shop.as_path();
+    fs::create_dir(here).unwrap();
     let read = |name| fs::read_to_string(here.join(name)).ok();
     fs::write(here.join("compose.yaml"), side('-', '+')).unwrap();
 

@@ -1,4 +1,4 @@
-//! Changes one field of a service in a compose file's text, and keeps all other lines as they are.
+//! Changes one field in a compose file's text, and keeps all other lines as they are.
 //!
 //! The place is found by indentation. The result is then parsed, and counts only if it differs by
 //! exactly that field. So anchors and unusual layouts are refused, and never damaged.
@@ -66,6 +66,24 @@ impl Edit {
         };
         Ok(isopod_yaml::from_str::<Value>(after)? == expected)
     }
+}
+
+/// Adds the top-level `name` before `services`. Returns `None` if the layout does not allow that.
+pub(super) fn add_name(text: &str, name: &str) -> Option<Edited> {
+    let ending = if text.contains("\r\n") { "\r\n" } else { "\n" };
+    let body = text.trim_start_matches('\u{feff}');
+    let byte_order_mark = &text[..text.len() - body.len()];
+    let mut lines = Vec::from_iter(body.split_inclusive('\n').map(str::to_owned));
+    let services = find_entry(&lines, 0..lines.len(), "services")?;
+
+    let line = format!("name: {name:?}");
+    lines.insert(services.start, format!("{line}{ending}"));
+    let edited = format!("{byte_order_mark}{}", lines.concat());
+
+    let mut expected: Value = isopod_yaml::from_str(text).ok()?;
+    expected.as_object_mut()?.insert("name".to_owned(), Value::from(name));
+    let is_only_change = isopod_yaml::from_str::<Value>(&edited).ok()? == expected;
+    is_only_change.then(|| Edited { text: edited, difference: vec![format!("+{line}")] })
 }
 
 /// Returns the lines of one entry of the block mapping that fills `within`.

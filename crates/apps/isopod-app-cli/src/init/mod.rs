@@ -9,13 +9,14 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_client::Endpoint;
 use isopod_command::output::sanitize;
-use isopod_compose::FILE_NAMES;
+use isopod_compose::{FILE_NAMES, normalize_name};
+use isopod_compose_executor::{ProjectLookup, find_project};
 use isopod_docker_cli::args::{Flag, Parsed, boolean, text};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{stderr, stdout};
 use isopod_docker_cli::terminal::stdin_is_terminal;
 
-use self::edit::Edit;
+use self::edit::{Edit, add_name};
 use self::rules::{Advice, File, Front, only};
 
 pub(crate) const SERVERS_FILE: &str = ".isopod-servers";
@@ -79,7 +80,10 @@ fn run(flags: &Parsed) -> Result<i32> {
         show(&format!("{}: build the Dockerfile", path.display()), &added(NEW_FILE))?;
     }
     let Advice { edits, mut notes } = file.advise(front.as_ref());
-    let (after, refused) = apply(&path, text, edits)?;
+    let (mut after, refused) = apply(&path, text, edits)?;
+    if file.name.is_none() {
+        pin_name(&path, &mut after, &mut notes)?;
+    }
     let mut files = Vec::new();
     if before.as_ref() != Some(&after) {
         files.push((path, after));
@@ -150,6 +154,34 @@ fn apply(path: &Path, text: &str, edits: Vec<Edit>) -> Result<(String, Vec<Edit>
         }
     }
     Ok((text, refused))
+}
+
+/// Writes the project's present name into the text of its file, or else leaves that as a note.
+fn pin_name(path: &Path, text: &mut String, notes: &mut Vec<String>) -> Result<()> {
+    let reason = "be the same application in every clone, whatever its directory is called";
+    match present_name(path).and_then(|name| add_name(text, &name)) {
+        Some(edited) => {
+            show(&format!("{}: {reason}", path.display()), &edited.difference)?;
+            *text = edited.text;
+        }
+        None => notes.push(format!("give the project a `name` by hand: {reason}")),
+    }
+    Ok(())
+}
+
+/// Returns the name that `up` gives the project of a compose file without `name`.
+fn present_name(path: &Path) -> Option<String> {
+    let directory = std::path::absolute(path).ok()?.parent()?.canonicalize().ok()?;
+    let operands = vec![directory.display().to_string()];
+    let mut lookup = ProjectLookup { operands, no_interpolate: true, ..ProjectLookup::default() };
+    lookup.skip.env_files = true;
+
+    // `.env` may set the name. A project that does not load yet has that of its directory.
+    let name = match find_project(&lookup) {
+        Ok(found) => found.project.name,
+        Err(_) => normalize_name(&directory.file_name()?.to_string_lossy()),
+    };
+    (!name.is_empty()).then_some(name)
 }
 
 fn describe(Edit { service, field, value, reason }: &Edit) -> String {

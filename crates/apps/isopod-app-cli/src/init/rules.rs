@@ -18,6 +18,7 @@ const POSTGRES_DUMP: &str =
 /// A compose file as it is written, before interpolation.
 #[derive(Deserialize)]
 pub(super) struct File {
+    pub(super) name: Option<Value>,
     pub(super) services: BTreeMap<String, Service>,
 }
 
@@ -76,6 +77,7 @@ impl File {
             if let Some(front) = front.filter(|it| it.service == *name) {
                 own.route(front);
             }
+            own.note_pitfalls();
         }
         advice
     }
@@ -98,6 +100,35 @@ impl Service {
 
     fn has(&self, field: &str) -> bool {
         self.others.contains_key(field)
+    }
+
+    /// Returns the names and values of its `environment`, which is a list or a mapping.
+    fn environment(&self) -> Vec<(&str, String)> {
+        let text = |value: &Value| match value {
+            Value::Null => String::new(),
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
+        };
+        match self.others.get("environment") {
+            Some(Value::Object(all)) => {
+                all.iter().map(|(name, value)| (name.as_str(), text(value))).collect()
+            }
+            Some(Value::Array(all)) => {
+                let pairs = all.iter().filter_map(|entry| entry.as_str()?.split_once('='));
+                pairs.map(|(name, value)| (name, value.to_owned())).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Reports whether its health check runs `pg_isready` on the Unix socket.
+    fn checks_postgres_socket(&self) -> bool {
+        let check = self.others.get("healthcheck").map(Value::to_string).unwrap_or_default();
+        let names_host =
+            check.split([' ', '"']).any(|word| word.starts_with("-h") || word.contains("host="))
+                || check.contains("--host")
+                || self.environment().iter().any(|(name, _)| *name == "PGHOST");
+        check.contains("pg_isready") && !names_host
     }
 
     /// Returns its image's name without the registry and the namespace.
@@ -212,6 +243,31 @@ impl ServiceAdvice<'_> {
         }
     }
 
+    /// Notes the settings that work on a laptop, and are costly to change once the service is live.
+    fn note_pitfalls(&mut self) {
+        let service = self.service;
+        if service.has("container_name") {
+            self.note(
+                "remove `container_name` now: a CI key may refuse it, and removing it later \
+                 restarts the service",
+            );
+        }
+        for (name, value) in service.environment() {
+            if is_literal_password(name, &value) {
+                self.note(&format!(
+                    "{name} is written in the file: use a variable, and store its value with \
+                     `isopod env set`"
+                ));
+            }
+        }
+        if service.checks_postgres_socket() {
+            self.note(
+                "add `-h localhost` to `pg_isready`, or the temporary server of the first start \
+                 passes the check",
+            );
+        }
+    }
+
     /// Adds a field, unless the user has written one.
     fn add(&mut self, field: &'static str, value: &str, reason: &'static str) {
         if !self.service.has(field) {
@@ -241,6 +297,13 @@ impl ServiceAdvice<'_> {
     }
 }
 
+/// Reports whether a variable holds a password that is not interpolated.
+fn is_literal_password(name: &str, value: &str) -> bool {
+    // MySQL's and MariaDB's images have switches with such names.
+    let is_switch = name.contains("ALLOW_EMPTY") || name.contains("RANDOM");
+    name.ends_with("PASSWORD") && !is_switch && !value.is_empty() && !value.contains('$')
+}
+
 /// Returns the container's port of an entry of `ports`. A range, a variable and UDP have none.
 fn container_port(entry: &Value) -> Option<u16> {
     match entry {
@@ -264,4 +327,28 @@ fn is_on_every_address(entry: &Value) -> bool {
 pub(super) fn only<T>(mut all: impl Iterator<Item = T>) -> Option<T> {
     let first = all.next()?;
     if all.next().is_some() { None } else { Some(first) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pitfalls_get_a_note() {
+        for (field, subject, expected) in [
+            ("container_name: db", "container_name", true),
+            ("environment: [POSTGRES_PASSWORD=secret]", "POSTGRES_PASSWORD", true),
+            ("environment: {POSTGRES_PASSWORD: 1234}", "POSTGRES_PASSWORD", true),
+            ("environment: {POSTGRES_PASSWORD: $DB}", "POSTGRES_PASSWORD", false),
+            ("environment: [POSTGRES_PASSWORD]", "POSTGRES_PASSWORD", false),
+            ("healthcheck: {test: [CMD, pg_isready, -U, my-host]}", "pg_isready", true),
+            ("healthcheck: {test: [CMD, pg_isready, -h, localhost]}", "pg_isready", false),
+            ("healthcheck: {test: pg_isready --host=db}", "pg_isready", false),
+        ] {
+            let text = format!("services:\n  db:\n    image: postgres:17\n    {field}\n");
+            let file: File = isopod_yaml::from_str(&text).unwrap();
+            let notes = file.advise(None).notes;
+            assert_eq!(notes.iter().any(|note| note.contains(subject)), expected, "{field}");
+        }
+    }
 }
