@@ -58,7 +58,7 @@ pub(super) async fn roll_back(
     variables: BTreeMap<String, String>,
 ) -> Result<()> {
     let Lookup::Known(application) = session.client.apps().find(name).await? else {
-        bail!("the engine has no release of {name:?}");
+        bail!("{}", super::releases::no_release(name));
     };
     let (id, release) = target(&application, to)?;
 

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_service::kept_equivalent;
 use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{Application, Commit, Lookup, Operation, Origin, Outcome, Release};
 use isopod_command::output::print_json;
@@ -115,11 +116,19 @@ pub(super) async fn find_record(session: &Session, name: &str) -> Result<Option<
 async fn engine_record(session: &Session, name: &str) -> Result<Application> {
     match session.client.apps().find(name).await? {
         Lookup::Known(application) => Ok(*application),
-        Lookup::Unknown => bail!("the engine has no release of {name:?}: `up` makes one"),
+        Lookup::Unknown => bail!("{}. Otherwise `up` makes the first", no_release(name)),
         Lookup::Unsupported => {
             bail!("this engine or socket keeps no history; `rollback` undoes its last `up`")
         }
     }
+}
+
+/// Returns the message for a project without a record, whose directory may only have another name.
+pub(super) fn no_release(name: &str) -> String {
+    format!(
+        "the engine has no release of {name:?}. If `isopod apps` lists it under another name, give \
+         that with `-p NAME`, or as `name:` in the compose file"
+    )
 }
 
 #[derive(serde::Serialize)]
@@ -133,7 +142,8 @@ fn table(application: &Application) -> String {
     let mut text = "RELEASE\tOUTCOME\tKEPT\tCREATED\tBY\tNOTE\n".to_owned();
     for (index, release) in application.releases.iter().enumerate().rev() {
         let star = if application.current == Some(release.number) { " *" } else { "" };
-        let kept = if release.is_kept { "yes" } else { "no" };
+        let is_kept = release.is_kept || kept_equivalent(application, release.number).is_some();
+        let kept = if is_kept { "yes" } else { "no" };
         let created = Timestamp::parse(&release.author.time).map(ago).unwrap_or_default();
         let mut earlier = application.releases[..index].iter();
         let mut note = note(release, earlier.rfind(|it| it.outcome != Outcome::Failed));
@@ -159,7 +169,7 @@ fn table(application: &Application) -> String {
 /// Returns a commit's short ID and subject. The suffix is that of `git describe --dirty`.
 pub(super) fn describe_commit(commit: &Commit) -> String {
     let suffix = if commit.is_modified { "-dirty" } else { "" };
-    format!("{:.7}{suffix} {}", commit.id, commit.subject)
+    format!("{:.7}{suffix} {}", commit.id, commit.subject).trim_end().to_owned()
 }
 
 /// Says why a release failed, or else what it changed.

@@ -6,7 +6,8 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
 use isopod_app_cluster::{Rollback, Selection};
-use isopod_client::api::apps::Operation;
+use isopod_app_service::kept_equivalent;
+use isopod_client::api::apps::{Application, Operation};
 use isopod_compose::{Project, UpOptions};
 use isopod_compose_executor::{Model, find_rollback, plan_up, read_recorded};
 use isopod_docker_cli::args::{Flag, Parsed, boolean};
@@ -119,6 +120,7 @@ async fn on_engine(
 ) -> Result<i32> {
     let console = Console::new(flags);
     let name = &present.name;
+    let before = read_record(session, name).await.and_then(|record| record.current);
     if application::place(session, name).await?.is_none() {
         let lacks = "this engine or socket keeps no history";
         let is_plain = to.is_none() && !flags.on("cancel") && !flags.on("data");
@@ -144,13 +146,25 @@ async fn on_engine(
     if !flags.on("dry-run") && !console.quiet {
         let table = ps::table(session, name, named).await?;
         stdout().write_all(table.as_bytes()).context("write to standard output")?;
-        if !flags.on("data") {
+        if !flags.on("data") && !still_runs(session, name, before).await {
             warn(
                 "data is not rolled back: volumes and databases are as the later release left them",
             );
         }
     }
     Ok(0)
+}
+
+/// Returns the record if it can be read. It only decides about a warning.
+async fn read_record(session: &Session, name: &str) -> Option<Application> {
+    application::current_record(session, name).await.ok().flatten()
+}
+
+/// Reports whether the services are still those of release `before`, as after a failed `up`.
+async fn still_runs(session: &Session, name: &str, before: Option<u64>) -> bool {
+    let Some(before) = before else { return false };
+    let Some(record) = read_record(session, name).await else { return false };
+    kept_equivalent(&record, before).is_some_and(|number| record.current == Some(number))
 }
 
 /// Separates the number of a release from the other operands. A service of that name wins.

@@ -69,7 +69,7 @@ pub use review::review;
 #[doc(hidden)]
 pub use revision::Revision;
 #[doc(hidden)]
-pub use rollback::{RollbackPlan, RollbackRequest, plan_rollback};
+pub use rollback::{RollbackPlan, RollbackRequest, kept_equivalent, plan_rollback};
 #[doc(hidden)]
 pub use site::{Event, Guidance, Probe, Runtime, StepResult, Store};
 #[doc(hidden)]

@@ -98,6 +98,13 @@ pub async fn plan_rollback<'a, R: Runtime>(
     Ok(plan)
 }
 
+/// Returns the number of the kept release that a rollback to release `number` applies: that release
+/// itself, or a later one with the same services.
+#[must_use]
+pub fn kept_equivalent(application: &Application, number: u64) -> Option<u64> {
+    history::rollback_target(application, Some(number), &[]).ok().map(|release| release.number)
+}
+
 /// Warns that services get the passwords of their release, and not the present ones.
 fn warn_of_earlier<R: Runtime>(site: &R, services: &BTreeSet<String>, reason: &str) {
     let names = Vec::from_iter(services.iter().map(String::as_str)).join(", ");

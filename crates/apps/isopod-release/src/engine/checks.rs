@@ -45,9 +45,27 @@ impl Engine<'_> {
             self.check_data(&project, &services).await?;
         }
         self.check_ports(&project, &services).await?;
-        routes::check_domains(self.client, &project).await?;
+        self.check_domains(&project).await?;
         tracing::debug!("checked the free space, bind mounts, ports and domains");
         Ok(())
+    }
+
+    /// Fails if another project has one of the domains. A project's default name is its directory's,
+    /// so one that is new here may be that same application, in another clone.
+    async fn check_domains(&self, project: &Project) -> Result<()> {
+        let conflict = match routes::check_domains(self.client, project).await {
+            Err(isopod_compose_executor::Error::Failed(conflict)) => conflict,
+            other => return other.map_err(Error::from),
+        };
+        let name = &project.name;
+        if !isopod_compose_executor::containers(self.client, name).await?.is_empty() {
+            return Err(Error::Failed(conflict));
+        }
+
+        Err(Error::Failed(format!(
+            "{conflict}.\n{name} would be a new application. If you mean the one that has the \
+             domain, remove nothing: give its name with `-p NAME`, or as `name:` in the compose file"
+        )))
     }
 
     /// Fails for a rootless engine without `loginctl enable-linger`, which systemd ends some seconds
