@@ -22,6 +22,7 @@ use isopod_docker_types::ContainerSummary;
 
 use self::place::Effect;
 use super::console::warn;
+use super::init::SERVERS_FILE;
 use super::project::{Existing, named};
 
 /// The internal part that a binary with the cluster has.
@@ -95,7 +96,25 @@ pub(super) async fn locate(
     }
 
     let (project, services) = existing.adopt(session).await?;
+    mention_servers(session, &project).await;
     Ok(Location::Engine(project, services))
+}
+
+/// Warns if this machine has nothing of a project that names its servers, as `compose` ignores them.
+async fn mention_servers(session: &Session, project: &Project) {
+    let is_local = matches!(session.client.endpoint, Endpoint::Unix(_));
+    if !is_local || !project.directory.join(SERVERS_FILE).is_file() {
+        return;
+    }
+
+    // The command itself reports an engine that does not answer.
+    let name = &project.name;
+    if all_containers(&session.client, name).await.is_ok_and(|all| all.is_empty()) {
+        warn(format!(
+            "{name} has no container on this machine: for the server in {SERVERS_FILE}, add \
+             --host ssh://USER@HOST"
+        ));
+    }
 }
 
 /// Loads a project for a command that only the engine has, and fails if it runs on the cluster.

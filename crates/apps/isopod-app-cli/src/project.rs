@@ -16,6 +16,9 @@ use isopod_docker_types::ContainerSummary;
 
 use super::console::warn;
 
+/// Part of the loader's warning about a variable without a value.
+const UNSET_VARIABLE: &str = "variable is not set";
+
 /// Flags of every command on a project. Docker's short forms stand before the command
 /// (`compose -f FILE up`), where [`rewrite`] turns them into these.
 pub(super) static PROJECT: &[Flag] = &project_flags(' ', ' ');
@@ -260,9 +263,10 @@ pub(super) struct Existing {
 }
 
 impl Existing {
+    /// Reads only the files. Their warnings are not printed, since stored variables may settle them.
     pub(super) fn find(flags: &Parsed, operands: &[String]) -> Result<Self> {
         let lookup = Self::lookup(flags, operands);
-        Self::new(&lookup, find(&lookup))
+        Self::new(&lookup, find_project(&lookup).map(|found| (found.project, found.services)))
     }
 
     /// Like [`Self::find`], with the stored variables if the project uses any that it lacks.
@@ -274,7 +278,7 @@ impl Existing {
         let lookup = Self::lookup(flags, operands);
         let files = ProjectFiles::read(&lookup, None);
         let is_complete = files.without_variables().is_ok_and(|found| {
-            !found.warnings.iter().any(|warning| warning.message.contains("variable is not set"))
+            !found.warnings.iter().any(|it| it.message.contains(UNSET_VARIABLE))
         });
 
         // A stored variable may replace a default in a volume's name, and the default be another's volume.
@@ -288,6 +292,10 @@ impl Existing {
         let found = files.load(stored).map(|mut loaded| {
             // Without the services' environment files, a variable only seems to be unused.
             loaded.found.warnings.retain(|it| !it.message.starts_with("the stored variable"));
+            // The containers have their values already, and a cluster's variables are not read here.
+            if !deletes_volumes && !has_hooks(&loaded.found.project) {
+                loaded.found.warnings.retain(|it| !it.message.contains(UNSET_VARIABLE));
+            }
             announce(loaded.found)
         });
         Self::new(&lookup, found)
@@ -331,6 +339,11 @@ impl Existing {
         }
         Ok((project, self.services.clone()))
     }
+}
+
+/// Reports whether starting or stopping a service runs a command from the files.
+fn has_hooks(project: &Project) -> bool {
+    project.services.values().any(|it| it.at("post_start").is_some() || it.at("pre_stop").is_some())
 }
 
 /// Returns a project of which only the name is known.
