@@ -12,6 +12,7 @@ mod preview;
 mod previews;
 mod settings;
 
+use std::io::BufRead;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -70,12 +71,15 @@ async fn deploy_archive(session: &Rc<Session>, flags: &Parsed, words: Vec<String
     }
     ensure!(!up::is_attached(flags), "`up -` does not stay attached to the services");
 
+    // This consumes nothing: the bytes stay in the buffer of standard input.
+    let commit =
+        commit::archive_commit(std::io::stdin().lock().fill_buf().context("read the archive")?);
     let version = Version::unpack(&Sources::own()?, std::io::stdin().lock())?;
     let name = flags.get("project-name").map_or_else(|| name_in(&version), |it| Ok(it.into()))?;
     share(session, &name).await;
     let source = Sources::own()?.open(&name)?;
     let version = source.add(version)?;
-    let deployment = Deployment { version, words, preview: None, commit: None };
+    let deployment = Deployment { version, words, preview: None, commit };
     deploy_and_share(session, source, &deployment).await
 }
 
