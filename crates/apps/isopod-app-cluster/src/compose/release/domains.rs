@@ -83,7 +83,8 @@ fn ensure_free(project: &str, wanted: &Ingress, existing: &[Ingress]) -> Result<
     let Some((host, owner)) = conflict(project, wanted, existing) else { return Ok(()) };
     bail!(
         "the domain {host} belongs to the Ingress {} in the namespace {}: choose another \
-         domain, or remove it there",
+         domain, or remove it there. If that is this same application, remove nothing: give its \
+         name with `-p NAME`, or as `name:` in the compose file",
         owner.name(),
         owner.metadata.namespace
     )

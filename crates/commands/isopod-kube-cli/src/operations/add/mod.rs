@@ -154,9 +154,11 @@ async fn add(flags: &Parsed) -> Result<()> {
     let doctor = first.shell.run(&format!("isopod cluster doctor {KUBECONFIG} >&2")).await;
     doctor.context("the machines have joined, but their network has the faults above")?;
     let count = status(first).await.nodes.len();
-    say(&format!(
-        "The cluster has {count} nodes. `isopod move --to cluster` brings a project there."
-    ))?;
+    say(&format!("The cluster has {count} nodes."))?;
+    let is_new_cluster = members.is_empty();
+    if is_new_cluster {
+        say("`isopod move --to cluster` brings a project there.")?;
+    }
     if count == 2 {
         say("Two servers stop when either fails: add a third.")?;
     }
