@@ -164,7 +164,7 @@ export function PlanCard({ plan, onRestored }: { plan: Plan; onRestored?(): void
     verb: "Restore",
     icon: "undo",
     subject: `${part.scope} ${part.name}`,
-    warning: `Whatever was written since the backup is lost where the plan says REPLACE.\n\n${text}`,
+    warning: `Whatever was written since the backup is lost where the plan says REPLACE or REMOVE.\n\n${text}`,
     isDestructive: true,
     done: `Restored ${part.scope} ${part.name}.`,
     run: () => restore(id, part, "yes").then(onRestored),
