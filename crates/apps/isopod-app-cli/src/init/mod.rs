@@ -169,19 +169,18 @@ fn pin_name(path: &Path, text: &mut String, notes: &mut Vec<String>) -> Result<(
     Ok(())
 }
 
-/// Returns the name that `up` gives the project of a compose file without `name`.
+/// Returns the name that a project without `name` has from its directory, unless that is overridden.
 fn present_name(path: &Path) -> Option<String> {
     let directory = std::path::absolute(path).ok()?.parent()?.canonicalize().ok()?;
     let operands = vec![directory.display().to_string()];
     let mut lookup = ProjectLookup { operands, no_interpolate: true, ..ProjectLookup::default() };
     lookup.skip.env_files = true;
 
-    // `.env` may set the name. A project that does not load yet has that of its directory.
-    let name = match find_project(&lookup) {
-        Ok(found) => found.project.name,
-        Err(_) => normalize_name(&directory.file_name()?.to_string_lossy()),
-    };
-    (!name.is_empty()).then_some(name)
+    // A name from `.env`, a variable or an override may be only this checkout's. Written into the
+    // file, it would rename the application for all others.
+    let name = normalize_name(&directory.file_name()?.to_string_lossy());
+    let is_overridden = find_project(&lookup).is_ok_and(|found| found.project.name != name);
+    (!name.is_empty() && !is_overridden).then_some(name)
 }
 
 fn describe(Edit { service, field, value, reason }: &Edit) -> String {
