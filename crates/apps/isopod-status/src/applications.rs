@@ -5,9 +5,12 @@ use isopod_client::api::apps::{Application, Outcome, Place, Release};
 use isopod_command::output::{ago, ellipsis};
 use isopod_compose::labels;
 use isopod_diagnosis::Cause;
+use isopod_engine_diagnosis::command_advice;
 use serde_json::Value;
 
 const CAUSE_CHARACTERS_MAX: usize = 200;
+/// Docker's words for a container whose process the runtime could not start.
+const START_FAILURE: &str = "failed to create task for container";
 
 /// A fault of an application as a whole.
 pub(crate) struct Flaw {
@@ -62,7 +65,12 @@ pub(crate) fn failed_release(application: &Application) -> Option<Flaw> {
         Some(number) => format!("Release {number} runs in its place. "),
         None => String::new(),
     };
-    let advice = format!("{serving}Correct the cause, and run `isopod up` again.");
+    // The return has removed the container that could not start, so only its error is left to explain.
+    let is_start_failure = last.cause.contains(START_FAILURE);
+    let advice = match command_advice(&last.cause) {
+        Some(check) if is_start_failure => format!("{serving}{check} Then run `isopod up` again."),
+        _ => format!("{serving}Correct the cause, and run `isopod up` again."),
+    };
     Some(Flaw { key: "release".into(), cause: Cause::new(problem, advice) })
 }
 
@@ -131,6 +139,21 @@ mod tests {
             cause,
             ..Release::default()
         });
+    }
+
+    #[test]
+    fn a_release_whose_command_could_not_run_keeps_its_advice() {
+        for (cause, expected) in [
+            ("failed to create task for container: exec: \"/a\": permission denied", "executable"),
+            ("cannot pull web: permission denied", "Correct the cause"),
+        ] {
+            let mut application = shop();
+            fail(&mut application);
+            application.releases[2].cause = cause.into();
+
+            let advice = failed_release(&application).expect("a flaw").cause.advice;
+            assert!(advice.contains(expected), "{advice}");
+        }
     }
 
     #[test]

@@ -37,6 +37,7 @@ pub use {
     errors::NO_INDEX,
     fetch::{examine, examine_behind, trace},
     instance::instance_of,
+    state::command_advice,
     survey::{Ailment, survey},
     trace::Entrance,
 };

@@ -97,18 +97,29 @@ pub(crate) fn is_looping(container: &Container, now: Timestamp) -> bool {
 
 fn start_failure(container: &Container, all: &[Container]) -> Cause {
     let error = &container.inspect.state.error;
-    let has = |parts: &[&str]| parts.iter().any(|part| error.contains(part));
-    let advice = if has(&["port is already allocated", "address already in use"]) {
+    let is_port_taken =
+        error.contains("port is already allocated") || error.contains("address already in use");
+    let advice = if is_port_taken {
         port_advice(container, all)
-    } else if has(&["executable file not found", "no such file or directory"]) {
-        "Check that its command, the command's interpreter and the sources of its mounts exist."
-            .into()
-    } else if has(&["permission denied"]) {
-        "Check that its command is executable, and that its user may run it.".into()
+    } else if let Some(advice) = command_advice(error) {
+        advice.into()
     } else {
         "Correct the setting that the message names, and create the container again.".into()
     };
     Cause::new(format!("it cannot start: {error}"), advice)
+}
+
+/// Returns the advice for an error of a container's start, if its command could not be run.
+pub fn command_advice(error: &str) -> Option<&'static str> {
+    if error.contains("executable file not found") || error.contains("no such file or directory") {
+        Some(
+            "Check that its command, the command's interpreter and the sources of its mounts exist.",
+        )
+    } else if error.contains("permission denied") {
+        Some("Check that its command is executable, and that its user may run it.")
+    } else {
+        None
+    }
 }
 
 fn port_advice(container: &Container, all: &[Container]) -> String {
