@@ -98,8 +98,10 @@ runs_installed_program() { [ "/proc/$(systemctl show -P MainPID "$1")/exe" -ef /
 
 upgrade() {
     before=$(pgrep --oldest postgres)
+    old_version=$(isopod --version)
     run_install_script
     isopod --version | grep commit
+    [ "$(isopod --version)" != "$old_version" ]
     patiently runs_installed_program isopod
     if [ "$TARGET" = cluster ]; then
         patiently runs_installed_program isopod-server
