@@ -18,7 +18,9 @@ const HTTPS_PORT: u16 = 443;
 /// The annotation of a Service with the namespaces whose Ingresses it may authenticate.
 const SHARE_WITH: &str = "proxy.isopod.io/share-with";
 /// The characters at which the literal prefix of a path pattern ends.
-const METACHARACTERS: [char; 9] = ['(', '[', '\\', '.', '*', '?', '+', '{', '$'];
+const METACHARACTERS: [char; 11] = ['(', ')', '[', '\\', '.', '*', '?', '+', '{', '^', '$'];
+/// The quantifiers that can make the character before them optional.
+const OPTIONAL_QUANTIFIERS: [char; 3] = ['*', '?', '{'];
 const HIGHEST_PRIORITY: i64 = i64::MAX;
 
 /// A fault in an Ingress, to be reported as an Event.
@@ -245,7 +247,7 @@ impl Routes {
                 // with the literal prefix of an alternative is closed, whatever other rules say.
                 Err(_) => {
                     let prefixes = alternatives(path.text).into_iter().map(literal_prefix);
-                    (Vec::from_iter(prefixes.map(PathMatch::Text)), Some(HIGHEST_PRIORITY))
+                    (Vec::from_iter(prefixes.map(match_in_any_case)), Some(HIGHEST_PRIORITY))
                 }
             };
             for matcher in matchers {
@@ -329,8 +331,21 @@ fn alternatives(text: &str) -> Vec<&str> {
     found
 }
 
-/// Returns the text of an alternative up to its first metacharacter, without a leading `^`.
+/// Returns the text with which every match of an alternative begins.
 fn literal_prefix(alternative: &str) -> String {
     let unanchored = alternative.trim_start_matches('^');
-    unanchored.split(METACHARACTERS).next().unwrap_or_default().to_owned()
+    let end = unanchored.find(METACHARACTERS).unwrap_or(unanchored.len());
+    let (literal, rest) = unanchored.split_at(end);
+
+    let mut prefix = literal.to_owned();
+    if rest.starts_with(OPTIONAL_QUANTIFIERS) {
+        prefix.pop();
+    }
+    prefix
+}
+
+/// Matches a literal prefix without regard to case, as every pattern does. If the prefix is too long
+/// for a pattern, all paths match.
+fn match_in_any_case(prefix: String) -> PathMatch {
+    Pattern::try_from(prefix).map_or(PathMatch::Text(String::new()), PathMatch::Pattern)
 }

@@ -273,6 +273,12 @@ fn an_invalid_pattern_closes_each_of_its_alternatives() {
         (r"/x\((?!y)|/admin", "/admin", false),
         ("/admin(/|$)(?!y)", "/admin", false),
         ("/admin(/|$)(?!y)", "/other", true),
+        ("/admin(?!y)", "/ADMIN/users", false),
+        ("/admins?/(?!y)", "/admin/users", false),
+        ("/admins*/(?!y)", "/admin/users", false),
+        ("/admins{0,1}/(?!y)", "/admin/users", false),
+        ("/admins+/(?!y)", "/admin/users", true),
+        ("/admin)", "/Admin", false),
     ] {
         let faulty = ingress("shop", pattern, "nginx/use-regex=true");
         let routes = build(&[ingress("shop", "/", ""), faulty]);
