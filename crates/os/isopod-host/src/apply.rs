@@ -443,6 +443,34 @@ fn kernel_change(old: &Config, new: &Config) -> Option<Change> {
         return None;
     }
     let added = arguments.should_exist.iter().map(|argument| format!("+{argument}"));
-    let removed = arguments.should_not_exist.iter().map(|argument| format!("-{argument}"));
+
+    // An argument that only the old configuration asks for is removed too.
+    let dropped = old.kernel_arguments.should_exist.iter().filter(|argument| {
+        !arguments.should_exist.contains(argument) && !arguments.should_not_exist.contains(argument)
+    });
+    let removed = dropped.chain(&arguments.should_not_exist).map(|argument| format!("-{argument}"));
     Some(Change::new("change", "kernel", "arguments", added.chain(removed).collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_plan_names_a_kernel_argument_that_is_dropped() {
+        let config = |present: &str, absent: &str| {
+            let mut config = Config::default();
+            let arguments = &mut config.kernel_arguments;
+            arguments.should_exist.extend(present.split_whitespace().map(String::from));
+            arguments.should_not_exist.extend(absent.split_whitespace().map(String::from));
+            config
+        };
+
+        for (present, absent, expected) in
+            [("a", "", "+a -b"), ("", "", "-a -b"), ("a", "b", "+a -b"), ("a b", "c", "+a +b -c")]
+        {
+            let change = kernel_change(&config("a b", ""), &config(present, absent));
+            assert_eq!(change.expect("a change").details.join(" "), expected);
+        }
+    }
 }
