@@ -145,7 +145,10 @@ fn is_recovered(copy: &LastCopy, current: &Manifest) -> bool {
     }
     find(current, &copy.name).is_some_and(|data| match data.outcome {
         Outcome::Saved => {
-            !data.is_partial
+            // The size of a directory around the path says nothing about the path itself.
+            let is_same_data = data.name() == copy.name;
+            is_same_data
+                && !data.is_partial
                 && data.size_bytes.unwrap_or(0) * 10 >= copy.size_bytes * RECOVERED_TENTHS
         }
         Outcome::Excluded => true,
@@ -188,6 +191,21 @@ mod tests {
         }
         let copies = previous.manifest.last_copies.iter();
         Vec::from_iter(copies.map(|copy| format!("{:?} {}", copy.loss, copy.backup))).join(", ")
+    }
+
+    #[test]
+    fn a_larger_directory_around_emptied_data_does_not_release_its_copy() {
+        let project = tempfile::tempdir().unwrap();
+        let database = project.path().join("db");
+        std::fs::create_dir(&database).unwrap();
+        let manifest = |(path, size): (&std::path::Path, u64)| {
+            let owner = Owner::Host { projects: Default::default() };
+            let data = Data::new(owner, path.into(), Outcome::Saved);
+            Manifest { data: vec![Data { size_bytes: Some(size), ..data }], ..Manifest::default() }
+        };
+
+        let backups = [(&*database, 100), (&*database, 0), (project.path(), 500)];
+        assert_eq!(kept_by_last(backups.into_iter().map(manifest)), "Shrunk 0");
     }
 
     #[test]
