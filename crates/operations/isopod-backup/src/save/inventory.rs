@@ -1,7 +1,6 @@
 //! The list of everything on this machine that a backup saves, leaves out or cannot reach.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::Metadata;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -220,7 +219,11 @@ impl Inventory {
     }
 
     pub(super) fn add_gap(&mut self, name: &str, reason: impl std::fmt::Display) {
-        self.manifest.gaps.push(format!("{name}: {reason}"));
+        // Several containers and records may lead to the same path.
+        let gap = format!("{name}: {reason}");
+        if !self.manifest.gaps.contains(&gap) {
+            self.manifest.gaps.push(gap);
+        }
     }
 
     /// Returns whether a name is excluded, or its labels or annotations opt out.
@@ -261,7 +264,7 @@ impl Inventory {
                 self.add_links(path);
                 self.add_path(real, project);
             }
-            Err(it) if matches!(it.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
+            Err(error) if means_absent(&error) => {}
             Err(error) => self.add_unreadable(path, &error),
         }
     }
@@ -313,6 +316,11 @@ impl Inventory {
         }
         if path.to_str().is_none() {
             return self.add_gap(&name, "its name is not UTF-8");
+        }
+        if let Err(error) = path.metadata()
+            && !means_absent(&error)
+        {
+            return self.add_unreadable(&path, &error);
         }
 
         let owner = Owner::Host { projects: project.map(str::to_owned).into_iter().collect() };
@@ -431,7 +439,10 @@ impl Inventory {
                 && !holds_socket
             {
                 let reason = format!("{writer} can write to it, but it is not saved; pass --path");
-                self.add_gap(&name, reason);
+                match path.metadata() {
+                    Ok(_) => self.add_gap(&name, reason),
+                    Err(error) => self.add_unreadable(&path, &error),
+                }
                 Outcome::Failed
             } else {
                 // The mount is read-only, or is the directory of one of the engine's sockets.
@@ -485,22 +496,21 @@ fn is_empty_directory(path: &Path) -> bool {
     path.read_dir().is_ok_and(|mut entries| entries.next().is_none())
 }
 
-/// Returns whether the source of a bind mount is a file or a directory that outlasts a reboot.
-pub(super) fn holds_data(source: &Path) -> bool {
-    !is_system_path(source)
-        && metadata_or_warn(source).is_some_and(|it| it.is_dir() || it.is_file())
+/// Returns whether a path is a file or a directory that outlasts a reboot. One that cannot be examined
+/// counts, so that the failure to save it makes the backup incomplete.
+pub(super) fn may_hold_data(path: &Path) -> bool {
+    if is_system_path(path) {
+        return false;
+    }
+    match path.metadata() {
+        Ok(metadata) => metadata.is_dir() || metadata.is_file(),
+        Err(error) => !means_absent(&error),
+    }
 }
 
-/// Returns the metadata of a path that may need saving, and warns if it cannot be examined.
-pub(super) fn metadata_or_warn(path: &Path) -> Option<Metadata> {
-    match path.metadata() {
-        Ok(metadata) => Some(metadata),
-        Err(it) if matches!(it.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => None,
-        Err(error) => {
-            warn(format!("cannot examine {}, so it is not saved: {error}", path.display()));
-            None
-        }
-    }
+/// Returns whether an error proves that there is nothing at a path.
+pub(super) fn means_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
 }
 
 /// Reads a label that is `true` unless it says `false`.

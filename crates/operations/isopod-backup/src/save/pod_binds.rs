@@ -10,7 +10,7 @@ use isopod_kube_workload::WORKLOAD_LABEL;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::inventory::{Inventory, holds_data};
+use super::inventory::{Inventory, may_hold_data};
 use super::projects::BindUser;
 use crate::cluster::{Cluster, Node, PROJECT_LABEL, Pod};
 use crate::engine::resolved;
@@ -66,7 +66,7 @@ impl Inventory {
     pub(super) fn add_data_locations(&mut self, cluster: &Cluster, node: &Node) -> Result<()> {
         let all = self.data_locations(cluster, node)?;
         let locations = Vec::from_iter(all.iter().map(|bind| bind.source.as_path()));
-        for bind in all.iter().filter(|bind| holds_data(&bind.source)) {
+        for bind in all.iter().filter(|bind| may_hold_data(&bind.source)) {
             if let Some(real) = real_path_in_project(&bind.source, &locations) {
                 self.add_path(real, Some(&bind.project));
             }
@@ -135,7 +135,7 @@ impl Inventory {
 
     fn add_pod_bind(&mut self, bind: PodBind) {
         let real = resolved(&bind.source);
-        if holds_data(&real) {
+        if may_hold_data(&real) {
             if bind.is_writable {
                 // The application may have no pod, so messages name the project as the writer.
                 let project = Some(bind.project.as_str());

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use isopod_client::api::apps::{self, Application, Place};
 use isopod_docker_types::ContainerInspect;
 
-use super::inventory::{Inventory, holds_data, metadata_or_warn};
+use super::inventory::{Inventory, may_hold_data, means_absent};
 use super::pushed::PushedSource;
 use crate::engine::{
     CONFIG_FILES_LABEL, Engine, PROJECT_LABEL, WORKING_DIR_LABEL, name_of, resolved,
@@ -131,10 +131,9 @@ impl Inventory {
     }
 
     fn add_project_file(&mut self, file: &Path, project: Option<&str>) {
-        // An inaccessible file counts as missing, and the backup warns of missing files.
-        if !file.exists() {
+        if file.metadata().is_err_and(|error| means_absent(&error)) {
             self.missing_files.insert(file.to_owned(), project.map(str::to_owned));
-        } else if holds_data(&resolved(file)) {
+        } else if may_hold_data(&resolved(file)) {
             self.add_existing_path(file, project);
         }
     }
@@ -149,7 +148,9 @@ impl Inventory {
         for path in entries {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             let has_env_name = name.ends_with(".env") || name.starts_with(".env.");
-            if has_env_name && metadata_or_warn(&path).is_some_and(|it| it.is_file()) {
+            // `add_existing_path` reports a path that cannot be examined.
+            let may_be_file = || path.metadata().map_or(true, |it| it.is_file());
+            if has_env_name && may_be_file() {
                 self.add_existing_path(&path, project);
             }
         }
@@ -160,7 +161,7 @@ impl Inventory {
     pub(super) fn add_bind(&mut self, source: &Path, user: BindUser<'_>) {
         let BindUser { writer, project, directory } = user;
         let real = resolved(source);
-        if !holds_data(&real) {
+        if !may_hold_data(&real) {
             return;
         }
         self.add_links(source);

@@ -64,6 +64,29 @@ fn a_container_is_not_started_without_its_bind_mount() {
 }
 
 #[test]
+fn a_path_that_cannot_be_examined_makes_the_backup_incomplete() {
+    let Some(world) = World::new("backup of unreadable paths") else { return };
+    let machine = world.machine_with_image("a");
+    world.write("shop/data/table", "row");
+    world.write("shop/db.env", "A=1");
+    world.write("outside/table", "row");
+    let db = service("env_file: db.env, volumes: ['./data:/data', '../outside:/outside']");
+    world.write("shop/compose.yaml", format!("services: {{db: {db}}}"));
+    machine.ok("up --detach shop", "");
+
+    // A loop of links fails `stat` even for root, as a broken disk or a lost NFS server does.
+    let broken = ["shop/data", "shop/db.env", "outside"].map(|name| world.path(name));
+    for path in &broken {
+        fs::rename(path, path.with_extension("away")).expect("rename");
+        std::os::unix::fs::symlink(path, path).expect("link");
+    }
+
+    machine.fails("backup", &["incomplete", "shop/data: ", "shop/db.env: ", "outside: "]);
+    let exclusions = broken.map(|path| format!("--exclude {}", path.display()));
+    machine.ok(&format!("backup {}", exclusions.join(" ")), "");
+}
+
+#[test]
 fn an_unsaved_read_only_mount_is_named_and_fails_the_trial() {
     let Some(world) = World::new("backup of a read-only bind") else { return };
     let machine = world.machine_with_image("a");
