@@ -67,6 +67,8 @@ struct Holder {
     note: Mutex<Option<File>>,
     /// The second until which the lock can be trusted, by the wall clock, which counts a suspend.
     trusted_until: AtomicI64,
+    /// The error of the last refresh, if that failed.
+    refresh_error: Mutex<Option<Error>>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -93,6 +95,7 @@ impl Lock {
             notes,
             note: Mutex::default(),
             trusted_until: 0.into(),
+            refresh_error: Mutex::default(),
         };
 
         holder.refuse_conflicts()?;
@@ -105,9 +108,7 @@ impl Lock {
         let holder = lock.holder.clone();
         let refresher = std::thread::spawn(move || {
             while stopped.recv_timeout(REFRESH_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                // A failed refresh is tried again. If none succeeds before `trusted_until`, the next
-                // change to the repository fails with `LockLost`.
-                holder.verify().and_then(|()| holder.write()).ok();
+                holder.refresh();
             }
         });
         lock.refresher = Some((stop, refresher));
@@ -174,6 +175,13 @@ impl Drop for Lock {
 }
 
 impl Holder {
+    /// Renews the lock. A failed refresh is tried again, and if none succeeds before `trusted_until`,
+    /// the next change to the repository fails with its error.
+    fn refresh(&self) {
+        let refreshed = self.verify().and_then(|()| self.write());
+        *lock(&self.refresh_error) = refreshed.err();
+    }
+
     /// Writes a lock with the current time, and then removes the previous one.
     fn write(&self) -> Result<()> {
         let now = Timestamp::now();
@@ -216,7 +224,10 @@ impl Holder {
 
     fn check_trust(&self) -> Result<()> {
         let is_trusted = Timestamp::now().seconds() < self.trusted_until.load(Ordering::Relaxed);
-        if is_trusted { Ok(()) } else { Err(Error::LockLost) }
+        if is_trusted {
+            return Ok(());
+        }
+        Err(lock(&self.refresh_error).take().unwrap_or(Error::LockLost))
     }
 
     /// Fails if a live lock conflicts with this one. Stale locks are removed.
