@@ -31,8 +31,14 @@ impl PodDirectory {
 
     /// Returns the UIDs of the pods that have a directory.
     pub fn list(root: &Path) -> Vec<String> {
-        let paths = entries_or_warn(&root.join("pods"));
-        paths.iter().filter_map(|path| path.file_name()?.to_str().map(str::to_owned)).collect()
+        or_warn(Self::try_list(root))
+    }
+
+    /// Like [`Self::list`], but fails if the directories cannot be listed.
+    #[doc(hidden)]
+    pub fn try_list(root: &Path) -> Result<Vec<String>, Error> {
+        let paths = entries(&root.join("pods"))?;
+        Ok(paths.iter().filter_map(|path| path.file_name()?.to_str().map(str::to_owned)).collect())
     }
 
     /// Returns the path.
@@ -114,17 +120,19 @@ pub(crate) fn exists(path: &Path) -> Result<bool, Error> {
 }
 
 /// Returns the paths in a directory. A missing one has none.
-fn entries(directory: &Path) -> Result<Vec<PathBuf>, Error> {
+pub(crate) fn entries(directory: &Path) -> Result<Vec<PathBuf>, Error> {
     let listing = match fs::read_dir(directory) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return Ok(Vec::new());
+        }
         listing => listing.map_err(at("list", directory))?,
     };
     listing.map(|entry| entry.map(|it| it.path()).map_err(at("list", directory))).collect()
 }
 
-/// Like [`entries`], for a caller that cannot report a failure.
-pub(crate) fn entries_or_warn(directory: &Path) -> Vec<PathBuf> {
-    entries(directory).unwrap_or_else(|error| {
+/// Logs a failed listing and returns an empty one, for a caller that cannot report the failure.
+pub(crate) fn or_warn<T>(listing: Result<Vec<T>, Error>) -> Vec<T> {
+    listing.unwrap_or_else(|error| {
         tracing::warn!("{}", isopod_base::chain(&error));
         Vec::new()
     })

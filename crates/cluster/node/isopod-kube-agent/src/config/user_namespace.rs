@@ -37,6 +37,8 @@ pub(crate) enum Error {
     #[error(transparent)]
     File(#[from] FileError),
     #[error(transparent)]
+    Listing(#[from] isopod_kube_volumes::Error),
+    #[error(transparent)]
     Panicked(#[from] tokio::task::JoinError),
 }
 
@@ -102,7 +104,7 @@ fn allocate(root: &Path, uid: &str, pool: fn() -> Result<IdPool, Error>) -> Resu
     }
 
     let mut taken = BTreeSet::new();
-    for other in PodDirectory::list(root) {
+    for other in PodDirectory::try_list(root)? {
         taken.extend(read(&PodDirectory::new(root, &other))?);
     }
     let host_id = pool()?.first_free(&taken).ok_or(Error::Exhausted)?;

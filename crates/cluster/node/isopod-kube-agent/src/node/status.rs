@@ -292,7 +292,11 @@ fn set_facts(agent: &Agent, status: &mut NodeStatus) {
     status.daemon_endpoints.kubelet_endpoint.port = agent.port.into();
     status.node_info = machine::node_info(&agent.runtime.version);
     status.set_declared_features(DECLARED_FEATURES.map(str::to_owned).into());
-    status.volumes_in_use = Vec::from_iter(Drivers::volumes_in_use(&agent.options.root_directory));
+    match Drivers::volumes_in_use(&agent.options.root_directory) {
+        Ok(volumes) => status.volumes_in_use = Vec::from_iter(volumes),
+        // The last list stays, since the controller may detach a volume that leaves it.
+        Err(error) => tracing::warn!("cannot list the volumes in use: {}", crate::describe(&error)),
+    }
 
     let v1::StatusResponse { runtime_handlers, features, .. } = agent.runtime.last_status();
     status.runtime_handlers = runtime_handlers.into_iter().map(runtime_handler).collect();

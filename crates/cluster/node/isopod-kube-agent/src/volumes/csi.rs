@@ -419,7 +419,7 @@ pub(super) async fn secrets(agent: &Agent, secret: Option<Key>) -> Result<String
 pub(super) async fn unpublish_all(worker: &Worker) -> Result<(), Error> {
     let agent = &worker.agent;
     let root = &agent.options.root_directory;
-    for record in Record::list(&worker.directory) {
+    for record in Record::try_list(&worker.directory)? {
         let plugin = || agent.drivers.get(&record.driver_name);
         let _exclusive = agent.volume_locks.lock(record.unique_name()).await;
         if record.may_be_published() {
@@ -430,7 +430,7 @@ pub(super) async fn unpublish_all(worker: &Worker) -> Result<(), Error> {
 
         let staging = record.staging(root);
         let is_last_user =
-            records(root).filter(|other| other.staging(root) == staging).count() == 1;
+            records(root)?.iter().filter(|other| other.staging(root) == staging).count() == 1;
         // A mount whose server or FUSE daemon is gone cannot be inspected, and must still be undone.
         let may_be_staged = || staging.try_exists().unwrap_or(true);
         if is_last_user && may_be_staged() {

@@ -108,16 +108,19 @@ impl Drivers {
     }
 
     /// Returns the Node's `volumesInUse`.
-    pub(crate) fn volumes_in_use(root: &Path) -> BTreeSet<String> {
-        records(root).filter(Record::is_persistent).map(|record| record.unique_name()).collect()
+    pub(crate) fn volumes_in_use(root: &Path) -> Result<BTreeSet<String>, Error> {
+        let persistent = records(root)?.into_iter().filter(Record::is_persistent);
+        Ok(persistent.map(|record| record.unique_name()).collect())
     }
 }
 
 /// Returns the CSI volumes of all pods.
-pub(super) fn records(root: &Path) -> impl Iterator<Item = Record> {
-    PodDirectory::list(root)
-        .into_iter()
-        .flat_map(|uid| Record::list(&PodDirectory::new(root, &uid)))
+pub(super) fn records(root: &Path) -> Result<Vec<Record>, Error> {
+    let mut records = Vec::new();
+    for uid in PodDirectory::try_list(root)? {
+        records.extend(Record::try_list(&PodDirectory::new(root, &uid))?);
+    }
+    Ok(records)
 }
 
 /// Registers each plugin whose socket appears, and keeps the CSINode object current.

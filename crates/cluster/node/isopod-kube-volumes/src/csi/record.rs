@@ -1,7 +1,7 @@
 //! `vol_data.json`, the record from which a CSI volume is unpublished after a restart.
 
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use isopod_base::{Digest, files};
@@ -33,23 +33,36 @@ pub struct Record {
 }
 
 impl Record {
-    /// Reads the records of a pod.
+    /// Reads the records of a pod. A failure is logged, and gives none.
     pub fn list(pod: &PodDirectory) -> Vec<Self> {
-        let directories = crate::directory::entries_or_warn(&pod.volume("csi", ""));
-        let read = |directory: PathBuf| match Self::read(&directory) {
-            Ok(record) => Some(Self { directory, ..record }),
-            // The directory is created before its record, and removed after it.
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            Err(error) => {
-                tracing::warn!(%error, "cannot read the record of {}", directory.display());
-                None
-            }
-        };
-        directories.into_iter().filter_map(read).collect()
+        crate::directory::or_warn(Self::try_list(pod))
     }
 
-    fn read(directory: &Path) -> io::Result<Self> {
-        Ok(serde_json::from_slice(&fs::read(directory.join(FILE))?)?)
+    /// Like [`Self::list`], but fails on an IO error.
+    #[doc(hidden)]
+    pub fn try_list(pod: &PodDirectory) -> Result<Vec<Self>, Error> {
+        let directories = crate::directory::entries(&pod.volume("csi", ""))?;
+        directories.into_iter().filter_map(|directory| Self::read(directory).transpose()).collect()
+    }
+
+    fn read(directory: PathBuf) -> Result<Option<Self>, Error> {
+        let path = directory.join(FILE);
+        let bytes = match fs::read(&path) {
+            // The directory is created before its record, and removed after it.
+            Err(it) if matches!(it.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+                return Ok(None);
+            }
+            bytes => bytes.map_err(at("read", &path))?,
+        };
+
+        match serde_json::from_slice(&bytes) {
+            Ok(record) => Ok(Some(Self { directory, ..record })),
+            // No retry repairs a damaged record, so an error would block the node's other volumes.
+            Err(error) => {
+                tracing::warn!(%error, "{} is damaged", path.display());
+                Ok(None)
+            }
+        }
     }
 
     /// Writes the record durably. This comes before the first call to the driver.
@@ -177,6 +190,20 @@ impl Record {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_io_error_does_not_look_like_a_pod_without_volumes() {
+        let root = tempfile::tempdir().unwrap();
+        let pod = PodDirectory::new(root.path(), "uid");
+        assert_eq!(Record::try_list(&pod).unwrap(), []);
+
+        let directory = pod.volume("csi", "data");
+        fs::create_dir_all(&directory).unwrap();
+        assert_eq!(Record::try_list(&pod).unwrap(), []);
+
+        std::os::unix::fs::symlink(FILE, directory.join(FILE)).unwrap();
+        assert!(Record::try_list(&pod).is_err());
+    }
 
     #[test]
     fn a_volume_is_not_marked_as_published_while_its_mark_cannot_be_inspected() {
