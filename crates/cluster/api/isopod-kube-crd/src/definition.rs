@@ -1,7 +1,6 @@
-//! Validation of a CustomResourceDefinition, and the warnings for what is not enforced.
+//! Validation of a CustomResourceDefinition.
 
-use std::cell::RefCell;
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
 use isopod_kube_kinds::{Resource, names, validate_conversion_webhook};
 use isopod_kube_schema::{FieldError, FieldPath};
@@ -9,8 +8,8 @@ use serde_json::Value;
 
 use crate::pattern::Patterns;
 use crate::status::{APPROVAL_ANNOTATION, has_condition, is_protected};
-use crate::structural::{any_node, validate_schema};
-use crate::{LIST_TYPE, formats, items, member_schema, text};
+use crate::structural::validate_schema;
+use crate::{items, member_schema, text};
 
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
 const COLUMN_FORMATS: [&str; 8] =
@@ -18,17 +17,6 @@ const COLUMN_FORMATS: [&str; 8] =
 /// The most dot-separated parts that a path of the `scale` subresource may have.
 const SCALE_PATH_PARTS_MAX: usize = 64;
 const ONE_STORAGE_VERSION: &str = "must have exactly one version marked as storage version";
-
-/// Adds the storage version to `status.storedVersions` of a normalized definition.
-pub fn record_stored_version(definition: &mut Value) {
-    let versions = items(&definition["spec"]["versions"]);
-    let Some(storage) = versions.iter().find(|version| version["storage"] == true) else { return };
-    let mut stored = items(&definition["status"]["storedVersions"]).to_vec();
-    if !stored.contains(&storage["name"]) {
-        stored.push(storage["name"].clone());
-        definition["status"]["storedVersions"] = stored.into();
-    }
-}
 
 /// Validates a normalized and defaulted definition, except for the general rules of metadata.
 pub fn validate_definition(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
@@ -51,6 +39,7 @@ pub fn validate_definition(new: &Value, old: Option<&Value>) -> Vec<FieldError> 
         }
     }
     stored_versions(new, &mut errors);
+    errors.extend(approval(new, old));
     errors
 }
 
@@ -85,9 +74,6 @@ fn identity(definition: &Value, errors: &mut Vec<FieldError>) {
         _ => {}
     }
 
-    if is_protected(group) {
-        errors.extend(approval(text(&definition["metadata"]["annotations"][APPROVAL_ANNOTATION])));
-    }
     one_of(&spec["scope"], &["Cluster", "Namespaced"], &FieldPath::new("spec.scope"), errors);
     if spec["preserveUnknownFields"] == true {
         let detail = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead";
@@ -95,8 +81,18 @@ fn identity(definition: &Value, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// Checks the annotation that a definition in a protected group needs.
-fn approval(annotation: &str) -> Option<FieldError> {
+/// Checks the annotation that a definition in a protected group needs. As in Kubernetes, an update
+/// that leaves the annotation alone passes.
+fn approval(new: &Value, old: Option<&Value>) -> Option<FieldError> {
+    fn annotation_of(definition: &Value) -> &str {
+        text(&definition["metadata"]["annotations"][APPROVAL_ANNOTATION])
+    }
+    let annotation = annotation_of(new);
+    let is_unchanged = old.map(annotation_of) == Some(annotation);
+    if is_unchanged || !is_protected(text(&new["spec"]["group"])) {
+        return None;
+    }
+
     let path = FieldPath::new("metadata.annotations").at(APPROVAL_ANNOTATION);
     let rule = format!("protected groups must have approval annotation {APPROVAL_ANNOTATION:?}");
     let source = "see https://github.com/kubernetes/enhancements/pull/1111";
@@ -308,8 +304,9 @@ fn selectable_fields(version: &Value, path: &FieldPath, errors: &mut Vec<FieldEr
         let schema = value
             .strip_prefix('.')
             .and_then(|steps| steps.split('.').try_fold(root, member_schema));
+        let is_in_metadata = value == ".metadata" || value.starts_with(".metadata.");
         let detail = match schema.map(|schema| text(&schema["type"])) {
-            _ if value.starts_with(".metadata") => "must not point to fields in metadata",
+            _ if is_in_metadata => "must not point to fields in metadata",
             None => "is an invalid path: does not refer to a valid field",
             Some("string" | "boolean" | "integer") => continue,
             Some(_) => {
@@ -354,50 +351,39 @@ fn stored_versions(definition: &Value, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// Returns a warning for each part of a definition that is stored but has no effect.
-pub fn definition_warnings(definition: &Value) -> Vec<String> {
-    let name = text(&definition["metadata"]["name"]);
-    let spec = &definition["spec"];
-    let versions = items(&spec["versions"]);
-    let has = |predicate: &dyn Fn(&Value) -> bool| {
-        versions.iter().any(|version| any_node(&version["schema"]["openAPIV3Schema"], predicate))
-    };
-    let mut warnings = Vec::new();
-
-    // The predicate never holds, so that the search visits every node.
-    let unknown = RefCell::new(BTreeSet::new());
-    has(&|schema| {
-        let format = text(&schema["format"]);
-        if !formats::is_recognized(text(&schema["type"]), format) {
-            unknown.borrow_mut().insert(format.to_owned());
-        }
-        false
-    });
-    warnings.extend(unknown.take().iter().map(|format| format!("unrecognized format {format:?}")));
-
-    for element in ["array", "object"] {
-        if has(&|schema| schema[LIST_TYPE] == "set" && schema["items"]["type"] == element) {
-            warnings.push(format!(
-                "{LIST_TYPE}: set for items of type {element:?} is not supported by server-side \
-                 apply or CEL validation rules"
-            ));
-        }
-    }
-
-    for format in
-        formats::UNCHECKED.iter().filter(|format| has(&|schema| schema["format"] == **format))
-    {
-        warnings
-            .push(format!("isopod does not check the string format {format:?}, which {name} uses"));
-    }
-    warnings
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn an_update_of_metadata_cannot_remove_the_approval() {
+        let definition = |approval: &str| {
+            json!({
+                "metadata": {"annotations": {APPROVAL_ANNOTATION: approval}},
+                "spec": {"group": "a.k8s.io", "versions": [{"name": "v1", "storage": true}]},
+                "status": {"storedVersions": ["v1"]},
+            })
+        };
+        for (old, new, faults) in [("unapproved", "", 1), ("", "", 0), ("", "unapproved", 0)] {
+            let errors = validate_definition(&definition(new), Some(&definition(old)));
+            assert_eq!(errors.len(), faults, "from {old:?} to {new:?}");
+        }
+    }
+
+    #[test]
+    fn only_metadata_itself_cannot_be_selected() {
+        for (field, faults) in [("metadata", 1), ("metadataVersion", 0)] {
+            let version = json!({
+                "schema": {"openAPIV3Schema": {"properties": {field: {"type": "string"}}}},
+                "selectableFields": [{"jsonPath": format!(".{field}")}],
+            });
+            let mut errors = Vec::new();
+            selectable_fields(&version, &FieldPath::new("spec"), &mut errors);
+            assert_eq!(errors.len(), faults, "{field}");
+        }
+    }
 
     #[test]
     fn a_stored_version_answers_for_one_version_of_its_name() {

@@ -29,14 +29,18 @@ mod status;
 mod structural;
 mod validate;
 mod version;
+mod warnings;
 
-pub use definition::{definition_warnings, record_stored_version, validate_definition};
+pub use definition::validate_definition;
 use isopod_yaml::lenient::{items, members, text};
 use serde_json::Value;
-pub use status::{CLEANUP_FINALIZER, has_condition, mark_terminating, next_status};
+pub use status::{
+    CLEANUP_FINALIZER, has_condition, mark_terminating, next_status, record_stored_version,
+};
 #[doc(hidden)]
 pub use version::finalizer_warnings;
 pub use version::{Version, version_priority};
+pub use warnings::definition_warnings;
 
 const EMBEDDED: &str = "x-kubernetes-embedded-resource";
 const INT_OR_STRING: &str = "x-kubernetes-int-or-string";

@@ -124,3 +124,14 @@ fn set_condition(
     }
     status["conditions"] = conditions.into();
 }
+
+/// Adds the storage version to `status.storedVersions` of a normalized definition.
+pub fn record_stored_version(definition: &mut Value) {
+    let versions = items(&definition["spec"]["versions"]);
+    let Some(storage) = versions.iter().find(|version| version["storage"] == true) else { return };
+    let mut stored = items(&definition["status"]["storedVersions"]).to_vec();
+    if !stored.contains(&storage["name"]) {
+        stored.push(storage["name"].clone());
+        definition["status"]["storedVersions"] = stored.into();
+    }
+}

@@ -303,10 +303,3 @@ impl Checker<'_> {
         self.errors.extend(validate(self.patterns, schema, &value, None, path));
     }
 }
-
-/// Returns whether the schema or one of its descendants satisfies the predicate.
-pub(crate) fn any_node(schema: &Value, predicate: &dyn Fn(&Value) -> bool) -> bool {
-    let properties = members(&schema["properties"]).map(|(_, property)| property);
-    let mut children = properties.chain([&schema["items"], &schema["additionalProperties"]]);
-    schema.is_object() && (predicate(schema) || children.any(|child| any_node(child, predicate)))
-}
