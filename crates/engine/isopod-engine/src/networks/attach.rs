@@ -200,6 +200,7 @@ impl NetworkService {
             let Some(active) = &endpoint.active else { continue };
             if let Some(entry) = index.by_id.get_mut(&endpoint.network_id) {
                 active.addresses.iter().for_each(|address| entry.release(address.address()));
+                entry.endpoints.remove(&active.id);
             }
             if !active.host_interface.is_empty() {
                 interfaces.push(active.host_interface.clone());
@@ -393,6 +394,7 @@ impl NetworkService {
         // successor, so a MAC derived from the IP address would collide with that IP's next holder.
         let mac = endpoint.settings.mac.unwrap_or_else(Mac::random);
         let id = isopod_base::id::full();
+        entry.endpoints.insert(id.clone(), record.name.clone());
         let gateways = network
             .subnets
             .iter()

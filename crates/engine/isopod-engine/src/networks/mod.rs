@@ -90,6 +90,9 @@ struct Entry {
     network: Network,
     /// The allocated addresses, one set for each subnet.
     addresses: Vec<Addresses>,
+    /// The container's name for each endpoint that this process has activated, by the endpoint's ID.
+    /// Unlike the list of members, this includes a container that is starting, and a build's step.
+    endpoints: BTreeMap<String, String>,
     /// Whether there is a record of it in the journal.
     recorded: bool,
     reservations: services::Reservations,
@@ -114,8 +117,8 @@ impl Entry {
             })
             .collect();
         let reservations = services::Reservations::default();
-        let (redirects, handovers) = Default::default();
-        Self { network, addresses, recorded, reservations, redirects, handovers }
+        let (endpoints, redirects, handovers) = Default::default();
+        Self { network, addresses, endpoints, recorded, reservations, redirects, handovers }
     }
 
     fn release(&mut self, address: IpAddr) {

@@ -1,6 +1,6 @@
 //! Removing networks.
 
-use super::{NetworkService, bridge_of, key};
+use super::{Entry, NetworkService, bridge_of, key};
 use crate::background::blocking;
 use crate::error::{Error, ErrorKind, Result};
 use crate::filters::{check_filters, labels_match};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 const SHORT_ID: usize = 12;
 
 impl NetworkService {
-    /// Removes a network that no running container is in.
+    /// Removes a network that no running or starting container is in.
     pub(crate) async fn remove_network(self: &Arc<Self>, name: &str) -> Result<()> {
         let network = self.find(name)?;
         if network.is_predefined() {
@@ -35,20 +35,7 @@ impl NetworkService {
 
     fn delete_network(&self, network: &Network) -> Result<()> {
         let _guard = lock(&self.creation_lock);
-        let active = self.active_endpoints(network)?;
-        if !active.is_empty() {
-            return Err(Error::new(
-                ErrorKind::Forbidden,
-                format_args!(
-                    "error while removing network: network {} has active endpoints ({})",
-                    network.name,
-                    active.join(", ")
-                ),
-            ));
-        }
-
-        // Once the network is out of the index, no container can join it.
-        let entry = self.lock().by_id.remove(&network.id);
+        let entry = self.unlist_if_unused(network)?;
         let outcome = self.delete_record_and_bridge(network);
 
         // As long as its record exists, so does the network.
@@ -60,15 +47,31 @@ impl NetworkService {
         outcome
     }
 
-    /// Describes each endpoint of a running container, for an error message.
-    fn active_endpoints(&self, network: &Network) -> Result<Vec<String>> {
-        let mut active = Vec::new();
-        for member in self.network(&network.id)?.members {
-            let Some(endpoint) = &member.endpoint else { continue };
-            let id = &endpoint.id[..SHORT_ID];
-            active.push(format!("name:\"{}\" id:\"{id}\"", member.name));
+    /// Takes a network out of the index, after which no container can join it.
+    fn unlist_if_unused(&self, network: &Network) -> Result<Option<Entry>> {
+        let members = self.network(&network.id)?.members.into_iter();
+        let running = members.filter_map(|member| Some((member.endpoint?.id, member.name)));
+
+        // Endpoints are activated under this lock, so none appears between the check and the removal.
+        let mut index = self.lock();
+        let Some(entry) = index.by_id.get(&network.id) else { return Ok(None) };
+        let mut endpoints = entry.endpoints.clone();
+        endpoints.extend(running);
+        if endpoints.is_empty() {
+            return Ok(index.by_id.remove(&network.id));
         }
-        Ok(active)
+
+        let described = endpoints
+            .iter()
+            .map(|(id, name)| format!("name:\"{name}\" id:\"{}\"", &id[..SHORT_ID]));
+        Err(Error::new(
+            ErrorKind::Forbidden,
+            format_args!(
+                "error while removing network: network {} has active endpoints ({})",
+                network.name,
+                Vec::from_iter(described).join(", ")
+            ),
+        ))
     }
 
     fn delete_record_and_bridge(&self, network: &Network) -> Result<()> {
