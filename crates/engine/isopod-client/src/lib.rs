@@ -21,6 +21,7 @@
 
 pub mod api;
 mod body;
+mod connection;
 mod endpoint;
 mod error;
 mod frames;
@@ -32,6 +33,7 @@ mod service_manager;
 mod ssh;
 mod start;
 mod systemd;
+mod url;
 mod watchdog;
 
 use std::io;
@@ -43,16 +45,9 @@ use http::{Method, Request, Response, header};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use isopod_base::{lock, percent};
-use isopod_http::http1::{self, SendRequest};
+use isopod_http::http1::SendRequest;
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
-use tokio_rustls::TlsConnector;
-
-use multiplex::{Multiplexer, Negotiated};
-use ssh::Sharing;
 
 pub use body::{JsonLines, Payload, next_piece};
 #[doc(hidden)]
@@ -63,6 +58,7 @@ pub use frames::{FrameError, Frames};
 #[doc(hidden)]
 pub use service_manager::ServiceManager;
 pub use start::nobody_listens;
+pub use url::{filters, image_path, query, segment};
 pub use watchdog::keeper_main;
 
 /// Longest answer that is kept in memory.
@@ -74,13 +70,6 @@ const ERROR_BODY_MAX: usize = 1 << 20;
 /// `RESEND_MAX`, and starts short because a killed process closes its sockets within milliseconds.
 const RESEND_PAUSE: Duration = Duration::from_millis(1);
 const RESEND_MAX: Duration = Duration::from_millis(500);
-
-/// The connections over SSH that stay open for later requests.
-const IDLE_OVER_SSH_MAX: usize = 16;
-
-/// The engine closes a connection that has been idle for 60 s. Over SSH, a client that was busy with
-/// a build may learn that only when its next request fails.
-const IDLE_TIME_MAX: Duration = Duration::from_secs(50);
 
 /// A connection that became a two-way stream.
 pub type Hijacked = TokioIo<hyper::upgrade::Upgraded>;
@@ -283,24 +272,6 @@ impl Client {
         matches!(self.endpoint, Endpoint::Unix(_)) && (is_reset || error.is_canceled())
     }
 
-    /// Keeps a connection for a later request. Several are kept over SSH, where connecting is slow.
-    fn keep(&self, connection: SendRequest<Payload>) {
-        let limit = if self.endpoint.is_ssh() { IDLE_OVER_SSH_MAX } else { 1 };
-        let mut idle = lock(&self.idle);
-        idle.truncate(limit - 1);
-        idle.push((connection, Instant::now()));
-    }
-
-    /// Returns an idle connection that is still open.
-    async fn reusable(&self) -> Option<SendRequest<Payload>> {
-        loop {
-            let (mut idle, since) = lock(&self.idle).pop()?;
-            if since.elapsed() < IDLE_TIME_MAX && idle.ready().await.is_ok() {
-                return Some(idle);
-            }
-        }
-    }
-
     /// Converts the failure of a request: either its payload was unreadable, or the engine hung up.
     fn broken(&self, error: hyper::Error) -> ClientError {
         // An error of the body's source (a file that cannot be read) says all there is to say.
@@ -315,139 +286,6 @@ impl Client {
         }
         ClientError::HungUp { endpoint: self.endpoint.clone(), source: error }
     }
-
-    async fn connect(&self) -> Result<SendRequest<Payload>> {
-        let stream = match self.negotiate().await? {
-            Some(Negotiated::Plain(mut connection)) => match connection.ready().await {
-                Ok(()) => return Ok(connection),
-                // The server has closed the connection since the negotiation.
-                Err(_) => self.dial_directly().await?,
-            },
-            Some(Negotiated::Multiplexer(shared)) => {
-                shared.open().await.map_err(|error| self.unreachable(error))?
-            }
-            None => self.dial_directly().await?,
-        };
-        http1::handshake(stream).await.map_err(ClientError::Handshake)
-    }
-
-    /// Returns the login that carries all connections over SSH, and logs in if there is none. A
-    /// server that cannot share one gives a plain connection the first time, and then `None`.
-    async fn negotiate(&self) -> Result<Option<Negotiated>> {
-        if !self.endpoint.is_ssh() {
-            return Ok(None);
-        }
-        let mut sharing = self.ssh.sharing.lock().await;
-        match &*sharing {
-            Sharing::Unsupported => return Ok(None),
-            Sharing::Open(shared) if !shared.is_closed() => {
-                return Ok(Some(Negotiated::Multiplexer(shared.clone())));
-            }
-            Sharing::Open(_) | Sharing::Unknown => {}
-        }
-
-        let connection = http1::handshake(self.dial_directly().await?).await;
-        let negotiated = Multiplexer::negotiate(connection.map_err(ClientError::Handshake)?).await;
-        let negotiated = negotiated.map_err(|error| self.broken(error))?;
-        *sharing = match &negotiated {
-            Negotiated::Multiplexer(shared) => Sharing::Open(shared.clone()),
-            Negotiated::Plain(_) => Sharing::Unsupported,
-        };
-        Ok(Some(negotiated))
-    }
-
-    /// Opens a connection to the engine, on which nothing has been sent.
-    #[doc(hidden)]
-    pub async fn dial(&self) -> Result<Box<dyn Transport>> {
-        match self.negotiate().await? {
-            Some(Negotiated::Multiplexer(shared)) => {
-                shared.open().await.map_err(|error| self.unreachable(error))
-            }
-            Some(Negotiated::Plain(connection)) => {
-                self.keep(connection);
-                self.dial_directly().await
-            }
-            None => self.dial_directly().await,
-        }
-    }
-
-    /// Like [`Self::dial`], but over SSH with a login of its own.
-    async fn dial_directly(&self) -> Result<Box<dyn Transport>> {
-        let unreachable = |error| self.unreachable(error);
-        let address = match &self.endpoint {
-            Endpoint::Tcp(address) => address,
-            Endpoint::Unix(path) => {
-                return match UnixStream::connect(path).await {
-                    Ok(stream) => Ok(Box::new(stream)),
-                    Err(error) if self.start && start::nobody_listens(&error) => {
-                        Ok(Box::new(start::engine(path).await?))
-                    }
-                    Err(error) => Err(unreachable(error)),
-                };
-            }
-        };
-
-        if let Some(destination) = address.strip_prefix(ssh::SCHEME) {
-            let destination = ssh::Destination::parse(destination)
-                .map_err(|reason| ClientError::Host { host: address.clone(), reason })?;
-            return Ok(Box::new(self.ssh.dial(&destination).await.map_err(unreachable)?));
-        }
-
-        let stream = TcpStream::connect(address).await.map_err(unreachable)?;
-        stream.set_nodelay(true).map_err(unreachable)?;
-        let Some(settings) = &self.tls else { return Ok(Box::new(stream)) };
-        let fail = |source| ClientError::Tls { endpoint: self.endpoint.clone(), source };
-        let name = server_name(address).map_err(fail)?;
-        let connector = TlsConnector::from(settings.clone());
-        Ok(Box::new(connector.connect(name, stream).await.map_err(fail)?))
-    }
-
-    fn unreachable(&self, error: io::Error) -> ClientError {
-        let endpoint = self.endpoint.clone();
-        match error.kind() {
-            io::ErrorKind::PermissionDenied => ClientError::Denied { endpoint },
-            _ => ClientError::Unreachable { endpoint, reason: error },
-        }
-    }
-}
-
-/// The host of `host:port`, as the server's certificate must have it.
-fn server_name(address: &str) -> io::Result<ServerName<'static>> {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-    ServerName::try_from(host).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))
-}
-
-/// `?a=1&b=x%20y` of the pairs whose value is not empty.
-pub fn query(pairs: &[(&str, &str)]) -> String {
-    let mut out = String::new();
-    for (key, value) in pairs.iter().filter(|(_, value)| !value.is_empty()) {
-        out.push(if out.is_empty() { '?' } else { '&' });
-        out.push_str(key);
-        out.push('=');
-        out.push_str(&segment(value));
-    }
-    out
-}
-
-/// A path segment: everything but letters, digits and `-_.~` is escaped.
-pub fn segment(text: &str) -> String {
-    percent::encode(text, b"")
-}
-
-/// An image name within a path: like [`segment`], but slashes, colons and `@` stay.
-pub fn image_path(name: &str) -> String {
-    percent::encode(name, b"/:@")
-}
-
-/// `--filter` arguments as the API takes them: `{"name":{"web":true}}`. An argument without `=` is
-/// ignored, so the caller must have refused it.
-pub fn filters(arguments: &[String]) -> String {
-    let mut filters = isopod_docker_types::Filters::default();
-    for (key, value) in arguments.iter().filter_map(|argument| argument.split_once('=')) {
-        filters.add(key.trim().to_lowercase(), value.trim());
-    }
-    if filters.is_empty() { String::new() } else { filters.to_json() }
 }
 
 #[cfg(test)]
@@ -485,31 +323,5 @@ mod tests {
         assert_eq!(answer, 42);
         let request = engines.join().expect("engines");
         assert!(request.starts_with("POST /x") && request.ends_with("\"body\""), "{request}");
-    }
-
-    #[tokio::test]
-    async fn a_connection_that_was_idle_for_long_is_not_reused() {
-        let client = Client::new(Endpoint::Unix("/unused".into()), false, None);
-        for (idle_time, is_reused) in [(Duration::ZERO, true), (IDLE_TIME_MAX, false)] {
-            let (ours, _engine) = tokio::io::duplex(64);
-            let handshake = hyper::client::conn::http1::handshake(TokioIo::new(ours));
-            let (sender, connection) = handshake.await.expect("a connection");
-            tokio::spawn(connection);
-
-            let since = Instant::now().checked_sub(idle_time).expect("a moment in the past");
-            lock(&client.idle).push((sender, since));
-            assert_eq!(client.reusable().await.is_some(), is_reused);
-        }
-    }
-
-    #[test]
-    fn queries_and_paths() {
-        assert_eq!(query(&[("a", "x y"), ("b", ""), ("c", "é&")]), "?a=x%20y&c=%C3%A9%26");
-        assert_eq!(segment("a/b"), "a%2Fb");
-        assert_eq!(image_path("host:5000/a/b@sha256:x?"), "host:5000/a/b@sha256:x%3F");
-        assert_eq!(
-            filters(&["Name=a".into(), "label=k=v".into(), "name=b".into()]),
-            r#"{"label":{"k=v":true},"name":{"a":true,"b":true}}"#
-        );
     }
 }
