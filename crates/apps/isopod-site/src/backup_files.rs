@@ -34,16 +34,26 @@ pub(crate) fn check_agreement(directory: &Path, backups: &Backups) -> Result<()>
     if read_text(&path)?.is_some_and(|text| text.starts_with(HEADER)) {
         return Ok(());
     }
-    let Some(own) = adopt(directory)? else { return Ok(()) };
+    let own_keys = read_keys(&path)?;
+    let own_repository = adopt(directory)?.map(|own| own.access.repository);
+    // A retention counts without a repository too, which may come from a flag or the shell.
+    if own_repository.is_none() && !own_keys.keys().any(|key| is_retention(key)) {
+        return Ok(());
+    }
 
-    let mut retention = backups.options.iter().filter(|(key, _)| key.starts_with("keep-"));
-    let keeps_the_same = retention.all(|(key, count)| own.options.get(key) == Some(count));
+    let mut retention = backups.options.iter().filter(|(key, _)| is_retention(key));
+    let keeps_the_same = retention.all(|(key, count)| own_keys.get(key) == Some(count));
+    let repository_agrees = own_repository.is_none_or(|own| own == backups.access.repository);
     ensure!(
-        own.access.repository == backups.access.repository && keeps_the_same,
+        repository_agrees && keeps_the_same,
         "its {} has another repository or retention than the site; `isopod site backups set` through that server replaces them",
         path.display()
     );
     Ok(())
+}
+
+fn is_retention(key: &str) -> bool {
+    key.starts_with("keep-")
 }
 
 /// Makes the files agree with the record.
@@ -118,7 +128,7 @@ pub(crate) fn adopt(directory: &Path) -> Result<Option<Backups>> {
     };
 
     variables.retain(|name, _| is_credential(name));
-    keys.retain(|key, _| key.starts_with("keep-") || key.ends_with("-age"));
+    keys.retain(|key, _| is_retention(key) || key.ends_with("-age"));
     // A missing password stays empty here. `Access::location` refuses it before any use.
     let access = Access { repository, password: password.unwrap_or_default(), variables };
     Ok(Some(Backups { options: keys, ..Backups::new(access) }))
@@ -205,6 +215,22 @@ mod tests {
         apply_access(etc, &backups.access)?;
         assert_eq!(read_keys(&etc.join(SETTINGS))?["path"][0], "/srv");
         assert_eq!(remotes(etc)?, ["root@b"]);
+        Ok(())
+    }
+
+    #[test]
+    fn a_retention_without_a_repository_is_not_shortened() -> Result<()> {
+        let etc = tempfile::tempdir()?;
+        let access = Access { repository: "/a".into(), password: "b".into(), variables: [].into() };
+        let options = [("keep-daily".into(), 7.into())].into();
+        let backups = Backups { options, ..Backups::new(access) };
+
+        for (yaml, agrees) in
+            [("keep-daily: 90", false), ("keep-daily: 7", true), ("path: [/srv]", true)]
+        {
+            fs::write(etc.path().join(SETTINGS), yaml)?;
+            assert_eq!(check_agreement(etc.path(), &backups).is_ok(), agrees, "{yaml}");
+        }
         Ok(())
     }
 
