@@ -2,11 +2,11 @@
 
 use std::io::Write;
 
-use anyhow::{Result, ensure};
-use isopod_command::output::{print_json, sanitize, stdout};
+use anyhow::{Context, Result, ensure};
+use isopod_command::output::{print_json, sanitize, stderr, stdout};
 use isopod_command::{Operands, Parsed, text, typed};
 use isopod_kube_apiserver::HISTORY_PATH;
-use isopod_kube_client::Object;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::Action;
@@ -33,6 +33,27 @@ pub(crate) static COMMAND: Action = Action {
     run: |(), flags| run(&flags),
     ..Action::DEFAULT
 };
+
+/// The server returns at most 1,000 versions, and the oldest change needs the one before it.
+const LIMIT_MAX: i64 = 999;
+
+/// The API server's answer.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct History {
+    /// The newest comes first.
+    changes: Vec<Version>,
+    starts_at_creation: bool,
+}
+
+#[derive(Deserialize)]
+struct Version {
+    revision: i64,
+    user: String,
+    time: String,
+    /// Null after a deletion.
+    object: Value,
+}
 
 /// One write to an object.
 pub(crate) struct Change {
@@ -61,36 +82,50 @@ impl Change {
             return Vec::new();
         }
         let mut all = differences(self.before.as_ref().unwrap_or(&Value::Null), &self.after);
+        // This annotation repeats the whole manifest, and so would show a Secret's values.
         all.retain(|difference| !difference.is_below(&["metadata", "annotations", LAST_APPLIED]));
+
         let is_secret = self.after["kind"] == "Secret" && self.after["apiVersion"] == "v1";
-        for difference in
-            all.iter_mut().filter(|difference| is_secret && difference.is_below(&["data"]))
-        {
-            for value in [&mut difference.before, &mut difference.after]
-                .into_iter()
-                .filter(|value| !value.is_null())
-            {
-                *value = "***".into();
-            }
+        if is_secret {
+            all.iter_mut().filter(|difference| difference.is_below(&["data"])).for_each(redact);
         }
         all
+    }
+
+    fn to_json(&self) -> Value {
+        let differences = self.visible_differences().into_iter();
+        let fields = differences
+            .map(|it| json!({"field": it.field(), "before": it.before, "after": it.after}));
+        json!({
+            "revision": self.revision,
+            "time": self.time,
+            "user": self.user,
+            "action": self.action(),
+            "changes": Value::from_iter(fields),
+        })
+    }
+}
+
+/// Hides both values, but not whether they exist.
+fn redact(difference: &mut Difference) {
+    for value in [&mut difference.before, &mut difference.after] {
+        if !value.is_null() {
+            *value = "***".into();
+        }
     }
 }
 
 /// Returns an object's last `limit` changes, the oldest first.
 pub(crate) fn fetch(client: &Client, target: &Target, limit: usize) -> Result<Vec<Change>> {
-    let history = client.get(&format!("{HISTORY_PATH}{}?limit={}", target.path, limit + 1))?;
-    let mut before = (history["startsAtCreation"] == true).then_some(Value::Null);
+    // One more version gives the state before the oldest change.
+    let answer = client.get(&format!("{HISTORY_PATH}{}?limit={}", target.path, limit + 1))?;
+    let history = History::deserialize(answer).context("the server's answer is no history")?;
+
+    let mut previous = history.starts_at_creation.then_some(Value::Null);
     let mut changes = Vec::new();
-    for entry in history["changes"].items().iter().rev() {
-        let text = |name: &str| entry[name].as_str().unwrap_or_default().to_owned();
-        changes.push(Change {
-            revision: entry["revision"].as_i64().unwrap_or(0),
-            user: text("user"),
-            time: text("time"),
-            before: before.replace(entry["object"].clone()),
-            after: entry["object"].clone(),
-        });
+    for Version { revision, user, time, object } in history.changes.into_iter().rev() {
+        let before = previous.replace(object.clone());
+        changes.push(Change { revision, user, time, before, after: object });
     }
     Ok(changes.split_off(changes.len().saturating_sub(limit)))
 }
@@ -98,33 +133,23 @@ pub(crate) fn fetch(client: &Client, target: &Target, limit: usize) -> Result<Ve
 fn run(flags: &Parsed) -> Result<()> {
     let output = flags.get("output").unwrap_or("text");
     ensure!(output == "text" || output == "json", "--output must be text or json");
-    let client = Client::from_flags(flags)?;
-    let changes = fetch(
-        &client,
-        &client.target(&flags.operands)?,
-        flags.int("limit").unwrap_or(100).clamp(1, 999) as usize,
-    )?;
-    if output == "json" {
-        let entry = |change: &Change| {
-            let fields = change
-                .visible_differences()
-                .into_iter()
-                .map(|d| json!({"field": d.field(), "before": d.before, "after": d.after}));
-            json!({"revision": change.revision, "time": change.time, "user": change.user, "action": change.action(),
-                "changes": fields.collect::<Value>()})
-        };
-        return Ok(print_json(&changes.iter().map(entry).collect::<Value>())?);
+    let wanted = flags.int("limit").unwrap_or(100);
+    let limit = wanted.clamp(1, LIMIT_MAX);
+    if limit != wanted {
+        writeln!(stderr(), "Warning: --limit goes from 1 to {LIMIT_MAX}, so {limit} is used")?;
     }
+
+    let client = Client::from_flags(flags)?;
+    let target = client.target(&flags.operands)?;
+    let changes = fetch(&client, &target, limit as usize)?;
+    if output == "json" {
+        return Ok(print_json(&Value::from_iter(changes.iter().map(Change::to_json)))?);
+    }
+
     let mut out = stdout();
     for change in &changes {
-        writeln!(
-            out,
-            "revision {}  {}  {} by {}",
-            change.revision,
-            change.time,
-            change.action(),
-            sanitize(&change.user)
-        )?;
+        let Change { revision, time, user, .. } = change;
+        writeln!(out, "revision {revision}  {time}  {} by {}", change.action(), sanitize(user))?;
         write_differences(&mut out, &change.visible_differences())?;
     }
     Ok(())
