@@ -36,11 +36,32 @@ static OWN_FLAGS: &[Flag] = &[
     boolean("version", 'v', "Print the version and quit"),
 ];
 
-/// Parts that are clients of the engine.
-const ENGINE_PARTS: [&str; 2] = ["status", "explain"];
+/// The effect of the global `--host` and `--context` on a part, which does not see those flags.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HostUse {
+    /// The part is a client of the engine, and gets the flags in a variable.
+    Engine,
+    /// The part gets the engine's address as its own `--host`.
+    OwnFlag,
+    /// The part acts on this machine only, and refuses another.
+    LocalOnly,
+    /// The part reaches the cluster of an `ssh://` host.
+    ClusterOverSsh,
+    /// The part has nothing to do with the selected engine.
+    Unrelated,
+}
 
-/// Parts that act on the engine or the cluster of this machine, and cannot act on another's.
-const LOCAL_PARTS: [&str; 5] = ["backup", "cluster", "log-level", "restore", "uninstall"];
+impl HostUse {
+    fn of(part: &Part) -> Self {
+        match part.name {
+            "explain" | "status" => Self::Engine,
+            "dashboard" | "move" | "site" => Self::OwnFlag,
+            "backup" | "cluster" | "log-level" | "restore" | "uninstall" => Self::LocalOnly,
+            "kubectl" => Self::ClusterOverSsh,
+            _ => Self::Unrelated,
+        }
+    }
+}
 
 /// Exit code for wrong flags, as docker has it.
 const WRONG_FLAGS: i32 = 125;
@@ -155,7 +176,7 @@ fn dispatch(
             run(|| (added.expect("the program lists these commands").run)(session, flags))
         }
         Ok(Request::Part { part, arguments }) => {
-            match engine::handover(&global).filter(|_| ENGINE_PARTS.contains(&part.name)) {
+            match engine::handover(&global).filter(|_| HostUse::of(part) == HostUse::Engine) {
                 Some(variable) => Err(run_on_engine(name, variable, &global.operands)),
                 None => run_part(name, part, arguments, &global),
             }
@@ -172,37 +193,46 @@ fn run_on_engine(program: &str, variable: (&str, String), words: &[String]) -> a
     anyhow::Error::new(command.exec()).context("run the command")
 }
 
-/// Runs a part that is no client of the engine. None acts here when the flags name another machine.
+/// Runs a part that is no client of the engine. If the flags name another machine, the part reaches
+/// that machine, refuses, or says that they have no effect.
 fn run_part(
     program: &str,
     part: &Part,
     mut arguments: Vec<OsString>,
     global: &Parsed,
 ) -> Result<i32> {
-    // Without the flag, `move` would act on this machine.
-    if part.name == "move" && names_host(global) {
-        let endpoint = engine::client(program, global)?.endpoint;
-        arguments.insert(1, format!("--host={endpoint}").into());
+    if !names_host(global) {
         return Ok((part.main)(arguments));
     }
-
-    let is_local = LOCAL_PARTS.contains(&part.name);
-    if !names_host(global) || !is_local && part.name != "kubectl" {
-        return Ok((part.main)(arguments));
-    }
-
+    let name = part.name;
     let endpoint = engine::client(program, global)?.endpoint;
-    if is_local && matches!(endpoint, isopod_client::Endpoint::Tcp(_)) {
-        bail!("`{program} {}` acts on this machine only: run it on {endpoint} itself", part.name);
-    }
-    if !endpoint.is_ssh() {
-        return Ok((part.main)(arguments));
-    }
+    // An SSH destination is a `Tcp` endpoint too.
+    let is_remote = matches!(endpoint, isopod_client::Endpoint::Tcp(_));
+    let host_flag = format!("--host={endpoint}");
 
-    let mut command = std::process::Command::new("/proc/self/exe");
-    command.arg0("isopod").args([isopod_app_cli::CLUSTER_PART, "kubectl"]);
-    command.arg(format!("--host={endpoint}")).arg("--").args(&arguments[1..]);
-    Err(command.exec()).context("run the command")
+    match HostUse::of(part) {
+        HostUse::OwnFlag => {
+            let flags_end = arguments.iter().position(|word| word == "--");
+            arguments.insert(flags_end.unwrap_or(arguments.len()), host_flag.into());
+        }
+        HostUse::LocalOnly if is_remote => {
+            bail!("`{program} {name}` acts on this machine only: run it on {endpoint} itself");
+        }
+        HostUse::ClusterOverSsh if endpoint.is_ssh() => {
+            let mut command = std::process::Command::new("/proc/self/exe");
+            command.arg0("isopod").args([isopod_app_cli::CLUSTER_PART, name]);
+            command.arg(host_flag).arg("--").args(&arguments[1..]);
+            return Err(command.exec()).context("run the command");
+        }
+        _ if is_remote => {
+            writeln!(
+                stderr(),
+                "WARNING: `{program} {name}` runs here, and does not use {endpoint}"
+            )?;
+        }
+        _ => {}
+    }
+    Ok((part.main)(arguments))
 }
 
 fn names_host(global: &Parsed) -> bool {

@@ -131,6 +131,17 @@ fn said_as(name: &str, line: &str) -> String {
 }
 
 #[test]
+fn no_part_drops_a_global_host_in_silence() {
+    // The leading flag keeps the line from being forwarded as a whole.
+    for line in ["site show", "backup list", "kubectl version --client", "kv version"] {
+        let mut command = Command::new(super::isopod());
+        command.args(["--debug", "--host", "tcp://127.0.0.1:1"]).args(line.split(' '));
+        let errors = String::from_utf8(command.output().expect("isopod runs").stderr).unwrap();
+        assert!(errors.contains("tcp://127.0.0.1:1"), "{line}: {errors}");
+    }
+}
+
+#[test]
 fn every_part_reports_the_same_version_and_commit() {
     let line = said_as("isopod", "--version");
     let rest = line.strip_prefix("isopod version ").expect(&line);
