@@ -5,6 +5,7 @@
 //! and every dependency a second time.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -57,6 +58,20 @@ impl Build {
             }
         }
         ensure!(child.wait().context("wait for cargo")?.success(), "the build failed");
+        Ok(())
+    }
+
+    /// Gives each test executable a second name, so that a build during a long run does not replace
+    /// it. The link is in the same folder, where some tests keep their caches.
+    pub(super) fn pin_tests(&mut self) -> Result<()> {
+        for executable in self.executables.iter_mut().filter(|it| it.is_test) {
+            let pinned = executable.path.with_extension("pinned");
+            // An earlier run's link is in the way. If it stays, linking reports it.
+            fs::remove_file(&pinned).ok();
+            fs::hard_link(&executable.path, &pinned)
+                .with_context(|| format!("link {}", pinned.display()))?;
+            executable.path = pinned;
+        }
         Ok(())
     }
 
@@ -125,6 +140,26 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_later_build_does_not_replace_a_pinned_test() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("suite-12");
+        for version in ["first", "second"] {
+            fs::write(&path, version).unwrap();
+            let mut build = Build::default();
+            build.record(&json!({
+                "executable": path,
+                "target": {"name": "suite", "kind": ["test"]},
+                "profile": {"test": true},
+                "manifest_path": "/a/Cargo.toml",
+            }));
+            build.pin_tests().unwrap();
+
+            fs::remove_file(&path).unwrap();
+            assert_eq!(fs::read_to_string(&build.executables[0].path).unwrap(), version);
+        }
+    }
 
     #[test]
     fn warnings_are_kept_once_and_libraries_under_their_lasting_names() {

@@ -196,7 +196,8 @@ fn list_candidates(
 /// Builds the workspace, and returns its long and peer tests.
 fn build_tests(workspace: &Workspace<'_>, logs: &Path) -> Result<Vec<Candidate>> {
     let crates = workspace.crates();
-    let build = compile(workspace, &Scope::Workspace, &crates)?;
+    let mut build = compile(workspace, &Scope::Workspace, &crates)?;
+    build.pin_tests()?;
     let variables = environment::prepare(&build, &Scope::Workspace, &logs.join("bin"))?;
     let times = Times::read(&workspace.times_file());
 
