@@ -54,6 +54,12 @@ pub(crate) async fn find(dialer: &Arc<Dialer>, need: Need) -> Option<Arc<Endpoin
     }
 }
 
+/// Returns whether one server's `/readyz` succeeds in time.
+pub(crate) async fn is_ready(dialer: &Arc<Dialer>, endpoint: &Arc<Endpoint>) -> bool {
+    let checked = check(Arc::clone(dialer), Arc::clone(endpoint), Need::Ready);
+    matches!(timeout(CHECK_TIMEOUT, checked).await, Ok(Some(_)))
+}
+
 /// Returns the endpoint if it passes. A server that cannot be reached fails, and the cause is logged.
 async fn check(dialer: Arc<Dialer>, endpoint: Arc<Endpoint>, need: Need) -> Option<Arc<Endpoint>> {
     let request = readiness_request(&dialer)?;

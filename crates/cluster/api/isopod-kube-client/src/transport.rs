@@ -130,7 +130,10 @@ impl Transport {
         let mut shared = match all.iter().find(has_room) {
             Some(shared) => shared.clone(),
             None => {
-                let endpoint = choose(&dialer).await;
+                let endpoint = match server_in_use(&all, &dialer).await {
+                    Some(endpoint) => endpoint,
+                    None => choose(&dialer).await,
+                };
                 let stream = dialer.connect(&endpoint, Protocols::Any).await?;
                 if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
                     drop(all);
@@ -164,6 +167,16 @@ impl Transport {
             are_hanging || shared.endpoint.base != ready.base
         });
     }
+}
+
+/// Returns the server that has open streams, if it is still listed and ready. A further connection
+/// must go there too: one to a server that merely answers sooner would cut those streams off.
+async fn server_in_use(all: &[Shared], dialer: &Arc<Dialer>) -> Option<Arc<Endpoint>> {
+    let busy = all.iter().find(|shared| shared.streams() > 0)?;
+    let endpoint = dialer.endpoints.iter().find(|it| it.base == busy.endpoint.base)?;
+    let is_only_server = dialer.endpoints.len() == 1;
+    let is_usable = is_only_server || failover::is_ready(dialer, endpoint).await;
+    is_usable.then(|| Arc::clone(endpoint))
 }
 
 /// Returns the server to dial: a ready one, or else a reachable one, or else the first.

@@ -7,6 +7,7 @@ mod conformance;
 mod crash;
 mod custom;
 mod extensions;
+mod failover;
 mod fixture;
 mod group;
 mod hardening;
