@@ -72,7 +72,7 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
     preflight::check(client, request, &survey, &mut inventory, target).await?;
     let order = stop_order(client, &inventory.pods).await?;
     inventory.pods.sort_by_key(|pod| std::cmp::Reverse(order.depth(pod)));
-    await_runs(client, request, &inventory.runs).await?;
+    await_runs(client, request).await?;
 
     let PodGroups { stateful, fronts, others } = group_pods(&inventory, &order);
     if let Some(mut transfer) = transfer {
@@ -93,7 +93,7 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
     {
         await_users(client, request, done).await?;
     }
-    await_runs(client, request, &Survey::read(client).await?.inventory(name).runs).await?;
+    await_runs(client, request).await?;
     move_each(client, request, &survey, &others).await?;
     for (pod, _) in &inventory.stuck_pods {
         remove(client, request, pod).await?;
@@ -239,9 +239,12 @@ async fn edit_node(client: &Client, name: &str, edit: impl FnOnce(&mut Node)) ->
 }
 
 /// Lets scheduled runs finish, since nothing would repeat them.
-async fn await_runs(client: &Client, request: &Request, runs: &[Pod]) -> Result<()> {
+async fn await_runs(client: &Client, request: &Request) -> Result<()> {
+    // A run may have begun since the plan was made.
+    let runs = Survey::read(client).await?.inventory(&request.node).runs;
+
     let began = Instant::now();
-    for pod in runs {
+    for pod in &runs {
         let key = pod.key();
         say(&format!("Waiting for the scheduled run {key}"))?;
         while let Some(now) =
