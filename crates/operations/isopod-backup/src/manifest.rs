@@ -111,6 +111,9 @@ pub(crate) struct Data {
     /// Whether it is saved without some files, which the gaps name.
     #[serde(default)]
     pub(crate) is_partial: bool,
+    /// Whether `--exclude-files` has left some of its files out. Earlier releases did not record it.
+    #[serde(default)]
+    pub(crate) has_excluded_files: bool,
     /// Its path in the backup, if a restore has renamed it, so that `owner` no longer leads there.
     #[serde(skip)]
     pub(crate) source: Option<PathBuf>,
@@ -319,7 +322,20 @@ impl Manifest {
 
 impl Data {
     pub(crate) fn new(owner: Owner, path: PathBuf, outcome: Outcome) -> Self {
-        Self { owner, path, outcome, size_bytes: None, is_partial: false, source: None }
+        Self {
+            owner,
+            path,
+            outcome,
+            size_bytes: None,
+            is_partial: false,
+            has_excluded_files: false,
+            source: None,
+        }
+    }
+
+    /// Returns whether its files make a dump unnecessary. An excluded file may be the database.
+    pub(crate) fn replaces_dump(&self) -> bool {
+        self.outcome == Outcome::Saved && !self.has_excluded_files
     }
 
     pub(crate) fn volume_name(&self) -> Option<&str> {

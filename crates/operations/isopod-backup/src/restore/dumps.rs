@@ -11,7 +11,7 @@ use super::transfer::Transfer;
 use super::{Outline, Session};
 use crate::engine::{PROJECT_LABEL, name_of, reaches};
 use crate::hooks::{LOAD_KEY, parse_command};
-use crate::manifest::{Dump, Manifest, Outcome};
+use crate::manifest::{Dump, Manifest};
 use crate::output::{note, with_progress};
 use crate::restorable::{Provision, provision};
 
@@ -52,20 +52,20 @@ pub(super) fn is_redundant(manifest: &Manifest, dump: &Dump) -> bool {
 }
 
 fn has_all_data(manifest: &Manifest, container: &ContainerInspect) -> bool {
-    let outcome = |mount: &MountPoint| match mount.kind.as_str() {
+    let is_saved = |mount: &MountPoint| match mount.kind.as_str() {
         "volume" => {
             let data = manifest.data.iter().find(|it| reaches(mount, &it.path, it.volume_name()));
-            Some(data.map_or(Outcome::Excluded, |data| data.outcome))
+            Some(data.is_some_and(|data| data.replaces_dump()))
         }
         "bind" => match provision(manifest, mount.source.as_ref()) {
-            Provision::Known(data) => Some(data.outcome),
+            Provision::Known(data) => Some(data.replaces_dump()),
             Provision::Runtime | Provision::Unsaved => None,
         },
         _ => None,
     };
 
-    let outcomes = Vec::from_iter(container.mounts.iter().filter(|it| it.rw).filter_map(outcome));
-    !outcomes.is_empty() && outcomes.iter().all(|outcome| *outcome == Outcome::Saved)
+    let saved = Vec::from_iter(container.mounts.iter().filter(|it| it.rw).filter_map(is_saved));
+    !saved.is_empty() && !saved.contains(&false)
 }
 
 impl Load<'_> {

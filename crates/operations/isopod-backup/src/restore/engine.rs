@@ -6,8 +6,11 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use isopod_client::ClientError;
 use isopod_client::api::{RemoveOptions, optional};
-use isopod_docker_types::{ContainerInspect, Filters, NetworkInspect, Socket, Volume};
+use isopod_docker_types::{
+    ContainerInspect, ContainerSummary, Filters, NetworkInspect, Socket, Volume,
+};
 
+use super::application::Stopped;
 use super::containers::{container_request, network_request, socket_request, volume_request};
 use super::dependencies::Dependencies;
 use super::dumps::{self, Load};
@@ -32,6 +35,10 @@ pub(super) struct EnginePlan<'a> {
     failed_loads: Vec<Load<'a>>,
     /// The containers that the restore has stopped, and that it should start again.
     stopped: Vec<String>,
+    /// The containers that an interrupted attempt has left stopped.
+    interrupted: Vec<String>,
+    /// Both lists on disk, for the next attempt.
+    journal: Option<Stopped>,
 }
 
 impl<'a> EnginePlan<'a> {
@@ -40,7 +47,11 @@ impl<'a> EnginePlan<'a> {
         selection: &Selection,
         outline: &mut Outline,
     ) -> Result<Self> {
-        let mut plan = Self::default();
+        // A copy stops nothing that existed before, and after a rollback the release starts the project.
+        let restarts_users = !session.options.is_copy && !session.options.is_rollback;
+        let journal = restarts_users.then(|| Stopped::of_parts(&selection.parts())).transpose()?;
+
+        let mut plan = Self { journal, ..Self::default() };
         let transfers = plan.plan_data(session, outline)?;
         plan.plan_networks_and_sockets(session, outline)?;
         plan.containers = ContainerPlan::new(session, &transfers, outline)?;
@@ -153,7 +164,8 @@ impl<'a> EnginePlan<'a> {
         transfers: &[&Transfer<'_>],
     ) -> Result<()> {
         let engine = session.engine;
-        let mut running = engine.run(engine.client.containers().list(true, &Filters::default()))?;
+        let all = engine.run(engine.client.containers().list(true, &Filters::default()))?;
+        let mut running = Vec::from_iter(&all);
         running.retain(|container| {
             let is_user = transfers.iter().any(|it| it.is_used_by(&container.mounts));
             let name = summary_name(container);
@@ -165,6 +177,7 @@ impl<'a> EnginePlan<'a> {
             is_up(container) && (is_user || is_outdated || is_rolled_back || awaits_dump)
         });
 
+        self.write_journal(&all, &running)?;
         for container in &running {
             let name = summary_name(container);
             note(format!("Stopping container/{name}"));
@@ -181,6 +194,33 @@ impl<'a> EnginePlan<'a> {
         Ok(())
     }
 
+    /// Notes on disk which containers are about to stop, beside those of an interrupted attempt.
+    fn write_journal(
+        &mut self,
+        all: &[ContainerSummary],
+        stopping: &[&ContainerSummary],
+    ) -> Result<()> {
+        let Some(journal) = &mut self.journal else { return Ok(()) };
+        let interrupted = Vec::from_iter(
+            all.iter().filter(|it| !is_up(it) && journal.container_ids.contains(&it.id)),
+        );
+        self.interrupted = interrupted.iter().map(|it| summary_name(it).to_owned()).collect();
+        if stopping.is_empty() {
+            return Ok(());
+        }
+
+        let to_restart = stopping.iter().filter(|it| !it.labels.contains_key(TASK_LABEL));
+        journal.container_ids = to_restart.chain(&interrupted).map(|it| it.id.clone()).collect();
+        journal.write()
+    }
+
+    /// Removes the journal, once no container waits to be started.
+    fn remove_journal(&self) {
+        if let Some(Err(error)) = self.journal.as_ref().map(Stopped::remove) {
+            warn(format!("{error:#}"));
+        }
+    }
+
     /// Starts the stopped containers again, after a failure that has replaced nothing. Those that
     /// fail to start stay in the list, so that [`EnginePlan::unfinished`] names them.
     pub(super) fn resume(&mut self, session: &Session<'_>) {
@@ -192,6 +232,9 @@ impl<'a> EnginePlan<'a> {
                 self.stopped.push(name);
             }
         }
+        if self.stopped.is_empty() && self.interrupted.is_empty() {
+            self.remove_journal();
+        }
     }
 
     /// Removes the containers of another release. Their volumes stay.
@@ -202,6 +245,7 @@ impl<'a> EnginePlan<'a> {
             let removed = optional(engine.run(engine.client.containers().remove(id, options)));
             removed.with_context(|| format!("cannot remove container/{name}"))?;
             self.stopped.retain(|stopped| stopped != name);
+            self.interrupted.retain(|stopped| stopped != name);
         }
         Ok(())
     }
@@ -278,8 +322,8 @@ impl<'a> EnginePlan<'a> {
         flawed: &[Transfer<'_>],
     ) -> Vec<String> {
         let mut names = self.containers.to_start.clone();
-        let stopped =
-            self.stopped.iter().filter(|it| !self.containers.to_leave_stopped.contains(*it));
+        let stopped = self.stopped.iter().chain(&self.interrupted);
+        let stopped = stopped.filter(|it| !self.containers.to_leave_stopped.contains(*it));
         names.extend(
             stopped.map(String::as_str).filter(|it| !self.containers.to_start.contains(it)),
         );
@@ -311,6 +355,9 @@ impl<'a> EnginePlan<'a> {
             if let Err(error) = self.start_container(session, name, flawed, &mut dependencies) {
                 failures.push(format!("container/{name} is not started: {error:#}"));
             }
+        }
+        if failures.is_empty() {
+            self.remove_journal();
         }
         failures
     }

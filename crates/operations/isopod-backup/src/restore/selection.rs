@@ -183,6 +183,7 @@ impl Selection {
                 chosen.push(Data {
                     outcome: outer.outcome,
                     is_partial: outer.is_partial,
+                    has_excluded_files: outer.has_excluded_files,
                     ..nested
                 });
             }

@@ -60,7 +60,7 @@ impl Job<'_> {
             }
         }
         self.record_outcomes(&writer, &mut manifest);
-        record_nested_sizes(&mut manifest);
+        record_nested_sizes(&mut manifest, self.previous);
         self.store_images(&mut writer, &mut manifest)?;
         self.record_losses(&mut manifest);
 
@@ -221,6 +221,7 @@ impl Job<'_> {
             }
 
             data.size_bytes = Some(report.size_bytes);
+            data.has_excluded_files = report.has_excluded_files;
             data.is_partial = report.is_stored && !gaps.is_empty();
             if !report.is_stored {
                 data.outcome = Outcome::Failed;
@@ -241,11 +242,15 @@ impl Job<'_> {
 }
 
 /// Measures the bind mounts inside pushed trees, whose loss the size of the whole tree would hide.
-fn record_nested_sizes(manifest: &mut Manifest) {
+/// Also measures nested data that has a last copy, to notice when it is back.
+fn record_nested_sizes(manifest: &mut Manifest, previous: Option<&Previous>) {
     let mut nested = std::mem::take(&mut manifest.nested);
     for data in &mut nested {
+        let mut last_copies = previous.iter().flat_map(|it| &it.manifest.last_copies);
+        let is_watched =
+            manifest.is_in_pushed_tree(data) || last_copies.any(|copy| copy.name == data.name());
         // A path that cannot be examined gets no size. Saving its tree has reported it as a gap.
-        if manifest.is_in_pushed_tree(data) && data.path.is_dir() {
+        if is_watched && data.path.is_dir() {
             data.size_bytes = Some(pushed::size_bytes(&data.path));
         }
     }

@@ -256,6 +256,51 @@ volumes:
 ";
 
 #[test]
+fn a_dump_is_loaded_if_files_of_its_volume_were_excluded() {
+    let Some(world) = World::new("restore of an excluded database") else { return };
+    let machine = world.machine_with_image("a");
+    world.write("shop/compose.yaml", DUMPED_PROJECT.replace("'false'", "'true'"));
+    machine.ok("compose --project-directory shop up --detach", "");
+    machine.ok("exec shop-db-1 sh -c", "echo order >/data/rows; echo photo >/data/upload");
+    machine.ok("backup --exclude-files volume/shop_data/rows", "");
+
+    machine.ok("restore --project shop --yes", "");
+    assert_eq!(machine.ok("exec shop-db-1 cat /data/rows /data/upload", ""), "order\nphoto\n");
+}
+
+#[test]
+fn a_repeated_restore_starts_what_the_killed_one_has_stopped() -> io::Result<()> {
+    let Some(world) = World::new("repeated restore of a volume") else { return Ok(()) };
+    let machine = world.machine_with_image("a");
+    // The container does not end on SIGTERM, which holds the restore in the middle of its stop.
+    machine.ok(
+        "run -d --name db --network none --stop-timeout 9999 -v data:/data demo sh -c",
+        "trap 'touch /data/stopping' TERM; while :; do sleep 0.1; done",
+    );
+    machine.ok("exec db sh -c", "echo saved >/data/rows");
+    machine.ok("backup", "");
+    machine.ok("exec db sh -c", "echo later >/data/rows");
+
+    let restore = "restore --volume data --yes";
+    let mark = machine.volume("data").join("stopping");
+    let mut first = machine.command(restore, "").spawn()?;
+    let stopping = Limited::HANG.until("the stop", || mark.exists());
+    first.kill()?;
+    first.wait()?;
+    stopping.expect("the restore stops the container");
+    machine.ok("kill db", "");
+
+    machine.ok(restore, "");
+    assert_eq!(machine.ok("exec db cat /data/rows", ""), "saved\n");
+
+    // A container that the user has stopped stays so.
+    machine.ok("kill db", "");
+    machine.ok(restore, "");
+    assert_eq!(machine.ok("ps -q", ""), "");
+    Ok(())
+}
+
+#[test]
 fn a_dump_is_loaded_before_the_rest_of_its_project_starts() {
     let Some(world) = World::new("restore of a dump") else { return };
     let machine = world.machine_with_image("a");

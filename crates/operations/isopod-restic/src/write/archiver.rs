@@ -265,6 +265,7 @@ impl Archiver {
         for name in names {
             let relative = relative_directory.join(local::os_str(name));
             if scan.is_excluded.as_ref().is_some_and(|is_excluded| is_excluded(&relative)) {
+                scan.report.has_excluded_files = true;
                 continue;
             }
 

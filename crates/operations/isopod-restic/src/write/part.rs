@@ -43,6 +43,8 @@ pub struct Report {
     pub unreadable_count: u64,
     /// A message for each of the first of them.
     pub unreadable: Vec<String>,
+    /// Whether the part's filter has left anything out.
+    pub has_excluded_files: bool,
     /// The mount points inside the part. Each is stored as an empty directory.
     pub mount_points: Vec<PathBuf>,
 }

@@ -21,7 +21,7 @@ use isopod_docker_types::{ContainerSummary, Filters};
 use isopod_kube_workload::object_name;
 
 pub(super) use self::saved::{SavedApplication, cluster_projects};
-use self::stopped::Stopped;
+pub(super) use self::stopped::Stopped;
 use self::workloads::Deployed;
 use super::release::is_up;
 use super::selection::Selection;

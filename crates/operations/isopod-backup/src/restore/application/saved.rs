@@ -436,5 +436,10 @@ pub(super) fn host_data(manifest: &Manifest, project: &str, source: &Path) -> Op
 
     let nested = manifest.nested.iter().find(is_it)?;
     let outer = manifest.data.iter().find(|outer| real.starts_with(&outer.path))?;
-    Some(Data { outcome: outer.outcome, is_partial: outer.is_partial, ..nested.clone() })
+    Some(Data {
+        outcome: outer.outcome,
+        is_partial: outer.is_partial,
+        has_excluded_files: outer.has_excluded_files,
+        ..nested.clone()
+    })
 }

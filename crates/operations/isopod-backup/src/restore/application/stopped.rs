@@ -2,10 +2,12 @@
 //!
 //! If the restore is interrupted, the next attempt reads the note to learn what it must start again.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
+use isopod_base::Digest;
 use isopod_kube_workload::label_value;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -17,14 +19,14 @@ const VERSION: u32 = 1;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(super) struct Stopped {
+pub(crate) struct Stopped {
     #[serde(skip)]
     path: PathBuf,
     version: u32,
     /// The controllers as they were before the restore deleted them.
     pub(super) controllers: Vec<Value>,
     /// The containers that were stopped on the engine.
-    pub(super) container_ids: Vec<String>,
+    pub(crate) container_ids: Vec<String>,
 }
 
 impl Stopped {
@@ -39,6 +41,12 @@ impl Stopped {
         };
         ensure!(note.version <= VERSION, "{}: a newer isopod wrote it", context());
         Ok(Self { path, version: VERSION, ..note })
+    }
+
+    /// Reads the note of an engine's restore of these parts.
+    pub(crate) fn of_parts(parts: &BTreeSet<String>) -> Result<Self> {
+        let digest = Digest::sha256(&serde_json::to_vec(parts)?);
+        Self::read(&format!("parts-{}", digest.short()))
     }
 
     /// Returns a note of a project's controllers, with those that an interrupted restore has deleted.
@@ -70,11 +78,11 @@ impl Stopped {
         self.remove()
     }
 
-    pub(super) fn write(&self) -> Result<()> {
+    pub(crate) fn write(&self) -> Result<()> {
         Ok(isopod_base::files::replace(&self.path, &serde_json::to_vec(self)?, 0o600)?)
     }
 
-    pub(super) fn remove(&self) -> Result<()> {
+    pub(crate) fn remove(&self) -> Result<()> {
         match std::fs::remove_file(&self.path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed.with_context(|| format!("cannot remove {}", self.path.display())),

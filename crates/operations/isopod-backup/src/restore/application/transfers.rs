@@ -129,8 +129,7 @@ pub(super) fn loads(saved: &SavedApplication) -> Result<BTreeMap<String, InBacku
     for controller in saved.controllers() {
         let mut mounts = workloads::mounts([controller].into_iter())?;
         mounts.retain(|mount| mount.is_writable && mount.holds_data());
-        let is_saved =
-            |storage| data.get(storage).is_some_and(|it| it.item.outcome == Outcome::Saved);
+        let is_saved = |storage| data.get(storage).is_some_and(|it| it.item.replaces_dump());
         let has_all_data = !mounts.is_empty() && mounts.iter().all(|it| is_saved(&it.storage));
 
         let can_load =
