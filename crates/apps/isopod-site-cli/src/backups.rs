@@ -95,9 +95,13 @@ pub(crate) static RECOVER: Action = Action {
 };
 
 fn set(site: &Site, flags: &Parsed) -> Result<()> {
-    let Survey { record, manual_backups, .. } = site.call(Call::Survey)?;
+    let Survey { record, manual_backups, retention, .. } = site.call(Call::Survey)?;
     let stored = record.backups;
-    let mut backups = stored.clone().or(manual_backups).unwrap_or_else(|| first_backups(flags));
+    let first = || {
+        let blank = Backups { options: retention, ..Backups::new(Access::default()) };
+        with_default_retention(blank, flags)
+    };
+    let mut backups = stored.clone().or(manual_backups).unwrap_or_else(first);
     edit_access(&mut backups.access, flags)?;
     edit_policy(&mut backups, flags)?;
 
@@ -128,11 +132,10 @@ fn set(site: &Site, flags: &Parsed) -> Result<()> {
     say(summary)
 }
 
-/// Returns the settings of a first set-up. With `--password-file` the repository may hold backups
-/// already, so it gets no default retention, which would delete some.
-fn first_backups(flags: &Parsed) -> Backups {
-    let mut backups = Backups::new(Access::default());
-    if !flags.given("password-file") {
+/// Gives a first set-up the default retention, unless it has a hand-written one. With `--password-file`
+/// the repository may hold backups already, so it gets no default either, which would delete some.
+fn with_default_retention(mut backups: Backups, flags: &Parsed) -> Backups {
+    if backups.options.is_empty() && !flags.given("password-file") {
         backups.options =
             DEFAULT_RETENTION.map(|(key, count)| (key.to_owned(), count.into())).into();
     }

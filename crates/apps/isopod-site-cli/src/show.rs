@@ -49,7 +49,7 @@ pub(crate) fn print(site: &Site) -> Result<()> {
 }
 
 fn settings(site: &Site) -> Result<Settings> {
-    let Survey { record, manual_backups, remotes } = site.call(Call::Survey)?;
+    let Survey { record, manual_backups, remotes, .. } = site.call(Call::Survey)?;
     if manual_backups.is_some() {
         isopod_site::note(
             "The server has a backup.yaml, which `isopod site backups set` takes over.",

@@ -34,15 +34,15 @@ pub(crate) fn check_agreement(directory: &Path, backups: &Backups) -> Result<()>
     if read_text(&path)?.is_some_and(|text| text.starts_with(HEADER)) {
         return Ok(());
     }
-    let own_keys = read_keys(&path)?;
+    let own_retention = retention(directory)?;
     let own_repository = adopt(directory)?.map(|own| own.access.repository);
     // A retention counts without a repository too, which may come from a flag or the shell.
-    if own_repository.is_none() && !own_keys.keys().any(|key| is_retention(key)) {
+    if own_repository.is_none() && own_retention.is_empty() {
         return Ok(());
     }
 
     let mut retention = backups.options.iter().filter(|(key, _)| is_retention(key));
-    let keeps_the_same = retention.all(|(key, count)| own_keys.get(key) == Some(count));
+    let keeps_the_same = retention.all(|(key, count)| own_retention.get(key) == Some(count));
     let repository_agrees = own_repository.is_none_or(|own| own == backups.access.repository);
     ensure!(
         repository_agrees && keeps_the_same,
@@ -50,6 +50,13 @@ pub(crate) fn check_agreement(directory: &Path, backups: &Backups) -> Result<()>
         path.display()
     );
     Ok(())
+}
+
+/// Returns the `keep-*` keys of `backup.yaml`.
+pub(crate) fn retention(directory: &Path) -> Result<Keys> {
+    let mut keys = read_keys(&directory.join(SETTINGS))?;
+    keys.retain(|key, _| is_retention(key));
+    Ok(keys)
 }
 
 fn is_retention(key: &str) -> bool {

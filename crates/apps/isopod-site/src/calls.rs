@@ -1,6 +1,7 @@
 //! The requests that a client sends to a server of the site, over the standard streams of
 //! `isopod site-call`. Secrets thus appear on no command line.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{Read, Write};
 use std::process::{Command, ExitStatus, Stdio};
@@ -60,6 +61,9 @@ pub struct Survey {
     pub record: Record,
     /// The backups of a hand-written `backup.yaml`, if the record has none.
     pub manual_backups: Option<Backups>,
+    /// The `keep-*` keys of `backup.yaml`, which need not name a repository.
+    #[serde(default)]
+    pub retention: BTreeMap<String, serde_json::Value>,
     /// The SSH destinations that this server backs up with itself.
     #[serde(default)]
     pub remotes: Vec<String>,

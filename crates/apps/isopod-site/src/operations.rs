@@ -31,7 +31,8 @@ pub(crate) fn survey() -> Result<Survey> {
         None => backup_files::adopt(Path::new(CONFIG_DIRECTORY))?,
     };
     let remotes = backup_files::remotes(Path::new(CONFIG_DIRECTORY))?;
-    Ok(Survey { record, manual_backups, remotes })
+    let retention = backup_files::retention(Path::new(CONFIG_DIRECTORY))?;
+    Ok(Survey { record, manual_backups, retention, remotes })
 }
 
 /// Reports whether the cluster serves the domains: this is a server, and its engine has no route.
