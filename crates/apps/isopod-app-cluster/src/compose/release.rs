@@ -153,9 +153,28 @@ pub(crate) async fn submit(
         return Ok(());
     };
     ticket::follow(client, &id).await?;
+    if !matches!(request, Request::Up(_)) {
+        store_pending_variables(client, project, query, &id).await?;
+    }
+
     // Another command may have got the lock before the server, and finished the release.
     let releases = History::read(client, query).await?.application.releases;
     service::recorded_result(&releases, &id).map_err(anyhow::Error::msg)
+}
+
+/// Stores the variables of a release that has ended, if its driver has not. During an upgrade that
+/// may be a server of 0.2.0, which knows nothing of them.
+async fn store_pending_variables(
+    client: &Client,
+    project: &str,
+    query: &Query,
+    request_id: &str,
+) -> Result<()> {
+    let pending = variables::Store::new(client, project, &query.namespace).read().await?.pending;
+    if pending.is_some_and(|it| it.request_id == request_id) {
+        Box::pin(lock::hold(client, project, query, "env", recover(client, query))).await?;
+    }
+    Ok(())
 }
 
 /// Makes a release in this process, for a server that keeps other commands away by itself.
