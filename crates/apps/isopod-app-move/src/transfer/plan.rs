@@ -233,6 +233,9 @@ impl Survey {
         for pod in inventory.pods.iter().filter(|pod| inventory.is_used_by(pod)) {
             let names = Vec::from_iter(candidates.iter().map(|node| node.name())).join(" or ");
             candidates.retain(|node| admits(node, pod));
+            if let Some(standby) = self.standby_of(pod) {
+                candidates.retain(|node| node.name() == standby);
+            }
             if candidates.is_empty() {
                 let pod = pod.key();
                 return Err(Error::Refused(format!(
@@ -250,6 +253,22 @@ impl Survey {
             (Reverse(claims.filter(|it| namespaces.contains(&it.namespace)).count()), own.count())
         };
         Ok(candidates.into_iter().min_by_key(rank).map_or("", Meta::name).to_owned())
+    }
+
+    /// Returns the node with the other copy of a pod's replicated volumes. It is the only one to
+    /// which the pod can move.
+    pub fn standby_of(&self, pod: &Pod) -> Option<&str> {
+        let is_mounted = |volume: &&PersistentVolume| {
+            let Some(owner) = &volume.spec.claim_ref else { return false };
+            owner.namespace == pod.namespace()
+                && pod.claims().any(|claim| *claim.name == *owner.name)
+        };
+        let mounted = Vec::from_iter(self.volumes.iter().filter(is_mounted));
+
+        let mut led_here =
+            self.replica_groups.iter().filter(|it| it.primary() == pod.spec.node_name);
+        let group = led_here.find(|group| mounted.iter().any(|it| group.has_volume(it.name())))?;
+        Some(group.standby())
     }
 
     fn is_only_on(&self, volume: &PersistentVolume, source: &str) -> bool {

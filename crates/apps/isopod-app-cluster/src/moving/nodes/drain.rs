@@ -79,7 +79,14 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
         move_fronts(client, request, &survey, &fronts).await?;
         mark_depths(client, &order, &stateful).await?;
         transfer.submit(client, last.as_ref()).await?;
-        finish_transfer(client, &transfer).await?;
+        let finished = finish_transfer(client, &transfer).await;
+        if finished.is_err() && survey.node(name).is_some_and(has_lasting_cordon) {
+            say(&format!(
+                "Warning: {name} was cordoned before the drain, so pods whose volumes stay there \
+                 cannot start again until you run `isopod kubectl uncordon {name}`."
+            ))?;
+        }
+        finished?;
     }
 
     // The lasting cordon comes only now, since a failed transfer restarts the pods on this node.
@@ -101,6 +108,10 @@ pub async fn run(client: &Client, request: &Request, to: Option<&str>) -> Result
 
     ensure_empty(client, request, &fronts).await?;
     say(&format!("{name} is drained. `isopod kubectl uncordon {name}` lets it take pods again."))
+}
+
+fn has_lasting_cordon(node: &Node) -> bool {
+    node.spec.unschedulable && node.annotation(BRIEF_CORDON).is_none()
 }
 
 fn cordon_for_good(node: &mut Node) {

@@ -28,8 +28,9 @@ pub(super) async fn check(
     inventory: &mut Inventory,
     target: Option<&str>,
 ) -> Result<()> {
-    // A pod with data can start only on the server that gets the volumes.
-    let only_node = |pod: &Pod| if inventory.is_used_by(pod) { target } else { None };
+    // A pod with data can start only on the server that gets the volumes, or that has their copy.
+    let only_node =
+        |pod: &Pod| if inventory.is_used_by(pod) { target } else { survey.standby_of(pod) };
     // A pod that has never started loses nothing. Those that are tied to a node get their room first.
     let mut pods = Vec::from_iter(inventory.pods.iter().filter(|pod| pod.is_in(PodPhase::Running)));
     pods.sort_by_key(|pod| only_node(pod).is_none());
