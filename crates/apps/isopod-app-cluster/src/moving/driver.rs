@@ -293,6 +293,7 @@ impl Driver<'_> {
 
     async fn commit(&mut self) -> Result<()> {
         let pairs = self.pairs().await?;
+        let due = self.containers_to_start();
         let Move { plan, containers, progress: Progress { notes, .. }, maintenance: pages, .. } =
             &mut self.record;
         let is_to_cluster = plan.direction == Direction::ToCluster;
@@ -305,6 +306,10 @@ impl Driver<'_> {
             }
         } else {
             engine_side::restore_restarts(&self.engine, containers).await?;
+            // A reboot since the start has left them stopped.
+            for container in &due {
+                engine_side::start_one(&self.engine, container).await?;
+            }
             removal::remove_objects(self.client, &plan.query()).await?;
             self.engine.apps().set_place(&plan.project, Place::Engine).await?;
             let record = apps::request("move", Operation::Record(None));

@@ -14,6 +14,7 @@ use isopod_docker_types::{Filters, MountPoint, RestartPolicy, UpdateRequest};
 use tokio::time::sleep;
 
 use super::record::{Container, EngineData, Workload};
+use crate::compose::data::destination::overlaps;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The time that the cluster may take to release a published port.
@@ -77,9 +78,11 @@ pub(super) async fn ensure_no_other_user(
     Ok(())
 }
 
-fn is_mount_of(MountPoint { name, source, .. }: &MountPoint, data: &EngineData) -> bool {
+fn is_mount_of(MountPoint { name, source, rw, .. }: &MountPoint, data: &EngineData) -> bool {
     match data {
         EngineData::Volume(volume) => volume == name,
+        // A writer of a directory above would go on writing into the old copy.
+        EngineData::Directory(path) if *rw => overlaps(path, source.as_ref()),
         EngineData::Directory(path) => PathBuf::from(source).starts_with(path),
     }
 }
