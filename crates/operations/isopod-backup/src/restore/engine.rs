@@ -214,11 +214,26 @@ impl<'a> EnginePlan<'a> {
         journal.write()
     }
 
-    /// Removes the journal, once no container waits to be started.
-    fn remove_journal(&self) {
-        if let Some(Err(error)) = self.journal.as_ref().map(Stopped::remove) {
+    /// Leaves only these containers in the journal. A later restore would otherwise start one that
+    /// the user has stopped meanwhile.
+    fn trim_journal(&mut self, session: &Session<'_>, still_stopped: &[String]) {
+        let Some(journal) = &mut self.journal else { return };
+        let mut trim = || {
+            let mut ids = Vec::new();
+            for name in still_stopped {
+                ids.extend(session.engine.find_container(name)?.map(|it| it.id));
+            }
+            journal.container_ids.retain(|id| ids.contains(id));
+            if journal.container_ids.is_empty() { journal.remove() } else { journal.write() }
+        };
+        if let Err(error) = trim() {
             warn(format!("{error:#}"));
         }
+    }
+
+    /// Returns the containers that this attempt or an interrupted one has stopped.
+    fn all_stopped(&self) -> Vec<String> {
+        self.stopped.iter().chain(&self.interrupted).cloned().collect()
     }
 
     /// Starts the stopped containers again, after a failure that has replaced nothing. Those that
@@ -232,9 +247,7 @@ impl<'a> EnginePlan<'a> {
                 self.stopped.push(name);
             }
         }
-        if self.stopped.is_empty() && self.interrupted.is_empty() {
-            self.remove_journal();
-        }
+        self.trim_journal(session, &self.all_stopped());
     }
 
     /// Removes the containers of another release. Their volumes stay.
@@ -252,7 +265,7 @@ impl<'a> EnginePlan<'a> {
 
     /// Describes a restore that has failed.
     pub(super) fn unfinished(&self) -> String {
-        let stopped = self.stopped.join(", ");
+        let stopped = self.all_stopped().join(", ");
         let detail =
             if stopped.is_empty() { stopped } else { format!(" ({stopped} stay stopped)") };
         format!("the restore is unfinished{detail}; fix this and run it again")
@@ -317,7 +330,7 @@ impl<'a> EnginePlan<'a> {
 
     /// Starts the containers, but none that uses flawed data. Returns what failed.
     pub(super) fn start_containers(
-        &self,
+        &mut self,
         session: &Session<'_>,
         flawed: &[Transfer<'_>],
     ) -> Vec<String> {
@@ -338,6 +351,7 @@ impl<'a> EnginePlan<'a> {
         let mut dependencies = Dependencies::read(session);
         let mut pending: BTreeSet<&str> = names.iter().copied().collect();
         let mut failures = Vec::new();
+        let mut still_stopped = Vec::new();
         for name in names {
             if !pending.remove(name) {
                 continue;
@@ -354,11 +368,10 @@ impl<'a> EnginePlan<'a> {
             }
             if let Err(error) = self.start_container(session, name, flawed, &mut dependencies) {
                 failures.push(format!("container/{name} is not started: {error:#}"));
+                still_stopped.push(name.to_owned());
             }
         }
-        if failures.is_empty() {
-            self.remove_journal();
-        }
+        self.trim_journal(session, &still_stopped);
         failures
     }
 
