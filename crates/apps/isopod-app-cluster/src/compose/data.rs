@@ -3,7 +3,7 @@
 //! The controllers that run have the last word, and an annotation of the namespace keeps the
 //! locations while the project is down. Neither ties a project to a machine that has left.
 
-pub(crate) mod destination;
+mod destination;
 pub(crate) mod relocation;
 
 use std::collections::BTreeMap;

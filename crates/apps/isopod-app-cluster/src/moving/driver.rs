@@ -306,9 +306,11 @@ impl Driver<'_> {
             }
         } else {
             engine_side::restore_restarts(&self.engine, containers).await?;
-            // A reboot since the start has left them stopped.
+            // A reboot since the start has left them stopped. One that fails must not block the commit.
             for container in &due {
-                engine_side::start_one(&self.engine, container).await?;
+                if let Err(error) = engine_side::start_one(&self.engine, container).await {
+                    notes.insert(format!("Warning: {error:#}."));
+                }
             }
             removal::remove_objects(self.client, &plan.query()).await?;
             self.engine.apps().set_place(&plan.project, Place::Engine).await?;

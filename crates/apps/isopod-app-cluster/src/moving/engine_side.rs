@@ -1,11 +1,12 @@
 //! An application's containers on an engine, as a side of a move.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_service::is_data_path;
 use isopod_client::Client;
 use isopod_client::api::apps::Place;
 use isopod_client::api::{RemoveOptions, optional};
@@ -14,7 +15,6 @@ use isopod_docker_types::{Filters, MountPoint, RestartPolicy, UpdateRequest};
 use tokio::time::sleep;
 
 use super::record::{Container, EngineData, Workload};
-use crate::compose::data::destination::overlaps;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The time that the cluster may take to release a published port.
@@ -81,9 +81,14 @@ pub(super) async fn ensure_no_other_user(
 fn is_mount_of(MountPoint { name, source, rw, .. }: &MountPoint, data: &EngineData) -> bool {
     match data {
         EngineData::Volume(volume) => volume == name,
-        // A writer of a directory above would go on writing into the old copy.
-        EngineData::Directory(path) if *rw => overlaps(path, source.as_ref()),
-        EngineData::Directory(path) => PathBuf::from(source).starts_with(path),
+        EngineData::Directory(path) => {
+            let source = Path::new(source);
+            // A writer of a directory above would go on writing into the old copy. A monitor's
+            // mount of `/` does not count.
+            let is_above = source.parent().is_some() && path.starts_with(source);
+            let writes_above = *rw && is_above && is_data_path(source);
+            source.starts_with(path) || writes_above
+        }
     }
 }
 

@@ -233,7 +233,10 @@ impl Survey {
         for pod in inventory.pods.iter().filter(|pod| inventory.is_used_by(pod)) {
             let names = Vec::from_iter(candidates.iter().map(|node| node.name())).join(" or ");
             candidates.retain(|node| admits(node, pod));
-            if let Some(standby) = self.standby_of(pod) {
+            // A standby that is no candidate must not keep the node's other volumes from moving.
+            if let Some(standby) = self.standby_of(pod)
+                && candidates.iter().any(|node| node.name() == standby)
+            {
                 candidates.retain(|node| node.name() == standby);
             }
             if candidates.is_empty() {

@@ -66,7 +66,7 @@ pub(super) fn resolve(path: &Path) -> PathBuf {
 }
 
 /// Reports whether a mount has data of a directory. A monitor's mount of `/` does not count.
-pub(crate) fn overlaps(directory: &Path, mounted: &Path) -> bool {
+pub(super) fn overlaps(directory: &Path, mounted: &Path) -> bool {
     let (directory, mounted) = (resolve(directory), resolve(mounted));
     mounted.starts_with(&directory) || directory.starts_with(&mounted) && may_hold_data(&mounted)
 }
