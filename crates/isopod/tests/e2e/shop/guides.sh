@@ -104,9 +104,12 @@ make_server() {
     lower=/usr
     [ -x /usr/sbin/sshd ] || lower=$ISOPOD_SSHD_ROOT/usr:/usr
     mkdir -p "$work/$1/usr" "$work/$1/usr.work"
+    # The checkout may lie below a folder that the server gets its own of, so it is mounted again.
     on "$1" sh -ec 'mount -t overlay -o "lowerdir=$0,upperdir=$1/usr,workdir=$1/usr.work" overlay /usr
+        cd "$2"
         for own in "$HOSTS_DIR/bin" /srv /var/cache /var/tmp; do mount -t tmpfs -o mode=755 tmpfs "$own"; done
-        mkdir -p /etc/systemd/system' "$lower" "$work/$1"
+        [ -d "$2" ] || mount --mkdir --no-canonicalize --rbind . "$2"
+        mkdir -p /etc/systemd/system' "$lower" "$work/$1" "$checkout"
 }
 
 make_hosts() {
