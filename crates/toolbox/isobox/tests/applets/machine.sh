@@ -14,6 +14,11 @@ mount --bind /dev/pts /run/dev/pts
 ln -s /proc/self/fd /run/dev/fd
 mount --move /run/dev /dev
 for directory in /etc /var /home; do mount -t tmpfs own "$directory"; done
+# Without the tools under test, a case would run the system's own `init` or `reboot`.
+if [ ! -x "${tools%%:*}/shell-links/sh" ]; then
+    echo "the machine hides ${tools%%:*}: set TMPDIR to a directory outside /var, /home, /run and /dev" >&2
+    exit 125
+fi
 mkdir -p /var/log /var/spool/cron/crontabs /var/service /home/anna
 ln -s /run /var/run
 ln -s /run/lock /var/lock

@@ -63,7 +63,15 @@ impl Tools {
     pub(crate) fn install(peer: Peer) -> Self {
         let directory = TempDir::new().expect("a temporary directory");
         let binary = match peer {
-            Peer::Isobox => Some(program("ISOBOX_BIN", env!("CARGO_BIN_EXE_isobox"))),
+            Peer::Isobox => {
+                // A case's machine hides /var and /home, where the checkout may be.
+                let folder = directory.path().join("program");
+                std::fs::create_dir(&folder).expect("a directory");
+                let copy = folder.join("isobox");
+                let built = program("ISOBOX_BIN", env!("CARGO_BIN_EXE_isobox"));
+                std::fs::copy(built, &copy).expect("a copy of the binary");
+                Some(copy)
+            }
             Peer::Busybox => Some(PathBuf::from("/bin/busybox")),
             Peer::Gnu => None,
         };
