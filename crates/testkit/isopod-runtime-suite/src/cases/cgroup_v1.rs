@@ -317,7 +317,11 @@ fn others() -> Vec<Case> {
             config["linux"]["resources"]["network"] = json!({"classID": 1_048_577});
             refused(bed, &config, &["net_cls"])
         })
-        .needs(&[Need::V1("pids"), Need::NoFile("/sys/fs/cgroup/net_cls", "net_cls is mounted")]),
+        .needs(&[
+            Need::V1("pids"),
+            // The directory can exist with nothing mounted on it.
+            Need::NoFile("/sys/fs/cgroup/net_cls/net_cls.classid", "net_cls is mounted"),
+        ]),
         Case::bed("cgroup-v1/freezer-is-thawed-after-create", |bed| {
             bed.start(&bed.sleeper())?;
             same("state", bed.cgroup_file("freezer", "freezer.state")?.as_str(), "THAWED")
