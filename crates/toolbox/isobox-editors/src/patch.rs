@@ -125,7 +125,7 @@ fn patch(cx: &mut Context<'_>) -> Result<Status> {
         None => None,
     };
     let outer = cx.dir;
-    let mut work = Work { settings: &settings, failed: false };
+    let mut work = Work { settings: &settings, failed: false, written: Vec::new() };
     match &opened {
         Some(directory) => work.all(cx, directory.as_fd(), &text, file.as_deref())?,
         None => work.all(cx, outer, &text, file.as_deref())?,
@@ -136,6 +136,8 @@ fn patch(cx: &mut Context<'_>) -> Result<Status> {
 struct Work<'s> {
     settings: &'s Settings,
     failed: bool,
+    /// The files of `-o` and `-r` that have been written to.
+    written: Vec<OsString>,
 }
 
 impl Work<'_> {
@@ -185,7 +187,10 @@ impl Work<'_> {
         }
         if !applied.rejected.is_empty() {
             let rejected = parse::unified(patch, &applied.rejected);
-            target.write_reject(cx, settings.reject.as_deref(), &rejected)?;
+            match &settings.reject {
+                Some(name) => target.write_output(cx, name, &rejected, &mut self.written)?,
+                None => target.write_reject(&rejected)?,
+            }
         }
         let whole = applied.rejected.is_empty();
         if settings.backup || settings.backup_if_mismatch && !applied.exact {
@@ -194,7 +199,7 @@ impl Work<'_> {
         let removes =
             whole && applied.text.is_empty() && (patch.deletes() || settings.remove_empty);
         match &settings.output {
-            Some(output) => target.write_output(cx, output, &applied.text),
+            Some(output) => target.write_output(cx, output, &applied.text, &mut self.written),
             None if removes => target.remove(),
             None => target.write(&applied.text, patch),
         }

@@ -166,6 +166,14 @@ a
 b
 ~ busybox: has no -o
 
+# all files of a patch share the output, and the file of rejects
+$ for n in f g; do printf -- "--- $n\n+++ $n\n@@ -1 +1 @@\n-a\n+$n\n"; echo a >$n; done >p; echo old >out; patch -s -o out <p; cat out
+$ echo x | tee f >g; patch -s -r rejects <p >/dev/null 2>&1; grep -c '^@@' rejects
+f
+g
+2
+~ busybox: has no -o
+
 $ printf 'a  b\nc\n' >f; printf -- '--- f\n+++ f\n@@ -1,2 +1,2 @@\n a b\n-c\n+d\n' >p; patch -s -l <p; cat f
 a  b
 d

@@ -202,17 +202,9 @@ impl<'d> Target<'d> {
         if self.exists() { self.write_beside(".orig", old) } else { Ok(()) }
     }
 
-    /// Writes the rejected hunks to a file that the user chose, or to `NAME.rej`.
-    pub(crate) fn write_reject(
-        &self,
-        cx: &mut Context<'_>,
-        name: Option<&OsStr>,
-        text: &[u8],
-    ) -> Result<()> {
-        match name {
-            Some(name) => self.write_output(cx, name, text),
-            None => self.write_beside(".rej", text),
-        }
+    /// Writes the rejected hunks to `NAME.rej`.
+    pub(crate) fn write_reject(&self, text: &[u8]) -> Result<()> {
+        self.write_beside(".rej", text)
     }
 
     fn write_beside(&self, suffix: &str, text: &[u8]) -> Result<()> {
@@ -233,11 +225,17 @@ impl<'d> Target<'d> {
         cx: &mut Context<'_>,
         name: &OsStr,
         text: &[u8],
+        written: &mut Vec<OsString>,
     ) -> Result<()> {
         if name == "-" {
             return cx.stdout.put(text);
         }
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::CLOEXEC;
+        // All files of a patch share this output, so only the first truncates it.
+        let mut flags = OFlags::WRONLY | OFlags::CREATE | OFlags::APPEND | OFlags::CLOEXEC;
+        if !written.iter().any(|earlier| earlier == name) {
+            flags |= OFlags::TRUNC;
+            written.push(name.to_owned());
+        }
         let file = rustix::fs::openat(self.root, name, flags, Mode::from_raw_mode(0o666))
             .map_err(|errno| Error::path(name, errno))?;
         write_all(file.as_fd(), text).map_err(|error| Error::path(name, error))
