@@ -1,7 +1,7 @@
 //! `ftpd` (RFC 959, 2428, 3659): an anonymous FTP server. It serves one control connection, which
 //! is its standard input and output.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io::BufReader;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
@@ -276,12 +276,22 @@ impl Session<'_, '_> {
     }
 
     fn list(&mut self, argument: &str, long: bool) -> Result<String> {
-        let name = without_options(argument);
-        let directory = self.open(&self.path(name), OFlags::RDONLY | OFlags::DIRECTORY)?;
+        let path = self.path(without_options(argument));
+        let mut arguments: Vec<OsString> = vec![if long { "-lA" } else { "-1A" }.into()];
+        let mut directory = path.as_str();
+        // A file is listed from its parent. `open` reports the error of any other path.
+        if self.stat_file(&path).is_ok()
+            && let Some(slash) = path.rfind('/')
+        {
+            let (parent, name) = path.split_at(slash + 1);
+            directory = parent;
+            // With -d, `ls` follows no link, which could lead out of the root.
+            arguments.extend(["-d", "--", name].map(OsString::from));
+        }
+        let directory = self.open(directory, OFlags::RDONLY | OFlags::DIRECTORY)?;
         let Some(data) = self.accept_data()? else { return Ok(NO_DATA_CONNECTION.to_owned()) };
         // The listing is the output of the `ls` applet, with CRLF line endings. Its status is
         // ignored: if `ls` fails on some entries, the client still gets the others.
-        let arguments = vec![if long { "-lA" } else { "-1A" }.into()];
         let (text, _) = inner::output_of(self.cx, "ls", arguments, directory.as_fd())?;
         let text = String::from_utf8_lossy(&text).replace('\n', "\r\n");
         let sent = write_all(data.as_fd(), text.as_bytes());

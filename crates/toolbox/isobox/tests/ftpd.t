@@ -55,6 +55,13 @@ f
 ~ busybox: not in this build
 ~ gnu: not a tool of GNU
 
+# lists a single file
+$ mkdir -p w/d; echo a | tee w/d/f >w/d/g; unshare -rnpf sh -c 'ip link set lo up; tcpsvd 127.0.0.1 21 ftpd w & until grep -q :0015 /proc/net/tcp*; do sleep .01; done; curl -s -X "LIST d/f" ftp://127.0.0.1/' | tr -d '\r' | awk '{print $5, $NF}'
+2 f
+% curl
+~ busybox: not in this build
+~ gnu: not a tool of GNU
+
 # size and date
 $ mkdir w; echo a >w/f; touch -d @1000000000 w/f; unshare -rnpf sh -c 'ip link set lo up; tcpsvd 127.0.0.1 21 ftpd w & until grep -q :0015 /proc/net/tcp*; do sleep .01; done; curl -sI ftp://127.0.0.1/f' | tr -d '\r'
 Last-Modified: Sun, 09 Sep 2001 01:46:40 GMT
