@@ -31,14 +31,24 @@ pub(crate) fn services(project: &Project, context: &mut Context) -> Result<()> {
 fn check_cycles(project: &Project) -> Result<()> {
     let startable: BTreeSet<&str> =
         ordered(project, &[], false).iter().map(|service| service.name.as_str()).collect();
-    let stuck: Vec<&Service> = project
+    let mut stuck: Vec<&Service> = project
         .services
         .values()
         .filter(|service| !startable.contains(service.name.as_str()))
         .collect();
+    // A service that no stuck one depends on only waits for the cycle, and is not to blame.
+    while let Some(index) = stuck.iter().position(|service| !is_needed_by(service, &stuck)) {
+        stuck.remove(index);
+    }
+
     let Some(first) = stuck.first() else { return Ok(()) };
     let names: Vec<&str> = stuck.iter().map(|service| service.name.as_str()).collect();
     refuse(first, "depends_on", format!("dependency cycle among {}", names.join(", ")))
+}
+
+fn is_needed_by(service: &Service, others: &[&Service]) -> bool {
+    let mut dependencies = others.iter().flat_map(|other| other.dependencies());
+    dependencies.any(|dependency| dependency.service == service.name)
 }
 
 /// Checks that containers of a service can be created: that it uses no unsupported feature.
