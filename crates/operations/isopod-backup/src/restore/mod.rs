@@ -11,6 +11,7 @@ mod files;
 mod health;
 mod hold;
 mod images;
+mod kept;
 mod keys;
 mod links;
 mod namespaces;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
+use isopod_base::times::Timestamp;
 
 use super::cluster::ClusterPlan;
 use super::engine::EnginePlan;
@@ -11,7 +12,7 @@ use super::hold::Hold;
 use super::selection::Selection;
 use super::space::Needs;
 use super::transfer::Staged;
-use super::{Session, files, keys, links};
+use super::{Session, files, kept, keys, links};
 use crate::deploy_keys::DeployKey;
 use crate::engine::resolved;
 use crate::links::Link;
@@ -25,6 +26,8 @@ pub(super) struct Plan<'a> {
     cluster: ClusterPlan<'a>,
     links: Vec<&'a Link>,
     keys: BTreeSet<&'a DeployKey>,
+    /// When the comparison of the data with the backup began.
+    pub(super) compared_at: Timestamp,
 }
 
 /// The plan, in words.
@@ -88,6 +91,7 @@ impl<'a> Plan<'a> {
         kubeconfig: Option<&str>,
     ) -> Result<Self> {
         let manifest = session.manifest;
+        let compared_at = Timestamp::now();
         let mut outline = Outline::default();
         let links = links::plan(session, &mut outline);
         let keys = keys::plan(session, &mut outline);
@@ -108,7 +112,7 @@ impl<'a> Plan<'a> {
         if !session.options.ignores_space {
             outline.obstacles.extend(outline.needs.shortages(session.options.is_copy));
         }
-        Ok(Self { outline, engine, cluster, links, keys })
+        Ok(Self { outline, engine, cluster, links, keys, compared_at })
     }
 
     pub(super) fn refuse_obstacles(&self) -> Result<()> {
@@ -150,6 +154,10 @@ impl<'a> Plan<'a> {
 
         // Nothing starts before all data is in place, or it might begin with an empty database.
         self.exchange(session, &mut staged).with_context(|| self.engine.unfinished())?;
+        // A rollback restores such data in a second pass.
+        if !session.options.is_rollback {
+            kept::report_changes(session, &self.outline, self.compared_at);
+        }
 
         // A damaged snapshot of the cluster must not keep the engine's containers down.
         let objects = self.cluster.finish(session, &staged.flawed);

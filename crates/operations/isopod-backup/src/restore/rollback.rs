@@ -3,27 +3,21 @@
 //! The release worker holds the application's lock, and starts the containers afterwards. The
 //! history, the compose files and the names of images stay, as in any rollback.
 
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
-
 use anyhow::{Context, Result, ensure};
 use isopod_base::times::Timestamp;
 use isopod_base::units::go_duration;
 
+use super::kept::has_changed_since;
 use super::plan::Plan;
 use super::selection::Selection;
 use super::transfer::Staged;
 use super::{Options, Session, application, dumps};
 use crate::catalog::{self, Backup};
-use crate::directories;
 use crate::engine::Engine;
 use crate::manifest::{Data, Manifest, Owner, Scope};
 use crate::output::{say, warn};
 use crate::settings::Settings;
 use crate::state::State;
-
-/// The coarsest step of a file's times.
-const CLOCK_RESOLUTION_SECONDS: i64 = 2;
 
 /// A failure, by the state in which it leaves the application.
 pub(crate) enum Failure {
@@ -107,7 +101,6 @@ fn restore_on_engine(
     let selection = Selection::of_project(project);
     let read_manifest = || anyhow::Ok(data_only(selection.apply(Manifest::read(whole.reader)?)?));
 
-    let compared_at = Timestamp::now();
     let manifest = read_manifest()?;
     let session = whole.with_manifest(&manifest);
     let plan = Plan::new(&session, &selection, None)?;
@@ -118,6 +111,7 @@ fn restore_on_engine(
     };
 
     let staged = stage_whole(&plan, &session, backup)?;
+    let compared_at = plan.compared_at;
     let mut kept = plan.outline.kept.clone();
     *has_begun = true;
     state.begin_restore(&selection.parts());
@@ -160,22 +154,6 @@ fn stage_whole<'a>(plan: &Plan<'a>, session: &Session<'a>, backup: &Backup) -> R
         backup.short_id()
     );
     Ok(staged)
-}
-
-/// Returns whether anything in a tree may have changed, without reading any file.
-fn has_changed_since(root: &Path, time: Timestamp) -> bool {
-    let mut pending = vec![root.to_owned()];
-    while let Some(path) = pending.pop() {
-        let Ok(metadata) = path.symlink_metadata() else { return true };
-        if metadata.ctime() + CLOCK_RESOLUTION_SECONDS >= time.seconds() {
-            return true;
-        }
-        if metadata.is_dir() {
-            let Ok(entries) = directories::list(&path) else { return true };
-            pending.extend(entries);
-        }
-    }
-    false
 }
 
 fn find<'a>(backups: &'a [Backup], project: &str, id: &str) -> Result<&'a Backup> {
@@ -236,20 +214,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-
-    #[test]
-    fn a_change_is_found_by_its_time() -> Result<()> {
-        let directory = tempfile::tempdir()?;
-        let before = Timestamp::now();
-        std::fs::write(directory.path().join("file"), "")?;
-        let later =
-            Timestamp::from_nanos(i128::from(Timestamp::now().seconds() + 60) * 1_000_000_000);
-
-        assert!(has_changed_since(directory.path(), before));
-        assert!(!has_changed_since(directory.path(), later));
-        assert!(has_changed_since(&directory.path().join("gone"), later));
-        Ok(())
-    }
 
     #[test]
     fn only_volumes_and_writable_binds_return() -> Result<()> {

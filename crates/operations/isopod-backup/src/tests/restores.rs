@@ -323,3 +323,22 @@ fn a_dump_is_loaded_before_the_rest_of_its_project_starts() {
     assert_eq!(machine.ok("exec shop-db-1 tail -n 1 /data/rows", ""), "200000\n");
     machine.ok("exec shop-web-1 true", "");
 }
+
+#[test]
+fn a_kept_volume_that_changes_after_the_plan_is_named() {
+    let Some(world) = World::new("restore beside a late write") else { return };
+    let machine = world.machine_with_image("a");
+    machine.ok(
+        "run -d --name db --network none -v data:/data -v late:/late -v idle:/idle demo sh -c",
+        "trap 'echo stopped >/late/rows; exit' TERM; while :; do sleep 0.1; done",
+    );
+    machine.ok("exec db sh -c", "echo saved | tee /data/rows /late/rows /idle/rows");
+    machine.ok("backup", "");
+    machine.ok("exec db sh -c", "echo later >/data/rows");
+
+    let output = machine.output("restore --volume data --volume late --volume idle --yes", "");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(errors.contains("volume/late was kept, but has changed"), "{errors}");
+    assert!(!errors.contains("volume/idle was kept"), "{errors}");
+    assert_eq!(machine.ok("exec db cat /data/rows /late/rows", ""), "saved\nstopped\n");
+}
