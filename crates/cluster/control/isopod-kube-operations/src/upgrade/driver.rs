@@ -25,7 +25,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const REBOOT_PAUSE: Duration = Duration::from_secs(10);
 /// The wait for replicated volumes to leave a drained node. A cordoned standby never takes them.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
-/// The time that a step may take besides its trial: the download, and stopping a binary that hangs.
+/// The phases of an installation, each of which may take the whole timeout: the download, the trial,
+/// and the restart of the node and its engine.
+const INSTALL_PHASES: u32 = 3;
+/// The time that a step may take besides its phases, as for stopping a binary that hangs.
 const STEP_MARGIN: Duration = Duration::from_secs(60);
 
 /// A failure of an upgrade.
@@ -340,7 +343,9 @@ impl<'a> Driver<'a> {
     /// Waits until a machine reports the end of its step.
     async fn await_outcome(&self, name: &str, step: &Step, timeout: Duration) -> Result<(), Stop> {
         let mut error = None;
-        wait_for(timeout + STEP_MARGIN, async || {
+        let phases = if may_reboot(&step.action) { 1 } else { INSTALL_PHASES };
+        let limit = timeout.saturating_mul(phases).saturating_add(STEP_MARGIN);
+        wait_for(limit, async || {
             let machine = self.api().machine(name).await;
             // The machine that reboots may be the server that this command talks to.
             if machine.is_err() && may_reboot(&step.action) {
@@ -348,8 +353,9 @@ impl<'a> Driver<'a> {
             }
             let report = machine?.report;
             let outcome = report.outcome.filter(|it| it.step == step.id);
-            let waiting =
-                outcome.is_none().then(|| "it did not report the end of its step".to_owned());
+            let waiting = outcome.is_none().then(|| {
+                format!("it did not report the end of its step within {} s", limit.as_secs())
+            });
             error = outcome.and_then(|outcome| outcome.error);
             Ok(waiting)
         })
