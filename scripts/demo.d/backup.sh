@@ -111,11 +111,8 @@ spec:
     - metadata: {name: data}
       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 END
+patiently isopod kubectl wait node/a --for condition=Ready
 show isopod up --detach "$project"
-for _ in $(seq 300); do
-    isopod kubectl get node a 2>/dev/null | grep -qw Ready && break
-    sleep 1
-done
 show isopod kubectl apply -f "$shared/bank.yaml"
 
 say "2. Both take 50 inserts a second"

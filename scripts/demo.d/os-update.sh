@@ -19,7 +19,7 @@ http: {addr: "127.0.0.1:$port"}
 END
 docker-registry serve registry.yml >registry.log 2>&1 &
 background=$!
-trap 'kill $background 2>/dev/null; destroy' EXIT
+trap 'kill $background 2>/dev/null || :; destroy' EXIT
 show isopod host keygen signing
 show isopod host build --version 1.1 --image isopod/toolbox host.yml release
 show isopod host publish --key signing.key release "127.0.0.1:$port/os:1.1"
