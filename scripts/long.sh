@@ -9,6 +9,8 @@
 
 # The release that the crates' APIs must be compatible with.
 released=c87baaba
+# The limit for the size of the release build's isopod.
+max_bytes=80000000
 
 # The steps build/COMMIT make the old versions that the tests of upgrades start from: c87baaba is 0.2.0,
 # and de186f59 and 1b831ed8 are two builds of 0.1.0.
@@ -49,7 +51,7 @@ run_step() {
     # A step of its own, so that no test's time limit applies. Cargo would also rebuild everything
     # under a test's environment variables.
     build/arm64) scripts/package --arch arm64 --fast "$target/arm64" ;;
-    build/release) build ;;
+    build/release) build_release ;;
     api/semver) compare_api "$released" ;;
     release/e2e | release/toolbox) cargo xtask test "${1#*/}" ;;
     demo/guestbook) scripts/demo ;;
@@ -63,6 +65,21 @@ run_step() {
     peer/conformance) as_root env "PATH=$PATH" scripts/conformance ;;
     *) fail "there is no step $1: see scripts/long.sh list" ;;
     esac
+}
+
+# build_release: also links the programs where the runner expects them. Unlike cargo's own, these
+# links never go missing under a test that is running.
+build_release() {
+    build
+    if [ -z "${ISOPOD_BIN:-}" ] && [ "$(wc -c <"$isopod")" -gt $max_bytes ]; then
+        fail "$isopod has more than $max_bytes bytes"
+    fi
+
+    mkdir -p "$target/release-programs"
+    # With ISOPOD_BIN nothing was built, and the programs may be on another file system.
+    for program in isopod isobox isopod-init; do
+        ln -f ${ISOPOD_BIN:+-s} "${isopod%/*}/$program" "$target/release-programs/"
+    done
 }
 
 # use_release_build: makes the step test the build that users get. After build/release it is up to date.

@@ -8,7 +8,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use super::Workspace;
 use super::build::Build;
+use super::jobs::Job;
 use super::options::Scope;
 
 /// The programs that tests run, each with its crate.
@@ -19,6 +21,12 @@ pub(super) const PROGRAMS: [(&str, &str); 5] = [
     ("isopod-runtime", "isopod-runtime-cli"),
     ("apk", "isopod-apk-cli"),
 ];
+
+/// The step of `scripts/long.sh` that makes the release build.
+const RELEASE_STEP: &str = "build/release";
+/// The folder of `target/` into which that step links its programs.
+const RELEASE_FOLDER: &str = "release-programs";
+const RELEASE_PROGRAMS: [&str; 3] = ["isopod", "isobox", "isopod-init"];
 
 /// Returns the variable that names a program for the tests, such as `ISOPOD_INIT_BIN`.
 pub(super) fn variable_of(program: &str) -> String {
@@ -64,6 +72,21 @@ pub(super) fn prepare(
         variables.push(("RUST_LIB_BACKTRACE".into(), "0".into()));
     }
     Ok(variables)
+}
+
+/// Points a test at the release build, if the test plan runs it after that build. As in [`prepare`],
+/// a variable that the caller has set wins.
+pub(super) fn use_release_build(job: &mut Job, workspace: &Workspace<'_>) {
+    let needs_release = workspace.plan.prerequisites(&job.id).any(|step| step == RELEASE_STEP);
+    if !needs_release {
+        return;
+    }
+    for program in RELEASE_PROGRAMS {
+        let variable = variable_of(program);
+        if std::env::var_os(&variable).is_none() {
+            job.command.env(variable, workspace.target.join(RELEASE_FOLDER).join(program));
+        }
+    }
 }
 
 /// Returns `INODE SIZE MTIME DIGEST`, which saves each server from hashing this file at its start.

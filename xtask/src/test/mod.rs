@@ -146,6 +146,7 @@ fn run_crates(
 
     if !matches!(options.scope, Scope::Crates(_)) {
         run_prerequisites(workspace, &jobs)?;
+        jobs.iter_mut().for_each(|job| environment::use_release_build(job, workspace));
     }
 
     // The jobs of a group run one after another and so take longest: they start first. The other

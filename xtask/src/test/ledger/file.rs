@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 
 use super::Part;
+use super::lock::Lock;
 
 pub(super) const PATH: &str = "xtask/ledger.txt";
 const VERSION: u32 = 1;
@@ -78,6 +79,7 @@ impl Ledger {
     /// Applies `change` and replaces the file atomically. The file is read again first, since Git may
     /// have brought in other results.
     pub(super) fn update(root: &Path, change: impl FnOnce(&mut Self)) -> Result<()> {
+        let _lock = Lock::wait_for_ledger(root)?;
         let mut ledger = Self::read(root)?;
         change(&mut ledger);
 

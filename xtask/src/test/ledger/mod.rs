@@ -5,6 +5,7 @@
 //! A default run never reads it.
 
 mod file;
+mod lock;
 mod queue;
 mod recorder;
 mod sources;
@@ -14,12 +15,12 @@ mod steps;
 mod tests;
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, TryLockError};
+use std::fs;
 use std::path::Path;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::options::{Options, Scope};
 use super::plan::Tier;
@@ -27,6 +28,7 @@ use super::times::Times;
 use super::{Workspace, compile, environment, list_tests, print_summary, print_totals, scheduler};
 use crate::print;
 use file::{Ledger, Verdict};
+use lock::Lock;
 use queue::Candidate;
 use recorder::Recorder;
 use sources::Sources;
@@ -42,12 +44,11 @@ const TEST_LIST: &str = "list/tests";
 const TEST_ESTIMATE: Duration = Duration::from_secs(180);
 
 /// Environment variables that replace the programs or inputs that tests use by default.
-const OVERRIDES: [&str; 17] = [
+const OVERRIDES: [&str; 16] = [
     "BACKUP_SEEDS",
     "CYCLES",
     "ISOBOX_PEER",
     "ISOPOD_CLIENT_PEER",
-    "ISOPOD_GUEST_BIN",
     "ISOPOD_NETWORK_CASE",
     "ISOPOD_TEST_CASES",
     "ISOPOD_TEST_CONTAINERS",
@@ -122,7 +123,7 @@ pub(super) fn run(
     overriding_variable: Option<String>,
 ) -> Result<bool> {
     let started = Instant::now();
-    let _lock = Lock::take(&workspace.target)?;
+    let _locks = Lock::take_parts(&workspace.target, &options.parts)?;
     if let Some(name) = &overriding_variable {
         print(&format!("{name} is set, so the ledger does not get this run's results\n"));
     }
@@ -209,6 +210,7 @@ fn build_tests(workspace: &Workspace<'_>, logs: &Path) -> Result<Vec<Candidate>>
             Tier::Peers => Part::Peers,
         };
         job.command.envs(variables.clone());
+        environment::use_release_build(&mut job, workspace);
         let estimate = times.elapsed(&job.id).unwrap_or(TEST_ESTIMATE);
         candidates.push(Candidate { job, part, estimate });
     }
@@ -244,33 +246,4 @@ fn check_prerequisites(workspace: &Workspace<'_>, steps: &[Step]) -> Result<()> 
         ensure!(exists, "xtask/test-plan.txt: `after {name}`: scripts/long.sh has no such step");
     }
     Ok(())
-}
-
-/// Keeps a second runner of the same checkout from overwriting the first runner's results.
-struct Lock(File);
-
-impl Lock {
-    fn take(target: &Path) -> Result<Self> {
-        let path = target.join("ledger.lock");
-        let file = fs::create_dir_all(target).and_then(|()| File::create(&path));
-        let file = file.with_context(|| format!("create {}", path.display()))?;
-
-        match file.try_lock() {
-            Ok(()) => Ok(Self(file)),
-            Err(TryLockError::WouldBlock) => {
-                bail!("another run holds {}: wait for it, or stop it", path.display())
-            }
-            Err(TryLockError::Error(error)) => {
-                Err(error).with_context(|| format!("lock {}", path.display()))
-            }
-        }
-    }
-}
-
-impl Drop for Lock {
-    fn drop(&mut self) {
-        // Closing alone does not unlock while a child that has yet to exec shares the file. If this
-        // fails, the lock still ends with the last descriptor.
-        self.0.unlock().ok();
-    }
 }

@@ -206,11 +206,33 @@ fn a_result_that_is_not_about_the_sources_is_not_recorded() {
 }
 
 #[test]
-fn a_second_runner_is_refused() {
+fn a_second_runner_is_refused_only_for_the_same_part() {
     let repository = repository();
-    let _first = Lock::take(&repository.root.join("target")).expect("locks");
+    let target = repository.root.join("target");
+    let _tests = Lock::take_parts(&target, &[Part::Tests]).expect("locks");
+    assert!(Lock::take_parts(&target, &[Part::Peers]).is_err());
+    assert!(try_run(&repository, "--long=demos", None).expect("runs"));
+
+    let _demos = Lock::take_parts(&target, &[Part::Demos]).expect("locks");
     let error = try_run(&repository, "--long=demos", None).unwrap_err().to_string();
     assert!(error.starts_with("another run holds"), "{error}");
+}
+
+#[test]
+fn concurrent_changes_of_the_ledger_are_all_kept() {
+    let repository = repository();
+    let root = &repository.root;
+    std::thread::scope(|scope| {
+        for number in 0..16 {
+            scope.spawn(move || {
+                let id = format!("demo/added-{number}");
+                let add = |ledger: &mut Ledger| ledger.relist(|_| false, &[(&id, Part::Demos)]);
+                Ledger::update(root, add).expect("updates");
+            });
+        }
+    });
+    let text = fs::read_to_string(root.join(file::PATH)).expect("reads");
+    assert_eq!(text.matches("demo/added-").count(), 16);
 }
 
 #[test]

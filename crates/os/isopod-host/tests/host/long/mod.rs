@@ -51,11 +51,9 @@ impl Guest {
     fn new(firmware: Firmware) -> Result<Self> {
         let ssh_port = free_address()?.rsplit(':').next().context("no port")?.parse()?;
         let guest = Self { firmware, scratch: Scratch::new()?, ssh_port };
-        // A release build in the guest shortens the tests a lot.
-        let release = std::env::var_os("ISOPOD_GUEST_BIN").map(Into::into);
         std::os::unix::fs::symlink(isopod_testkit::isopod(), guest.scratch.path("isopod"))?;
         for (program, name) in [
-            (release.unwrap_or_else(isopod_testkit::isopod), "guest"),
+            (isopod_testkit::isopod(), "guest"),
             (isopod_testkit::init(), "isopod-init"),
             (isopod_testkit::isobox(), "isobox"),
         ] {
