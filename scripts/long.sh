@@ -22,6 +22,7 @@ tests 30 build/1b831ed8
 tests 30 build/arm64
 api 30 api/semver
 release 30 build/release
+release 1 release/size
 release 15 release/e2e
 release 5 release/toolbox
 demos 5 demo/guestbook
@@ -53,6 +54,7 @@ run_step() {
     build/arm64) scripts/package --arch arm64 --fast "$target/arm64" ;;
     build/release) build_release ;;
     api/semver) compare_api "$released" ;;
+    release/size) [ "$(wc -c <"$isopod")" -le $max_bytes ] || fail "$isopod has more than $max_bytes bytes" ;;
     release/e2e | release/toolbox) cargo xtask test "${1#*/}" ;;
     demo/guestbook) scripts/demo ;;
     demo/*) scripts/demo "${1#*/}" ;;
@@ -71,14 +73,11 @@ run_step() {
 # links never go missing under a test that is running.
 build_release() {
     build
-    if [ -z "${ISOPOD_BIN:-}" ] && [ "$(wc -c <"$isopod")" -gt $max_bytes ]; then
-        fail "$isopod has more than $max_bytes bytes"
-    fi
-
+    # With ISOPOD_BIN nothing was built, and another run may be using the links.
+    [ -z "${ISOPOD_BIN:-}" ] || return 0
     mkdir -p "$target/release-programs"
-    # With ISOPOD_BIN nothing was built, and the programs may be on another file system.
     for program in isopod isobox isopod-init; do
-        ln -f ${ISOPOD_BIN:+-s} "${isopod%/*}/$program" "$target/release-programs/"
+        ln -f "${isopod%/*}/$program" "$target/release-programs/"
     done
 }
 

@@ -78,7 +78,8 @@ pub(super) fn prepare(
 /// a variable that the caller has set wins.
 pub(super) fn use_release_build(job: &mut Job, workspace: &Workspace<'_>) {
     let needs_release = workspace.plan.prerequisites(&job.id).any(|step| step == RELEASE_STEP);
-    if !needs_release {
+    // With `ISOPOD_BIN`, the step builds nothing.
+    if !needs_release || std::env::var_os(variable_of("isopod")).is_some() {
         return;
     }
     for program in RELEASE_PROGRAMS {

@@ -1,5 +1,5 @@
 # shellcheck shell=sh disable=SC2016
-# A replicated application on emulated nodes. An unoptimised server is too slow under emulation,
+# A replicated application on emulated nodes. A server is slow under emulation,
 # so most cases run theirs on simulated hosts, without a node.
 # shellcheck source=/dev/null
 . "$HOSTS/replicas-vm.sh"

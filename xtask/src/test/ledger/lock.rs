@@ -14,8 +14,11 @@ impl Lock {
     /// Reserves these parts for one run. Fails if another run has any of them.
     pub(super) fn take_parts(target: &Path, parts: &[Part]) -> Result<Vec<Self>> {
         fs::create_dir_all(target).with_context(|| format!("create {}", target.display()))?;
-        // The peers' tests run from the same links to programs as the long tests.
-        let owner = |part: &Part| if *part == Part::Peers { Part::Tests } else { *part };
+        // The peers share the long tests' links to programs, and `test-logs/` with the release's steps.
+        let owner = |part: &Part| match part {
+            Part::Peers | Part::Release => Part::Tests,
+            other => *other,
+        };
         let names = BTreeSet::from_iter(parts.iter().map(|part| owner(part).name()));
         names.iter().map(|name| Self::take(&target.join(format!("ledger-{name}.lock")))).collect()
     }

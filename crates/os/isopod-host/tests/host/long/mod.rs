@@ -157,7 +157,7 @@ impl Guest {
         ssh.args("-o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=known".split(' '));
         ssh.args("-o LogLevel=error -o ConnectTimeout=20 -o ServerAliveInterval=20".split(' '));
         ssh.args(["-p", &self.ssh_port.to_string(), "-l", user, "127.0.0.1", command]);
-        // An unoptimised update hashes a whole system, on a share of one emulated processor.
+        // An update hashes a whole system, on a share of one emulated processor.
         let output = Limited::seconds(3600).output(ssh.current_dir(self.scratch.path("")))?;
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         Ok(text.split_whitespace().collect::<Vec<_>>().join(" "))
