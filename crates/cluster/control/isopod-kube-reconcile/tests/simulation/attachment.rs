@@ -4,9 +4,9 @@ use isopod_kube_reconcile::Key;
 use isopod_kube_schema::Object;
 use serde_json::{Value, json};
 
+use crate::by_hand::{manager_with, writes};
 use crate::object;
 use crate::server::Server;
-use crate::typed::{manager_with, writes};
 use crate::world::{World, simulate};
 
 const UNIQUE_NAME: &str = "kubernetes.io/csi/block.example.org^one";

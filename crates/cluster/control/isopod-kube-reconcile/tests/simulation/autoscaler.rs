@@ -1,10 +1,10 @@
-//! An autoscaler's tolerance, and scaling to and from zero.
+//! An autoscaler's tolerance, the pods that it counts, and scaling to and from zero.
 
 use isopod_kube_schema::Object;
 use serde_json::{Value, json};
 
+use crate::by_hand::{ago, manager_with, named, writes};
 use crate::object;
-use crate::typed::{manager_with, writes};
 
 /// Evaluates an autoscaler that wants one pod for 100 queued items. Returns its status patch.
 fn evaluate(replicas: i64, queued: i64, tolerance: Option<&str>, status: Value) -> Value {
@@ -69,4 +69,59 @@ fn an_invalid_metric_selector_does_not_select_every_series() {
 
     let patch = evaluate_metric(metric, 2, 5000, None, json!({}));
     assert_eq!(patch.condition("ScalingActive").unwrap()["reason"], "FailedGetExternalMetric");
+}
+
+/// Returns the size that an autoscaler with a target of 50 % CPU chooses for four pods.
+fn autoscale(edit: impl Fn(usize, &mut Value), usage: [Option<&str>; 4]) -> Value {
+    let target = json!({"type": "Utilization", "averageUtilization": 50});
+    let spec = json!({"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "x"},
+        "maxReplicas": 9, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}},
+        "metrics": [{"type": "Resource", "resource": {"name": "cpu", "target": target}}]});
+    let pods = (0..4).map(|index| {
+        let containers = json!([{"name": "c", "resources": {"requests": {"cpu": "1"}}}]);
+        let mut pod =
+            named(&index.to_string(), object("v1", "Pod", json!({"containers": containers})));
+        pod["metadata"]["labels"] = json!({"app": "x"});
+        pod["status"] = json!({"phase": "Running", "startTime": ago(3600),
+            "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": ago(3590)}]});
+        edit(index, &mut pod);
+        pod
+    });
+    let samples = usage.iter().enumerate().filter(|(_, cpu)| cpu.is_some()).map(|(index, cpu)| {
+        json!({"metadata": {"name": index.to_string()}, "containers": [{"name": "c", "usage": {"cpu": cpu}}]})
+    });
+    let samples = json!({"items": Vec::from_iter(samples)});
+
+    let autoscaler = object("autoscaling/v2", "HorizontalPodAutoscaler", spec);
+    let writes = writes(&mut manager_with(pods.chain([autoscaler])), |path| match path {
+        _ if path.ends_with("/scale") => {
+            json!({"spec": {"replicas": 4}, "status": {"selector": "app=x"}})
+        }
+        _ => samples.clone(),
+    });
+    writes.last().expect("a status").body["status"]["desiredReplicas"].clone()
+}
+
+#[test]
+fn an_autoscaler_treats_pods_as_upstream_does() {
+    assert_eq!(autoscale(|_, _| {}, [Some("250m"); 4]), 2);
+    assert_eq!(autoscale(|_, _| {}, [Some("750m"); 4]), 6);
+
+    // A pod without a reading is assumed to use its whole request: (0.3 + 1) / 0.5 pods.
+    assert_eq!(autoscale(|_, _| {}, [Some("100m"), Some("100m"), Some("100m"), None]), 3);
+
+    let request_of_pod =
+        |_, pod: &mut Value| pod["spec"]["resources"]["requests"]["cpu"] = "2".into();
+    assert_eq!(autoscale(request_of_pod, [Some("750m"); 4]), 3);
+
+    // Pods that load has made unready count. Those that never became ready do not.
+    for (unready_since, expected) in [(60, 8), (3590, 4)] {
+        let unready = |index, pod: &mut Value| {
+            let condition = json!({"type": "Ready", "status": "False", "lastTransitionTime": ago(unready_since)});
+            if index > 0 {
+                pod["status"]["conditions"][0] = condition;
+            }
+        };
+        assert_eq!(autoscale(unready, [Some("1"); 4]), expected);
+    }
 }

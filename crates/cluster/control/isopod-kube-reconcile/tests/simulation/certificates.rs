@@ -4,8 +4,8 @@ use isopod_kube_reconcile::{Failure, Manager, Observed, Settings, Verb, Work};
 use isopod_kube_schema::Object;
 use serde_json::{Value, json};
 
+use crate::by_hand::{ago, manager_with, named, writes};
 use crate::object;
-use crate::typed::{ago, manager_with, named, writes};
 
 const GROUP: &str = "certificates.k8s.io/v1";
 const BUNDLE: &str = "ClusterTrustBundle";

@@ -6,7 +6,7 @@ use isopod_kube_reconcile::{Failure, Observed, Query, Verb, Work};
 use isopod_kube_schema::format_time;
 use serde_json::{Value, json};
 
-use crate::typed::manager_with;
+use crate::by_hand::manager_with;
 
 const START_S: i64 = 1_800_000_000;
 

@@ -2,6 +2,7 @@
 
 mod attachment;
 mod autoscaler;
+mod by_hand;
 mod certificates;
 mod failover;
 mod helm;

@@ -4,8 +4,8 @@ use isopod_kube_reconcile::{Answer, Failure, Key, Observed, Query, Work};
 use isopod_kube_schema::Object;
 use serde_json::{Value, json};
 
+use crate::by_hand::{NOW_S, manager_with, writes};
 use crate::server::Server;
-use crate::typed::{NOW_S, manager_with, writes};
 
 const DEFINITION: &str = "CustomResourceDefinition";
 

@@ -4,7 +4,7 @@ use isopod_kube_reconcile::Key;
 use isopod_kube_schema::Object;
 use serde_json::{Value, json};
 
-use crate::typed::{ago, manager_with, named, writes};
+use crate::by_hand::{ago, manager_with, named, writes};
 use crate::world::simulate;
 use crate::{object, workload};
 

@@ -3,10 +3,11 @@
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use isopod_kube_reconcile::{Key, Manager, Settings, Work};
+use isopod_kube_reconcile::{Key, Limits, Manager, Settings, Work};
 use isopod_kube_schema::Object;
 use serde_json::{Value, json};
 
+use crate::by_hand::{ago, manager_with, named, writes};
 use crate::world::simulate;
 use crate::{ever_created, object, workload};
 
@@ -177,4 +178,81 @@ fn a_deeply_nested_policy_does_not_overflow_the_stack() {
     manager.observe(Arc::new(policy), false);
     let Some((_, Work::Writes(writes, _))) = manager.poll(0) else { panic!("no status") };
     assert_eq!(writes[0].body["status"]["observedGeneration"], 1);
+}
+
+#[test]
+fn ended_pods_past_the_limit_are_deleted() {
+    for (most, expected) in [(2, 3), (5, 0), (0, 0)] {
+        let ended = (0..5).map(|index| {
+            let mut pod = named(&index.to_string(), object("v1", "Pod", json!({})));
+            pod["status"]["phase"] = "Succeeded".into();
+            pod
+        });
+        let anchor =
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "kube-system"}});
+
+        let mut limits = Limits::default();
+        limits.terminated_pods_max = most;
+        let mut manager = manager_with(ended.chain([anchor])).with_limits(limits);
+
+        let writes = writes(&mut manager, |path| panic!("{path}"));
+        assert_eq!(writes.iter().filter(|write| write.key.kind == "Pod").count(), expected);
+    }
+}
+
+#[test]
+fn a_pod_that_is_stuck_in_deletion_frees_its_quota() {
+    for (overdue_s, expected) in [(10, "1"), (31, "0")] {
+        let mut pod = object("v1", "Pod", json!({}));
+        pod["metadata"]["deletionTimestamp"] = ago(overdue_s);
+        pod["metadata"]["deletionGracePeriodSeconds"] = 30.into();
+        let quota =
+            object("v1", "ResourceQuota", json!({"hard": {"pods": "5", "count/pods": "5"}}));
+
+        let writes = writes(&mut manager_with([pod, quota]), |path| panic!("{path}"));
+        let write = writes.iter().find(|write| write.key.kind == "ResourceQuota").unwrap();
+        assert_eq!(write.body["status"]["used"], json!({"pods": expected, "count/pods": "1"}));
+    }
+}
+
+#[test]
+fn a_disruption_that_never_happened_is_taken_back() {
+    for (reason, age_s, expected) in [
+        ("PreemptionByScheduler", 121, json!("False")),
+        ("PreemptionByScheduler", 60, Value::Null),
+        ("TerminationByKubelet", 121, Value::Null),
+    ] {
+        let mut pod = object("v1", "Pod", json!({}));
+        pod["status"]["conditions"] = json!([{"type": "DisruptionTarget", "status": "True",
+            "reason": reason, "lastTransitionTime": ago(age_s)}]);
+
+        let writes = writes(&mut manager_with([pod]), |path| panic!("{path}"));
+        let body = writes.first().map(|write| write.body.clone()).unwrap_or_default();
+        assert_eq!(body["status"]["conditions"][0]["status"], expected, "{reason} {age_s}");
+    }
+}
+
+#[test]
+fn a_mirrored_slice_has_the_annotations_of_its_endpoints() {
+    let mut endpoints = object("v1", "Endpoints", Value::Null);
+    endpoints["subsets"] = json!([{"addresses": [{"ip": "10.0.0.1"}]}]);
+    endpoints["metadata"]["annotations"] =
+        json!({"a": "b", "kubectl.kubernetes.io/last-applied-configuration": "{}"});
+
+    let mut manager = manager_with([object("v1", "Service", json!({})), endpoints]);
+    let writes = writes(&mut manager, |path| panic!("{path}"));
+    assert_eq!(writes[0].body["metadata"]["annotations"], json!({"a": "b"}));
+}
+
+#[test]
+fn a_stateful_set_restores_the_index_label() {
+    const INDEX: &str = "apps.kubernetes.io/pod-index";
+    simulate(|world| {
+        world.create(workload("StatefulSet", json!({"replicas": 1})));
+        world.settle(60);
+        let pod = Key::new("Pod", "n", "x-0");
+        world.patch(&pod, json!({"metadata": {"labels": {INDEX: null}}}));
+        world.settle(60);
+        assert_eq!(world.server.objects[&pod].label(INDEX), Some("0"));
+    });
 }
