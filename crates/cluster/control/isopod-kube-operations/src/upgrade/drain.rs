@@ -1,6 +1,7 @@
 //! Takes the pods off a node that is about to reboot.
 
 use isopod_kube_client::{Client, Error, Key, Query};
+use isopod_kube_replicas::Group;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, PersistentVolume, PersistentVolumeClaim, PodPhase};
 use isopod_kube_types::lean::Pod;
@@ -19,12 +20,25 @@ pub(super) async fn obstacle(
     let nodes: Vec<Node> = objects::list(client, &Query::default()).await?;
     let all: Vec<Pod> = objects::list(client, &Query::default()).await?;
     let room = Room::new(&nodes, &all);
+    let groups = match Group::list(client).await {
+        Ok(groups) => groups,
+        Err(isopod_kube_replicas::Error::Api(error)) => return Err(error),
+        Err(error) => return Ok(Some(error.to_string())),
+    };
+    // A replicated volume is tied to its primary, until the drain hands it to the standby.
+    let can_follow = |volume: &PersistentVolume, node: &Node| match groups
+        .iter()
+        .find(|group| group.has_volume(volume.name()))
+    {
+        Some(group) => group.standby() == node.name(),
+        None => is_reachable(volume, node),
+    };
 
     let leaving = leaving(client, name).await?;
     for pod in leaving.iter().filter(|pod| pod.is_ready()) {
         let volumes = volumes(client, pod).await?;
         let mut candidates = room.candidates(pod);
-        candidates.retain(|node| volumes.iter().all(|volume| is_reachable(volume, node)));
+        candidates.retain(|node| volumes.iter().all(|volume| can_follow(volume, node)));
         if let Some(obstacle) = images.obstacle(pod, &candidates).await? {
             return Ok(Some(format!("pod {} cannot move: {obstacle}", pod.key())));
         }

@@ -14,7 +14,7 @@ use super::api::{Api, patiently};
 use super::health::{self, Checks};
 use super::workloads::Workloads;
 use super::{
-    Action, CURRENT, Cluster, Machine, Phase, Plan, PlanOptions, PlannedStep, Report, Step, Target,
+    Action, CURRENT, Cluster, Machine, Phase, Plan, PlanOptions, PlannedStep, Step, Target,
     Upgrade, binary, drain, replicas,
 };
 use crate::relocation::{ImageCheck, StopOrder};
@@ -289,7 +289,7 @@ impl<'a> Driver<'a> {
         let machine = patiently(|| api.machine(name)).await?;
         let begun = resumable_step(&machine, &upgrade.id, &planned.action);
         // A step that changes nothing, such as the rollback of a failed one, needs no precautions.
-        let is_noop = changes_nothing(&planned.action, &machine.report);
+        let is_noop = changes_nothing(&planned.action, &machine);
 
         let mut workloads = match planned.action {
             Action::UpdateOs(_) if !is_noop => {
@@ -401,12 +401,20 @@ fn may_reboot(action: &Action) -> bool {
 }
 
 /// Reports whether a machine already runs the release that an action would give it.
-fn changes_nothing(action: &Action, report: &Report) -> bool {
+fn changes_nothing(action: &Action, machine: &Machine) -> bool {
+    let report = &machine.report;
     match action {
-        Action::Install(new) => new.digest == report.binary.digest,
+        // The report of a machine that is still installing will soon be out of date.
+        Action::Install(new) => new.digest == report.binary.digest && !has_open_step(machine),
         Action::RollBackOs(version) => report.os.as_ref().is_some_and(|os| os.version == *version),
         Action::UpdateOs(_) => report.os.as_ref().is_some_and(|os| os.state == CURRENT),
     }
+}
+
+/// Reports whether a machine has yet to report the end of its step.
+fn has_open_step(machine: &Machine) -> bool {
+    let finished = machine.report.outcome.as_ref().map(|outcome| &outcome.step);
+    machine.step.as_ref().is_some_and(|step| Some(&step.id) != finished)
 }
 
 /// Waits until a check finds no problem. Fails with a problem found after `timeout`.
@@ -437,5 +445,41 @@ async fn wait_until_settled(
             Some(_) => healthy_since = None,
         }
         sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_base::Digest;
+
+    use super::*;
+    use crate::upgrade::{Binary, Outcome, Report};
+
+    #[test]
+    fn the_rollback_of_an_unfinished_installation_is_a_change() {
+        let binary = |version: &str| Binary {
+            digest: Digest::sha256(version.as_bytes()),
+            version: version.into(),
+            architecture: 0,
+        };
+        let undo = Action::Install(binary("old"));
+        let step = Step {
+            id: "this".into(),
+            upgrade: "upgrade".into(),
+            action: Action::Install(binary("new")),
+            undo: Some(undo.clone()),
+            timeout_s: 1,
+            is_verified: false,
+        };
+
+        for (failed_step, expected) in
+            [(None, false), (Some("earlier"), false), (Some("this"), true)]
+        {
+            let outcome =
+                failed_step.map(|id| Outcome { step: id.into(), error: Some("failed".into()) });
+            let report = Report { binary: binary("old"), obstacle: None, os: None, outcome };
+            let machine = Machine { name: "a".into(), report, step: Some(step.clone()) };
+            assert_eq!(changes_nothing(&undo, &machine), expected, "{failed_step:?}");
+        }
     }
 }

@@ -24,6 +24,8 @@ pub(super) enum StepError {
     Engine(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error("cannot restart the engine: {stderr}")]
     EngineShutdown { stderr: String },
+    #[error("the engine did not restart within {limit_s} s")]
+    EngineTimeout { limit_s: u64 },
     #[error("the machine does not run the container host OS")]
     NotHostOs,
     #[error(transparent)]

@@ -13,7 +13,7 @@ use isopod_client::{Endpoint, PLAIN_PORT, Payload};
 use isopod_kube_client::Client;
 use isopod_store::Store;
 use rustix::process::Signal;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::api::Api;
 use super::failure::StepError;
@@ -29,6 +29,8 @@ const HOST_OS_DIGEST: &str = "/usr/lib/isopod/binary-digest";
 const START_DELAY: Duration = Duration::from_secs(2);
 /// A new binary must stay up for this long after it has reached the cluster.
 const TRIAL_TIME: Duration = Duration::from_secs(2);
+/// The engine gets this long to restart, even under a shorter `--timeout`.
+const ENGINE_RESTART_MIN_S: u64 = 120;
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(200);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(3);
 /// The copy of the binary from before the last upgrade, in the state's directory.
@@ -120,7 +122,12 @@ impl Follower<'_> {
             Progress::Finished(None) => Ok(()),
             Progress::Finished(Some(error)) => Err(StepError::Recorded(error.clone())),
             Progress::Trial if runs_target => self.pass_trial(&state.step).await,
-            Progress::Confirmed if runs_target => self.restart_engine().await,
+            Progress::Confirmed if runs_target => {
+                // A machine that waited for ever would never take the step that rolls it back.
+                let limit_s = state.step.timeout_s.max(ENGINE_RESTART_MIN_S);
+                let restarted = timeout(Duration::from_secs(limit_s), self.restart_engine()).await;
+                restarted.unwrap_or(Err(StepError::EngineTimeout { limit_s }))
+            }
             Progress::Trial | Progress::Confirmed => {
                 // The staged binary may be gone already. The interruption is the error to report.
                 fs::remove_file(trial::staged_path(&self.installed)).ok();
@@ -257,6 +264,7 @@ impl Follower<'_> {
         };
         let mut command = tokio::process::Command::new(OWN_BINARY);
         command.arg0("isopod").args(["--host", &endpoint.to_string(), "system", "shutdown"]);
+        command.kill_on_drop(true);
         let stopped = command.stdin(Stdio::null()).output().await.map_err(StepError::engine)?;
 
         // The request starts the engine again, so it is sent even after a failed shutdown.

@@ -107,9 +107,7 @@ pub fn plan(cluster: &Cluster, target: &Target, options: &PlanOptions) -> Plan {
         _ => {}
     }
     let candidates = candidates(cluster);
-    for name in options.skip.iter().filter(|name| candidates.iter().all(|it| it.name != *name)) {
-        plan.blockers.push(format!("--skip: the cluster has no machine {name}"));
-    }
+    block_unknown_skips(&mut plan, &candidates, options);
 
     for candidate in &candidates {
         add_machine(&mut plan, candidate, cluster, target, options);
@@ -166,6 +164,12 @@ fn add_machine(
     }
 }
 
+fn block_unknown_skips(plan: &mut Plan, candidates: &[Candidate<'_>], options: &PlanOptions) {
+    for name in options.skip.iter().filter(|name| candidates.iter().all(|it| it.name != *name)) {
+        plan.blockers.push(format!("--skip: the cluster has no machine {name}"));
+    }
+}
+
 /// Plans to undo the latest upgrade, in the opposite order.
 pub fn plan_rollback(cluster: &Cluster, options: &PlanOptions) -> Plan {
     let mut plan = Plan::default();
@@ -173,7 +177,10 @@ pub fn plan_rollback(cluster: &Cluster, options: &PlanOptions) -> Plan {
         plan.blockers.push("there is no upgrade to roll back".into());
         return plan;
     };
-    for candidate in candidates(cluster).into_iter().rev() {
+    let candidates = candidates(cluster);
+    block_unknown_skips(&mut plan, &candidates, options);
+
+    for candidate in candidates.into_iter().rev() {
         let step = cluster.machines.get(candidate.name).and_then(|it| step_of(it, upgrade));
         let action = match step {
             Some(Step { undo: Some(undo), .. }) => undo,

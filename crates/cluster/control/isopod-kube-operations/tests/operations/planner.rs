@@ -219,6 +219,12 @@ fn a_rollback_undoes_only_what_the_upgrade_touched() {
     let step = machine(&mut cluster, "c").step.as_mut().expect("it has one");
     (step.undo, step.is_verified) = (None, true);
     assert_eq!(show(&plan_rollback(&cluster, &options)), "b");
+
+    let typo = PlanOptions { skip: vec!["x".into()], ..PlanOptions::default() };
+    assert_eq!(
+        show(&plan_rollback(&cluster, &typo)),
+        "b | BLOCKED --skip: the cluster has no machine x"
+    );
 }
 
 #[test]
