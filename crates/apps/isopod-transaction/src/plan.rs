@@ -188,8 +188,14 @@ fn serving(release: &Release) -> impl Iterator<Item = &String> {
 
 fn presences(findings: &Findings) -> BTreeMap<String, Presence> {
     let healths = healths(&findings.observation);
+    let has_live_replica = |name: &String| {
+        let mut instances = findings.observation[name].iter();
+        instances.any(|it| matches!(it.health(), Health::Ready | Health::Starting))
+    };
     let presence = |name: &String| match healths.get(name) {
         Some(Health::Ready | Health::Starting | Health::Crashing) => Presence::Up,
+        // A service has the health of its worst replica, and a stopped one must not stop the others.
+        Some(Health::Stopped) if has_live_replica(name) => Presence::Up,
         Some(Health::Stopped) => Presence::Stopped,
         Some(Health::Completed) => Presence::Completed,
         None => Presence::Empty,
@@ -294,5 +300,14 @@ mod tests {
                 expected
             );
         }
+    }
+
+    #[test]
+    fn one_stopped_replica_stops_no_other() {
+        let mut found = findings(RUNNING);
+        found.observation.get_mut("web").unwrap()[0].state = State::Stopped(Some(0));
+        let changes = Changes::from([("web".to_owned(), None)]);
+        let plan = revision(&release("old", 1, Outcome::Good), &found, &changes);
+        assert_eq!(describe(&plan), "Run 3");
     }
 }
