@@ -18,6 +18,11 @@ pub enum Error {
          to `env set --password {0}`"
     )]
     MayHaveValue(String),
+    #[error(
+        "the release that changes {0} was left running, and does not work yet: wait for it, change \
+         {0} in the same command, or add --no-release"
+    )]
+    StillPending(String),
     #[error("{0} is not deployed there, and --existing forbids a copy without its data")]
     NotDeployed(String),
     #[error("{application} has no stored variable {name:?}")]

@@ -55,14 +55,20 @@ pub async fn plan_variables<R: Runtime>(
         }
     };
 
-    variables.change(changes.clone());
+    // A release that was left running may be migrating data, so its values must stay.
+    let mut to_release = site.pending().await?.map(|pending| pending.changes).unwrap_or_default();
+    to_release.values.extend(changes.values.clone());
+    variables.change(to_release.clone());
     let wanted = variables.effective(site.inherited_variables().await?);
     // A preview is confined as a limited key is, even if the user has full access.
     let is_confined = update.is_limited || application.name.contains(PREVIEW_INFIX);
 
+    let good = application.releases.iter().filter(|it| it.outcome == Outcome::Good);
+    let released = variables_of(&*site, Vec::from_iter(good)).await?;
     let mut revisions = Vec::new();
     for (source, services) in sources_of(site, current, stand_in).await? {
-        let revision = Revision::new(source, services, &wanted, is_confined)?;
+        let values = without_rolled_back(&wanted, &to_release, &source.stored, &released);
+        let revision = Revision::new(source, services, &values, is_confined)?;
         for service in revision.with_other_builds() {
             let text = format!("the image of {service} gets the change with the next deployment");
             site.report(Event::Warning(&text));
@@ -75,6 +81,11 @@ pub async fn plan_variables<R: Runtime>(
         return Ok(None);
     }
 
+    // Such a value would be stored or dropped by the verdict on other services.
+    if let Some(name) = to_release.values.keys().find(|name| !changes.values.contains_key(*name)) {
+        return Err(Error::StillPending(name.clone()).into());
+    }
+
     let plan =
         plan::revision(current, findings, &revisions.iter().flat_map(Revision::changes).collect());
     let mut proposal = site.translate(application, current.number, &revisions, &plan).await?;
@@ -85,6 +96,42 @@ pub async fn plan_variables<R: Runtime>(
     proposal.variables = Some(changes);
     proposal.deployments.extend(revisions.into_iter().map(Revision::into_deployment));
     Ok(Some(proposal))
+}
+
+/// Returns the variables of each stored source of some releases.
+async fn variables_of<S: Store>(
+    store: &S,
+    releases: Vec<&Release>,
+) -> Result<Vec<StoredVariables>, S::Error> {
+    let mut ids = BTreeSet::new();
+    for release in releases {
+        ids.extend(release.services.values().map(|service| &service.source_id));
+    }
+
+    let mut all = Vec::new();
+    for id in ids {
+        all.extend(find_source(store, id).await?.map(|source| source.stored));
+    }
+    Ok(all)
+}
+
+/// Returns the `wanted` variables, but keeps the `running` value of each that a rollback has taken
+/// back and that is not among the `changes`. Unlike a value from `--no-release`, such a value has
+/// been `released` before.
+fn without_rolled_back(
+    wanted: &StoredVariables,
+    changes: &VariableChanges,
+    running: &StoredVariables,
+    released: &[StoredVariables],
+) -> StoredVariables {
+    let mut values = StoredVariables::new();
+    for (name, variable) in wanted {
+        let was_released = released.iter().any(|earlier| earlier.get(name) == Some(variable));
+        let stays = was_released && !variable.is_password && !changes.values.contains_key(name);
+        let value = if stays { running.get(name) } else { Some(variable) };
+        values.extend(value.map(|value| (name.clone(), value.clone())));
+    }
+    values
 }
 
 /// Checks an update against the stored and the pending variables, and returns its changes.
@@ -104,7 +151,11 @@ async fn changes_to_make<S: Store>(
     let requested = with_stored(update, stored);
     let Some(pending) = store.pending().await? else {
         check_removals(&application.name, &requested, stored)?;
-        return Ok(real_changes(requested, stored));
+        // After a rollback or `--no-release`, the stored value is not the one that runs.
+        let must_run = update.is_released() && !update.keeps_values;
+        let current = application.current_release().filter(|_| must_run);
+        let running = variables_of(store, Vec::from_iter(current)).await?;
+        return Ok(real_changes(requested, stored, &running));
     };
 
     // A release that was left running has values that are not stored, so even a request that equals
@@ -180,9 +231,15 @@ fn check_removals(
     Ok(())
 }
 
-/// Leaves out the changes that would set a variable to what is stored already.
-fn real_changes(mut changes: VariableChanges, stored: &StoredVariables) -> VariableChanges {
-    changes.values.retain(|name, value| value.as_ref() != stored.get(name));
+/// Leaves out the changes that would set a variable to what is stored and runs already.
+fn real_changes(
+    mut changes: VariableChanges,
+    stored: &StoredVariables,
+    running: &[StoredVariables],
+) -> VariableChanges {
+    changes.values.retain(|name, value| {
+        running.iter().chain([stored]).any(|present| value.as_ref() != present.get(name))
+    });
     changes
 }
 

@@ -79,7 +79,9 @@ impl Record {
             }
             Command::SetPassword(value) => {
                 self.next.password.clone_from(value);
-                self.commit(self.next.clone());
+                // A greeting that was rolled back stays away until the next deployment.
+                let running = self.good.last().expect("it was admitted").clone();
+                self.commit(Site { password: value.clone(), ..running });
             }
             Command::CutOffUp(..) => return false,
             Command::BrokenUp(..) => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use isopod_app::Outcome;
-use isopod_app_service::Conclusion;
+use isopod_app_service::{Conclusion, Error};
 use isopod_transaction::machine::Verdict;
 
 use crate::fake::{Fake, Fault};
@@ -66,6 +66,11 @@ fn run_with_losses(fake: &mut Fake, command: &Command, random: &mut Random) -> O
             Ok(conclusion) => {
                 fake.steps_left.set(None);
                 return conclusion;
+            }
+            // A failed change of another variable was left running, and still does not work.
+            Err(Fault::Refused(Error::StillPending(_))) if !fake.works("web") => {
+                fake.steps_left.set(None);
+                return None;
             }
             Err(Fault::Refused(error)) => panic!("{command:?} is refused: {error}"),
             Err(Fault::Lost) => plan_loss(fake),

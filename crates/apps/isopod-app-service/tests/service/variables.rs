@@ -185,3 +185,28 @@ fn neither_a_limited_key_nor_a_preview_gains_a_privilege_through_a_variable() {
         assert_eq!(needs_deployment, is_refused, "{name}, limited: {is_limited}");
     }
 }
+
+#[test]
+fn another_variable_leaves_a_migration_alone() {
+    let mut fake = deployed();
+    fake.up(Version { db: (1, "'${DB_MODE:-ok}'"), ..FIRST });
+    assert_eq!(fake.set("DB_MODE", "glacial").unwrap().verdict, Verdict::Stayed);
+    let db = fake.containers["db"].id;
+
+    assert_eq!(fake.set("UNUSED", "1"), None);
+    let result = now(fake.run(&Command::Set("GREETING", "hello".to_owned())));
+    assert!(matches!(result, Err(Fault::Refused(Error::StillPending(_)))));
+    assert_eq!(fake.containers["db"].id, db);
+}
+
+#[test]
+fn a_rolled_back_value_returns_only_when_it_is_set_again() {
+    let mut fake = deployed();
+    fake.set("GREETING", "hello");
+    now(fake.run(&Command::Rollback)).unwrap();
+
+    fake.set("UNUSED", "1");
+    assert_ne!(fake.containers["web"].definition.greeting, "hello");
+    fake.set("GREETING", "hello");
+    assert_eq!(fake.containers["web"].definition.greeting, "hello");
+}
