@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use isopod_app::{
-    Application, PendingVariables, Plan, Source, StoredVariables, VariableChanges, Variables,
+    Application, Inventory, PendingVariables, Plan, Source, StoredVariables, VariableChanges,
+    Variables,
 };
 use isopod_app_service::{
     Conclusion, Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult, Store,
@@ -262,10 +263,7 @@ impl Runtime for EngineSite<'_> {
 
     fn commit(&self, application: &mut Application) {
         if let Some(inventory) = self.task.as_ref().and_then(|task| task.inventory.as_ref()) {
-            // A path that this release drops keeps its location, in case a later release mounts it.
-            let mut data = application.inventory.data_paths();
-            data.extend(inventory.data_paths());
-            application.inventory = isopod_app::Inventory { data, ..inventory.clone() };
+            update_inventory(&mut application.inventory, inventory.clone());
         }
     }
 
@@ -314,4 +312,12 @@ impl Runtime for EngineSite<'_> {
             Event::Warning(text) => peer.warn(text),
         }
     }
+}
+
+/// Changes to a later project's inventory. A path which that project drops keeps its location, in
+/// case it is mounted again.
+pub(crate) fn update_inventory(inventory: &mut Inventory, later: Inventory) {
+    let mut data = inventory.data_paths();
+    data.extend(later.data_paths());
+    *inventory = Inventory { data, ..later };
 }

@@ -42,7 +42,7 @@ impl Engine<'_> {
             check_binds(service, submission)?;
         }
         if !goal.options.no_recreate {
-            self.check_data(&project, &services).await?;
+            self.check_data(goal).await?;
         }
         self.check_ports(&project, &services).await?;
         self.check_domains(&project).await?;

@@ -8,13 +8,14 @@ use isopod_compose::{Node, Project, Service};
 use isopod_compose_executor::Labeled;
 use isopod_compose_executor::data::has_data;
 
-use super::Engine;
 use super::survey::is_writable_data;
+use super::{Engine, services_to_run};
 use crate::error::Result;
+use crate::store::Goal;
 
 impl Engine<'_> {
-    /// Fails if one of the services would find an empty directory where it has data now.
-    pub(super) async fn check_data(&self, project: &Project, services: &[&Service]) -> Result<()> {
+    /// Fails if a goal would give a service an empty directory where it has data now.
+    pub(crate) async fn check_data(&self, goal: &Goal) -> Result<()> {
         let mut running = Vec::new();
         for container in self.members().await? {
             for mount in container.mounts.iter().filter(|mount| is_writable_data(mount)) {
@@ -34,10 +35,16 @@ impl Engine<'_> {
             return Ok(());
         }
 
+        // A stopped service counts too: its next start would be compared with the new container.
+        let project = self.project(goal);
+        let idle = goal.idle.keys().filter_map(|name| project.service(name));
+        let services = Vec::from_iter(services_to_run(&project, goal).chain(idle));
+
         let mut planned = Vec::new();
         for service in services {
             for node in service.items("volumes") {
-                planned.extend(self.planned_mount(project, service, node).await?);
+                planned.extend(self.planned_mount(&project, service, node).await?);
+                planned.extend(anonymous_volume_for_bind(service, node, &running));
             }
         }
         Ok(check_mounts(self.name, &running, &planned)?)
@@ -88,6 +95,19 @@ impl Engine<'_> {
         }
         Ok(Some(has_data(Path::new(&volume.mountpoint))))
     }
+}
+
+/// Describes an anonymous volume that takes the place of a bind mount, and so inherits no data.
+fn anonymous_volume_for_bind(service: &Service, node: &Node, running: &[Mount]) -> Option<Mount> {
+    let is_anonymous = text(node, "type")? == "volume" && text(node, "source").is_none();
+    if !is_anonymous {
+        return None;
+    }
+
+    let target = PathBuf::from(text(node, "target")?);
+    let mut binds = running.iter().filter(|old| Path::new(&old.source).is_absolute());
+    let bind = binds.find(|old| old.service == service.name && old.target == target)?;
+    Some(Mount { source: "an anonymous volume".to_owned(), has_data: false, ..bind.clone() })
 }
 
 fn text(node: &Node, field: &str) -> Option<String> {

@@ -278,7 +278,7 @@ impl Worker<'_> {
         let hints = submission.as_ref().map(model_of).transpose()?.unwrap_or_default();
         let (mut application, _) = self.adopt(author, &hints).await?;
         if let Some(Submission { inventory, source, .. }) = submission {
-            application.inventory = inventory;
+            crate::site::update_inventory(&mut application.inventory, inventory);
             let project = hints.project(self.engine.name, &[]);
             let services = application.current_release().map(|it| defined_by(&hints, &it.services));
             let deployment = services.map(|services| Deployment { project, source, services });

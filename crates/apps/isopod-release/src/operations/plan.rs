@@ -77,8 +77,9 @@ impl Worker<'_> {
                 self.revise(&mut goal.model, revision, name).await?;
             }
         }
-        // With `--data`, the old secrets match the restored data, and need no warning.
+        // With `--data`, the old mounts are about to be filled, and the old secrets match that data.
         if goal.options.restore_from.is_none() {
+            self.engine.check_data(&goal).await?;
             self.warn_about_old_secrets(application, &goal, target.number);
         }
         Ok(goal)

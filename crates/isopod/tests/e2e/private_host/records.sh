@@ -25,6 +25,8 @@ VERSION=2 isopod up --wait second
 is order isopod exec shop-db-1 cat /data/rows
 mkdir /var/lib/empty
 VERSION=2 DATA=/var/lib/empty fails 'which is empty' isopod up --wait second
+sed -i 's|volumes: .*|volumes: [/data]}|' second/compose.yaml
+VERSION=2 fails 'anonymous volume' isopod up --wait second
 
 # A change of variables keeps the release that runs, its replicas and its stopped services.
 isopod rollback -p shop --wait 1
@@ -48,3 +50,17 @@ await is unhealthy isopod inspect -f '{{.State.Health.Status}}' shop-web-1
 isopod explain shop >said || :
 grep -F '<stored GREETING>' said
 if grep hello-secret said; then false; fi
+
+# Neither a stopped service nor a rollback gets an empty directory in place of its data.
+mkdir moved /var/lib/before
+cat >moved/compose.yaml <<'YAML'
+services:
+  db: {image: demo, init: true, command: sleep 9999, volumes: ["${DATA:-/var/lib/before}:/data"]}
+YAML
+echo order >/var/lib/before/rows
+isopod up --wait moved
+isopod compose -p moved stop db
+fails 'which is empty' sh -c 'echo /var/lib/empty | isopod env set -p moved DATA'
+mv /var/lib/before /var/lib/after
+DATA=/var/lib/after isopod up --wait moved
+fails 'which is empty' isopod rollback -p moved
