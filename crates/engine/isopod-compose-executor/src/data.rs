@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use isopod_client::api::apps::{Bind, DataPaths, Volume};
-use isopod_compose::{Kind, Node, Project};
+use isopod_compose::{Kind, Node, Project, Service};
 
 use crate::copies;
 use crate::error::{Error, Result};
@@ -33,30 +33,55 @@ pub enum Checkout {
 /// Returns all locations, including those of new paths.
 ///
 /// # Errors
-/// Both a recorded location and the local checkout have data, and the application runs.
+/// Both a recorded location and the local checkout have data, and the application runs. Or a new
+/// path contains recorded ones that lie apart.
 pub fn place_data(
     project: &mut Project,
     recorded: &DataPaths,
     checkout: Checkout,
 ) -> Result<DataPaths> {
+    let active = paths_written_by(project.services.values(), project);
     let mut locations = recorded.clone();
     for relative in written_paths(project) {
         let own = project.directory.join(&relative);
-        let Some(known) = locate(&relative, recorded) else {
-            locations.insert(relative, own);
-            continue;
+        let known = match locate(&relative, recorded) {
+            // A new path below a recorded one does not exist yet, which is no sign of a move.
+            Some(_) if !recorded.contains_key(&relative) && !has_data(&own) => continue,
+            Some(known) => known,
+            None if !recorded.keys().any(|inner| inner.starts_with(&relative)) => {
+                let location = locate(&relative, &locations).unwrap_or(own);
+                locations.insert(relative, location);
+                continue;
+            }
+            // The path is new, and contains recorded ones. An inactive profile must not affect those.
+            None if !active.contains(&relative) => continue,
+            // The user has gathered the data here while the application is down.
+            None if checkout == (Checkout::Local { is_running: false }) && has_data(&own) => {
+                replace_location(&mut locations, relative, own);
+                continue;
+            }
+            None => {
+                let known = locate_above(&relative, recorded)?.unwrap_or_else(|| own.clone());
+                locations.insert(relative.clone(), known.clone());
+                known
+            }
         };
         let Checkout::Local { is_running } = checkout else { continue };
         if known == own || !is_own_preferred(&known, &own, is_running, &project.name)? {
             continue;
         }
 
-        locations.retain(|other, _| !other.starts_with(&relative));
-        locations.insert(relative, own);
+        replace_location(&mut locations, relative, own);
     }
 
     relocate(project, &locations);
     Ok(locations)
+}
+
+/// Gives a path, and with it all those below, another location.
+fn replace_location(locations: &mut DataPaths, relative: PathBuf, location: PathBuf) {
+    locations.retain(|other, _| !other.starts_with(&relative));
+    locations.insert(relative, location);
 }
 
 /// Reports whether a service can write to a path within the project.
@@ -183,9 +208,33 @@ fn locate(relative: &Path, locations: &DataPaths) -> Option<PathBuf> {
     })
 }
 
+/// Returns the location that a new path needs to contain the recorded ones below it, if there are any.
+fn locate_above(relative: &Path, recorded: &DataPaths) -> Result<Option<PathBuf>> {
+    let mut found = None;
+    for (inner, location) in recorded {
+        let Ok(rest) = inner.strip_prefix(relative) else { continue };
+        let above = location.ancestors().find(|above| above.join(rest) == *location);
+        let fits = above.is_some() && (found.is_none() || found == above);
+        if !fits {
+            let [outer, inner, location] = [relative, inner, location].map(Path::display);
+            return Err(Error::Failed(format!(
+                "./{outer} would lack ./{inner}, which is at {location}: mount each by itself"
+            )));
+        }
+        found = above;
+    }
+    Ok(found.map(Path::to_owned))
+}
+
 /// Returns the paths within the project that a service can write to, each before those below it.
 fn written_paths(project: &Project) -> Vec<PathBuf> {
-    let services = project.services.values().chain(project.disabled.values());
+    paths_written_by(project.services.values().chain(project.disabled.values()), project)
+}
+
+fn paths_written_by<'a>(
+    services: impl Iterator<Item = &'a Service>,
+    project: &Project,
+) -> Vec<PathBuf> {
     let mut paths = Vec::new();
     for mount in services.flat_map(|service| service.items("volumes")) {
         let source =
@@ -287,5 +336,30 @@ mod tests {
 
         let placed = place_data(&mut project, &recorded, Checkout::Local { is_running: true });
         assert!(placed.is_err(), "{placed:?}");
+    }
+
+    #[test]
+    fn a_new_path_above_recorded_data_contains_it() {
+        let root = tempfile::tempdir().unwrap();
+        let mut bob = checkout(root.path(), "bob", None);
+        let mut recorded = DataPaths::from([("data/db".into(), "/alice/data/db".into())]);
+        let locations = place_data(&mut bob.clone(), &recorded, Checkout::Remote).unwrap();
+        assert_eq!(locations[Path::new("data")], Path::new("/alice/data"));
+
+        recorded.insert("data/uploads".into(), "/ci/data/uploads".into());
+        assert!(place_data(&mut bob, &recorded, Checkout::Remote).is_err());
+    }
+
+    #[test]
+    fn a_new_path_below_recorded_data_lies_in_it() {
+        let root = tempfile::tempdir().unwrap();
+        let alice = checkout(root.path(), "alice", Some("rows")).directory;
+        let mut bob = checkout(root.path(), "bob", None);
+        let dump = &mut bob.services.get_mut("dump").unwrap().node;
+        dump.visit("volumes.*", &mut |mount| drop(mount.remove("read_only")));
+
+        let recorded = DataPaths::from([("data".into(), alice.join("data"))]);
+        place_data(&mut bob, &recorded, Checkout::Local { is_running: true }).unwrap();
+        assert!(sources(&bob, root.path()).starts_with("alice/shop/data alice/shop/data/base "));
     }
 }

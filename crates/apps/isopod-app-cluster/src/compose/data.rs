@@ -59,9 +59,27 @@ pub(crate) async fn place(
     let paths = data::place_data(project, &recorded, checkout)?;
 
     known.retain(|relative, location| paths.get(relative) == Some(&location.path));
+    add_parents(&mut known, &paths)?;
     ensure_no_lost_location(client, project, &nodes, &known).await?;
     target.data_locations = known.into_values().collect();
     Ok(paths)
+}
+
+/// Ties each new path to the node that has the data below it.
+fn add_parents(known: &mut Locations, paths: &DataPaths) -> Result<()> {
+    for (relative, path) in paths {
+        if known.contains_key(relative) {
+            continue;
+        }
+        let mut below = known.values().filter(|location| location.path.starts_with(path));
+        let Some(first) = below.next() else { continue };
+        if let Some(other) = below.find(|location| location.node != first.node) {
+            let (relative, one, other) = (relative.display(), &first.node, &other.node);
+            bail!("./{relative} has data on both {one} and {other}: mount each part by itself");
+        }
+        known.insert(relative.clone(), DataLocation::new(path.clone(), &first.node, true));
+    }
+    Ok(())
 }
 
 /// Clears [`Target::data_node`], the machine from whose engine the project came, if that is obsolete.
@@ -362,7 +380,7 @@ fn relative_source<'a>(
 }
 
 /// Returns the host name of the one node to which a controller's pods are tied.
-pub(super) fn required_node(controller: &Controller) -> Option<&str> {
+pub(crate) fn required_node(controller: &Controller) -> Option<&str> {
     let affinity = controller.pod().affinity.as_ref()?.node_affinity.as_ref()?;
     let terms = &affinity.required.as_ref()?.node_selector_terms;
     terms.iter().flat_map(|term| &term.match_expressions).find_map(|it| match &it.values[..] {
@@ -432,5 +450,13 @@ mod tests {
             let found = is_obsolete("a", &[node], controller.as_slice(), true);
             assert_eq!(found, expected, "{only_node} {is_cordoned} {controller:?}");
         }
+    }
+
+    #[test]
+    fn a_new_parent_is_on_the_node_of_its_data() {
+        let db = DataLocation::new("/shop/data/db".into(), "b", true);
+        let mut known = Locations::from([("data/db".into(), db)]);
+        add_parents(&mut known, &[("data".into(), "/shop/data".into())].into()).unwrap();
+        assert_eq!(known[Path::new("data")].node, "b");
     }
 }
