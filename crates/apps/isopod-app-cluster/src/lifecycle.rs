@@ -14,7 +14,8 @@ pub(super) use controller::{Controller, ControllerKind, claim_name, host_path, v
 use isopod_command::output::stdout;
 use isopod_compose::MAX_SCALE;
 use isopod_kube_client::{Client, Patch, Query, Resource};
-use isopod_kube_types::{Meta, merge_patch};
+use isopod_kube_compose::ANONYMOUS_VOLUME;
+use isopod_kube_types::{Meta, PartialObject, merge_patch};
 use isopod_kube_workload::extension::{RUN_ONCE, SINGLETON};
 use isopod_kube_workload::object_name;
 use serde_json::Value;
@@ -104,6 +105,11 @@ impl Deployed {
         let client = &connection.client;
         let work = async {
             let controllers = Controllers::read(client, query).await?;
+            let claims = volumes::Deployed::read(client, query).await?.claims;
+            let claims = claims.iter().map(view::<PartialObject>);
+            let anonymous =
+                Vec::from_iter(claims.filter(|it| it.annotation(ANONYMOUS_VOLUME).is_some()));
+
             let mut changes = Vec::new();
             for entry in entries {
                 let (service, count) = parse_scale(entry).with_context(|| {
@@ -119,6 +125,13 @@ impl Deployed {
                 ensure!(
                     count <= 1 || !is_singleton,
                     "{service} has the label {SINGLETON}, which allows only one replica"
+                );
+                let has_anonymous =
+                    controller.claims().any(|name| anonymous.iter().any(|it| it.name() == name));
+                ensure!(
+                    count <= 1 || !has_anonymous,
+                    "{service} has an anonymous volume, which replicas cannot share: name the \
+                     volume, or use `up --scale` to give each an empty one"
                 );
                 changes.push((controller, count));
             }
