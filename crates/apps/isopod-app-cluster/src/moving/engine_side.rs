@@ -196,10 +196,16 @@ pub(super) async fn resume(
     all: &[Container],
     due: &[Container],
 ) -> Result<Result<()>> {
-    let waited = start(engine, workload, due).await;
-    // A service that does not get healthy must not keep the others down.
-    for container in due.iter().filter(|_| waited.is_err()) {
-        start_one(engine, container).await?;
+    let mut waited = start(engine, workload, due).await;
+    // A service that does not start or get healthy must not keep the others down.
+    if waited.is_err() {
+        for container in due {
+            if let Err(error) = start_one(engine, container).await {
+                // If the engine itself is down, the whole step is repeated.
+                engine.version().await?;
+                waited = Err(error);
+            }
+        }
     }
     restore_restarts(engine, all).await?;
     engine.apps().set_place(&workload.project, Place::Engine).await?;

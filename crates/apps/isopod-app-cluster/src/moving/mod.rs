@@ -155,6 +155,7 @@ async fn run(flags: &Parsed) -> Result<()> {
 
     // No release on the cluster may be under way when the move begins.
     let request = async {
+        planner.ensure_unchanged().await?;
         if let Some(last) = Move::read(client, name).await? {
             last.delete(client).await?;
         }

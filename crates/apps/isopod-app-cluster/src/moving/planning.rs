@@ -102,6 +102,22 @@ impl<'a> Planner<'a> {
         })
     }
 
+    /// Fails if the cluster has other objects than the plan has seen, as after somebody else's move.
+    /// A move that fails deletes the claims that its plan takes for new.
+    pub(super) async fn ensure_unchanged(&self) -> Result<()> {
+        let uids = |deployed: &Deployed| {
+            let objects = deployed.claims.iter().chain(&deployed.controllers);
+            BTreeSet::from_iter(objects.map(|it| view::<PartialObject>(it).uid().to_owned()))
+        };
+        let present = Deployed::read(&self.connection.client, &self.query).await?;
+        ensure!(
+            uids(&present) == uids(&self.deployed),
+            "{} has changed since the plan: run the command again",
+            self.project.name
+        );
+        Ok(())
+    }
+
     pub(super) async fn propose(&self, direction: Direction) -> Result<Proposal> {
         let mut addresses = self.node.status.addresses.iter();
         let address = addresses.find(|entry| entry.r#type == Some(NodeAddressType::InternalIp));

@@ -6,6 +6,7 @@ use std::path::Path;
 use anyhow::{Result, bail, ensure};
 use isopod_client::api::optional;
 use isopod_command::output::short_id;
+use isopod_compose::Project;
 use isopod_compose_executor::{Labeled, jobs, label_filter};
 use isopod_docker_types::ContainerSummary;
 use isopod_kube_compose::{Application, Component, Target, VOLUME_NAME, convert};
@@ -122,7 +123,7 @@ impl Planner<'_> {
 
             let own = Vec::from_iter(self.containers.iter().filter(|it| it.service() == name));
             for container in &own {
-                match_mounts(container, &controller, application, plan, rows)?;
+                match_mounts(self.project, container, &controller, application, plan, rows)?;
             }
             let count =
                 own.iter().filter(|it| matches!(&*it.state, "running" | "restarting")).count();
@@ -207,8 +208,17 @@ fn domains_of(component: &Component) -> Vec<(String, String)> {
     ingresses.iter().flat_map(domains).collect()
 }
 
+/// Reports whether a project defines the volume of this name as a directory of the machine.
+fn binds_directory(project: &Project, name: &str) -> bool {
+    project.volumes.values().any(|volume| {
+        let is_named = volume.get("name").and_then(|it| it.as_str()) == Some(name);
+        is_named && volume.get("driver_opts").is_some_and(|it| it.get("device").is_some())
+    })
+}
+
 /// Finds the place in a pod of everything that a container mounts.
 fn match_mounts(
+    project: &Project,
     container: &ContainerSummary,
     controller: &Controller,
     application: &Application,
@@ -229,8 +239,11 @@ fn match_mounts(
             );
             add_transfer(plan, claim, mount)?;
         } else if let Some(path) = volume.and_then(host_path) {
+            let is_same_data = Path::new(path) == Path::new(&mount.source)
+                || is_copy(&mount.name)
+                || binds_directory(project, &mount.name);
             ensure!(
-                mount.kind != "bind" || Path::new(path) == Path::new(&mount.source),
+                is_same_data,
                 "{place} is {} on the engine, but {path} in the compose file as it is read here",
                 mount.source
             );

@@ -8,9 +8,10 @@ use isopod_client::api::apps::Place;
 use isopod_client::api::optional;
 use isopod_compose::{Node, Service};
 use isopod_compose_executor::{Labeled, containers, jobs};
+use isopod_docker_types::MountPoint;
 use isopod_kube_operations::objects;
 use isopod_kube_types::Meta;
-use isopod_kube_types::core::{PersistentVolumeClaim, Pod, PodPhase};
+use isopod_kube_types::core::{PersistentVolumeClaim, Pod, PodPhase, VolumeMount};
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
 
@@ -53,7 +54,7 @@ impl Planner<'_> {
             if is_running(controller, &own)? {
                 running.insert(service.name.as_str());
             }
-            ensure_paths_are_here(service, controller, &own, &proposal.plan.node)?;
+            ensure_paths_are_here(service, controller, &own, &proposal.plan)?;
 
             let Proposal { plan, rows, .. } = &mut *proposal;
             for claim in controller.claims() {
@@ -180,12 +181,14 @@ impl Planner<'_> {
             }
 
             let container = created.iter().find(|it| it.service() == name);
-            for (claim, path) in claim_mounts(controller) {
+            for (claim, mount) in claim_mounts(controller) {
+                let path = Path::new(&mount.mount_path);
                 let mut mounts = container.into_iter().flat_map(|it| &it.mounts);
                 let found = mounts.find(|it| Path::new(&it.destination) == path);
                 let missing =
                     || format!("{name} no longer mounts {}: run `isopod up` first", path.display());
-                add_transfer(plan, claim, found.with_context(missing)?)?;
+                let whole = found.and_then(|found| whole_claim(found, Path::new(&mount.sub_path)));
+                add_transfer(plan, claim, &whole.with_context(missing)?)?;
             }
         }
         Ok(())
@@ -229,7 +232,7 @@ fn ensure_paths_are_here(
     service: &Service,
     controller: &Controller,
     pods: &[&Pod],
-    node: &str,
+    plan: &Plan,
 ) -> Result<()> {
     let is_written = |it: &Node| it.get("read_only").and_then(Node::as_bool) != Some(true);
     let has_paths = controller.pod().volumes.iter().any(|it| it.host_path.is_some());
@@ -237,23 +240,58 @@ fn ensure_paths_are_here(
         && controller.kind() != ControllerKind::DaemonSet
         && service.items("volumes").iter().any(is_written);
 
-    if may_have_data && let Some(pod) = pods.iter().find(|it| it.spec.node_name != node) {
-        let (workload, other) = (controller.workload(), &pod.spec.node_name);
+    let runs_on = pods.iter().map(|pod| pod.spec.node_name.as_str()).find(|it| *it != plan.node);
+    // A stopped service has no pod, so only its pin says where its data is.
+    let pinned_to = compose::data::required_node(controller).filter(|it| *it != plan.hostname);
+    if may_have_data && let Some(other) = runs_on.or(pinned_to) {
+        let workload = controller.workload();
         bail!("{workload} mounts paths of node {other}: name that with --host");
     }
     Ok(())
 }
 
-/// Returns each claim that a service's container mounts, with the path there.
-fn claim_mounts(controller: &Controller) -> impl Iterator<Item = (&str, &Path)> {
+/// Returns each claim that a service's container mounts, with that mount.
+fn claim_mounts(controller: &Controller) -> impl Iterator<Item = (&str, &VolumeMount)> {
     let mounts = controller.container().into_iter().flat_map(|it| &it.volume_mounts);
     mounts.filter_map(|mount| {
         let volume = controller.pod().volumes.iter().find(|volume| volume.name == mount.name)?;
-        Some((claim_name(volume)?, Path::new(&mount.mount_path)))
+        Some((claim_name(volume)?, mount))
     })
+}
+
+/// Widens the engine's counterpart of a claim's `subpath` to that of the whole claim, which is what
+/// a move copies. Returns `None` for a directory that does not end in the subpath.
+fn whole_claim(mount: &MountPoint, subpath: &Path) -> Option<MountPoint> {
+    let mut whole = mount.clone();
+    if mount.kind != "volume" {
+        let source = Path::new(&mount.source);
+        let root = source.ancestors().find(|root| root.join(subpath) == source)?;
+        whole.source = root.display().to_string();
+    }
+    Some(whole)
 }
 
 fn has_succeeded(pod: &Pod) -> bool {
     let end = pod.status.container_statuses.first().and_then(|it| it.state.terminated.as_ref());
     end.is_some_and(|end| end.exit_code == 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_claim_lands_above_the_directory_of_its_subpath() {
+        let mount = MountPoint {
+            kind: "bind".into(),
+            source: "/shop/data/db".into(),
+            ..MountPoint::default()
+        };
+        for (subpath, root) in
+            [("db", Some("/shop/data")), ("", Some("/shop/data/db")), ("other", None)]
+        {
+            let whole = whole_claim(&mount, Path::new(subpath));
+            assert_eq!(whole.map(|it| it.source).as_deref(), root);
+        }
+    }
 }
