@@ -442,3 +442,15 @@ pub(super) fn run(
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_of_zero_is_the_default_as_on_the_engine() {
+        let words = ["--wait-timeout=0".to_owned()];
+        let flags = isopod_docker_cli::args::reparse(crate::up::UP.flags, &words, vec![]).unwrap();
+        assert_eq!(given_wait_timeout(&flags), None);
+    }
+}

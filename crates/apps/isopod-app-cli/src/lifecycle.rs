@@ -295,7 +295,10 @@ async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 async fn down_on_engine(session: &Session, flags: &Parsed, existing: &Existing) -> Result<()> {
     let is_dry_run = flags.on("dry-run");
     let name = &existing.project.name;
+    // `down` must work with a damaged record, which no move can have used either.
+    let place = application::place(session, name).await.unwrap_or(None);
     let lock = if is_dry_run { None } else { application::lock(session, name, "down").await? };
+    application::check_not_moved(session, name, &place).await?;
 
     let console = Console::new(flags);
     let (project, services) = existing.adopt(session).await?;

@@ -206,9 +206,11 @@ async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
     let executor = console.executor(&session, &project, &flags)?;
     let images = Images::new(&session, &project, &flags);
+    let place = application::place(&session, &project.name).await?;
     ensure_images(&executor, &to_run(&project, &options), &image_options(&flags)?, &images).await?;
 
     let _lock = application::lock(&session, &project.name, "compose scale").await?;
+    application::check_not_moved(&session, &project.name, &place).await?;
     executor.execute(&plan_up(&executor, &options, false).await?).await?;
     Ok(0)
 }
@@ -246,7 +248,6 @@ pub(super) async fn deploy(
         None => Provenance::Checkout,
     };
     if cluster::is_requested(&flags)? {
-        cluster::refuse(&flags, &["backup"])?;
         cluster::refuse_others(&flags, UP.flags, isopod_app_cluster::UP.flags)?;
         let address = cluster::address(&session, &flags)?;
         return cluster::run(isopod_app_cluster::up(&address, &flags, provenance)).await;
@@ -382,6 +383,7 @@ async fn run_on_engine(
         draft if is_attached => {
             if let Some(draft) = &draft {
                 draft.record().await?;
+                application::check_not_moved(&session, &project.name, &place).await?;
             }
             let plan = make_plan(&executor).await?;
             let foreground = Foreground::new(&session, project, &options.services, &flags);

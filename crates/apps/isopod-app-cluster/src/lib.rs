@@ -115,7 +115,8 @@ fn wait_timeout(flags: &Parsed) -> Duration {
 /// Reads `--wait-timeout`.
 #[doc(hidden)]
 pub fn given_wait_timeout(flags: &Parsed) -> Option<Duration> {
+    // Zero is Compose's default, and means that no time is given.
+    let seconds = flags.int("wait-timeout").filter(|seconds| *seconds > 0)?;
     // The limit keeps deadlines from overflowing.
-    let seconds = flags.int("wait-timeout")?.unsigned_abs().min(u32::MAX.into());
-    Some(Duration::from_secs(seconds))
+    Some(Duration::from_secs(seconds.unsigned_abs().min(u32::MAX.into())))
 }

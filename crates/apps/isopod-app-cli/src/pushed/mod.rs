@@ -18,7 +18,7 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
 use isopod_app_source::{Deployment, Source, Sources, Version};
-use isopod_client::api::apps::Application;
+use isopod_client::api::apps::{Application, Place};
 use isopod_compose::FILE_NAMES;
 use isopod_compose_executor::{Error, ProjectLookup, find_project, find_project_on};
 use isopod_docker_cli::args::{Parsed, reparse, spell};
@@ -45,6 +45,9 @@ const LASTING_FLAGS: [&str; 9] = [
     "--volume-size",
     "--wait-timeout",
 ];
+/// Those of them that send a project to the cluster, or apply only there.
+const CLUSTER_FLAGS: [&str; 5] =
+    ["--cluster", "--namespace", "--registry", "--storage-class", "--volume-size"];
 
 /// Runs `up -`, or `up -p NAME` without a file for a project that was pushed. Returns `None` for
 /// any other `up`.
@@ -103,6 +106,12 @@ async fn deploy_again(
     let mut deployment = found
         .filter(|it| has_version(&source, it))
         .with_context(|| format!("the release of {name} was not pushed here: push it again"))?;
+    // The application may have moved to the engine since that push.
+    if record.current.is_some() && record.place == Place::Engine {
+        deployment
+            .words
+            .retain(|word| word == "--cluster=false" || !CLUSTER_FLAGS.contains(&flag_of(word)));
+    }
     deployment.words.extend(words);
     deploy_and_share(session, source, &deployment).await
 }
