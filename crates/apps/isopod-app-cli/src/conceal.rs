@@ -19,6 +19,10 @@ pub(super) async fn conceal(session: &Session, project: &mut Project) -> Result<
         others.for_each(|(_, node)| replace(node, &hide));
     }
     project.configs.values_mut().for_each(|node| replace(node, &hide));
+    // The options of a network share may have its password.
+    for resource in project.volumes.values_mut().chain(project.networks.values_mut()) {
+        resource.visit("driver_opts", &mut |node| replace(node, &hide));
+    }
     Ok(())
 }
 
