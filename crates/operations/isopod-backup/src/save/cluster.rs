@@ -282,7 +282,8 @@ impl Inventory {
         let local_path = if is_here { spec.path() } else { None };
         let Some(path) = local_path else {
             if place.is_server && !is_left_out {
-                self.add_distant_claim(label, volume_name, spec, place);
+                let claim_uid = claim.map(|claim| claim.uid.clone());
+                self.add_distant_claim(label, volume_name, claim_uid, spec, place);
             }
             return Ok(());
         };
@@ -306,6 +307,7 @@ impl Inventory {
         &mut self,
         name: String,
         volume_name: String,
+        claim_uid: Option<String>,
         spec: &cluster::VolumeSpec,
         place: &Place<'_>,
     ) {
@@ -318,6 +320,7 @@ impl Inventory {
             name,
             node,
             volume_name: Some(volume_name),
+            claim_uid,
             ..Elsewhere::default()
         });
     }
@@ -354,7 +357,7 @@ impl Inventory {
             node.map(|it| (it.metadata.name.clone(), it.metadata.uid.clone())).unzip();
         let is_known = self.elsewhere.iter().any(|it| it.name == name && it.node == node);
         if !is_known && !self.is_excluded(&name) {
-            self.elsewhere.push(Elsewhere { name, node, node_uid, bind, volume_name: None });
+            self.elsewhere.push(Elsewhere { name, node, node_uid, bind, ..Elsewhere::default() });
         }
     }
 

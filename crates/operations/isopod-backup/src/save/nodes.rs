@@ -25,6 +25,8 @@ pub(super) struct Elsewhere {
     pub(super) node: Option<String>,
     /// The PersistentVolume's name, for a claim.
     pub(super) volume_name: Option<String>,
+    /// The claim's UID. Another cluster in the repository may have a restored copy of the volume.
+    pub(super) claim_uid: Option<String>,
     /// The Node's UID. Another cluster in the repository may have a node of the same name.
     pub(super) node_uid: Option<String>,
     /// The path of a bind mount, of which a node's own backups may not know.
@@ -225,9 +227,13 @@ impl Elsewhere {
 
     fn outcome_in(&self, manifest: &Manifest) -> Option<Outcome> {
         let name = self.volume_name.as_ref()?;
-        let mut all = manifest.data.iter();
-        let data =
-            all.find(|it| matches!(&it.owner, Owner::Claim(claim) if claim.volume_name == *name));
+        let data = manifest.data.iter().find(|data| {
+            let Owner::Claim(claim) = &data.owner else { return false };
+            // A retained volume has no claim, and one that was saved without a server no object.
+            let saved_uid = claim.volume["spec"]["claimRef"]["uid"].as_str();
+            let uids = saved_uid.zip(self.claim_uid.as_deref());
+            claim.volume_name == *name && uids.is_none_or(|(saved, own)| saved == own)
+        });
         data.map(|data| if data.is_partial { Outcome::Failed } else { data.outcome })
     }
 
@@ -259,6 +265,26 @@ mod tests {
             let cluster = Cluster { node: backup_node.map(str::to_owned), ..Cluster::default() };
             let manifest = Manifest { cluster: Some(cluster), ..Manifest::default() };
             assert_eq!(bind.is_covered_by(&manifest), expected, "{bind_node:?} {backup_node:?}");
+        }
+    }
+
+    #[test]
+    fn a_copy_of_a_volume_in_another_cluster_covers_nothing() {
+        let claim = Elsewhere {
+            volume_name: Some("pv".into()),
+            claim_uid: Some("1".into()),
+            ..Elsewhere::default()
+        };
+        for (uid, expected) in [("1", true), ("2", false)] {
+            let owner = serde_json::json!({"kind": "claim", "namespace": "shop", "name": "db",
+                "volumeName": "pv", "volume": {"spec": {"claimRef": {"uid": uid}}}});
+            let data = crate::manifest::Data::new(
+                serde_json::from_value(owner).unwrap(),
+                "/db".into(),
+                Outcome::Saved,
+            );
+            let manifest = Manifest { data: vec![data], ..Manifest::default() };
+            assert_eq!(claim.is_saved_in(&manifest), expected);
         }
     }
 }
