@@ -333,9 +333,9 @@ impl Data {
         }
     }
 
-    /// Returns whether its files make a dump unnecessary. An excluded file may be the database.
+    /// Returns whether its files make a dump unnecessary. A missing file may be the database.
     pub(crate) fn replaces_dump(&self) -> bool {
-        self.outcome == Outcome::Saved && !self.has_excluded_files
+        self.outcome == Outcome::Saved && !self.has_excluded_files && !self.is_partial
     }
 
     pub(crate) fn volume_name(&self) -> Option<&str> {
@@ -470,5 +470,12 @@ mod tests {
     fn a_newer_layout_is_refused_as_newer() {
         let error = Manifest::parse(br#"{"version": 2, "data": 7}"#).expect_err("it is newer");
         assert!(error.to_string().contains("newer isopod"), "{error}");
+    }
+
+    #[test]
+    fn partly_saved_files_do_not_replace_a_dump() {
+        let whole = Data::new(Owner::Volume { name: "db".into() }, "/db".into(), Outcome::Saved);
+        assert!(whole.replaces_dump());
+        assert!(!Data { is_partial: true, ..whole }.replaces_dump());
     }
 }

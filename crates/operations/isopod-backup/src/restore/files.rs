@@ -64,7 +64,8 @@ impl Session<'_> {
         // The record of an application describes its containers, and follows them.
         let is_record = self.manifest.is_application_record(data);
         match difference {
-            Difference::Identical => {
+            // Only staging records that data lacks files, which keeps its containers stopped.
+            Difference::Identical if !data.is_partial || self.options.accepts_damage => {
                 outline.step("keep", format!("{name}: it equals the backup"));
                 outline.kept.insert(name, target.to_owned());
                 return Ok(false);

@@ -73,6 +73,12 @@ fn damage_costs_only_its_files_and_a_repair_makes_prunes_work_again() -> io::Res
     machine.ok("backup prune", "");
     machine.ok("backup check --read-data", "");
     assert_eq!(machine.backups()[0]["complete"], false);
+
+    // The second run finds all the files that the backup still has.
+    let restore = format!("restore --yes {}", machine.backups()[0]["id"].as_str().expect("an ID"));
+    for _ in 0..2 {
+        machine.fails(&restore, &["container/first is not started"]);
+    }
     Ok(())
 }
 

@@ -53,7 +53,10 @@ impl Reader<'_> {
                 Err(error) => return Err(error),
             }
         }
-        Ok(Difference::Identical)
+
+        // A tree from which a repair has taken files is not the one that was saved.
+        let has_losses = self.losses()?.iter().any(|lost| lost.starts_with(path));
+        Ok(if has_losses { Difference::Differs } else { Difference::Identical })
     }
 }
 

@@ -49,7 +49,7 @@ impl<'a> ClusterDraft<'a> {
         let locations = data::read(client, &query, &source.name).await?;
         source.data.extend(locations.into_iter().map(|(relative, it)| (relative, it.path)));
         let mut project = record::load(&source)?;
-        let scale = scale_entries(crossing);
+        let scale = scale_entries(crossing, &project);
         narrow(&mut project, &[], &scale)?;
 
         let mut target = describe_cluster(client, &query, node, &project).await?;
@@ -109,9 +109,15 @@ impl<'a> ClusterDraft<'a> {
     }
 }
 
-/// Returns an entry of `--scale` for each service that had several replicas.
-fn scale_entries(crossing: Crossing<'_>) -> Vec<String> {
-    let scaled = crossing.running.iter().filter(|(_, count)| **count > 1);
+/// Returns an entry of `--scale` for each service that had several replicas, or whose file asks for
+/// several.
+fn scale_entries(crossing: Crossing<'_>, project: &Project) -> Vec<String> {
+    let asks_for_several = |name: &str| project.services.get(name).is_some_and(|it| it.scale() > 1);
+    let scaled = crossing.running.iter().filter(|(name, count)| match **count {
+        0 => false,
+        1 => asks_for_several(name),
+        _ => true,
+    });
     scaled.map(|(name, count)| format!("{name}={count}")).collect()
 }
 

@@ -1,5 +1,6 @@
 //! One node's share of an application's restore, which the server sends it over the relay.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -184,10 +185,7 @@ impl<'a> Worker<'a> {
             );
         }
 
-        // As in `Staged::new`, a target inside another goes first.
-        let mut items = Vec::from_iter(&share.items);
-        items.sort_by(|one, other| other.target.cmp(&one.target));
-        for item in items {
+        for item in in_staging_order(&share.items) {
             self.open(&item.data.backup, share.options, |session| {
                 stage_item(session, item, staged)
             })?;
@@ -269,4 +267,32 @@ fn stage_item<'s>(session: &Session<'_>, item: &'s Item, staged: &mut Staged<'s>
     ensure!(shortages.is_empty() || session.options.ignores_space, "{}", shortages.join("; "));
 
     staged.add(session, Transfer { data, target })
+}
+
+/// Orders items as [`Staged::new`] does: a target inside another goes first. A directory with two
+/// names is taken once, since a second exchange would bring the present data back.
+fn in_staging_order(items: &[Item]) -> Vec<&Item> {
+    let mut items = Vec::from_iter(items);
+    items.sort_by_cached_key(|item| Reverse(resolved(&item.target)));
+    items.dedup_by_key(|item| (resolved(&item.target), item.data.item.outcome));
+    items
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_with_two_names_is_exchanged_once() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join("data")).unwrap();
+        std::os::unix::fs::symlink("data", root.path().join("current")).unwrap();
+
+        let items = ["data", "current"].map(|name| {
+            let target = root.path().join(name);
+            let item = Data::new(Owner::Host { projects: vec![] }, target.clone(), Outcome::Saved);
+            Item { data: InBackup { backup: String::new(), node: None, item }, target }
+        });
+        assert_eq!(in_staging_order(&items).len(), 1);
+    }
 }

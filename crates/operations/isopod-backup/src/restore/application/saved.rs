@@ -339,13 +339,24 @@ impl SavedApplication {
 
     /// Returns whether none of its data was left out.
     pub(super) fn has_all_data(&self) -> Result<bool> {
-        let (data, _) = self.data()?;
-        Ok(data.values().all(|data| data.item.outcome == Outcome::Saved))
+        let (data, gaps) = self.data()?;
+        Ok(gaps.is_empty() && data.values().all(|data| data.item.outcome == Outcome::Saved))
     }
 
     pub(super) fn dump_of(&self, service: &str) -> Option<InBackup<Dump>> {
         let deployment = Some(format!("deployment/{}/{service}", self.namespace));
-        self.find(|manifest| manifest.dumps.iter().find(|it| it.service == deployment).cloned())
+        // The dump of a DaemonSet or a Job names only its pod. Several such pods have different data.
+        let pod = self.only_pod_of(service).map(|name| format!("{}/{name}", self.namespace));
+        let is_own = |dump: &&Dump| dump.service == deployment || Some(&dump.name) == pod.as_ref();
+        self.find(|manifest| manifest.dumps.iter().find(is_own).cloned())
+    }
+
+    fn only_pod_of(&self, service: &str) -> Option<&str> {
+        let pods = self.own_objects().filter(|it| objects::kind(it) == "Pod");
+        match Vec::from_iter(pods.filter(|it| it.label(WORKLOAD_LABEL) == Some(service)))[..] {
+            [pod] => Some(pod.name()),
+            _ => None,
+        }
     }
 
     /// Returns the saved images that its workloads name.
@@ -442,4 +453,32 @@ pub(super) fn host_data(manifest: &Manifest, project: &str, source: &Path) -> Op
         has_excluded_files: outer.has_excluded_files,
         ..nested.clone()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn saved(kind: &str, item: Manifest) -> SavedApplication {
+        let object = serde_json::json!({"kind": kind, "spec": {"volumeName": "pv"},
+            "metadata": {"name": "db-x", "labels": {PROJECT_LABEL: "shop", WORKLOAD_LABEL: "db"}}});
+        SavedApplication {
+            name: "shop".into(),
+            namespace: "shop".into(),
+            objects: vec![object],
+            manifests: vec![InBackup { backup: String::new(), node: None, item }],
+            is_whole: false,
+        }
+    }
+
+    #[test]
+    fn a_dump_without_a_deployment_is_found() {
+        let dumps = vec![Dump { name: "shop/db-x".into(), ..Dump::default() }];
+        assert!(saved("Pod", Manifest { dumps, ..Manifest::default() }).dump_of("db").is_some());
+    }
+
+    #[test]
+    fn a_missing_claim_is_data_that_was_left_out() {
+        assert!(!saved("PersistentVolumeClaim", Manifest::default()).has_all_data().unwrap());
+    }
 }

@@ -25,6 +25,7 @@ use crate::cluster::{Cluster, PROJECT_LABEL, PodVolume};
 use crate::engine::{Engine, TRIAL_LABEL};
 use crate::hooks::COMMAND_KEY;
 use crate::manifest::Outcome;
+use crate::output::warn;
 use crate::restore::{Session, objects};
 
 /// The file of a trial's directory that names the server's data directory.
@@ -148,6 +149,12 @@ fn start(
         .filter(|it| workloads::is_controller(it) && services.contains(it.name()));
     let pods = controllers.map(|it| isolation.pod(it)).collect::<Result<Vec<_>>>()?;
     for (service, dump) in transfers::loads(saved)? {
+        if !services.contains(&service) {
+            warn(format!(
+                "the dump of {service} is not tried, because a trial does not run that service"
+            ));
+            continue;
+        }
         workloads::create(
             cluster,
             &Vec::from_iter(pods.iter().filter(|it| it.name() == service).cloned()),
