@@ -180,7 +180,8 @@ impl Converter<'_> {
         };
 
         // A writable directory with only placeholders counts as empty.
-        let is_content = |it: &Entry| mount.read_only || !PLACEHOLDERS.contains(&it.path.as_str());
+        let is_read_only = mount.read_only && !self.is_written(path);
+        let is_content = |it: &Entry| is_read_only || !PLACEHOLDERS.contains(&it.path.as_str());
         match entries {
             Ok(entries) if entries.iter().any(is_content) => {
                 let text = match mount.read_only {
@@ -195,6 +196,14 @@ impl Converter<'_> {
             Ok(_) => {
                 let volume = self.whole_claim(claim)?;
                 self.warn(field, &format!("has no files, and becomes the volume {claim}"));
+                let outer = self.outermost_bind(path);
+                if outer != path && self.is_written(path) {
+                    let outer = outer.display();
+                    self.warn(
+                        field,
+                        &format!("shares nothing with {outer}; use a volume's subpath"),
+                    );
+                }
                 Ok(volume)
             }
             Err(error) => {

@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use isopod_compose::{ComposeError, Project};
-use isopod_kube_workload::{MountSource, object_name};
+use isopod_kube_workload::extension::SINGLETON;
+use isopod_kube_workload::{MountSource, Workload, object_name};
 
 use crate::binds::PLACEHOLDERS;
 use crate::recording::PathKind;
@@ -48,10 +49,39 @@ impl Converter<'_> {
 
         for directory in path.ancestors() {
             if let Some(name) = self.claim_replacing(directory) {
+                // A server would fill a new claim with the files from before the inner claim.
+                if !self.target.claims.contains_key(&name) {
+                    self.check_no_claim_below(directory)?;
+                }
                 return self.part_of_claim(name, directory, path).map(Some);
             }
         }
+        self.check_no_claim_below(path)?;
         Ok(None)
+    }
+
+    /// Fails if a claim has taken over a directory below a path, whose mount would lack that data.
+    fn check_no_claim_below(&self, path: &Path) -> Result<()> {
+        // A mount of the whole project, or of a directory above it, is not meant as its data.
+        let within = path.strip_prefix(&self.project.directory).ok();
+        let Some(outer) = within.filter(|it| it.file_name().is_some()) else { return Ok(()) };
+
+        for (replaced, claim) in &self.target.replaced_paths {
+            // The path may be another checkout's. The claim's name tells which end of it is relative.
+            let mut ends = replaced.ancestors().filter_map(|root| replaced.strip_prefix(root).ok());
+            if let Some(inner) = ends.find(|end| claim_of_path(end) == *claim)
+                && inner.starts_with(outer)
+                && inner != outer
+                && self.target.claims.contains_key(claim)
+            {
+                let [outer, inner] = [outer, inner].map(Path::display);
+                let reason = format!(
+                    "./{outer} would lack ./{inner}, which is in the claim {claim}; mount ./{inner} itself"
+                );
+                return Err(self.refusal("volumes", &reason));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the name of the claim that has taken over exactly this directory.
@@ -111,6 +141,20 @@ impl Converter<'_> {
         self.part_of_claim(name, directory, path)
     }
 
+    /// A node that is cut off stops no singleton with a claim, but the standby starts a second one.
+    pub(crate) fn warn_about_replicated_singleton(&mut self, workload: &Workload) -> Result<()> {
+        let is_singleton = workload.pod_annotations.get(SINGLETON).is_some_and(|it| it == "true");
+        let mounts = &workload.container.mounts;
+        let has_claim = mounts.iter().any(|it| matches!(it.source, MountSource::Claim { .. }));
+        if is_singleton && has_claim && self.project.is_replicated()? {
+            self.warn(
+                "labels",
+                "cannot keep a service with a replicated volume from running twice",
+            );
+        }
+        Ok(())
+    }
+
     /// Reports whether services use a node's files at a path, as after the restore of an old backup.
     fn is_on_a_node(&self, path: &Path) -> bool {
         let mut known = self.target.data_locations.iter().map(|location| &location.path);
@@ -119,7 +163,7 @@ impl Converter<'_> {
 
     /// Returns the outermost ancestor of `path` within the project that some service mounts, or else
     /// `path` itself.
-    fn outermost_bind<'p>(&self, path: &'p Path) -> &'p Path {
+    pub(crate) fn outermost_bind<'p>(&self, path: &'p Path) -> &'p Path {
         let is_mounted = |directory: &&Path| {
             let mut mounts = self.all.services.values().flat_map(|it| &it.storage.volumes);
             mounts.any(|mount| mount.kind == "bind" && Path::new(&mount.source) == *directory)

@@ -143,11 +143,13 @@ impl Converter<'_> {
         self.project.is_job(&self.service.name) || may_end && !self.is_server()
     }
 
-    /// Returns whether the service has ports or a health check, as a long-running one does.
+    /// Returns whether the service has ports, a route or a health check, as a long-running one does.
     fn is_server(&self) -> bool {
         let networking = &self.spec.networking;
         let has_ports = !networking.ports.is_empty() || !networking.expose.is_empty();
-        has_ports || !self.spec.process.healthcheck.test.is_empty()
+        let has_route =
+            ["x-isopod.domain", "x-isopod.routes"].iter().any(|it| self.service.at(it).is_some());
+        has_ports || has_route || !self.spec.process.healthcheck.test.is_empty()
     }
 
     /// Returns whether the image's own command runs, and the image says that it listens.

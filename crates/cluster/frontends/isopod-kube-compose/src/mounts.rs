@@ -22,7 +22,7 @@ impl Converter<'_> {
             mounts.push(tmpfs("/dev/shm", size));
         }
         for entry in volumes_from {
-            mounts.extend(self.inherited_mounts(entry)?);
+            mounts.extend(self.inherited_mounts(entry, 1)?);
         }
         for (index, mount) in volumes.iter().enumerate() {
             mounts.push(self.mount(&format!("volumes[{index}]"), mount)?);
@@ -66,8 +66,14 @@ impl Converter<'_> {
     }
 
     /// Converts an entry of `volumes_from`, which is `SERVICE[:MODE]`.
-    fn inherited_mounts(&mut self, entry: &str) -> Result<Vec<Mount>> {
+    fn inherited_mounts(&mut self, entry: &str, depth: u32) -> Result<Vec<Mount>> {
         const FIELD: &str = "volumes_from";
+        // The loader does not look for cycles among the services of inactive profiles.
+        const DEPTH_MAX: u32 = 8;
+        if depth > DEPTH_MAX {
+            return Err(self.refusal(FIELD, &format!("it leads through over {DEPTH_MAX} services")));
+        }
+
         let (name, mode) = entry.split_once(':').unwrap_or((entry, ""));
         // `container:NAME` means a container outside the project.
         let other = if name == "container" { None } else { self.all.services.get(name) };
@@ -81,13 +87,17 @@ impl Converter<'_> {
         }
 
         let mut mounts = Vec::new();
+        for entry in &other.storage.volumes_from {
+            mounts.extend(self.inherited_mounts(entry, depth + 1)?);
+        }
         for mount in volumes {
             if mount.kind == "volume" && mount.source.is_empty() {
                 return Err(self.refusal(FIELD, "pods cannot share an anonymous volume; name it"));
             }
-            let mut mount = self.mount(FIELD, mount)?;
+            mounts.push(self.mount(FIELD, mount)?);
+        }
+        for mount in &mut mounts {
             mount.read_only |= mode == "ro";
-            mounts.push(mount);
         }
         Ok(mounts)
     }

@@ -37,10 +37,11 @@ fn outcome(fields: &str, local_node: Option<&str>) -> Result<String> {
 fn outcome_with(top: &str, fields: &str, local_node: Option<&str>) -> Result<String> {
     let directory = tempfile::tempdir()?;
     let root = directory.path();
-    for name in ["conf", "linked"] {
+    for name in ["conf", "kept", "linked"] {
         std::fs::create_dir(root.join(name))?;
     }
     std::fs::write(root.join("conf/a"), "text")?;
+    std::fs::write(root.join("kept/.gitkeep"), "")?;
     std::fs::write(root.join("large"), vec![0; 2 << 20])?;
     std::os::unix::fs::symlink("../conf/a", root.join("linked/link"))?;
     let text = format!(
@@ -72,6 +73,8 @@ fn fields_are_converted_named_or_refused() -> Result<()> {
         ("restart: 'no'", r#""kind":"Job""#),
         ("restart: 'no', ports: [80]", "services.web.restart does not carry over"),
         ("restart: on-failure, ports: [80]", r#""kind":"Deployment""#),
+        ("restart: on-failure, x-isopod: {domain: a.test, port: 81}", r#""kind":"Deployment""#),
+        ("volumes: ['./new:/a', './new/sub:/b:ro']", "shares nothing with"),
         ("deploy: {mode: global}", r#""kind":"DaemonSet""#),
         ("deploy: {replicas: 4, update_config: {parallelism: 2}}", r#""maxUnavailable":2"#),
         (
@@ -536,6 +539,40 @@ fn two_copies_cover_all_data_or_are_refused() -> Result<()> {
         let top = format!("x-isopod: {{copies: {copies}}}\n");
         let text = outcome_with(&top, &format!("volumes: [{volumes}]"), Some("a"))?;
         assert!(text.contains(expected), "{copies} {volumes}: {text}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_directory_above_a_claim_does_not_start_empty() {
+    let text = "{x-isopod: {copies: 2}, services: {a: {image: i, volumes: ['./data:/srv']}}}";
+    let claim = isopod_kube_compose::claim_of_path(Path::new("data/db"));
+    let result = converted(text, |target| {
+        target.claims.insert(claim.clone(), None);
+        target.replaced_paths.insert("/old/data/db".into(), claim.clone());
+    });
+    assert!(result.is_err_and(|error| error.to_string().contains(&claim)));
+}
+
+#[test]
+fn a_singleton_with_a_replicated_volume_gets_a_warning() -> Result<()> {
+    let fields = "labels: {isopod.io/singleton: true}, volumes: ['data:/d']";
+    assert!(outcome_with("x-isopod: {copies: 2}\n", fields, None)?.contains("running twice"));
+    Ok(())
+}
+
+#[test]
+fn the_reader_of_an_empty_directory_gets_its_writers_volume() -> Result<()> {
+    assert!(!outcome("volumes: ['./kept:/a', './kept:/b:ro']", None)?.contains("becomes a copy"));
+    Ok(())
+}
+
+#[test]
+fn volumes_from_follows_a_chain() -> Result<()> {
+    let text = "{volumes: {data: {}}, services: {base: {image: i, volumes: ['data:/data']}, \
+        middle: {image: i, volumes_from: [base]}, web: {image: i, volumes_from: [middle]}}}";
+    for service in converted(text, |_| {})?.services {
+        assert!(json!(service.objects).to_string().contains(r#""mountPath":"/data""#));
     }
     Ok(())
 }
