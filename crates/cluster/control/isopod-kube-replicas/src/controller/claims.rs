@@ -125,6 +125,8 @@ impl Controller<'_> {
             let is_claimed = claims.contains_key(name);
             *state = match *state {
                 VolumeState::Requested | VolumeState::Created if !is_claimed => {
+                    // The nodes may never have room for this claim, which would stop all growth.
+                    record.desired_bytes = record.size_bytes.max(requested.min(MAX_BYTES));
                     VolumeState::Released
                 }
                 VolumeState::Created if is_ready => VolumeState::Published,

@@ -482,7 +482,7 @@ impl Maintenance {
     }
 
     fn reserve(&mut self) -> Result<()> {
-        let desired_bytes = self.record.desired_bytes;
+        let desired_bytes = bytes_to_reserve(&self.record, self.role);
         self.image.reserve(self.seat, desired_bytes)?;
         if self.reserved_bytes < desired_bytes {
             self.filesystem.drbd.refresh_backing_size()?;
@@ -490,6 +490,13 @@ impl Maintenance {
         }
         Ok(())
     }
+}
+
+/// Returns the room that a member needs. A primary without a current standby cannot grow, and if it
+/// reported a lack of room for that, it would get no new standby.
+fn bytes_to_reserve(record: &Record, role: Role) -> u64 {
+    let is_alone = role == Role::Primary && record.roles.state == State::Stale;
+    if is_alone { record.size_bytes } else { record.desired_bytes }
 }
 
 /// Fails if a copy counts as current, but cannot serve without the other.
@@ -501,4 +508,19 @@ fn check_peer_wait(roles: &Roles, seen: &Observation) -> Result<()> {
         )));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_primary_needs_room_to_grow_only_beside_a_current_standby() {
+        let mut record = Record::new("n", "", 7700, Roles::new("a", "b"), 100);
+        record.desired_bytes = 150;
+        for (state, bytes) in [(State::Stale, 100), (State::Current, 150)] {
+            record.roles.state = state;
+            assert_eq!(bytes_to_reserve(&record, Role::Primary), bytes);
+        }
+    }
 }
