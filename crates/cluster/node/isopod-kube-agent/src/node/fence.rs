@@ -74,7 +74,9 @@ pub(crate) async fn fence_singletons(agent: Arc<Agent>) {
 async fn stop(worker: &Worker) {
     let pod = worker.pod();
     let is_running = || worker.observation().containers.iter().any(|it| it.is_active());
-    if is_fenced(&pod) && is_running() {
+    // A pod that waits for a restart or an image would start beside its successor.
+    let may_start = || worker.allocation().is_some();
+    if is_fenced(&pod) && (is_running() || may_start()) {
         let why = Reason::new(
             "NodeIsolated",
             "The node could not reach the cluster, which may start the pod elsewhere.",
