@@ -6,9 +6,8 @@ use serde::{Deserialize, Serialize};
 const HOUR_S: i64 = 60 * 60;
 const ATTEMPTS_MAX: u8 = 3;
 const RETRY_PAUSE_S: i64 = 15 * 60;
-/// The number of scheduled times that are searched for the longest pause. It is enough to reach
-/// the weekend of a schedule that is hourly on working days.
-const TIMES_SAMPLED: usize = 200;
+/// The time that is searched for the longest pause. It covers weekends, and months that are left out.
+const SEARCHED_S: i64 = 366 * 24 * HOUR_S;
 
 /// A machine's progress through the schedule.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -79,9 +78,14 @@ impl Progress {
 
 /// Returns the longest pause between two backups, in whole hours.
 pub(crate) fn longest_pause_hours(timetable: &Timetable, now_s: i64) -> i64 {
-    let times = std::iter::successors(Some(now_s), |time| timetable.around(*time, *time).1);
-    let times = Vec::from_iter(times.take(TIMES_SAMPLED));
-    let longest_s = times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(HOUR_S);
+    let mut longest_s = HOUR_S;
+    let mut time_s = now_s;
+    while time_s < now_s + SEARCHED_S {
+        // Pauses within the next hour cannot be the longest.
+        let (last_s, Some(next_s)) = timetable.around(time_s, time_s + HOUR_S) else { break };
+        longest_s = longest_s.max(next_s - last_s.unwrap_or(time_s));
+        time_s = next_s;
+    }
     (longest_s + HOUR_S - 1) / HOUR_S
 }
 
@@ -130,7 +134,9 @@ mod tests {
 
     #[test]
     fn the_longest_pause_includes_weekends() {
-        for (schedule, hours) in [("0 3 * * *", 24), ("0 * * * 1-5", 49), ("@every 5s", 1)] {
+        for (schedule, hours) in
+            [("0 3 * * *", 24), ("0 * * * 1-5", 49), ("*/5 * * * 1-5", 49), ("@every 5s", 1)]
+        {
             let timetable = Timetable::parse_crontab(schedule, "UTC").unwrap();
             assert_eq!(longest_pause_hours(&timetable, 0), hours, "{schedule}");
         }
