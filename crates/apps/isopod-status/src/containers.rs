@@ -152,6 +152,7 @@ impl Evidence {
         let deployed =
             self.applications.iter().filter(|it| applications::is_deployed(it, &self.all));
         deployed.for_each(|application| _ = members.entry(&application.name).or_default());
+        self.unreadable.keys().for_each(|name| _ = members.entry(name).or_default());
         members
     }
 
@@ -330,5 +331,14 @@ mod tests {
         let evidence = Evidence { gap: Some("no answer".into()), ..shop(["Up 1 hour"; 2]) };
         assert_eq!(evidence.containers("isopod").map(|it| it.state), Some(State::Unknown));
         assert_eq!(project_state(&evidence), State::Unknown);
+    }
+
+    #[test]
+    fn a_damaged_record_is_reported_without_containers() {
+        let evidence = Evidence {
+            unreadable: [("shop".into(), "damaged".into())].into(),
+            ..Evidence::default()
+        };
+        assert_eq!(project_state(&evidence), State::Degraded);
     }
 }
