@@ -13,7 +13,7 @@ ip -o address show 2>/dev/null | sed 's/^/address /'
 sed -n 's/^\([^[:space:]]*\)[[:space:]]*00000000[[:space:]].*/default \1/p' /proc/net/route
 for file in /etc/isopod/server.yaml /etc/isopod/server.yaml.d/*.yaml /etc/isopod/server.yaml.d/*.yml; do
     case $file in */40-cluster-add-address.yaml) continue ;; esac
-    grep -E '^(node-ip|flannel-iface):' "$file" 2>/dev/null | tr -d "\"'[]," || :
+    grep -E '^(node-ip|flannel-iface):' "$file" 2>/dev/null | tr -d "\"'[]" | tr , ' ' || :
 done"#;
 
 /// The file for the result of [`Network::setting`], which [`SURVEY`] leaves out.
@@ -336,5 +336,14 @@ mod tests {
         };
         let expected = [1, 2].map(|host| Choice::Address([10, 1, 0, host].into()));
         assert_eq!(choose(&[1, 2].map(dual_stack)), expected);
+    }
+
+    #[test]
+    fn the_first_of_two_configured_addresses_is_fixed() {
+        let line = SURVEY.lines().find(|line| line.contains("grep -E")).unwrap();
+        let script = format!("file=-; echo 'node-ip: 10.2.0.1,fd00::1' | {line}");
+        let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+        let network = Network::parse(&String::from_utf8_lossy(&output.stdout));
+        assert_eq!(network.fixed, Some([10, 2, 0, 1].into()));
     }
 }
