@@ -6,6 +6,7 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
+use isopod_client::api::apps::Place;
 use isopod_client::api::optional;
 use isopod_compose::{Observed, Plan, Project, Step, ordered};
 use isopod_compose_executor::{
@@ -292,6 +293,21 @@ async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     Ok(0)
 }
 
+/// Fails if a move has brought an application back while `down` waited for the lock. The volumes
+/// that were its old ones are then its only data.
+async fn check_not_back(session: &Session, name: &str) -> Result<()> {
+    // A move that succeeds frees the lock before it records the place.
+    let is_running =
+        containers(&session.client, name).await?.iter().any(|it| it.state == "running");
+    if is_running || application::place(session, name).await? == Some(Place::Engine) {
+        bail!(
+            "{name} may have moved back here: see `isopod move --status`. To delete its volumes all \
+             the same, run `down` without --volumes first"
+        );
+    }
+    Ok(())
+}
+
 async fn down_on_engine(session: &Session, flags: &Parsed, existing: &Existing) -> Result<()> {
     let is_dry_run = flags.on("dry-run");
     let name = &existing.project.name;
@@ -299,6 +315,10 @@ async fn down_on_engine(session: &Session, flags: &Parsed, existing: &Existing) 
     let place = application::place(session, name).await.unwrap_or(None);
     let lock = if is_dry_run { None } else { application::lock(session, name, "down").await? };
     application::check_not_moved(session, name, &place).await?;
+    let was_away = place.is_some_and(|place| place != Place::Engine);
+    if was_away && flags.on("volumes") {
+        check_not_back(session, name).await?;
+    }
 
     let console = Console::new(flags);
     let (project, services) = existing.adopt(session).await?;

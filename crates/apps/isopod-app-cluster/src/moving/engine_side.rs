@@ -10,8 +10,8 @@ use isopod_app_service::is_data_path;
 use isopod_client::Client;
 use isopod_client::api::apps::Place;
 use isopod_client::api::{RemoveOptions, optional};
-use isopod_compose_executor::{Labeled, all_containers};
-use isopod_docker_types::{Filters, MountPoint, RestartPolicy, UpdateRequest};
+use isopod_compose_executor::{Labeled, all_containers, containers, jobs};
+use isopod_docker_types::{ContainerSummary, Filters, MountPoint, RestartPolicy, UpdateRequest};
 use tokio::time::sleep;
 
 use super::record::{Container, EngineData, Workload};
@@ -185,6 +185,28 @@ pub(super) async fn start(
     for container in containers {
         await_health(engine, container, deadline).await?;
     }
+    Ok(())
+}
+
+/// Fails if a project's containers are no longer the `planned` ones, or one has started or stopped.
+/// The move would remove a new service without starting it on the other side.
+pub(super) async fn ensure_unchanged(
+    engine: &Client,
+    project: &str,
+    planned: &[ContainerSummary],
+) -> Result<()> {
+    let states = |all: &[ContainerSummary]| {
+        // The runs of a schedule come and go.
+        let services = all.iter().filter(|it| !jobs::is_scheduled(it));
+        BTreeSet::from_iter(
+            services.map(|it| (it.id.clone(), matches!(&*it.state, "running" | "restarting"))),
+        )
+    };
+    let present = containers(engine, project).await?;
+    ensure!(
+        states(&present) == states(planned),
+        "{project} has changed since the plan: run the command again"
+    );
     Ok(())
 }
 

@@ -153,6 +153,10 @@ async fn run(flags: &Parsed) -> Result<()> {
     proposal.losses.check(flags)?;
     ask(QUESTION, flags.on("yes"))?;
 
+    // Without the namespace there is no Lease, and two first moves would both go ahead.
+    let namespace = compose::namespace_object(&query.namespace, name);
+    compose::rollout::create_missing(client, &namespace).await?;
+
     // No release on the cluster may be under way when the move begins.
     let request = async {
         planner.ensure_unchanged().await?;

@@ -102,20 +102,26 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// Fails if the cluster has other objects than the plan has seen, as after somebody else's move.
+    /// Fails if either side differs from what the plan has seen, as after somebody else's move.
     /// A move that fails deletes the claims that its plan takes for new.
     pub(super) async fn ensure_unchanged(&self) -> Result<()> {
-        let uids = |deployed: &Deployed| {
+        let versions = |deployed: &Deployed| {
             let objects = deployed.claims.iter().chain(&deployed.controllers);
-            BTreeSet::from_iter(objects.map(|it| view::<PartialObject>(it).uid().to_owned()))
+            let objects = objects.map(view::<PartialObject>);
+            BTreeSet::from_iter(objects.map(|it| (it.uid().to_owned(), it.metadata.generation)))
         };
         let present = Deployed::read(&self.connection.client, &self.query).await?;
         ensure!(
-            uids(&present) == uids(&self.deployed),
+            versions(&present) == versions(&self.deployed),
             "{} has changed since the plan: run the command again",
             self.project.name
         );
-        Ok(())
+        super::engine_side::ensure_unchanged(
+            &self.engine.client,
+            &self.project.name,
+            &self.containers,
+        )
+        .await
     }
 
     pub(super) async fn propose(&self, direction: Direction) -> Result<Proposal> {

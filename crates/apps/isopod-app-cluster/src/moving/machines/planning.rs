@@ -104,7 +104,9 @@ impl<'a> Planner<'a> {
         let binds = binds.map(|mount| PathBuf::from(&mount.source)).collect();
         let paths = self.source.agent.call(&Request::Look(binds)).await?;
         self.check_source().await?;
-        self.check_target().await?;
+        if let Some(target) = &self.target {
+            self.check_target(target).await?;
+        }
 
         let left_releases = self.plan_history().await?;
         let mut rows = BTreeSet::from_iter(left_releases.rows());
@@ -163,8 +165,7 @@ impl<'a> Planner<'a> {
 
     /// Fails if the target has a project of that name. Containers that have never run are those of
     /// a move whose client has died.
-    async fn check_target(&self) -> Result<()> {
-        let Some(target) = &self.target else { return Ok(()) };
+    async fn check_target(&self, target: &Machine) -> Result<()> {
         let (name, to) = (&self.project.name, &self.target_endpoint);
         let place = target.engine.place_of(name).await?;
         ensure!(!matches!(place, Place::Cluster { .. }), "the cluster of {to} has {name} too");

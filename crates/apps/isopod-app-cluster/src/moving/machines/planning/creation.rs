@@ -55,6 +55,8 @@ impl Planner<'_> {
         let _lock = self.source.engine.client.apps().lock(name, "move", |_| {}).await?;
         let public_key = self.source.agent.call(&Request::CreateKey).await?;
         self.check_source().await?;
+        self.check_target(&target).await?;
+        engine_side::ensure_unchanged(&self.source.engine.client, name, &self.containers).await?;
         let admission = target.agent.call(&Request::Admit { public_key }).await?;
 
         match self.prepare(&mut target, admission, proposal).await {
