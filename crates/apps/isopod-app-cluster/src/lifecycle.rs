@@ -129,7 +129,7 @@ impl Deployed {
                 let has_anonymous =
                     controller.claims().any(|name| anonymous.iter().any(|it| it.name() == name));
                 ensure!(
-                    count <= 1 || !has_anonymous,
+                    i64::from(count) <= controller.replicas().max(1) || !has_anonymous,
                     "{service} has an anonymous volume, which replicas cannot share: name the \
                      volume, or use `up --scale` to give each an empty one"
                 );

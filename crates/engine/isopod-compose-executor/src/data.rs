@@ -44,6 +44,15 @@ pub fn place_data(
     let mut locations = recorded.clone();
     for relative in written_paths(project) {
         let own = project.directory.join(&relative);
+        // A new path may contain recorded ones, whose data this checkout lacks.
+        let would_lack_data = !recorded.contains_key(&relative)
+            && recorded.iter().any(|(inner, location)| {
+                inner.starts_with(&relative)
+                    && has_data(location)
+                    && !has_data(&project.directory.join(inner))
+            });
+        let is_down_here = checkout == Checkout::Local { is_running: false };
+
         let known = match locate(&relative, recorded) {
             // A new path below a recorded one does not exist yet, which is no sign of a move.
             Some(_) if !recorded.contains_key(&relative) && !has_data(&own) => continue,
@@ -56,7 +65,7 @@ pub fn place_data(
             // The path is new, and contains recorded ones. An inactive profile must not affect those.
             None if !active.contains(&relative) => continue,
             // The user has gathered the data here while the application is down.
-            None if checkout == (Checkout::Local { is_running: false }) && has_data(&own) => {
+            None if is_down_here && has_data(&own) && !would_lack_data => {
                 replace_location(&mut locations, relative, own);
                 continue;
             }
@@ -67,7 +76,10 @@ pub fn place_data(
             }
         };
         let Checkout::Local { is_running } = checkout else { continue };
-        if known == own || !is_own_preferred(&known, &own, is_running, &project.name)? {
+        if known == own
+            || would_lack_data
+            || !is_own_preferred(&known, &own, is_running, &project.name)?
+        {
             continue;
         }
 
@@ -361,5 +373,16 @@ mod tests {
         let recorded = DataPaths::from([("data".into(), alice.join("data"))]);
         place_data(&mut bob, &recorded, Checkout::Local { is_running: true }).unwrap();
         assert!(sources(&bob, root.path()).starts_with("alice/shop/data alice/shop/data/base "));
+    }
+
+    #[test]
+    fn other_files_in_a_new_parent_do_not_displace_recorded_data() {
+        let root = tempfile::tempdir().unwrap();
+        let alice = checkout(root.path(), "alice", Some("rows")).directory;
+        let mut bob = checkout(root.path(), "bob", Some("README"));
+
+        let recorded = DataPaths::from([("data/rows".into(), alice.join("data/rows"))]);
+        let locations = place_data(&mut bob, &recorded, Checkout::Local { is_running: false });
+        assert_eq!(locations.unwrap()[Path::new("data")], alice.join("data"));
     }
 }

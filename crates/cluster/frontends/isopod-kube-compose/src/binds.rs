@@ -180,7 +180,8 @@ impl Converter<'_> {
         };
 
         // A writable directory with only placeholders counts as empty.
-        let is_read_only = mount.read_only && !self.is_written(path);
+        let mut all = self.all.services.values().flat_map(|service| &service.storage.volumes);
+        let is_read_only = mount.read_only && all.all(|it| it.read_only || it.source != source);
         let is_content = |it: &Entry| is_read_only || !PLACEHOLDERS.contains(&it.path.as_str());
         match entries {
             Ok(entries) if entries.iter().any(is_content) => {

@@ -69,11 +69,11 @@ impl Converter<'_> {
         for (replaced, claim) in &self.target.replaced_paths {
             // The path may be another checkout's. The claim's name tells which end of it is relative.
             let mut ends = replaced.ancestors().filter_map(|root| replaced.strip_prefix(root).ok());
-            if let Some(inner) = ends.find(|end| claim_of_path(end) == *claim)
-                && inner.starts_with(outer)
-                && inner != outer
-                && self.target.claims.contains_key(claim)
-            {
+            let Some(inner) = ends.find(|end| claim_of_path(end) == *claim) else { continue };
+            let is_below = inner.starts_with(outer) && inner != outer;
+            let mut sources = self.spec.storage.volumes.iter().map(|it| Path::new(&it.source));
+            let is_mounted_too = sources.any(|source| source == self.project.directory.join(inner));
+            if is_below && !is_mounted_too && self.target.claims.contains_key(claim) {
                 let [outer, inner] = [outer, inner].map(Path::display);
                 let reason = format!(
                     "./{outer} would lack ./{inner}, which is in the claim {claim}; mount ./{inner} itself"

@@ -88,7 +88,16 @@ impl Converter<'_> {
 
         let mut mounts = Vec::new();
         for entry in &other.storage.volumes_from {
-            mounts.extend(self.inherited_mounts(entry, depth + 1)?);
+            for mount in self.inherited_mounts(entry, depth + 1)? {
+                // An earlier isopod passed no such mount on, so the service may have data of its own there.
+                let path = mount.target.trim_end_matches('/');
+                let own_claim = object_name(&format!("{}{path}", self.service.name));
+                if self.target.claims.contains_key(&own_claim) {
+                    self.omit(FIELD, &format!("{path} stays in the claim {own_claim}"));
+                } else {
+                    mounts.push(mount);
+                }
+            }
         }
         for mount in volumes {
             if mount.kind == "volume" && mount.source.is_empty() {
