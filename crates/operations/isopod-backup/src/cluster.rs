@@ -382,7 +382,8 @@ impl Pod {
 impl PodSpec {
     pub(crate) fn written_host_paths(&self) -> impl Iterator<Item = &Path> {
         let is_written = |volume: &&PodVolume| {
-            let mut mounts = self.containers.iter().flat_map(|container| &container.volume_mounts);
+            let containers = self.containers.iter().chain(&self.init_containers);
+            let mut mounts = containers.flat_map(|container| &container.volume_mounts);
             mounts.any(|mount| mount.name == volume.name && !mount.read_only)
         };
         self.volumes.iter().filter(is_written).flat_map(|it| &it.host_path).map(|it| &*it.path)

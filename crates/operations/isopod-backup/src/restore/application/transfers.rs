@@ -14,7 +14,7 @@ use crate::hooks::{LOAD_KEY, parse_command};
 use crate::manifest::{Dump, Image, Outcome};
 use crate::remote::{self, Invocation};
 use crate::rendezvous::{Barrier, Party};
-use crate::restore::{Options, Outline, Session};
+use crate::restore::{Options, Outline, Session, objects};
 use crate::state::State;
 
 /// The machine on which a task runs.
@@ -134,7 +134,10 @@ pub(super) fn loads(saved: &SavedApplication) -> Result<BTreeMap<String, InBacku
 
         let can_load =
             workloads::template(controller).is_some_and(|it| it.annotation(LOAD_KEY).is_some());
+        // A schedule has no pod to load a dump into.
+        let is_scheduled = objects::kind(controller) == "CronJob";
         if can_load
+            && !is_scheduled
             && !has_all_data
             && let Some(dump) = saved.dump_of(controller.name())
         {
