@@ -82,12 +82,15 @@ impl Engine<'_> {
         }
     }
 
-    /// Reports whether a named volume has data. Returns `None` for a plugin's volume or a network
-    /// share, whose files appear only once it is mounted.
+    /// Reports whether a named volume has data. Returns `None` for a plugin's volume, a network
+    /// share or an existing volume with a size, whose files appear only once it is mounted.
     async fn volume_has_data(&self, name: &str, definition: &Node) -> Result<Option<bool>> {
         let Some(volume) = optional(self.client.volumes().inspect(name).await)? else {
-            let is_elsewhere = definition.get("driver_opts").is_some()
-                || text(definition, "driver").is_some_and(|driver| driver != "local");
+            let options = definition.get("driver_opts");
+            let has_source =
+                options.is_some_and(|it| it.get("device").or(it.get("from")).is_some());
+            let is_elsewhere =
+                has_source || text(definition, "driver").is_some_and(|driver| driver != "local");
             return Ok(if is_elsewhere { None } else { Some(false) });
         };
         if volume.driver != "local" || !volume.options.is_empty() {
@@ -105,6 +108,7 @@ fn anonymous_volume_for_bind(service: &Service, node: &Node, running: &[Mount]) 
     }
 
     let target = PathBuf::from(text(node, "target")?);
+    // The source of a volume reads "the volume NAME".
     let mut binds = running.iter().filter(|old| Path::new(&old.source).is_absolute());
     let bind = binds.find(|old| old.service == service.name && old.target == target)?;
     Some(Mount { source: "an anonymous volume".to_owned(), has_data: false, ..bind.clone() })
