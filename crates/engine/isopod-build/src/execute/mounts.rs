@@ -16,6 +16,7 @@ use isopod_images::{MountOptions, Mounts as StoreMounts};
 use rustix::fs::{CWD, Gid, Mode, OFlags, RenameFlags, Uid, chown, open, renameat_with};
 use rustix::io::Errno;
 use rustix::mount::{OpenTreeFlags, open_tree};
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -29,6 +30,8 @@ pub(super) struct Mounts<'a> {
     views: Vec<View>,
     relays: Vec<Relay>,
     caches: Vec<HeldMount<'a>>,
+    /// The directories of the caches with `sharing=locked`, by their names.
+    locked: BTreeMap<String, PathBuf>,
     scratch: Vec<PathBuf>,
 }
 
@@ -108,6 +111,7 @@ pub(super) fn settle(temporary: &Path, path: &Path) -> std::io::Result<()> {
 /// Prepares the mounts of a step.
 pub(super) fn prepare<'a>(run: &RunStep, work: &Work<'a>) -> Result<Mounts<'a>, BuildError> {
     let mut mounts = Mounts::default();
+    mounts.lock_caches(run, work)?;
     if let Some((name, content)) = &run.script {
         let path = mounts.scratch_file(work, content.as_bytes(), 0o755, (0, 0))?;
         mounts.add(format!("/dev/pipes/{name}"), clone_tree(&path)?, String::new(), true);
@@ -185,6 +189,44 @@ impl<'a> Mounts<'a> {
         Ok(overlay.open(&MountOptions { volatile: true, ..MountOptions::default() })?)
     }
 
+    /// Waits for the step's locked caches. Each is taken once, and all steps take them in the same
+    /// order, so that none waits for itself or for a step that waits for it.
+    fn lock_caches(&mut self, run: &RunStep, work: &Work<'a>) -> Result<(), BuildError> {
+        let locked = run.mounts.iter().filter(|(mount, _)| {
+            mount.kind == MountKind::Cache && mount.sharing == Sharing::Locked
+        });
+        for name in
+            BTreeSet::from_iter(locked.map(|(mount, input)| cache_name(mount, input.as_ref())))
+        {
+            let held = work.cache().take_mount(&name, true, &|| !work.cancel().is_cancelled());
+            let held = held.ok_or(BuildError::Cancelled)?;
+            self.locked.insert(name, held.path.clone());
+            self.caches.push(held);
+        }
+        Ok(())
+    }
+
+    /// Takes a cache without waiting. If it is in use, that is the first numbered directory that is free.
+    fn take_free_cache(
+        &mut self,
+        name: &str,
+        mount: &Mount,
+        work: &Work<'a>,
+    ) -> Result<PathBuf, BuildError> {
+        let exclusive = mount.sharing != Sharing::Shared;
+        let mut held = work.cache().take_mount(name, exclusive, &|| false);
+        let mut number = 1;
+        while held.is_none() && !work.cancel().is_cancelled() {
+            held = work.cache().take_mount(&format!("{name}-{number}"), true, &|| false);
+            number += 1;
+        }
+
+        let held = held.ok_or(BuildError::Cancelled)?;
+        let path = held.path.clone();
+        self.caches.push(held);
+        Ok(path)
+    }
+
     fn cache(
         &mut self,
         mount: &Mount,
@@ -192,23 +234,16 @@ impl<'a> Mounts<'a> {
         work: &Work<'a>,
     ) -> Result<(), BuildError> {
         let name = cache_name(mount, input);
-        let wait = || mount.sharing == Sharing::Locked && !work.cancel().is_cancelled();
-        let exclusive = mount.sharing != Sharing::Shared;
-        let mut held = work.cache().take_mount(&name, exclusive, &wait);
-        // A private mount that is in use takes the first numbered directory that is free.
-        let mut number = 1;
-        while held.is_none() && !work.cancel().is_cancelled() {
-            held = work.cache().take_mount(&format!("{name}-{number}"), true, &|| false);
-            number += 1;
-        }
-        let held = held.ok_or(BuildError::Cancelled)?;
+        let path = match self.locked.get(&name) {
+            Some(path) => path.clone(),
+            None => self.take_free_cache(&name, mount, work)?,
+        };
 
         // A directory that merely cannot be examined is safe: `settle` does not replace it.
-        if !held.path.exists() {
-            self.new_cache(mount, input, work, &held.path)?;
+        if !path.exists() {
+            self.new_cache(mount, input, work, &path)?;
         }
-        let fd = clone_tree(&held.path)?;
-        self.caches.push(held);
+        let fd = clone_tree(&path)?;
         self.add(mount.target.clone(), fd, String::new(), mount.read_only);
         Ok(())
     }
