@@ -17,6 +17,8 @@ pub(crate) struct Traps {
     actions: Vec<Option<Rc<[u8]>>>,
     /// The ERR trap, which runs after a command that `set -e` would end the shell for.
     error: Option<Rc<[u8]>>,
+    /// Whether that trap is running. A failure within it does not run it again.
+    is_in_error_trap: bool,
     /// In a subshell, the parent's traps. `trap` lists them until the subshell sets one.
     listed: Option<Vec<(i32, Rc<[u8]>)>>,
     /// Signals that were ignored when the shell started. Only the bits of `looked_up` are valid.
@@ -169,6 +171,7 @@ impl Traps {
             self.listed = Some(listed);
         }
         self.error = None;
+        self.is_in_error_trap = false;
         self.default_for_program();
         caught::clear();
     }
@@ -282,12 +285,12 @@ impl Shell {
         if self.functions_running > 0 && !self.options.errtrace() {
             return Ok(());
         }
-        // Unset meanwhile, so that a failure within the trap does not run it again.
-        self.traps.error = None;
-        let outcome = self.run_trap(&text);
-        if self.traps.error.is_none() {
-            self.traps.error = Some(text);
+        if self.traps.is_in_error_trap {
+            return Ok(());
         }
+        self.traps.is_in_error_trap = true;
+        let outcome = self.run_trap(&text);
+        self.traps.is_in_error_trap = false;
         outcome
     }
 

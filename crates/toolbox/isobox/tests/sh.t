@@ -739,6 +739,9 @@ $ alias e=echo
 $ eval 'e x'
 x
 
+$ trap 'trap - ERR; echo once' ERR; false; false; true
+once
+
 $ trap 'echo bye' EXIT; echo hi
 hi
 bye
