@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{Seek, SeekFrom};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt};
 use std::path::Path;
 
 use isopod_base::files::FileError;
@@ -154,6 +154,10 @@ impl<'a> Target<'a> {
         let failed = || FileError::at("write", path);
         let file = File::options().read(true).write(true).open(path).map_err(failed())?;
         let device = Device::at(path);
+        let is_block_device = file.metadata().map_err(failed())?.file_type().is_block_device();
+        if is_block_device && device.is_none() {
+            return Err(refuse(format!("cannot tell whether {name} is in use: mount /sys")));
+        }
         if device.as_ref().is_some_and(|device| device.is_busy() || device.number().is_some()) {
             return Err(refuse(format!("{name} is in use, or is a partition")));
         }
