@@ -68,7 +68,9 @@ fn run_with_losses(fake: &mut Fake, command: &Command, random: &mut Random) -> O
                 return conclusion;
             }
             // A failed change of another variable was left running, and still does not work.
-            Err(Fault::Refused(Error::StillPending(_))) if !fake.works("web") => {
+            Err(Fault::Refused(Error::StillPending(_)))
+                if SERVERS.iter().any(|it| !fake.works(it)) =>
+            {
                 fake.steps_left.set(None);
                 return None;
             }
