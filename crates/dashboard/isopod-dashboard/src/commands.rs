@@ -5,27 +5,19 @@
 //! a file or an address.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
-use std::process::{Output, Stdio};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
-use rustix::fs::{MemfdFlags, memfd_create};
 use serde::Deserialize;
-use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 use crate::options::Options;
+use crate::process::{RunMode, execute};
 use crate::reply::Failure;
 use crate::server::Dashboard;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-/// The limit for a command that pulls images, waits for health checks or copies data.
-pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(6 * 60 * 60);
 const COMPOSE_FILES: [&str; 4] =
     ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 
@@ -41,6 +33,17 @@ enum Subject {
     Cluster,
     Store,
     Plan,
+}
+
+impl Subject {
+    fn run_mode(self) -> RunMode {
+        match self {
+            Self::Project | Self::Backup => RunMode::Detached,
+            Self::Machine | Self::ProjectQuery | Self::Cluster | Self::Store | Self::Plan => {
+                RunMode::Attached
+            }
+        }
+    }
 }
 
 /// Each command's words, its subject, and the flags that the page may set.
@@ -204,63 +207,6 @@ pub(crate) fn isopod(dashboard: &Dashboard) -> Command {
     command
 }
 
-/// Returns whether a command with this limit is a long one, which outlives the dashboard.
-fn is_long(timeout: Duration) -> bool {
-    timeout >= LONG_TIMEOUT
-}
-
-/// Runs a command to its end. `name` stands for it in an error.
-pub(crate) async fn execute(
-    name: &str,
-    command: &mut Command,
-    input: &str,
-    timeout: Duration,
-) -> Result<Output, Failure> {
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    // A restore or a deployment never gets SIGKILL, which would leave it no time to clean up.
-    command.kill_on_drop(!is_long(timeout));
-    let failed = |error: io::Error| {
-        Failure::new(StatusCode::SERVICE_UNAVAILABLE, format!("cannot run {name}: {error}"))
-    };
-    let files = if is_long(timeout) { Some(detach(command).map_err(failed)?) } else { None };
-    let mut child = command.spawn().map_err(failed)?;
-
-    let stdin = child.stdin.take();
-    // A command that ends without reading its input says why on its standard error.
-    let feed = async { stdin?.write_all(input.as_bytes()).await.ok() };
-    let work = async { tokio::join!(feed, child.wait_with_output()).1 };
-    let output = tokio::time::timeout(timeout, work).await.map_err(|_| {
-        Failure::new(StatusCode::GATEWAY_TIMEOUT, format!("{name} took more than {timeout:?}"))
-    })?;
-
-    let mut output = output.map_err(failed)?;
-    if let Some([stdout, stderr]) = files {
-        output.stdout = read_from_start(stdout).map_err(failed)?;
-        output.stderr = read_from_start(stderr).map_err(failed)?;
-    }
-    Ok(output)
-}
-
-/// Lets a command outlive the dashboard and its terminal. Returns the files that get its standard
-/// output and error, because a pipe would break.
-fn detach(command: &mut Command) -> io::Result<[File; 2]> {
-    let create = || memfd_create("output", MemfdFlags::CLOEXEC).map(File::from);
-    let (stdout, stderr) = (create()?, create()?);
-    command.stdout(stdout.try_clone()?).stderr(stderr.try_clone()?);
-
-    // Ctrl-C reaches only the terminal's foreground process group. In any other group, ssh would be
-    // suspended if it asked for a passphrase there.
-    command.process_group(0).env("SSH_ASKPASS_REQUIRE", "force");
-    Ok([stdout, stderr])
-}
-
-fn read_from_start(mut file: File) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    file.rewind()?;
-    file.read_to_end(&mut bytes)?;
-    Ok(bytes)
-}
-
 /// Fails if a directory has a compose file, which compose would take for the project's definition.
 fn refuse_compose_file(directory: &Path) -> Result<(), Failure> {
     // Compose runs as the same user, so it cannot read a file that cannot be examined here.
@@ -288,22 +234,20 @@ pub(crate) async fn run(
     dashboard: Arc<Dashboard>,
     invocation: Invocation,
 ) -> Result<Bytes, Failure> {
-    match invocation.subject()? {
-        subject @ (Subject::Project | Subject::Backup) => {
+    let subject = invocation.subject()?;
+    match subject.run_mode() {
+        RunMode::Attached => run_allowed(&dashboard, &invocation, subject).await,
+        RunMode::Detached => {
             let jobs = dashboard.jobs.clone();
-            let work =
-                async move { run_within(&dashboard, &invocation, subject, LONG_TIMEOUT).await };
-            jobs.run(work).await
+            jobs.run(async move { run_allowed(&dashboard, &invocation, subject).await }).await
         }
-        subject => run_within(&dashboard, &invocation, subject, TIMEOUT).await,
     }
 }
 
-async fn run_within(
+async fn run_allowed(
     dashboard: &Dashboard,
     invocation: &Invocation,
     subject: Subject,
-    timeout: Duration,
 ) -> Result<Bytes, Failure> {
     let options = &dashboard.options;
     let mut command = isopod(dashboard);
@@ -328,11 +272,14 @@ async fn run_within(
         Subject::Machine | Subject::Store => {}
     }
 
-    // A long command takes no slot, so that it cannot hold up the page's polling. `acquire` fails
+    // A detached command takes no slot, so that it cannot hold up the page's polling. `acquire` fails
     // only on a closed semaphore, and this one is never closed.
-    let _slot = if is_long(timeout) { None } else { dashboard.command_slots.acquire().await.ok() };
+    let _slot = match subject.run_mode() {
+        RunMode::Attached => dashboard.command_slots.acquire().await.ok(),
+        RunMode::Detached => None,
+    };
     let name = format!("isopod {}", invocation.command);
-    let output = execute(&name, &mut command, &invocation.input, timeout).await?;
+    let output = execute(&name, &mut command, &invocation.input, subject.run_mode()).await?;
     // A status command exits with an error for an unhealthy cluster, and still prints its report.
     let has_report = invocation.command.ends_with("status") && !output.stdout.is_empty();
     if output.status.success() || has_report {
@@ -426,18 +373,5 @@ mod tests {
         assert!(refuse_compose_file(directory.path()).is_ok());
         std::fs::write(directory.path().join("compose.yml"), "").expect("a file");
         assert!(refuse_compose_file(directory.path()).is_err());
-    }
-
-    #[tokio::test]
-    async fn a_long_command_has_its_own_process_group_and_no_pipe() {
-        // The fifth field of stat is the process group.
-        let script = r#"read -r pid _ _ _ group _ </proc/self/stat
-            [ "$pid" = "$group" ] && [ -f /proc/self/fd/1 ] && cat && echo done >&2"#;
-        let mut command = Command::new("sh");
-        command.args(["-c", script]);
-
-        let output = execute("sh", &mut command, "input", LONG_TIMEOUT).await.expect("sh runs");
-        assert_eq!(output.stdout, b"input");
-        assert_eq!(output.stderr, b"done\n");
     }
 }

@@ -14,6 +14,7 @@ mod deploy;
 mod files;
 mod jobs;
 mod options;
+mod process;
 mod reply;
 mod server;
 mod services;

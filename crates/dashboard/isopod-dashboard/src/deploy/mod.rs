@@ -11,8 +11,9 @@ use isopod_base::files::{self, FileError};
 use isopod_compose_executor::git::GitError;
 use serde::Serialize;
 
-use crate::commands::{self, LONG_TIMEOUT};
+use crate::commands;
 use crate::options::Options;
+use crate::process::{self, RunMode};
 use crate::reply::Failure;
 use crate::server::Dashboard;
 use record::{Application, Draft, Format};
@@ -160,7 +161,7 @@ fn kubectl(dashboard: &Dashboard, verb: &str, path: &Path) -> Vec<String> {
 async fn isopod(dashboard: &Dashboard, words: &[String]) -> Result<Output, Failure> {
     let verbs = words.iter().take_while(|word| !word.starts_with('-'));
     let name = format!("isopod {}", Vec::from_iter(verbs.map(String::as_str)).join(" "));
-    commands::execute(&name, commands::isopod(dashboard).args(words), "", LONG_TIMEOUT).await
+    process::execute(&name, commands::isopod(dashboard).args(words), "", RunMode::Detached).await
 }
 
 /// Returns all that a command has printed, as an error if it failed.
