@@ -29,7 +29,10 @@ enum Subject {
     Project,
     /// A question about a compose project.
     ProjectQuery,
+    /// A backup or a restore, which may take long.
     Backup,
+    /// A question about the backup repository.
+    BackupQuery,
     Cluster,
     Store,
     Plan,
@@ -39,9 +42,12 @@ impl Subject {
     fn run_mode(self) -> RunMode {
         match self {
             Self::Project | Self::Backup => RunMode::Detached,
-            Self::Machine | Self::ProjectQuery | Self::Cluster | Self::Store | Self::Plan => {
-                RunMode::Attached
-            }
+            Self::Machine
+            | Self::ProjectQuery
+            | Self::BackupQuery
+            | Self::Cluster
+            | Self::Store
+            | Self::Plan => RunMode::Attached,
         }
     }
 }
@@ -66,7 +72,7 @@ const ALLOWED: &[(&str, Subject, &[&str])] = &[
     ("jobs runs", Subject::ProjectQuery, &["project-name", "cluster", "namespace", "output"]),
     ("jobs run --detach", Subject::Project, &["project-name", "cluster", "namespace"]),
     ("proxy logs --errors", Subject::Machine, &["output", "tail"]),
-    ("backup list", Subject::Backup, &["format"]),
+    ("backup list", Subject::BackupQuery, &["format"]),
     ("backup create", Subject::Backup, &[]),
     (
         "restore",
@@ -138,7 +144,9 @@ impl Invocation {
             Subject::Store => true,
             Subject::Plan => self.operands.is_empty(),
             Subject::Project | Subject::ProjectQuery => self.names_project_and_no_path(),
-            Subject::Machine | Subject::Backup | Subject::Cluster => !has_url,
+            Subject::Machine | Subject::Backup | Subject::BackupQuery | Subject::Cluster => {
+                !has_url
+            }
         }
     }
 
@@ -269,6 +277,10 @@ async fn run_allowed(
             }
         }
         Subject::Backup => invocation.check_restore(options)?,
+        // The page polls, so ssh must not ask on the terminal for an SFTP repository's login.
+        Subject::BackupQuery => {
+            command.env("SSH_ASKPASS_REQUIRE", "force");
+        }
         Subject::Machine | Subject::Store => {}
     }
 
@@ -373,5 +385,17 @@ mod tests {
         assert!(refuse_compose_file(directory.path()).is_ok());
         std::fs::write(directory.path().join("compose.yml"), "").expect("a file");
         assert!(refuse_compose_file(directory.path()).is_err());
+    }
+
+    #[test]
+    fn listing_backups_is_not_a_job() {
+        for (request, expected) in [
+            (r#"{"command": "backup list"}"#, RunMode::Attached),
+            (r#"{"command": "backup create"}"#, RunMode::Detached),
+            (r#"{"command": "restore"}"#, RunMode::Detached),
+        ] {
+            let invocation: Invocation = serde_json::from_str(request).expect("a request");
+            assert_eq!(invocation.subject().expect("allowed").run_mode(), expected, "{request}");
+        }
     }
 }
