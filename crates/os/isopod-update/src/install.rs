@@ -234,8 +234,9 @@ fn lay_out(source: &Directory, disk_bytes: u64, root_bytes: u64, with_bios: bool
     let esp_bytes =
         release.kernel.size.saturating_mul(kernel_copies).clamp(MIN_ESP_BYTES, MAX_ESP_BYTES);
     let verity_bytes = root_bytes / ROOT_TO_VERITY_RATIO;
-    let root = Uuid::root(architecture(source));
-    let verity = Uuid::root_verity(architecture(source));
+    let architecture = architecture(source)?;
+    let root = Uuid::root(architecture);
+    let verity = Uuid::root_verity(architecture);
 
     let mut table = Table::new(true, disk_bytes, SECTOR_BYTES);
     let mut start = MIB / SECTOR_BYTES;
@@ -276,11 +277,11 @@ fn lay_out(source: &Directory, disk_bytes: u64, root_bytes: u64, with_bios: bool
     Ok(table)
 }
 
-fn architecture(source: &Directory) -> Architecture {
-    if source.release().architecture == "aarch64" {
-        Architecture::Arm64
-    } else {
-        Architecture::Amd64
+fn architecture(source: &Directory) -> Result<Architecture> {
+    match source.release().architecture.as_str() {
+        "x86_64" => Ok(Architecture::Amd64),
+        "aarch64" => Ok(Architecture::Arm64),
+        other => Err(refuse(format!("the release is for {other:?}: expected x86_64 or aarch64"))),
     }
 }
 
@@ -296,7 +297,7 @@ fn esp_files(source: &Directory, config: Option<&[u8]>, with_bios: bool) -> Resu
     }
     let (name, entry) = entry.render();
     tree.insert(
-        architecture(source).default_boot_path(),
+        architecture(source)?.default_boot_path(),
         Node::file(source.boot_loader()?, 0o644),
     )?;
     tree.insert("loader/loader.conf", Node::file("timeout 0\neditor no\n", 0o644))?;

@@ -409,3 +409,14 @@ fn an_interrupted_or_unconfirmed_update_leaves_the_old_release() -> Result<()> {
     assert_eq!(boot(&scratch)?, "1");
     Ok(())
 }
+
+#[test]
+fn a_release_of_an_unknown_architecture_is_not_installed() -> Result<()> {
+    let scratch = Scratch::new()?;
+    release(&scratch, 1)?;
+    let description = scratch.read("v1/release.json")?.replace(std::env::consts::ARCH, "riscv64");
+    scratch.write("v1/release.json", description)?;
+    std::fs::File::create(scratch.path("disk"))?.set_len(1 << 30)?;
+
+    scratch.refuses("host install --from v1 disk", "expected x86_64 or aarch64")
+}
