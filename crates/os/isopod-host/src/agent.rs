@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use isopod_base::times::Timestamp;
 use isopod_command::Operands;
 use isopod_fleet::FleetLock;
@@ -227,17 +227,13 @@ fn check_health(host: &Host, baseline: &mut Baseline, deadline: Instant) -> Resu
 /// Fails unless every health program succeeds. One that still runs at the deadline is killed.
 fn run_health_programs(host: &Host, deadline: Instant) -> Result<()> {
     let programs = match std::fs::read_dir(host.path(HEALTH_CHECKS)?) {
-        Ok(programs) => programs,
-        Err(error) => {
-            if error.kind() != std::io::ErrorKind::NotFound {
-                tracing::warn!("cannot list {HEALTH_CHECKS}, so its checks are skipped: {error}");
-            }
-            return Ok(());
-        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+        listing => listing.with_context(|| format!("cannot list {HEALTH_CHECKS}"))?,
     };
     for program in programs {
         let path = program?.path();
-        let mut child = Command::new(&path).stdin(Stdio::null()).spawn()?;
+        let child = Command::new(&path).stdin(Stdio::null()).spawn();
+        let mut child = child.with_context(|| format!("cannot run {}", path.display()))?;
         while child.try_wait()?.is_none() && Instant::now() < deadline {
             sleep(Duration::from_millis(50));
         }
@@ -245,4 +241,24 @@ fn run_health_programs(host: &Host, deadline: Instant) -> Result<()> {
         ensure!(child.wait()?.success(), "{} failed", path.display());
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_command::Parsed;
+    use isopod_ignition::Root;
+
+    use super::*;
+
+    #[test]
+    fn health_checks_that_cannot_be_listed_have_not_passed() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let mut host = Host::new(&Parsed::default());
+        host.root = Root::new(directory.path());
+        run_health_programs(&host, Instant::now())?;
+
+        host.root.write(HEALTH_CHECKS, b"not a directory", 0o644)?;
+        assert!(run_health_programs(&host, Instant::now()).is_err());
+        Ok(())
+    }
 }
