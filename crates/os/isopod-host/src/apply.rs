@@ -289,9 +289,11 @@ fn content_details(node: &Node, place: &Path, fetcher: &Fetcher) -> Result<Vec<S
         return Ok(Vec::new());
     }
 
-    // Others may not read such a file, so it may hold a secret.
-    let is_private = node.mode.is_some_and(|mode| mode & 0o004 == 0);
-    if is_private {
+    // Others may not read such a file, so it may hold a secret. The present mode counts too: the
+    // removed lines come from that file, and appending to it keeps its mode.
+    let becomes_private = node.mode.is_some_and(|mode| mode & 0o004 == 0);
+    let is_private = fs::metadata(place).is_ok_and(|found| found.permissions().mode() & 0o004 == 0);
+    if is_private || becomes_private {
         return Ok(vec!["the contents are not shown, because the file is private".into()]);
     }
     let lines = changed_lines(&before, &after);
@@ -472,5 +474,21 @@ mod tests {
             let change = kernel_change(&config("a b", ""), &config(present, absent));
             assert_eq!(change.expect("a change").details.join(" "), expected);
         }
+    }
+
+    #[test]
+    fn the_plan_hides_a_file_that_is_private_on_the_disk() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let place = directory.path().join("token");
+        fs::write(&place, "secret")?;
+        let node = Node { contents: Resource::at(encode_data_url(b"new")), ..Node::default() };
+        let fetcher = Fetcher::new(&Config::default().ignition)?;
+
+        for (mode, is_shown) in [(0o644, true), (0o600, false)] {
+            fs::set_permissions(&place, fs::Permissions::from_mode(mode))?;
+            let details = content_details(&node, &place, &fetcher)?;
+            assert_eq!(details.concat().contains("secret"), is_shown, "{mode:o}");
+        }
+        Ok(())
     }
 }
