@@ -204,7 +204,8 @@ fn add_run_arguments(host: &Host, command: &mut Command, words: &[&str]) -> Resu
     command.args(operands);
 
     if flags.iter().any(|flag| matches!(flag, ("--replace", None | Some("true")))) {
-        let name = flags.iter().find(|(flag, _)| *flag == "--name").and_then(|(_, name)| *name);
+        // Of several names, the container gets the last.
+        let name = flags.iter().rfind(|(flag, _)| *flag == "--name").and_then(|(_, name)| *name);
         remove_container(host, name.context("--replace needs --name")?)?;
     }
     Ok(())

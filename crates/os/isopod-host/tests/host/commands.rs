@@ -15,6 +15,7 @@ chmod +x root/usr/bin/docker; podman() { isopod host podman --root root -- "$@";
 ln -s ../usr/share/zoneinfo/Asia/Tokyo root/etc/localtime
 podman ps --all; podman volume exists old; echo $?; podman volume exists new; echo $?
 podman network create --ignore old; podman volume create old --ignore; podman network create --ignore --internal new
+podman run --replace --name old --name new web
 podman run -itv a:b --replace --name old --cgroups=split --tz local -p80:80 web --replace --secret x; cat calls
 
 printf one | podman secret create db -; printf two | podman secret create db -; printf two | podman secret create --replace db -
@@ -29,6 +30,7 @@ const PODMAN_OUTPUT: &str = r#"ps --all
 0
 1
 network create --internal new
+run --name=old --name=new web
 run -itv a:b --name=old --env=TZ=Asia/Tokyo -p80:80 web --replace --secret x
 stop
 rm
