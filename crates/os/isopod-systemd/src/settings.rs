@@ -605,4 +605,12 @@ mod tests {
             assert_eq!(extensions.working_directory_may_be_missing, may_be_missing, "{lines}");
         }
     }
+
+    #[test]
+    fn a_double_bang_grants_no_privileges() {
+        for (prefix, is_privileged) in [("", false), ("+", true), ("!", true), ("!!", false)] {
+            let unit = service(&format!("ExecStop={prefix}/b"));
+            assert_eq!(unit.stop[0].privileged, is_privileged, "{prefix}");
+        }
+    }
 }

@@ -98,9 +98,11 @@ pub(crate) fn commands(
             return Err(ValueError::CommandPrefix('@'));
         }
 
+        // `!!` raises privileges only on a kernel without ambient capabilities, before Linux 4.3.
+        let has_single_bang = prefixes.matches('!').count() == 1;
         commands.push(Command {
             ignore_failure: prefixes.contains('-'),
-            privileged: prefixes.contains(['+', '!']),
+            privileged: prefixes.contains('+') || has_single_bang,
             expand: !prefixes.contains(':'),
             ..Command::new(args)
         });
