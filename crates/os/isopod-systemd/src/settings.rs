@@ -271,6 +271,12 @@ impl Settings {
                     _ => return unsupported(),
                 }
             }
+            // An empty span would count as 0, which turns a timeout off. systemd ignores it too.
+            "RestartSec" | "TimeoutSec" | "TimeoutStartSec" | "TimeoutStopSec"
+                if value.is_empty() =>
+            {
+                return unsupported();
+            }
             "RestartSec" => match milliseconds(value)? {
                 Some(delay_ms) => unit.restart_delay_ms = delay_ms,
                 None => return unsupported(),
@@ -612,5 +618,12 @@ mod tests {
             let unit = service(&format!("ExecStop={prefix}/b"));
             assert_eq!(unit.stop[0].privileged, is_privileged, "{prefix}");
         }
+    }
+
+    #[test]
+    fn an_empty_time_span_is_not_taken_for_zero() {
+        assert_eq!(service("TimeoutStopSec=").stop_timeout_ms, DEFAULT_TIMEOUT_MS);
+        assert_eq!(service("TimeoutStartSec=").start_timeout_ms, Some(DEFAULT_TIMEOUT_MS));
+        assert_eq!(service("RestartSec=5\nRestartSec=").restart_delay_ms, 5000);
     }
 }
