@@ -75,22 +75,31 @@ impl Checker<'_> {
         }
 
         self.common_fields(schema, path);
-        let metadata = &schema["properties"]["metadata"];
-        if members(metadata)
-            .any(|(name, _)| !["type", "default", "properties"].contains(&name.as_str()))
-            || members(&metadata["properties"])
-                .any(|(name, _)| name != "name" && name != "generateName")
-        {
+        self.root_metadata(&schema["properties"]["metadata"], path);
+        self.root_defaults(schema, path);
+    }
+
+    /// The server owns the schema of `metadata`, so a definition may restrict only the names.
+    fn root_metadata(&mut self, metadata: &Value, path: &FieldPath) {
+        // `root_defaults` reports a default.
+        let has_other_keyword = members(metadata)
+            .any(|(name, _)| !["type", "default", "properties"].contains(&name.as_str()));
+        let has_other_field = members(&metadata["properties"])
+            .any(|(name, _)| name != "name" && name != "generateName");
+        if has_other_keyword || has_other_field {
             let detail = "must not specify anything other than name and generateName, but metadata is implicitly specified";
             self.errors.push(path.child("properties").at("metadata").forbidden(detail));
         }
+    }
 
-        for (name, property) in members(&schema["properties"]) {
-            let has_default = |schema: &Value| schema.get("default").is_some();
-            if ["apiVersion", "kind", "metadata"].contains(&name.as_str())
-                && (has_default(property)
-                    || members(&property["properties"]).any(|(_, s)| has_default(s)))
-            {
+    /// Refuses defaults in the fields that identify an object.
+    fn root_defaults(&mut self, schema: &Value, path: &FieldPath) {
+        for name in ["apiVersion", "kind", "metadata"] {
+            let property = &schema["properties"][name];
+            let has_default = property.get("default").is_some();
+            let has_nested_default =
+                members(&property["properties"]).any(|(_, field)| field.get("default").is_some());
+            if has_default || has_nested_default {
                 let detail = format!("must not be set in top-level {name}");
                 self.errors
                     .push(path.child("properties").at(name).child("default").forbidden(detail));
@@ -121,7 +130,8 @@ impl Checker<'_> {
         }
         let has_properties = schema.get("properties").is_some();
         let additional = &schema["additionalProperties"];
-        if has_properties && !additional.is_null() && *additional != true {
+        let restricts_additional = !additional.is_null() && *additional != true;
+        if has_properties && restricts_additional {
             let detail = "additionalProperties and properties are mutual exclusive";
             self.errors.push(path.child("additionalProperties").forbidden(detail));
         }
@@ -139,8 +149,10 @@ impl Checker<'_> {
         }
 
         self.branches(schema, path);
-        if let Some(default) = schema.get("default").filter(|_| self.errors.len() == errors_before)
-        {
+
+        // A broken schema cannot judge its default: an invalid pattern, say, matches nothing.
+        let is_valid_schema = self.errors.len() == errors_before;
+        if is_valid_schema && let Some(default) = schema.get("default") {
             self.default(schema, default, &path.child("default"));
         }
     }
@@ -229,10 +241,9 @@ impl Checker<'_> {
             _ => {}
         }
 
-        if schema[LIST_TYPE] == "set"
-            && element["type"] == "object"
-            && element[MAP_TYPE] != "atomic"
-        {
+        // An element of a set is its own key, so it cannot be merged field by field.
+        let has_granular_elements = element["type"] == "object" && element[MAP_TYPE] != "atomic";
+        if schema[LIST_TYPE] == "set" && has_granular_elements {
             let detail = format!("must be atomic as item of a list with {LIST_TYPE}=set");
             self.errors.push(
                 path.child("items").child(MAP_TYPE).invalid(element[MAP_TYPE].clone(), detail),
@@ -242,6 +253,8 @@ impl Checker<'_> {
         for key in keys {
             let property = &element["properties"][text(key)];
             let at = path.child("items.properties").at(text(key));
+            let is_always_present =
+                property.get("default").is_some() || items(&element["required"]).contains(key);
             if property.is_null() {
                 self.errors.push(
                     path.child(LIST_KEYS)
@@ -250,9 +263,7 @@ impl Checker<'_> {
             } else if matches!(text(&property["type"]), "array" | "object") {
                 let detail = format!("must be a scalar type if parent array's {LIST_TYPE} is map");
                 self.errors.push(at.child("type").invalid(property["type"].clone(), detail));
-            } else if property.get("default").is_none()
-                && !items(&element["required"]).contains(key)
-            {
+            } else if !is_always_present {
                 let detail = format!(
                     "this property is in {LIST_KEYS}, so it must have a default or be a required property"
                 );
