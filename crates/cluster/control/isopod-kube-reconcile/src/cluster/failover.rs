@@ -10,7 +10,8 @@ use isopod_kube_types::ConditionType::Ready;
 use isopod_kube_types::batch::Job;
 use isopod_kube_types::coordination::Lease;
 use isopod_kube_types::core::{
-    Node, NodeSelectorOperator, PersistentVolume, PersistentVolumeClaim, Taint, TaintEffect,
+    Node, NodeSelectorOperator, PersistentVolume, PersistentVolumeClaim, PodPhase, Taint,
+    TaintEffect,
 };
 use isopod_kube_types::lean::Pod;
 use isopod_kube_types::{ClaimUse, Meta, MicroTime};
@@ -144,6 +145,18 @@ pub(super) fn evict(plan: &mut Plan<'_>, node: &Node, seen: Millis) {
         if is_singleton(pod) && !plan.has_passed(seen + FENCE_TIME) {
             continue;
         }
+        // Only a finalizer keeps such a pod, so another deletion would change nothing.
+        let is_deleted = pod.metadata.deletion_grace_period_seconds == Some(0);
+        if is_deleted {
+            // A Job holds a singleton until it has ended, which the silent node cannot report.
+            if is_singleton(pod) && is_scheduled_run(cache, pod) {
+                let mut status = pod.status.clone();
+                status.phase = Some(PodPhase::Failed);
+                plan.set_status(pod, &status);
+            }
+            continue;
+        }
+
         let message = match is_scheduled_run(cache, pod) {
             true => format!("Failing Pod {} on the silent node {}", pod.key(), node.name()),
             false => format!("Moving Pod {} off the silent node {}", pod.key(), node.name()),

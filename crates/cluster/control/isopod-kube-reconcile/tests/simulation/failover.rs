@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isopod_kube_reconcile::{Failure, Observed, Query, Verb, Work};
+use isopod_kube_reconcile::{Failure, Observed, Query, Verb, Work, Write};
 use isopod_kube_schema::format_time;
 use serde_json::{Value, json};
 
@@ -110,9 +110,14 @@ impl Scenario {
 
     /// Returns the pods that are deleted, as `NAME@SECOND`.
     fn deletions(&self) -> Vec<String> {
+        self.first_writes(|write| write.verb == Verb::Delete)
+    }
+
+    /// Returns each object's first write that passes a test, as `NAME@SECOND`.
+    fn first_writes(&self, test: fn(&Write) -> bool) -> Vec<String> {
         let mut manager = manager_with(self.objects());
         let mut own_lease = lease("a", self.duration_s, 0);
-        let mut deleted = BTreeMap::new();
+        let mut found = BTreeMap::new();
 
         for second in 0..50 {
             manager.set_clock_offset((self.clock_offset_s)(second) * 1000);
@@ -130,8 +135,8 @@ impl Scenario {
             while let Some((task, work)) = manager.poll(now) {
                 match work {
                     Work::Writes(writes, _) => {
-                        for write in writes.into_iter().filter(|it| it.verb == Verb::Delete) {
-                            deleted.entry(write.key.name).or_insert(second);
+                        for write in writes.into_iter().filter(test) {
+                            found.entry(write.key.name).or_insert(second);
                         }
                         written.push(task);
                     }
@@ -148,7 +153,7 @@ impl Scenario {
                 manager.finish(task, Vec::new(), now);
             }
         }
-        deleted.into_iter().map(|(name, second)| format!("{name}@{second}")).collect()
+        found.into_iter().map(|(name, second)| format!("{name}@{second}")).collect()
     }
 }
 
@@ -243,4 +248,20 @@ fn a_node_stays_silent_across_a_restart_of_the_controllers_until_it_renews() {
         }
         assert_eq!(is_changed, has_renewed);
     }
+}
+
+#[test]
+fn a_singleton_run_that_its_job_holds_is_failed_and_not_deleted_again() {
+    let [mut held, job] = with_job("run", json!({"isopod.io/run-of": "invoices"}), "Running");
+    held["metadata"]["annotations"] = json!({"isopod.io/singleton": "true"});
+    held["metadata"]["finalizers"] = json!(["batch.kubernetes.io/job-tracking"]);
+    held["metadata"]["deletionTimestamp"] = format_time(START_S).into();
+    held["metadata"]["deletionGracePeriodSeconds"] = 0.into();
+    let mut fencing = node("a", json!([]));
+    fencing["metadata"]["annotations"] = json!({"isopod.io/stops-singletons": "true"});
+
+    let scenario = Scenario { further_objects: vec![job, held, fencing], ..Scenario::default() };
+    assert_eq!(scenario.deletions(), ["web@13"]);
+    let failed = scenario.first_writes(|write| write.body["status"]["phase"] == "Failed");
+    assert_eq!(failed, ["run@45"]);
 }
