@@ -11,7 +11,7 @@ use crate::plan::Plan;
 use crate::{Millis, SECOND};
 
 pub(crate) const CERTIFICATES: Controller<CertificateSigningRequest> =
-    Controller::new("certificate-controller", reconcile);
+    Controller::new("certificate-controller", reconcile).only(|_, own| !own.is_terminating());
 
 /// The cleaner reads only metadata, which keeps keys and certificates out of the cache.
 pub(crate) const POD_REQUEST_CLEANER: Controller<dyn Object> =

@@ -55,3 +55,14 @@ fn a_pods_request_is_removed_after_15_minutes() {
         assert_eq!(writes(&mut manager_with([request]), |_| Value::Null).len(), deletions);
     }
 }
+
+#[test]
+fn an_expired_request_with_a_finalizer_is_deleted_once() {
+    let mut request = named("x", json!({"apiVersion": GROUP, "kind": "CertificateSigningRequest"}));
+    request["metadata"]["creationTimestamp"] = ago(25 * 3600);
+    request["metadata"]["finalizers"] = json!(["example.org/hold"]);
+    assert_eq!(writes(&mut manager_with([request.clone()]), |_| Value::Null).len(), 1);
+
+    request["metadata"]["deletionTimestamp"] = ago(0);
+    assert!(writes(&mut manager_with([request]), |_| Value::Null).is_empty());
+}
