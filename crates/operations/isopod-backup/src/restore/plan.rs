@@ -189,8 +189,12 @@ impl<'a> Plan<'a> {
     /// Stops the containers that use the data, and exchanges the old trees for the staged ones.
     fn exchange(&mut self, session: &Session<'_>, staged: &mut Staged<'_>) -> Result<()> {
         let hold = Hold::take(&session.engine_root, &staged.transfers())?;
-        let stopped = self.engine.stop_users(session, &staged.transfers());
-        if let Err(error) = stopped.and_then(|()| staged.check_unused()) {
+        let mut prepare = || {
+            self.engine.stop_users(session, &staged.transfers())?;
+            staged.check_unused()?;
+            staged.spare_new_files(session.manifest, &self.outline.occupied)
+        };
+        if let Err(error) = prepare() {
             drop(hold);
             self.engine.resume(session);
             return Err(error);

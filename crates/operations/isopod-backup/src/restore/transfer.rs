@@ -9,7 +9,7 @@ use isopod_restic::{Error, Stage};
 
 use super::Session;
 use super::files::refuse_if_in_use;
-use crate::manifest::Data;
+use crate::manifest::{Data, Manifest};
 use crate::mounts;
 use crate::output::{note, say, warn, with_progress};
 
@@ -26,6 +26,8 @@ pub(super) struct Staged<'a> {
     pub(super) flawed: Vec<Transfer<'a>>,
     /// The number of files and directories that the repository has lost.
     pub(super) damaged_count: usize,
+    /// The targets that have got their first files since the plan.
+    filled: BTreeSet<PathBuf>,
 }
 
 impl<'a> Staged<'a> {
@@ -76,13 +78,31 @@ impl<'a> Staged<'a> {
         self.stages.iter().try_for_each(|(it, _)| refuse_if_in_use(it.data, &it.target))
     }
 
+    /// Makes [`Staged::install`] keep the files of each target that the plan did not find `occupied`.
+    /// The user has not agreed to lose those.
+    pub(super) fn spare_new_files(
+        &mut self,
+        manifest: &Manifest,
+        occupied: &BTreeSet<PathBuf>,
+    ) -> Result<()> {
+        for (Transfer { data, target }, stage) in &self.stages {
+            let is_planned_loss = occupied.contains(target) || manifest.is_application_record(data);
+            if !is_planned_loss && stage.would_replace_files()? {
+                warn(format!("{} has files that the plan did not find", data.name()));
+                self.filled.insert(target.clone());
+            }
+        }
+        Ok(())
+    }
+
     /// Exchanges the trees. `occupied` are the targets that hold something.
     pub(super) fn install(&mut self, occupied: &BTreeSet<PathBuf>) -> Result<()> {
         for (Transfer { data, target }, stage) in &mut self.stages {
             let name = data.name();
             // The files that the backup lacks may exist only in the previous tree.
             let is_flawed = data.is_partial || !stage.damaged().is_empty();
-            let keeps_previous = is_flawed && occupied.contains(target);
+            let keeps_previous =
+                (is_flawed && occupied.contains(target)) || self.filled.contains(target);
 
             note(format!("Restoring {name}"));
             let previous = stage.install(keeps_previous).with_context(|| name.clone())?;

@@ -83,6 +83,28 @@ fn damage_costs_only_its_files_and_a_repair_makes_prunes_work_again() -> io::Res
 }
 
 #[test]
+fn files_that_appear_after_the_plan_are_kept() -> io::Result<()> {
+    let Some(world) = World::new("restore onto a volume that fills") else { return Ok(()) };
+    let machine = world.machine_with_image("a");
+    let volume = machine.volume("data");
+    fs::write(volume.join("table"), "saved")?;
+    let writes_at_its_stop =
+        "trap 'echo late >/data/order; exit' TERM; echo ready; while sleep 0.1; do :; done";
+    machine.ok("run -d --name db --network none -v data:/data demo sh -c", writes_at_its_stop);
+    eventually("the trap is set", || machine.ok("logs db", "").contains("ready"));
+    machine.ok("backup --exclude image/*", "");
+    fs::remove_file(volume.join("table"))?;
+
+    let report = machine.ok("restore --volume data", "");
+
+    assert_eq!(fs::read_to_string(volume.join("table"))?, "saved");
+    let mut neighbours = fs::read_dir(volume.join(".."))?.flatten();
+    assert!(neighbours.any(|entry| entry.path().join("order").exists()), "{report}");
+    assert!(report.contains("volume/data are kept in"), "{report}");
+    Ok(())
+}
+
+#[test]
 fn no_container_starts_on_held_data() -> io::Result<()> {
     let Some(world) = World::new("restore's hold") else { return Ok(()) };
     let machine = world.machine_with_image("a");

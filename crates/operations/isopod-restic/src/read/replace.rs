@@ -104,6 +104,12 @@ impl Stage {
         self.warnings.iter().map(String::as_str)
     }
 
+    /// Returns whether the target holds anything but directories and stages.
+    #[doc(hidden)]
+    pub fn would_replace_files(&self) -> Result<bool> {
+        has_files(&self.target).map_err(Error::file("read", &self.target))
+    }
+
     /// Puts the tree in its target's place, and returns where the previous one is now, if anywhere.
     ///
     /// With `keeps_previous`, that place is permanent. Otherwise [`remove_stage`] frees it.
@@ -142,6 +148,26 @@ impl Drop for Stage {
             remove(path).ok();
         }
     }
+}
+
+fn has_files(root: &Path) -> io::Result<bool> {
+    let mut pending = vec![root.to_owned()];
+    while let Some(path) = pending.pop() {
+        let metadata = match path.symlink_metadata() {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            metadata => metadata?,
+        };
+        if !metadata.is_dir() {
+            return Ok(true);
+        }
+        for entry in fs::read_dir(&path)? {
+            let entry = entry?;
+            if !is_stage(&entry.file_name()) {
+                pending.push(entry.path());
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Gives the previous tree of a [`Stage::install`] a name that no later restore deletes.
