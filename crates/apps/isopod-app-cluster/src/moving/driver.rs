@@ -1,7 +1,7 @@
 //! Carries out the moves of this machine, inside its server. So no move depends on its client, and
 //! one that is interrupted goes on when the server is back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -161,6 +161,11 @@ impl Driver<'_> {
     async fn check(&mut self) -> Result<()> {
         let plan = &self.record.plan;
         let containers = engine_side::describe(&self.engine, &plan.project).await?;
+        // The client does not hold the engine's lock, so a release may have followed its plan.
+        if let Some(planned) = &plan.container_ids {
+            let present = BTreeSet::from_iter(containers.iter().map(|it| it.id.clone()));
+            ensure!(present == *planned, "its containers have changed since the plan");
+        }
         for service in &plan.running {
             let mut own = containers.iter().filter(|it| it.service == service.name);
             let exists =
@@ -294,8 +299,14 @@ impl Driver<'_> {
     async fn commit(&mut self) -> Result<()> {
         let pairs = self.pairs().await?;
         let due = self.containers_to_start();
-        let Move { plan, containers, progress: Progress { notes, .. }, maintenance: pages, .. } =
-            &mut self.record;
+        let Move {
+            plan,
+            containers,
+            progress: Progress { notes, .. },
+            maintenance: pages,
+            start_failures,
+            ..
+        } = &mut self.record;
         let is_to_cluster = plan.direction == Direction::ToCluster;
         cluster_side::mark_claims(self.client, plan, !is_to_cluster).await?;
         if is_to_cluster {
@@ -307,9 +318,10 @@ impl Driver<'_> {
         } else {
             engine_side::restore_restarts(&self.engine, containers).await?;
             // A reboot since the start has left them stopped. One that fails must not block the commit.
+            start_failures.clear();
             for container in &due {
                 if let Err(error) = engine_side::start_one(&self.engine, container).await {
-                    notes.insert(format!("Warning: {error:#}."));
+                    start_failures.push(format!("{error:#}"));
                 }
             }
             removal::remove_objects(self.client, &plan.query()).await?;

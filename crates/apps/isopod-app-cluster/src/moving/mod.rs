@@ -288,6 +288,14 @@ fn report(record: &Move) -> Result<()> {
         bail!(describe_failure(&plan.project, &record.verdicts, cause));
     }
 
+    ensure!(
+        record.start_failures.is_empty(),
+        "{} has moved to {}, but {}. Fix that, and run `isopod up`",
+        plan.project,
+        place(plan),
+        sanitize(&record.start_failures.join("; "))
+    );
+
     if plan.running.is_empty() {
         writeln!(
             stdout(),

@@ -142,6 +142,8 @@ impl<'a> Planner<'a> {
             domains: BTreeSet::new(),
             wait_timeout_s: wait_timeout(self.flags).as_secs(),
             source_id: None,
+            container_ids: (direction == Direction::ToCluster)
+                .then(|| self.containers.iter().map(|it| it.id.clone()).collect()),
         };
         let mut proposal = Proposal {
             plan,

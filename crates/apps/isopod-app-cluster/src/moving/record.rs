@@ -64,6 +64,9 @@ pub(super) struct Plan {
     /// The stored source of `services`, from which a change of variables makes the next release.
     #[serde(default)]
     pub(super) source_id: Option<String>,
+    /// The engine's containers from which a move to the cluster was planned. Older clients record none.
+    #[serde(default)]
+    pub(super) container_ids: Option<BTreeSet<String>>,
 }
 
 /// The part of a plan that concerns one engine.
@@ -120,6 +123,9 @@ pub(super) struct Move {
     /// The version of each claim's data with which the project returns.
     #[serde(default)]
     pub(super) verdicts: BTreeMap<String, Verdict>,
+    /// The errors of containers that did not start again after a reboot, when it was too late to return.
+    #[serde(default)]
+    pub(super) start_failures: Vec<String>,
     /// The HTTP status of each domain and path that answered before the move.
     pub(super) answers: BTreeMap<String, u16>,
     #[serde(default)]
@@ -170,6 +176,7 @@ impl Move {
             pairs: BTreeMap::new(),
             healthy_claims: BTreeSet::new(),
             verdicts: BTreeMap::new(),
+            start_failures: Vec::new(),
             answers: BTreeMap::new(),
             maintenance: Pages::default(),
             proxy_ports: None,
