@@ -1,5 +1,6 @@
 //! Compares the mounts of the present containers with a goal's, so that no service loses its data.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use isopod_app_service::{Mount, check_mounts};
@@ -44,10 +45,59 @@ impl Engine<'_> {
         for service in services {
             for node in service.items("volumes") {
                 planned.extend(self.planned_mount(&project, service, node).await?);
-                planned.extend(anonymous_volume_for_bind(service, node, &running));
+            }
+            for target in self.anonymous_targets(&project, goal, service).await? {
+                planned.extend(anonymous_volume_for_bind(service, &target, &running));
             }
         }
         Ok(check_mounts(self.name, &running, &planned)?)
+    }
+
+    /// Returns the paths at which a service gets an anonymous volume: those that the compose file
+    /// asks for, and each `VOLUME` of the image at which it mounts nothing.
+    async fn anonymous_targets(
+        &self,
+        project: &Project,
+        goal: &Goal,
+        service: &Service,
+    ) -> Result<BTreeSet<PathBuf>> {
+        let mut targets = self.image_volumes(project, goal, service).await?;
+        for entry in service.words("tmpfs") {
+            let path = entry.split_once(':').map_or(entry.as_str(), |(path, _options)| path);
+            targets.remove(Path::new(path));
+        }
+
+        for node in service.items("volumes") {
+            let Some(target) = text(node, "target").map(PathBuf::from) else { continue };
+            let is_volume = text(node, "type").as_deref() == Some("volume");
+            if is_volume && text(node, "source").is_none() {
+                targets.insert(target);
+            } else {
+                targets.remove(&target);
+            }
+        }
+        Ok(targets)
+    }
+
+    /// Returns the paths that a service's image declares as volumes, as far as they can be judged.
+    async fn image_volumes(
+        &self,
+        project: &Project,
+        goal: &Goal,
+        service: &Service,
+    ) -> Result<BTreeSet<PathBuf>> {
+        // Another container may provide the mounts at those paths.
+        if !service.items("volumes_from").is_empty() {
+            return Ok(BTreeSet::new());
+        }
+
+        let pinned = goal.model.services.get(&service.name).map(|it| it.image_id.clone());
+        let reference =
+            pinned.filter(|id| !id.is_empty()).unwrap_or_else(|| project.image_of(service));
+        // A missing image replaces no container, so no data is at stake.
+        let image = optional(self.client.images().inspect(&reference).await)?;
+        let config = image.and_then(|image| image.config);
+        Ok(config.into_iter().flat_map(|it| it.volumes.into_keys()).map(PathBuf::from).collect())
     }
 
     /// Describes a mount of the compose file. Returns `None` if the mount needs no check, or if its
@@ -101,13 +151,7 @@ impl Engine<'_> {
 }
 
 /// Describes an anonymous volume that takes the place of a bind mount, and so inherits no data.
-fn anonymous_volume_for_bind(service: &Service, node: &Node, running: &[Mount]) -> Option<Mount> {
-    let is_anonymous = text(node, "type")? == "volume" && text(node, "source").is_none();
-    if !is_anonymous {
-        return None;
-    }
-
-    let target = PathBuf::from(text(node, "target")?);
+fn anonymous_volume_for_bind(service: &Service, target: &Path, running: &[Mount]) -> Option<Mount> {
     // The source of a volume reads "the volume NAME".
     let mut binds = running.iter().filter(|old| Path::new(&old.source).is_absolute());
     let bind = binds.find(|old| old.service == service.name && old.target == target)?;

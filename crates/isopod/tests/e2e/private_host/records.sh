@@ -27,6 +27,9 @@ mkdir /var/lib/empty
 VERSION=2 DATA=/var/lib/empty fails 'which is empty' isopod up --wait second
 sed -i 's|volumes: .*|volumes: [/data]}|' second/compose.yaml
 VERSION=2 fails 'anonymous volume' isopod up --wait second
+isopod import --change 'VOLUME /data' rootfs.tar database
+sed -i 's|volumes: .*|image: database}|' second/compose.yaml
+VERSION=2 fails 'anonymous volume' isopod up --wait second
 
 # A change of variables keeps the release that runs, its replicas and its stopped services.
 isopod rollback -p shop --wait 1
