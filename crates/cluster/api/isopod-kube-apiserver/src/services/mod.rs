@@ -22,6 +22,7 @@ use crate::{ApiError, Config, Result, ServiceRange};
 
 /// The first placeholder node port of a dry run, as in Kubernetes.
 const DRY_RUN_PORT_FIRST: u64 = 32_769;
+const PORT_TAKEN: &str = "provided port is already allocated";
 
 /// Assigns cluster IPs and node ports.
 pub(crate) struct ServiceAllocator {
@@ -399,7 +400,13 @@ impl Allocator<'_> {
             check(FieldPath::new("spec.ports").at(index).child("nodePort"), &port["nodePort"])?;
         }
         if has_health_check(spec) {
-            check(FieldPath::new("spec.healthCheckNodePort"), &spec["healthCheckNodePort"])?;
+            let path = FieldPath::new("spec.healthCheckNodePort");
+            let port = &spec["healthCheckNodePort"];
+            // A Service that is already stored with this clash stays writable.
+            if reuses_health_check_port(spec) && !reuses_health_check_port(old) {
+                return Err(self.invalid(path.invalid(port.clone(), PORT_TAKEN)));
+            }
+            check(path, port)?;
         }
         Ok(())
     }
@@ -434,7 +441,7 @@ impl Allocator<'_> {
                 "provided port is not in the valid range. The range of valid ports is {first}-{last}"
             )
         } else if self.ports.contains(&port) {
-            "provided port is already allocated".to_owned()
+            PORT_TAKEN.to_owned()
         } else {
             return Ok(());
         };
@@ -463,6 +470,12 @@ impl Allocator<'_> {
     }
 }
 
+/// Returns whether the port of a Service's health check is also one of its own node ports.
+fn reuses_health_check_port(spec: &Value) -> bool {
+    let Some(number) = spec["healthCheckNodePort"].as_u64() else { return false };
+    items(&spec["ports"]).iter().any(|port| port["nodePort"] == number)
+}
+
 /// Picks a free number at random. The lowest `reserved` numbers, which people assign by hand, are
 /// used last.
 fn pick(
@@ -474,4 +487,36 @@ fn pick(
     let upper = (first + reserved).min(last);
     let start = upper + u128::from_le_bytes(isopod_base::id::random_bytes()) % (last - upper + 1);
     (start..=last).chain(upper..start).chain(first..upper).find(|number| is_free(*number))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_health_check_needs_a_port_of_its_own() {
+        let pools = Pools {
+            service_ranges: vec!["10.43.0.0/16".parse().unwrap()],
+            node_ports: 30_000..=32_767,
+        };
+        let service = |node_port: u16| {
+            json!({"spec": {
+                "type": "LoadBalancer",
+                "externalTrafficPolicy": "Local",
+                "healthCheckNodePort": 30_001,
+                "ports": [{"port": 80, "nodePort": node_port}],
+            }})
+        };
+
+        for (old, new, is_allowed) in [
+            (None, 30_002, true),
+            (None, 30_001, false),
+            (Some(30_002), 30_001, false),
+            (Some(30_001), 30_001, true),
+        ] {
+            let stored = old.map(service);
+            let result = allocate(&pools, State::default(), &mut service(new), stored.as_ref());
+            assert_eq!(result.is_ok(), is_allowed, "from {old:?} to {new}: {result:?}");
+        }
+    }
 }
