@@ -49,17 +49,19 @@ impl Writer {
             self.charge_budget(&call, &pod).await?;
         }
 
+        // The pod may have changed since it was read, or been replaced by one of the same name.
+        options.uid = Some(metadata_text(&pod, "uid").into());
         let condition = json!({"type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI",
             "message": "Eviction API: evicting"});
         self.store
             .edit(&call, |pod| {
+                options.check_preconditions(&call, pod)?;
                 set_condition(pod, condition.clone(), &call.now);
                 Ok(())
             })
             .await?;
 
         // The write above changed the resource version, so only the UID can still identify the pod.
-        options.uid = Some(metadata_text(&pod, "uid").into());
         options.resource_version = None;
         self.delete_admitted(&call, &options).await?;
         Ok(created())
@@ -187,4 +189,57 @@ pub(super) fn created() -> Value {
     let mut status = success();
     status["code"] = 201.into();
     status
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_kube_storage::{Embedded, Storage, Write};
+
+    use super::*;
+    use crate::objects::Objects;
+    use crate::wiring::Wiring;
+    use crate::{Config, Hardening};
+
+    async fn put(objects: &Objects, object: Value) {
+        let key = objects.call_for(&object).key();
+        let revision = objects.storage.get(&key).map_or(0, |stored| stored.revision);
+        objects.storage.put(Write::new(&key, revision, "test"), &object).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn an_eviction_does_not_mark_the_successor_of_its_pod() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let backend = Embedded::open(&directory.path().join("db")).await.unwrap();
+        let storage = Storage::open(Box::new(backend), None).await.unwrap();
+        let wiring = Wiring::new(Config::default(), Hardening::default(), storage).unwrap();
+        let writer = wiring.writer().unwrap();
+        let objects = &writer.objects;
+
+        let pod = |uid: &str| {
+            json!({"apiVersion": "v1", "kind": "Pod", "status": {"phase": "Running"},
+                "metadata": {"namespace": "a", "name": "web-0", "uid": uid}})
+        };
+        let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a"}});
+        let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+            "metadata": {"namespace": "a", "name": "web"},
+            "spec": {"selector": {}}, "status": {"disruptionsAllowed": 1}});
+        for object in [namespace, budget, pod("first")] {
+            put(objects, object).await;
+        }
+
+        // The eviction is held after its first write, which charges the budget.
+        let call = Call { subresource: "eviction".into(), ..objects.call_for(&pod("first")) };
+        let mut eviction = Box::pin(writer.evict(&call, json!({"metadata": {"name": "web-0"}})));
+        let charged = objects.storage.revision() + 1;
+        tokio::select! {
+            biased;
+            reached = objects.storage.wait_for(charged) => reached.unwrap(),
+            result = &mut eviction => panic!("the eviction ended early: {result:?}"),
+        }
+        put(objects, pod("second")).await;
+
+        assert_eq!(eviction.await.unwrap_err().code, 409);
+        let successor = objects.find("Pod", "a", "web-0").unwrap().parse();
+        assert_eq!(successor["status"], json!({"phase": "Running"}));
+    }
 }
