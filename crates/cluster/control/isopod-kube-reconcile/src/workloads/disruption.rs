@@ -123,9 +123,11 @@ fn expected_pods(
     budget: &PodDisruptionBudget,
     selected: &[&Pod],
 ) -> Result<i64, NoController> {
-    let is_percentage = matches!(budget.spec.min_available, Some(IntOrString::String(_)));
-    if budget.spec.max_unavailable.is_none() && !is_percentage {
-        return Ok(selected.len() as i64);
+    match (&budget.spec.max_unavailable, &budget.spec.min_available) {
+        // As in Kubernetes, a budget without a limit expects no pod, and so allows no disruption.
+        (None, None) => return Ok(0),
+        (None, Some(IntOrString::Int(_))) => return Ok(selected.len() as i64),
+        _ => {}
     }
 
     let mut sizes = BTreeMap::new();

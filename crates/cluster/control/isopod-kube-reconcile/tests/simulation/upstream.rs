@@ -256,3 +256,18 @@ fn a_stateful_set_restores_the_index_label() {
         assert_eq!(world.server.objects[&pod].label(INDEX), Some("0"));
     });
 }
+
+#[test]
+fn a_budget_without_a_limit_allows_no_disruption() {
+    for (mut spec, expected) in [(json!({}), "False"), (json!({"minAvailable": 0}), "True")] {
+        spec["selector"] = json!({"matchLabels": {"app": "x"}});
+        let budget = object("policy/v1", "PodDisruptionBudget", spec);
+        let mut pod = object("v1", "Pod", json!({}));
+        pod["metadata"]["labels"] = json!({"app": "x"});
+        pod["status"]["conditions"] = json!([{"type": "Ready", "status": "True"}]);
+
+        let writes = writes(&mut manager_with([pod, budget]), |path| panic!("{path}"));
+        let write = writes.iter().find(|write| write.key.kind == "PodDisruptionBudget").unwrap();
+        assert_eq!(write.body["status"]["conditions"][0]["status"], expected);
+    }
+}
