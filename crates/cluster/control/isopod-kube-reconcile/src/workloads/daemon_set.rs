@@ -130,6 +130,13 @@ fn pod_template(set: &DaemonSet, hash: Option<&str>) -> PodTemplateSpec {
             effect: Some(effect),
             ..Toleration::default()
         };
+        // The first toleration that matches decides, so the template's own must not run out.
+        for own in &mut spec.tolerations {
+            let unlimited = Toleration { toleration_seconds: None, ..own.clone() };
+            if unlimited == toleration {
+                *own = unlimited;
+            }
+        }
         if !spec.tolerations.contains(&toleration) {
             spec.tolerations.push(toleration);
         }

@@ -271,3 +271,18 @@ fn a_budget_without_a_limit_allows_no_disruption() {
         assert_eq!(write.body["status"]["conditions"][0]["status"], expected);
     }
 }
+
+#[test]
+fn a_daemon_tolerates_an_unreachable_node_without_a_time_limit() {
+    simulate(|world| {
+        let unlimited = json!({"key": "node.kubernetes.io/unreachable", "operator": "Exists",
+            "effect": "NoExecute"});
+        let mut limited = unlimited.clone();
+        limited["tolerationSeconds"] = 30.into();
+        let mut set = workload("DaemonSet", json!({}));
+        set["spec"]["template"]["spec"]["tolerations"] = json!([limited]);
+        world.create(set);
+        world.settle(60);
+        assert_eq!(world.server.list("Pod")[0]["spec"]["tolerations"][0], unlimited);
+    });
+}
