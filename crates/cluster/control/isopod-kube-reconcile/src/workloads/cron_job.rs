@@ -35,8 +35,9 @@ struct Run {
 }
 
 fn reconcile<'a>(plan: &mut Plan<'a>, cron: &'a CronJob) {
+    // A Job that is being deleted counts too: its pods may still run, or its time to live may have
+    // ended before its success was recorded.
     let mut jobs = plan.cache.controlled::<Job>(cron);
-    jobs.retain(|job| !job.is_terminating());
     jobs.sort_by_key(|job| job.created());
     let (finished, mut active): (Vec<&Job>, Vec<&Job>) =
         jobs.iter().partition(|job| finished_at(job).is_some());
@@ -79,7 +80,8 @@ fn prune_history(plan: &mut Plan<'_>, cron: &CronJob, finished: &[&Job]) {
         (ConditionType::Failed, cron.spec.failed_jobs_history_limit),
     ] {
         let mut history = finished.to_vec();
-        history.retain(|job| job.status.conditions.is_true(outcome.clone()));
+        history
+            .retain(|job| !job.is_terminating() && job.status.conditions.is_true(outcome.clone()));
         for job in beyond_limit(&history, limit) {
             delete(plan, job);
         }
@@ -99,6 +101,9 @@ fn is_scheduled(cron: &CronJob, job: &Job) -> bool {
 }
 
 fn delete(plan: &mut Plan<'_>, job: &Job) {
+    if job.is_terminating() {
+        return;
+    }
     plan.delete(job)
         .report("SuccessfulDelete", format!("Deleted job {}", job.name()))
         .or_warn("FailedDelete", "Deleted job: {}");

@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use isopod_kube_reconcile::{Key, Limits, Manager, Settings, Work};
+use isopod_kube_reconcile::{Key, Limits, Manager, Settings, Verb, Work};
 use isopod_kube_schema::Object;
 use serde_json::{Value, json};
 
@@ -285,4 +285,21 @@ fn a_daemon_tolerates_an_unreachable_node_without_a_time_limit() {
         world.settle(60);
         assert_eq!(world.server.list("Pod")[0]["spec"]["tolerations"][0], unlimited);
     });
+}
+
+#[test]
+fn a_job_that_is_being_deleted_still_forbids_the_next_run() {
+    for (policy, expected) in [("Forbid", vec![]), ("Replace", vec![Verb::Create])] {
+        let spec = json!({"schedule": "* * * * *", "concurrencyPolicy": policy});
+        let mut cron = named("cron", object("batch/v1", "CronJob", spec));
+        cron["metadata"]["creationTimestamp"] = ago(90);
+        cron["status"]["active"] = json!([{"name": "job", "uid": "job"}]);
+        let mut job = named("job", workload("Job", json!({})));
+        job["metadata"]["ownerReferences"] = json!([cron.as_controller()]);
+        job["metadata"]["deletionTimestamp"] = ago(1);
+
+        let writes = writes(&mut manager_with([cron, job]), |path| panic!("{path}"));
+        let of_jobs = writes.iter().filter(|write| write.key.kind == "Job");
+        assert_eq!(Vec::from_iter(of_jobs.map(|write| write.verb)), expected, "{policy}");
+    }
 }
