@@ -385,3 +385,14 @@ fn a_new_volume_goes_where_most_space_is_left() {
     assert_eq!(outcomes(&mut planner, 0), ["provision"]);
     assert_eq!(planner.expected_node(&Key::new("n", "p")), Some("b"));
 }
+
+#[test]
+fn a_pod_does_not_wait_for_a_reserved_volume_that_is_too_small() {
+    for (size, expected) in [("5Gi", ""), ("1Gi", "provision")] {
+        let mut planner = cluster();
+        add_claim(&mut planner, "data", "5Gi", None);
+        planner.observe(json!({"kind": "PersistentVolume", "metadata": {"name": "v"}, "spec":
+            {"capacity": {"storage": size}, "claimRef": {"namespace": "n", "name": "data"}}}));
+        assert_eq!(place_on_a(&mut planner, "p", "data"), expected, "{size}");
+    }
+}
