@@ -71,6 +71,8 @@ impl Planner {
             ObjectState::Pod(pod) => self.set_pod(&key, pod.as_deref()),
             ObjectState::Node(node) => {
                 self.has_more_room |= self.cluster.set_node(&key.name, node.as_deref());
+                // The pods that wait for volumes on a deleted node must look for another.
+                self.has_new_volumes |= node.is_none();
             }
             ObjectState::Namespace(namespace) => {
                 self.cluster.shares.set_weight(&key.name, namespace.as_deref());
@@ -401,6 +403,9 @@ impl Planner {
         let pod = &self.pods[key];
         let Some(id) = pod.node() else { return };
         let node = &self.cluster.nodes[id];
+        if !node.exists {
+            return self.back_off(key, now);
+        }
         match self.volumes.progress(&key.namespace, &pod.claims, &node.traits.metadata) {
             Progress::Waiting => {}
             Progress::Failed => self.back_off(key, now),

@@ -396,3 +396,15 @@ fn a_pod_does_not_wait_for_a_reserved_volume_that_is_too_small() {
         assert_eq!(place_on_a(&mut planner, "p", "data"), expected, "{size}");
     }
 }
+
+#[test]
+fn a_pod_is_not_bound_to_a_node_that_was_deleted_during_provisioning() {
+    let mut planner = cluster_with_driver(&json!({}));
+    assert_eq!(outcomes(&mut planner, 0), ["provision"]);
+    assert_eq!(planner.expected_node(&Key::new("n", "p")), Some("a"));
+
+    planner.forget("Node", Key::new("", "a"));
+    add_claim(&mut planner, "data", "1Gi", Some("1"));
+    assert!(outcomes(&mut planner, 0).is_empty());
+    assert_eq!(outcomes(&mut planner, 1000), ["b"]);
+}
