@@ -21,6 +21,7 @@ mod library;
 mod macros;
 mod mutation;
 mod operators;
+mod pattern;
 mod types;
 mod value;
 
@@ -28,6 +29,8 @@ pub use check::Program;
 pub use evaluate::{Authorizer, Evaluator};
 #[doc(hidden)]
 pub use mutation::{PatchType, PatchValueError};
+#[doc(hidden)]
+pub use pattern::translate_pattern;
 pub use value::Value;
 
 /// The failure of an expression.

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use regex::{Regex, RegexBuilder};
 
 use crate::Value::{self, Bool, Double, Int, List, String as Text, Uint};
-use crate::{Error, Evaluator, Result, fail};
+use crate::{Error, Evaluator, Result, fail, translate_pattern};
 
 pub(super) const NAMES: &str = "contains startsWith endsWith matches find findAll charAt indexOf lastIndexOf \
     lowerAscii upperAscii trim replace split substring join format strings.quote jsonpatch.escapeKey";
@@ -170,7 +170,7 @@ fn regex(evaluator: &mut Evaluator<'_>, pattern: &str, text: &str) -> Result<Rc<
     }
 
     evaluator.charge(PATTERN_COST)?;
-    let compile = |bytes| RegexBuilder::new(&ascii_classes(pattern)).size_limit(bytes).build();
+    let compile = |bytes| RegexBuilder::new(&translate_pattern(pattern)).size_limit(bytes).build();
     let mut compiled = compile(SMALL_PATTERN_BYTES_MAX);
     if matches!(compiled, Err(regex::Error::CompiledTooBig(_))) {
         evaluator.charge(PATTERN_COST * (PATTERN_BYTES_MAX / SMALL_PATTERN_BYTES_MAX))?;
@@ -180,32 +180,6 @@ fn regex(evaluator: &mut Evaluator<'_>, pattern: &str, text: &str) -> Result<Rc<
         Rc::new(compiled.or_else(|error| fail(format!("error parsing regexp: {error}")))?);
     evaluator.patterns.insert(pattern.to_owned(), Rc::clone(&compiled));
     Ok(compiled)
-}
-
-/// Spells out the Perl classes and the word boundary, which in RE2 cover only ASCII.
-fn ascii_classes(pattern: &str) -> String {
-    let mut out = String::new();
-    let mut chars = pattern.chars();
-    while let Some(c) = chars.next() {
-        if c != '\\' {
-            out.push(c);
-            continue;
-        }
-        match chars.next() {
-            Some('d') => out.push_str("[0-9]"),
-            Some('D') => out.push_str("[^0-9]"),
-            Some('w') => out.push_str("[0-9A-Za-z_]"),
-            Some('W') => out.push_str("[^0-9A-Za-z_]"),
-            Some('s') => out.push_str(r"[\t\n\f\r ]"),
-            Some('S') => out.push_str(r"[^\t\n\f\r ]"),
-            Some('b') => out.push_str(r"(?-u:\b)"),
-            escaped => {
-                out.push(c);
-                out.extend(escaped);
-            }
-        }
-    }
-    out
 }
 
 /// Replaces each clause of the form `%[.PRECISION]VERB` with the next value, and `%%` with `%`.
