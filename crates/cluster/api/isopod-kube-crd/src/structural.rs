@@ -306,11 +306,40 @@ impl Checker<'_> {
         self.branches(schema, path);
     }
 
+    /// Checks that a default survives pruning and satisfies its schema.
     fn default(&mut self, schema: &Value, default: &Value, path: &FieldPath) {
         let mut value = default.clone();
-        if !prune(schema, &mut value, false).is_ok_and(|unknown| unknown.is_empty()) {
-            self.errors.push(path.invalid(default.clone(), "must not have unknown fields"));
+        match prune(schema, &mut value, false) {
+            Ok(unknown) if unknown.is_empty() => {}
+            Ok(_) => {
+                self.errors.push(path.invalid(default.clone(), "must not have unknown fields"));
+            }
+            // Pruning decodes only the metadata of embedded resources.
+            Err(cause) => {
+                let detail = format!("must have valid metadata: {cause}");
+                self.errors.push(path.invalid(default.clone(), detail));
+            }
         }
         self.errors.extend(validate(self.patterns, schema, &value, None, path));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_default_with_bad_metadata_is_refused_with_the_cause() {
+        for (metadata, cause) in
+            [(json!({"name": 1}), "cannot unmarshal"), (json!({"typo": 1}), "unknown fields")]
+        {
+            let default = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata});
+            let pod = json!({"type": "object", EMBEDDED: true, PRESERVE: true, "default": default});
+            let schema = json!({"type": "object", "properties": {"pod": pod}});
+
+            let errors = validate_schema(&Patterns::default(), &schema, &FieldPath::default());
+            assert_eq!(errors.len(), 1, "{errors:?}");
+            assert!(errors[0].detail.contains(cause), "{errors:?}");
+        }
     }
 }
