@@ -69,35 +69,49 @@ struct Account<'a> {
     name: Option<&'a str>,
 }
 
-/// Finds a user by name, or else by number. A number without a line gets the group root.
+/// Finds a user by number or by name. A number without a line gets the group root.
 fn find_account<'a>(passwd: &'a str, user: &str) -> Result<Account<'a>> {
-    let entries = || passwd.lines().map(fields);
-    let entry = entries()
-        .find(|[name, ..]| *name == user)
-        .or_else(|| entries().find(|[_, _, uid, _]| *uid == user));
-    if let Some([name, _, uid, gid]) = entry {
-        return Ok(Account { uid: id(uid)?, gid: id(gid)?, name: Some(name) });
-    }
+    let number = numeric_id(user)?;
+    let entry = passwd.lines().map(fields).find(|[name, _, uid, _]| match number {
+        Some(number) => uid.parse::<u32>() == Ok(number),
+        None => *name == user,
+    });
 
-    match user.parse::<u32>() {
-        Ok(uid) if i32::try_from(uid).is_ok() => Ok(Account { uid, gid: 0, name: None }),
-        _ if user.parse::<i64>().is_ok() => {
-            Err(Error::invalid("uids and gids must be in range 0-2147483647"))
+    match (entry, number) {
+        (Some([name, _, uid, gid]), _) => {
+            Ok(Account { uid: id(uid)?, gid: id(gid)?, name: Some(name) })
         }
-        _ => Err(Error::invalid(format_args!(
+        (None, Some(uid)) => Ok(Account { uid, gid: 0, name: None }),
+        (None, None) => Err(Error::invalid(format_args!(
             "unable to find user {user}: no matching entries in passwd file"
         ))),
     }
 }
 
 fn group_id(group: &str, name: &str) -> Result<u32> {
-    let entry = group.lines().map(fields).find(|fields| fields[0] == name);
-    match (entry, name.parse::<u32>()) {
-        (Some(entry), _) => id(entry[2]),
-        (None, Ok(number)) if i32::try_from(number).is_ok() => Ok(number),
-        _ => Err(Error::invalid(format_args!(
+    if let Some(gid) = numeric_id(name)? {
+        return Ok(gid);
+    }
+    match group.lines().map(fields).find(|[known, ..]| *known == name) {
+        Some([_, _, gid, _]) => id(gid),
+        None => Err(Error::invalid(format_args!(
             "unable to find group {name}: no matching entries in group file"
         ))),
+    }
+}
+
+/// Parses a user or group that is given as a number. Returns `None` for a name.
+///
+/// A number is never looked up as a name. Otherwise an image with the line `1000:x:0:0` would run
+/// as root in spite of `--user 1000`, or of a pod's `runAsUser` and `runAsNonRoot`.
+fn numeric_id(text: &str) -> Result<Option<u32>> {
+    let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
+    if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Ok(None);
+    }
+    match text.parse::<u32>() {
+        Ok(number) if i32::try_from(number).is_ok() => Ok(Some(number)),
+        _ => Err(Error::invalid("uids and gids must be in range 0-2147483647")),
     }
 }
 
@@ -160,7 +174,7 @@ mod tests {
             ("web:7", 33, 7, vec![7]),
             ("1234", 1234, 0, vec![0]),
             ("1234:5", 1234, 5, vec![5]),
-            ("100", 5, 6, vec![6]),
+            ("100", 100, 0, vec![0]),
         ] {
             let user = look_up(PASSWD, GROUP, text, &[]).expect(text);
             assert_eq!(
@@ -183,5 +197,15 @@ mod tests {
         );
         assert!(look_up(PASSWD, GROUP, "web:nogroup", &[]).is_err());
         assert!(look_up("", "", "4294967295", &[]).is_err());
+    }
+
+    #[test]
+    fn an_image_cannot_turn_a_numeric_id_into_root() {
+        let passwd = "1000:x:0:0::/:\n4294967296:x:0:0::/:\n";
+        let group = "2000:x:0:\n3000:x:0:\n";
+
+        let user = look_up(passwd, group, "1000:2000", &["3000".into()]).expect("valid");
+        assert_eq!((user.uid, user.gid, user.additional_gids), (1000, 2000, vec![2000, 3000]));
+        assert!(look_up(passwd, group, "4294967296", &[]).is_err());
     }
 }
