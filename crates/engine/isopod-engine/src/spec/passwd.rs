@@ -42,7 +42,7 @@ fn look_up(passwd: &str, group: &str, user: &str, extra: &[String]) -> Result<Us
         Some(own_group) => gid = group_id(group, own_group)?,
         None => {
             // Without an explicit group, the user also gets the groups that list it as a member.
-            for [_, _, other_gid, members] in group.lines().map(fields) {
+            for [_, _, other_gid, members] in groups(group) {
                 let is_member =
                     name.is_some_and(|name| members.split(',').any(|member| member == name));
                 if is_member {
@@ -92,7 +92,7 @@ fn group_id(group: &str, name: &str) -> Result<u32> {
     if let Some(gid) = numeric_id(name)? {
         return Ok(gid);
     }
-    match group.lines().map(fields).find(|[known, ..]| *known == name) {
+    match groups(group).find(|[known, ..]| *known == name) {
         Some([_, _, gid, _]) => id(gid),
         None => Err(Error::invalid(format_args!(
             "unable to find group {name}: no matching entries in group file"
@@ -121,6 +121,11 @@ fn id(text: &str) -> Result<u32> {
             "the container's user files have an id that is no number: {text:?}"
         ))
     })
+}
+
+/// Returns the entries of a group file, without its comment lines.
+fn groups(group: &str) -> impl Iterator<Item = [&str; 4]> {
+    group.lines().map(fields).filter(|[name, ..]| !name.starts_with('#'))
 }
 
 /// Returns the first four fields of a line; absent ones are empty. They are name, password, UID and
@@ -207,5 +212,11 @@ mod tests {
         let user = look_up(passwd, group, "1000:2000", &["3000".into()]).expect("valid");
         assert_eq!((user.uid, user.gid, user.additional_gids), (1000, 2000, vec![2000, 3000]));
         assert!(look_up(passwd, group, "4294967296", &[]).is_err());
+    }
+
+    #[test]
+    fn a_group_that_is_commented_out_has_no_members() {
+        let user = look_up(PASSWD, " #disk:x:6:web\nssl:x:101:web\n", "web", &[]).expect("valid");
+        assert_eq!(user.additional_gids, [34, 101]);
     }
 }
