@@ -114,11 +114,9 @@ impl NetworkService {
             if v6 && !options.ipv6 {
                 continue;
             }
-            let subnet = match (address, range, old(v6)) {
-                (Some(address), ..) => address.network(),
-                (None, _, Some(old)) => old,
-                (None, Some(range), None) => range.network(),
-                (None, None, None) => self.choose_subnet(v6, &taken)?,
+            let subnet = match settled_subnet(address, range, old(v6)) {
+                Some(subnet) => subnet,
+                None => self.choose_subnet(v6, &taken)?,
             };
             taken.push(subnet);
             let gateway = gateway
@@ -278,6 +276,17 @@ impl NetworkService {
         subnets.sort_by_key(|subnet| subnet.subnet.is_v6());
         Ok(subnets)
     }
+}
+
+/// Returns the default network's subnet, if `bip`, `fixed-cidr` or the record determines it.
+fn settled_subnet(
+    bridge_address: Option<Subnet>,
+    range: Option<Subnet>,
+    recorded: Option<Subnet>,
+) -> Option<Subnet> {
+    // Containers get their addresses from the range, and reach the gateway only within its subnet.
+    let kept = recorded.filter(|subnet| range.is_none_or(|range| subnet.covers(&range)));
+    bridge_address.or(kept).or(range).map(|subnet| subnet.network())
 }
 
 /// Parses the name of a driver with which users can create networks.
@@ -500,5 +509,24 @@ impl NetworkService {
         ]);
         attributes.extend(more.iter().map(|(key, value)| ((*key).to_owned(), value.clone())));
         self.events.emit(EventType::Network, action, &network.id, attributes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_recorded_subnet_stays_only_if_it_covers_the_range() {
+        let subnet = |text: &str| text.parse::<Subnet>().ok();
+        for (bip, range, expected) in [
+            ("", "", "172.17.0.0/16"),
+            ("", "172.17.5.0/24", "172.17.0.0/16"),
+            ("", "10.9.0.0/24", "10.9.0.0/24"),
+            ("10.9.0.1/16", "10.9.0.0/24", "10.9.0.0/16"),
+        ] {
+            let settled = settled_subnet(subnet(bip), subnet(range), subnet("172.17.0.0/16"));
+            assert_eq!(settled, subnet(expected), "{bip}, {range}");
+        }
     }
 }
