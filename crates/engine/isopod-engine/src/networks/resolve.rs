@@ -96,6 +96,11 @@ impl View {
 }
 
 impl JoinedNetwork {
+    /// Returns the `NAME` of `NAME.NETWORK`. The DNS server passes a query's name in lowercase.
+    fn unqualified<'a>(&self, name: &'a str) -> Option<&'a str> {
+        name.strip_suffix(self.name.to_ascii_lowercase().as_str())?.strip_suffix('.')
+    }
+
     /// Returns a container's addresses in this network, if it is called `name` or its ID is among
     /// `link_targets`.
     fn addresses_of(&self, record: &Record, name: &str, link_targets: &[String]) -> Vec<IpAddr> {
@@ -121,8 +126,7 @@ impl Names for View {
         for network in self.networks() {
             let mut found = self.in_network(&service, &network, name, true);
             if found.is_empty()
-                && let Some(short) =
-                    name.strip_suffix(&network.name).and_then(|rest| rest.strip_suffix('.'))
+                && let Some(short) = network.unqualified(name)
             {
                 // A reverse lookup gives this form, which must lead back to the same address.
                 found = self.in_network(&service, &network, short, false);
@@ -301,5 +305,17 @@ impl NetworkService {
         }
         let program = self.config.program.as_deref().unwrap_or(Path::new("/proc/self/exe"));
         Ok(hold_sockets(program, &self.config.exec_root, std::process::id())?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_network_with_capitals_qualifies_names() {
+        let network = JoinedNetwork { id: String::new(), name: "Shop".into(), links: Vec::new() };
+        assert_eq!(network.unqualified("db.shop"), Some("db"));
+        assert_eq!(network.unqualified("db.workshop"), None);
     }
 }
