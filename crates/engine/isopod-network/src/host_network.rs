@@ -677,7 +677,7 @@ impl HostNetwork {
             let index = self.make_bridge(&links, bridge)?.index;
             let own = |link: &&Link| ports.get(&link.name) == Some(&bridge.zone.bridge);
             for link in present.iter().filter(own).filter(|link| link.master != index) {
-                links.set_master(link.index, index)?;
+                links.set_master(link.index, index, !bridge.icc)?;
             }
         }
         Ok(())

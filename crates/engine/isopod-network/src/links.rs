@@ -180,15 +180,7 @@ impl Links {
         requests.message(NEW_LINK, netlink::ACK, |w| {
             w.raw(&link_header(0, IFF_UP));
             w.put_text(IFLA_IFNAME, pair.name);
-            w.nest(IFLA_LINKINFO, |w| {
-                w.put_text(IFLA_INFO_SLAVE_KIND, "bridge");
-                w.nest(IFLA_INFO_SLAVE_DATA, |w| {
-                    // Where the kernel passes bridged packets to nftables, a container that asks
-                    // itself by the host's address gets its packets back by the same port.
-                    w.put(IFLA_BRPORT_MODE, &[1]);
-                    w.put(IFLA_BRPORT_ISOLATED, &[u8::from(pair.isolated)]);
-                });
-            });
+            put_port_flags(w, pair.isolated);
         });
         self.execute(format!("create veth pair {} and {}", pair.name, pair.peer_name), &requests)
     }
@@ -235,11 +227,16 @@ impl Links {
     }
 
     /// Makes an interface a port of a bridge and brings it up.
-    pub(crate) fn set_master(&self, index: u32, bridge: u32) -> Result<()> {
+    pub(crate) fn set_master(&self, index: u32, bridge: u32, isolated: bool) -> Result<()> {
         let mut requests = Writer::default();
         requests.message(NEW_LINK, netlink::ACK, |w| {
             w.raw(&link_header(index, IFF_UP));
             w.put_u32(IFLA_MASTER, bridge);
+        });
+        // The kernel drops a port's flags when the port leaves its bridge.
+        requests.message(NEW_LINK, netlink::ACK, |w| {
+            w.raw(&link_header(index, IFF_UP));
+            put_port_flags(w, isolated);
         });
         self.execute(format!("attach interface {index} to its bridge"), &requests)
     }
@@ -453,6 +450,19 @@ const IPV6_MIN_MTU: u32 = 1280;
 
 fn has_ipv6() -> bool {
     std::path::Path::new("/proc/sys/net/ipv6").exists()
+}
+
+/// Adds the flags of a container's bridge port: hairpin mode, and isolation from other containers.
+fn put_port_flags(w: &mut Writer, isolated: bool) {
+    w.nest(IFLA_LINKINFO, |w| {
+        w.put_text(IFLA_INFO_SLAVE_KIND, "bridge");
+        w.nest(IFLA_INFO_SLAVE_DATA, |w| {
+            // Where the kernel passes bridged packets to nftables, a container that asks
+            // itself by the host's address gets its packets back by the same port.
+            w.put(IFLA_BRPORT_MODE, &[1]);
+            w.put(IFLA_BRPORT_ISOLATED, &[u8::from(isolated)]);
+        });
+    });
 }
 
 /// No link-local address, and none of the traffic that comes with it. The kernel takes that for an
