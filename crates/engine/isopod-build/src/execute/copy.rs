@@ -112,7 +112,7 @@ impl<'a> Prepared<'a> {
         };
 
         // An image's or stage's files never change, so their digest is computed once.
-        let mut memo = Key::new("sum");
+        let mut memo = Key::new("sum with xattrs");
         memo.text(identity).list(&self.copy.sources).list(&self.copy.exclude);
         let memo = memo.finish();
         if let Some(sum) = work.cache().sum(&memo) {

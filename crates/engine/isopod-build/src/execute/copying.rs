@@ -15,6 +15,9 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
+/// The kernel's limit for an extended attribute's value, and for the list of names (xattr(7)).
+pub(super) const XATTR_BYTES_MAX: usize = 64 << 10;
+
 /// Options for copying files.
 pub(super) struct Copier<'a> {
     /// Owner of everything; the source's own if absent.
@@ -204,16 +207,27 @@ fn copy_bytes(from: &OwnedFd, to: &OwnedFd) -> io::Result<()> {
     io::copy(&mut from, &mut to).map(|_| ())
 }
 
+/// Returns the sorted names of the extended attributes that a copy keeps. A file whose attributes
+/// cannot be listed, as on a file system without them, has none.
+pub(super) fn kept_xattrs(file: BorrowedFd<'_>) -> Vec<Vec<u8>> {
+    let mut list = vec![0u8; XATTR_BYTES_MAX];
+    let Ok(length) = flistxattr(file, &mut list[..]) else { return Vec::new() };
+
+    let mut kept = Vec::new();
+    for name in list[..length].split(|byte| *byte == 0) {
+        let is_users = name.starts_with(b"user.") && !name.starts_with(b"user.overlay.");
+        if is_users || name == b"security.capability" {
+            kept.push(name.to_vec());
+        }
+    }
+    kept.sort();
+    kept
+}
+
 /// Attributes that the file system does not take are left out.
 fn copy_xattrs(from: BorrowedFd<'_>, to: &OwnedFd) {
-    let mut list = vec![0u8; 64 << 10];
-    let Ok(length) = flistxattr(from, &mut list[..]) else { return };
-    for name in list[..length].split(|byte| *byte == 0).filter(|name| !name.is_empty()) {
-        let wanted = name == b"security.capability" || name.starts_with(b"user.");
-        if !wanted || name.starts_with(b"user.overlay.") {
-            continue;
-        }
-        let mut value = vec![0u8; 64 << 10];
+    for name in kept_xattrs(from).iter().map(Vec::as_slice) {
+        let mut value = vec![0u8; XATTR_BYTES_MAX];
         let copied = fgetxattr(from, name, &mut value[..])
             .and_then(|length| fsetxattr(to, name, &value[..length], XattrFlags::empty()));
         if let Err(error) = copied {

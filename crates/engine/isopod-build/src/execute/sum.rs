@@ -1,11 +1,12 @@
 //! Adds the files that a step reads to its cache key. Their times do not count, as with docker.
 
+use super::copying::{XATTR_BYTES_MAX, kept_xattrs};
 use super::key::Key;
 use super::known_sums;
 use super::source::Match;
 use super::tree::{self, DEPTH, enter, names, stat_at};
 use isopod_dockerfile::IgnoreList;
-use rustix::fs::{FileType, Mode, OFlags, Stat, openat, readlinkat};
+use rustix::fs::{FileType, Mode, OFlags, Stat, fgetxattr, openat, readlinkat};
 use std::ffi::OsStr;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -25,7 +26,7 @@ pub(super) struct Summing<'a> {
 enum Pass {
     /// Its inode, size and change time, which need no read. The field is the current time.
     Versions(SystemTime),
-    /// Its bytes.
+    /// Its bytes and its extended attributes.
     Content,
 }
 
@@ -146,7 +147,25 @@ fn add_file(
 ) -> io::Result<()> {
     match pass {
         Pass::Versions(now) => known_sums::add_version(key, stat, now),
-        Pass::Content => add_content(key, open()?.into(), stat)?,
+        Pass::Content => {
+            let file = open()?;
+            add_xattrs(key, file.as_fd())?;
+            add_content(key, file.into(), stat)?;
+        }
+    }
+    Ok(())
+}
+
+/// Adds the extended attributes that a copy keeps, such as the capabilities from `setcap`. They
+/// stay out of the portable digest, since two checkouts of one commit can differ in them.
+fn add_xattrs(key: &mut Key, file: BorrowedFd<'_>) -> io::Result<()> {
+    for name in kept_xattrs(file) {
+        let mut value = vec![0u8; XATTR_BYTES_MAX];
+        let length = fgetxattr(file, name.as_slice(), &mut value[..])?;
+
+        let mut attribute = Key::new("xattr");
+        attribute.bytes(&name).bytes(&value[..length]);
+        key.local(&attribute.finish());
     }
     Ok(())
 }
@@ -162,5 +181,29 @@ fn add_content(key: &mut Key, mut file: std::fs::File, stat: &Stat) -> io::Resul
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_extended_attribute_changes_the_key() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = std::fs::File::open(directory.path()).unwrap();
+        let file = std::fs::File::create(directory.path().join("server")).unwrap();
+        let exclude = IgnoreList::default();
+        let summing = Summing { owners: true, exclude: &exclude };
+        let sum = || {
+            let mut key = Key::new("test");
+            summing.add(&mut key, root.as_fd(), &[Match::default()]).unwrap();
+            key.finish()
+        };
+
+        let plain = sum();
+        assert_eq!(sum(), plain);
+        rustix::fs::fsetxattr(&file, "user.role", b"web", rustix::fs::XattrFlags::empty()).unwrap();
+        assert_ne!(sum(), plain);
     }
 }
