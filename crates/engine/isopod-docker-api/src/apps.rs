@@ -288,6 +288,8 @@ pub(crate) fn record(data_root: &Path, name: &str) -> io::Result<Option<Applicat
     let at_path = |error: io::Error| io::Error::other(format!("{}: {error}", path.display()));
     match std::fs::read(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        // A stray file among the directories is no application.
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(None),
         bytes => serde_json::from_slice(&bytes.map_err(at_path)?).map_err(|it| at_path(it.into())),
     }
 }
@@ -316,5 +318,15 @@ mod tests {
 
         std::fs::write(data_root.path().join(DIRECTORY), "").expect("writable");
         assert!(names(data_root.path()).is_err());
+    }
+
+    #[test]
+    fn a_stray_file_is_no_application() {
+        let data_root = tempfile::tempdir().expect("temporary directory");
+        let directory = data_root.path().join(DIRECTORY);
+        std::fs::create_dir(&directory).expect("writable");
+        std::fs::write(directory.join("shop.tar"), "").expect("writable");
+
+        assert!(matches!(record(data_root.path(), "shop.tar"), Ok(None)));
     }
 }
