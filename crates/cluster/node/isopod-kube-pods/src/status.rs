@@ -256,9 +256,11 @@ fn phase(input: &StatusInput<'_>) -> PodPhase {
         // A success before a restart of all containers no longer counts.
         let epoch = observed.containers.iter().filter_map(|run| run.epoch).max();
         let is_in_last_epoch = |run: &Container| run.epoch.is_none() || run.epoch == epoch;
+        // A run that never started, or whose end is unknown, also has the exit code 0.
+        let has_completed = |run: &Container| run.state == State::Exited && run.exit_code == 0;
         let succeeded = progress.failure.is_none()
             && outcome(pod, observed) != Some(PodPhase::Failed)
-            && runs.all(|run| run.is_some_and(|run| run.exit_code == 0 && is_in_last_epoch(run)));
+            && runs.all(|run| run.is_some_and(|run| has_completed(run) && is_in_last_epoch(run)));
         return if succeeded { PodPhase::Succeeded } else { PodPhase::Failed };
     }
 

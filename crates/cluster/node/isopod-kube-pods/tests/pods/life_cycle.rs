@@ -194,6 +194,18 @@ fn phases_and_conditions() {
 }
 
 #[test]
+fn a_pod_succeeds_only_if_each_container_has_exited() {
+    for (state, expected) in
+        [(State::Exited, "Succeeded"), (State::Created, "Failed"), (State::Unknown, "Failed")]
+    {
+        let mut observed = observe("a:exit=0 b:exit=0");
+        observed.containers[1].state = state;
+        let status = status(&pod("Never", "a b"), &observed, true, &PodStatus::default(), at(1001));
+        assert_eq!(status.phase.unwrap().to_string(), expected, "{state:?}");
+    }
+}
+
+#[test]
 fn a_status_does_not_change_with_time() {
     let (pod, observed) = (pod("Always", "i a"), observe("a:running,ready a:exit=1 i:exit=0"));
     let first = status(&pod, &observed, false, &PodStatus::default(), at(1001));
