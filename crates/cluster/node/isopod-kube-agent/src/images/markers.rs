@@ -53,10 +53,15 @@ impl Markers {
         writeln!(file, "{}", full_name(reference))
     }
 
-    /// Returns whether a user of the engine has claimed an image, by giving it a further tag.
+    /// Returns whether a user of the engine has claimed an image, by giving it a tag of their own.
     pub(super) fn is_claimed(&self, id: &str, tags: &[String]) -> bool {
-        // An earlier release recorded no names, so a sole tag is taken for the agent's.
-        tags.len() > 1 && !tags.iter().all(|tag| self.has_name(id, tag))
+        // An earlier release recorded no names, so without a list a sole tag is taken for the
+        // agent's. With a list it is checked, because the agent's tag may have moved on.
+        let lacks_list = matches!(self.names_path(id).try_exists(), Ok(false));
+        if lacks_list && tags.len() == 1 {
+            return false;
+        }
+        !tags.iter().all(|tag| self.has_name(id, tag))
     }
 
     /// Returns whether the agent has given an image this name. If the list cannot be read, the name
@@ -166,6 +171,19 @@ mod tests {
         assert!(markers.is_claimed("sha256:a", &tags));
         markers.remove("sha256:a");
         assert!(markers.is_claimed("sha256:a", &tags[..2]));
+    }
+
+    #[test]
+    fn a_users_tag_keeps_an_image_after_the_agents_tag_has_moved_on() {
+        let directory = tempfile::tempdir().unwrap();
+        let markers = Markers(directory.path().into());
+        let tags = ["web:backup".to_owned()];
+        markers.record_name("sha256:a", "web:latest").unwrap();
+
+        assert!(markers.is_claimed("sha256:a", &tags));
+        assert!(!markers.is_claimed("sha256:a", &["web:latest".to_owned()]));
+        assert!(!markers.is_claimed("sha256:a", &[]));
+        assert!(!markers.is_claimed("sha256:unlisted", &tags));
     }
 
     #[test]
