@@ -4,7 +4,7 @@ use isopod_kube_types::core::{ContainerPort, Taint, TaintEffect};
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_oci::defaults::is_safe_sysctl;
 
-use crate::pod::Pod;
+use crate::pod::{Pod, Role};
 use crate::resources::{self, Amounts, Qos};
 use crate::status::Reason;
 
@@ -185,8 +185,11 @@ fn check_support(pod: &Pod) -> Result<(), Reason> {
     Err(Reason::new("UnsupportedFeature", message))
 }
 
+/// Returns the host ports that a pod holds. The scheduler does not count those of plain init
+/// containers, and would go on binding pods that the node rejected for them.
 fn host_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
-    pod.containers().flat_map(|(_, spec)| &spec.ports).filter(|port| port.host_port > 0)
+    let holders = pod.containers().filter(|(role, _)| *role != Role::Init);
+    holders.flat_map(|(_, spec)| &spec.ports).filter(|port| port.host_port > 0)
 }
 
 fn ports_conflict(a: &ContainerPort, b: &ContainerPort) -> bool {

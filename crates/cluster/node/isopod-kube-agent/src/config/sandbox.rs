@@ -6,7 +6,7 @@ use std::path::Path;
 use isopod_cri::v1;
 use isopod_kube_pods::names::Resolver;
 use isopod_kube_pods::resources::{CgroupLimits, to_amounts};
-use isopod_kube_pods::typed::{Pod, sysctl_name};
+use isopod_kube_pods::typed::{Pod, Role, sysctl_name};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{ContainerPort, DnsPolicy, Protocol, Sysctl};
 
@@ -39,7 +39,9 @@ pub(crate) fn sandbox(
     let sysctls = spec.security_context.iter().flat_map(|context| &context.sysctls);
     let sysctls =
         sysctls.map(|Sysctl { name, value, other: _ }| (sysctl_name(name), value.clone()));
-    let ports = spec.init_containers.iter().chain(&spec.containers).flat_map(|it| &it.ports);
+    // The host port of a plain init container is not reserved, so another pod may have it.
+    let holders = pod.containers().filter(|(role, _)| *role != Role::Init);
+    let ports = holders.flat_map(|(_, container)| &container.ports);
     // A runtime that puts the pod into a virtual machine sizes that with the overhead.
     let overhead = to_amounts(&spec.overhead);
     let overhead = (!overhead.is_empty()).then(|| CgroupLimits::new(&overhead, &overhead));

@@ -49,6 +49,23 @@ fn admission() {
 }
 
 #[test]
+fn of_the_init_containers_only_sidecars_hold_host_ports() {
+    let plain = json!({"ports": [{"hostPort": 80}]});
+    let sidecar = json!({"ports": [{"hostPort": 80}], "restartPolicy": "Always"});
+    let node = Admission {
+        node: &typed(json!({})),
+        allocatable: &[("pods".into(), 2)].into(),
+        others: &[pod(json!({"containers": [plain]}))],
+        pressure: &[],
+        unsafe_sysctls: &[],
+    };
+    for (init, expected) in [(plain, ""), (sidecar, "NodePorts")] {
+        let verdict = node.admit(&pod(json!({"initContainers": [init]})));
+        assert_eq!(verdict.err().unwrap_or_default().reason, expected, "{init}");
+    }
+}
+
+#[test]
 fn only_a_toleration_of_the_taint_admits_under_memory_pressure() {
     let node = Admission {
         node: &typed(json!({})),
