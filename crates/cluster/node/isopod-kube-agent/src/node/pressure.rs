@@ -68,7 +68,7 @@ pub(crate) async fn relieve_pressure(agent: Arc<Agent>) {
             agent.node_changed.notify_one();
         }
 
-        if let Some(shortage) = shortages.first() {
+        if let Some(shortage) = most_urgent(&shortages) {
             evict_one(&agent, shortage).await;
         }
         if collected_at.elapsed() >= IMAGE_GC_INTERVAL {
@@ -103,6 +103,12 @@ fn find_shortages(agent: &Agent, images: Option<FileSystem>) -> Vec<Shortage> {
         })
     });
     crossed.collect()
+}
+
+/// Returns the shortage to evict for in this round. Memory comes first, as with the kubelet. The
+/// disk comes last, because its shortage lasts while [`is_worth_evicting`] spares every pod.
+fn most_urgent(shortages: &[Shortage]) -> Option<&Shortage> {
+    shortages.iter().min_by_key(|it| (it.signal != Signal::Memory, it.is_of_disk()))
 }
 
 /// Removes all images that may be collected, and returns whether that has freed any space.
@@ -292,4 +298,21 @@ fn excess(pod: &Pod, usage: &PodUsage) -> Option<String> {
     (usage.total().bytes > limit.unsigned_abs()).then(|| {
         format!("Pod ephemeral local storage usage exceeds the total limit of containers {limit}. ")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_does_not_hide_another_shortage() {
+        for (signals, expected) in [
+            ([Signal::NodeFs, Signal::Memory], Signal::Memory),
+            ([Signal::NodeFs, Signal::Pids], Signal::Pids),
+            ([Signal::Pids, Signal::Memory], Signal::Memory),
+        ] {
+            let shortages = signals.map(|signal| Shortage { signal, minimum: 1, available: 0 });
+            assert_eq!(most_urgent(&shortages).map(|it| it.signal), Some(expected));
+        }
+    }
 }
