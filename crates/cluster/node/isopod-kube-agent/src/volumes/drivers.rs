@@ -156,6 +156,9 @@ pub(crate) async fn register_plugins(agent: Arc<Agent>) {
                 let path = socket.path.display();
                 tracing::debug!(socket = %path, "cannot register a plugin: {error}");
                 is_settled = false;
+                // A timeout may fall between adding the driver and writing the CSINode, and no
+                // later round registers a driver that is known.
+                is_published &= !lock(registered).contains_key(&socket);
             }
             // A registration that has timed out may still have added the driver.
             if let Some(driver) = lock(registered).get(&socket) {
