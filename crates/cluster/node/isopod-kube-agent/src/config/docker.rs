@@ -4,6 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
+use isopod_base::signals;
 use isopod_cri::v1;
 use isopod_kube_pods::typed::{ContainerSpec, Pod};
 use isopod_kube_types::Meta;
@@ -56,16 +57,16 @@ pub(super) fn gateway_hosts(pod: &Pod, node_ips: &[String]) -> String {
     names.flat_map(|name| node_ips.iter().map(move |ip| format!("{ip}\t{name}\n"))).collect()
 }
 
-/// Parses a signal as Docker does: by number, or by name with or without `SIG`.
+/// Parses a signal as Docker does: by number, or by name in any case, with or without `SIG`.
 fn signal(name: &str) -> Option<v1::Signal> {
-    const BY_NUMBER: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT \
-         STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS";
-    let name = match name.parse::<usize>() {
-        Ok(number) => BY_NUMBER.split(' ').nth(number.checked_sub(1)?)?,
-        Err(_) => name.trim_start_matches("SIG"),
-    };
-    // CRI spells `SIGRTMIN+1` as `SIGRTMINPLUS1`.
-    v1::Signal::from_str_name(&format!("SIG{}", name.replace('+', "PLUS").replace('-', "MINUS")))
+    let number = name.parse::<i32>().ok().or_else(|| signals::number(name))?;
+
+    // CRI has numbers of its own, from 1, and spells `SIGRTMIN+1` as `SIGRTMINPLUS1`.
+    let mut known = (1..i32::MAX).map_while(|value| v1::Signal::try_from(value).ok());
+    known.find(|signal| {
+        let name = signal.as_str_name().replace("PLUS", "+").replace("MINUS", "-");
+        signals::number(&name) == Some(number)
+    })
 }
 
 /// Returns the owner and group of a projected volume's files, if the pod names them.
@@ -91,4 +92,26 @@ pub(crate) fn change_owner(pod: &Pod, volume: &Path, files: &[PathBuf]) -> std::
     let Some((uid, gid)) = file_owner(pod, volume) else { return Ok(()) };
     let own = |file| std::os::unix::fs::chown(volume.join(file), Some(uid), Some(gid));
     files.iter().try_for_each(own)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::signal;
+
+    #[test]
+    fn a_stop_signal_is_parsed_as_docker_does() {
+        for (text, expected) in [
+            ("6", Some("SIGABRT")),
+            ("TERM", Some("SIGTERM")),
+            ("sigint", Some("SIGINT")),
+            ("37", Some("SIGRTMINPLUS3")),
+            ("SIGRTMAX-1", Some("SIGRTMAXMINUS1")),
+            ("64", Some("SIGRTMAX")),
+            ("0", None),
+            ("65", None),
+            ("FOO", None),
+        ] {
+            assert_eq!(signal(text).map(|it| it.as_str_name()), expected, "{text}");
+        }
+    }
 }
