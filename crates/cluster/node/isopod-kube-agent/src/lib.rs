@@ -137,12 +137,14 @@ async fn blocking<T: Send + 'static>(
 
 /// Reads a file of the host that pods inherit. They start without it if it cannot be read.
 fn read_host_file(path: &std::path::Path) -> String {
-    std::fs::read_to_string(path).unwrap_or_else(|error| {
+    let bytes = std::fs::read(path).unwrap_or_else(|error| {
         if error.kind() != std::io::ErrorKind::NotFound {
             tracing::warn!(path = %path.display(), %error, "cannot read a file that pods inherit");
         }
-        String::new()
-    })
+        Vec::new()
+    });
+    // A comment in another encoding must not cost pods the file's entries.
+    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// Deletes a file that may be missing. A leftover only takes space, so a failure is just logged.
@@ -156,5 +158,19 @@ fn log_leftover(path: &std::path::Path, removal: std::io::Result<()>) {
         && error.kind() != std::io::ErrorKind::NotFound
     {
         tracing::warn!(path = %path.display(), %error, "cannot delete a leftover");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::read_host_file;
+
+    #[test]
+    fn a_host_file_is_inherited_even_if_it_is_not_utf8() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("resolv.conf");
+        std::fs::write(&path, b"# B\xfcro\nnameserver 192.0.2.53\n").unwrap();
+
+        assert!(read_host_file(&path).ends_with("\nnameserver 192.0.2.53\n"));
     }
 }

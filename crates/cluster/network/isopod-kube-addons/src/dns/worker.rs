@@ -161,7 +161,9 @@ impl<'a> Feeder<'a> {
     fn upstream_servers(&self) -> Vec<SocketAddr> {
         let options = &self.context.options;
         let mut settings = match &options.resolv_conf {
-            Some(path) => Settings::parse(&std::fs::read_to_string(path).unwrap_or_default()),
+            Some(path) => {
+                Settings::parse(&String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()))
+            }
             None => Settings::of_system(),
         };
         settings.servers.retain(|server| !options.cluster_dns.contains(&server.ip()));
