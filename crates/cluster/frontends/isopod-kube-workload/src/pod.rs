@@ -246,8 +246,11 @@ fn security_context(
 
     for (name, value) in sysctls {
         // Each safe sysctl belongs to the network or the IPC namespace, which must be the pod's own.
-        let affects_host =
-            if name.starts_with("net.") { workload.host_network } else { workload.host_ipc };
+        let affects_host = if name.starts_with("net.") {
+            workload.host_network
+        } else {
+            workload.container.host_ipc
+        };
         if is_safe_sysctl(name) && !affects_host {
             let sysctl = Sysctl { name: name.clone(), value: value.clone(), ..Default::default() };
             context.sysctls.push(sysctl);
