@@ -81,6 +81,9 @@ pub struct Route {
     #[doc(hidden)]
     #[serde(default)]
     pub health_path: HealthPath,
+    /// The lowercase headers that the backend must not get, in any spelling.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) reserved_headers: Vec<String>,
 }
 
 impl Route {
@@ -106,6 +109,7 @@ impl Route {
             requests_max: None,
             part: String::new(),
             health_path: HealthPath::Route,
+            reserved_headers: Vec::new(),
         }
     }
 

@@ -27,7 +27,7 @@ use crate::server::Session;
 use crate::table::{ActiveRoute, Table};
 use crate::upload::UploadError;
 use crate::upstream::{Connection, Failure, Progress, Reply, Target};
-use crate::{Body, Cause, Protocol, body_of, compress, probe};
+use crate::{Body, Cause, Protocol, body_of, compress, forward_auth, probe};
 
 /// The endpoints that a request is tried on before it is held.
 const ENDPOINTS_TRIED_MAX: usize = 4;
@@ -193,6 +193,8 @@ impl Session {
                 return Err(refusal);
             }
         }
+        // This follows the middlewares, since basic auth may need a reserved `Authorization`.
+        forward_auth::remove_reserved(&mut exchange.head.headers, &route.reserved_headers);
         exchange.count_hop()?;
         if exchange.has_doubtful_body() {
             let probed = Box::pin(exchange.probe_body()).await;

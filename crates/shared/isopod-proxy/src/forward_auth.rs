@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use http::{HeaderName, HeaderValue, StatusCode, Uri};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use serde::{Deserialize, Serialize};
 
 use crate::exchange::{Exchange, Refusal};
@@ -75,13 +75,7 @@ impl ForwardAuth {
         exchange: &mut Exchange<'_>,
         session: &Session,
     ) -> Result<(), Refusal> {
-        // CGI and WSGI read an underscore as a hyphen.
-        let is_reserved = |name: &&HeaderName| {
-            self.headers.iter().any(|own| own.replace('_', "-") == name.as_str().replace('_', "-"))
-        };
-        for forged in Vec::from_iter(exchange.head.headers.keys().filter(is_reserved).cloned()) {
-            exchange.head.headers.remove(forged);
-        }
+        remove_reserved(&mut exchange.head.headers, &self.headers);
 
         let asked = tokio::time::timeout(TIMEOUT, self.ask(exchange, session)).await;
         let response = asked.unwrap_or_else(|_| Err(self.failure("no response in time")))?.response;
@@ -132,6 +126,17 @@ impl ForwardAuth {
     fn failure(&self, cause: &str) -> Refusal {
         let cause = format!("forward_auth to {}: {cause}", self.service);
         Incident { fault: Fault::Authenticator, cause }.into()
+    }
+}
+
+/// Removes the headers that a backend could take for one of the lowercase `reserved` names. CGI and
+/// WSGI read an underscore as a hyphen.
+pub(crate) fn remove_reserved(headers: &mut HeaderMap, reserved: &[String]) {
+    for own in reserved.iter().map(|own| own.replace('_', "-")) {
+        let is_alike = |name: &&HeaderName| name.as_str().replace('_', "-") == own;
+        for forged in Vec::from_iter(headers.keys().filter(is_alike).cloned()) {
+            headers.remove(forged);
+        }
     }
 }
 

@@ -231,6 +231,9 @@ impl RouteOptions {
     /// Removes the authenticator's headers from requests. The backend trusts these headers, so a
     /// visitor must not be able to set them on a route that has switched `forward_auth` off.
     fn strip_forward_auth_headers(&self, route: &mut Route) {
+        route.reserved_headers.clone_from(&self.forward_auth_headers);
+
+        // An engine's older proxy may serve a cluster's routes, and ignores `reserved_headers`.
         for name in &self.forward_auth_headers {
             for spelling in [name.replace('_', "-"), name.replace('-', "_")] {
                 // An empty value removes the header.

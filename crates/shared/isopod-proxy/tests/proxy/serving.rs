@@ -279,6 +279,18 @@ async fn text_is_compressed_as_it_streams() {
 }
 
 #[tokio::test]
+async fn an_open_route_drops_each_spelling_of_the_authenticators_headers() {
+    let fixture = Fixture::start().await;
+    let mut open = route("/", "forward_auth=off forward_auth_headers=X-Auth-User");
+    open.endpoints.clone_from(&fixture.route.endpoints);
+    fixture.proxy.configure(vec![open]);
+
+    let request = "GET / HTTP/1.0|Host: a.test|X-Auth-User: evil|X-Auth_User: evil|Other: kept||";
+    let (_client, _server, head) = fixture.open(request).await;
+    assert!(head.contains("kept") && !head.contains("evil"), "{head}");
+}
+
+#[tokio::test]
 async fn another_service_decides_about_each_request() {
     let fixture = Fixture::start().await;
     let mut guarded =
