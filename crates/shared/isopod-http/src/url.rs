@@ -76,9 +76,10 @@ impl Url {
             Some((scheme, _)) if scheme.eq_ignore_ascii_case("http") => Scheme::Http,
             _ => return Err(invalid(text, "expected it to begin with http:// or https://")),
         };
+        check_host(text)?;
+
         let parsed = url::Url::parse(text).map_err(|_| invalid(text, "bad host or port"))?;
         let (host, _) = split_authority(parsed.host_str().unwrap_or_default())
-            .filter(|_| !written_authority(text).is_empty())
             .ok_or_else(|| invalid(text, "bad host or port"))?;
         let port = split_authority(written_authority(text)).and_then(|(_, port)| port);
         let target = parsed[Position::BeforePath..Position::AfterQuery].to_owned();
@@ -101,10 +102,12 @@ impl Url {
     /// The address that a reference found in an answer from `self` stands for.
     pub fn join(&self, reference: &str) -> Result<Self, UrlError> {
         check_text(reference)?;
+        // The `url` crate skips leading spaces, so they must not hide a scheme or a host.
+        let reference = reference.trim_start_matches(' ');
         if reference.starts_with("//") {
             return Self::parse(&format!("{}:{reference}", self.scheme.as_str()));
         }
-        if url::Url::parse(reference) != Err(url::ParseError::RelativeUrlWithoutBase) {
+        if has_scheme(reference) {
             return Self::parse(reference);
         }
         let joined = url::Url::parse(&self.to_string()).and_then(|base| base.join(reference));
@@ -244,6 +247,24 @@ fn check_text(text: &str) -> Result<(), UrlError> {
     Ok(())
 }
 
+/// Refuses an empty host, in whose place the `url` crate would take the path's first segment, and a
+/// host outside ASCII, since that crate is built without Unicode's tables.
+fn check_host(text: &str) -> Result<(), UrlError> {
+    let authority = decode(written_authority(text)).filter(|authority| !authority.is_empty());
+    let authority = authority.ok_or_else(|| invalid(text, "bad host or port"))?;
+    if !authority.is_ascii() {
+        return Err(invalid(text, "the host is not ASCII: write it in Punycode (xn--…)"));
+    }
+    Ok(())
+}
+
+/// Whether a reference begins with `scheme:` (RFC 3986, section 3.1).
+fn has_scheme(reference: &str) -> bool {
+    let Some((scheme, _)) = reference.split_once(':') else { return false };
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte);
+    scheme.starts_with(|first: char| first.is_ascii_alphabetic()) && scheme.bytes().all(is_allowed)
+}
+
 /// Returns `host[:port]` as an absolute URL spells it.
 fn written_authority(text: &str) -> &str {
     let rest = text.split_once("://").map_or("", |(_, rest)| rest);
@@ -327,5 +348,20 @@ mod tests {
         let url = Url::parse("http://h/p").unwrap().with_query("scope", "repository:a/b:pull,push");
         assert_eq!(url.target(), "/p?scope=repository%3Aa%2Fb%3Apull%2Cpush");
         assert_eq!(url.with_query("n", "1").target().matches('&').count(), 1);
+    }
+
+    #[test]
+    fn only_the_host_must_be_ascii() {
+        let base = Url::parse("https://a/").unwrap();
+        for text in ["http://Eé/", "http://E%C3%A9/", "//Eé/", " //Eé/"] {
+            let error = base.join(text).unwrap_err();
+            assert!(error.reason.contains("Punycode"), "{error}");
+        }
+        assert!(base.join("http:Eé").is_err());
+        assert!(base.join("http:///Eé").is_err());
+
+        let (url, login) = Url::parse_with_login("https://é:é@xn--e-bga.example/é").unwrap();
+        assert_eq!(url.to_string(), "https://xn--e-bga.example/%C3%A9");
+        assert_eq!(login, Some(("é".to_owned(), "é".to_owned())));
     }
 }
