@@ -226,13 +226,22 @@ cut_power_in() {
         hosts power-off a && hosts power-on a
 }
 
-# Plays the part of both nodes where there is no DRBD: each volume is a plain directory of the host a.
+# pretend_to_replicate HOST...: plays the part of both nodes where there is no DRBD. Each volume is a
+# plain directory of these hosts.
 pretend_to_replicate() {
     while sleep 1; do
         kubectl get secrets -n isopod-replicas -o json | jq -e '.items[0]' >secret || continue
         jq -r '.metadata.name as $id | .data.record | @base64d | fromjson | .volumes | keys[] |
-            "/run/isopod-replicas/\($id)/volumes/\(.)"' secret | xargs -r on a mkdir -p || continue
+            "/run/isopod-replicas/\($id)/volumes/\(.)"' secret >directories || continue
+        for host; do xargs -r on "$host" mkdir -p <directories || continue 2; done
         jq '.data.record |= (@base64d | fromjson | .roles.state = "Current" | .sizeBytes = .desiredBytes |
             .volumes[] |= sub("Requested"; "Created") | tojson | @base64)' secret | kubectl replace -f - || continue
     done
+}
+
+# pretend_to_promote NODE: makes the standby NODE the primary of pretended copies.
+pretend_to_promote() {
+    kubectl get secrets -n isopod-replicas -o json | jq -e --arg node "$1" '.items[0] | .data.record |= (@base64d | fromjson |
+        .roles |= (if .standby.node == $node then . + {primary: .standby, standby: .primary} else . end) |
+        tojson | @base64)' | kubectl replace -f -
 }

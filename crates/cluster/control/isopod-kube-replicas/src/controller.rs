@@ -37,6 +37,8 @@ struct Controller<'a> {
     pods: TypedInformer<Pod>,
     /// The time since which a standby, by group and seat, has been neither current nor catching up.
     degraded_since: BTreeMap<(String, u64), Instant>,
+    /// The time at which each singleton on a former primary, by UID, was told to stop.
+    stopping_since: BTreeMap<String, Instant>,
     /// The last warning of each waiting claim, by the claim's UID, so that none is repeated.
     warnings: BTreeMap<String, String>,
     has_namespace: bool,
@@ -58,6 +60,7 @@ pub async fn run(client: &Client, recorder: &Recorder) -> Infallible {
         nodes: TypedInformer::start(client, &Resource::NODES, all(), decode),
         pods: TypedInformer::start(client, &Resource::PODS, all(), decode),
         degraded_since: BTreeMap::new(),
+        stopping_since: BTreeMap::new(),
         warnings: BTreeMap::new(),
         has_namespace: false,
     };
@@ -105,6 +108,7 @@ impl Controller<'_> {
 
         let groups = self.readable_groups();
         self.forget_recovered_standbys(&groups);
+        self.forget_stopped_singletons();
         log("label the primaries of replicated volumes", self.label_nodes().await);
         for group in &groups {
             log("move the pods of replicated volumes", self.move_pods(group).await);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use isopod_compose::{ComposeError, Project};
-use isopod_kube_workload::extension::SINGLETON;
+use isopod_kube_workload::extension::{FOLLOWS_VOLUMES, SINGLETON};
 use isopod_kube_workload::{MountSource, Workload, object_name};
 
 use crate::binds::PLACEHOLDERS;
@@ -141,16 +141,14 @@ impl Converter<'_> {
         self.part_of_claim(name, directory, path)
     }
 
-    /// A node that is cut off stops no singleton with a claim, but the standby starts a second one.
-    pub(crate) fn warn_about_replicated_singleton(&mut self, workload: &Workload) -> Result<()> {
+    /// A node that is cut off spares a singleton with a claim, unless it knows that the standby will
+    /// start another.
+    pub(crate) fn mark_replicated_singleton(&self, workload: &mut Workload) -> Result<()> {
         let is_singleton = workload.pod_annotations.get(SINGLETON).is_some_and(|it| it == "true");
         let mounts = &workload.container.mounts;
         let has_claim = mounts.iter().any(|it| matches!(it.source, MountSource::Claim { .. }));
         if is_singleton && has_claim && self.project.is_replicated()? {
-            self.warn(
-                "labels",
-                "cannot keep a service with a replicated volume from running twice",
-            );
+            workload.pod_annotations.insert(FOLLOWS_VOLUMES.to_owned(), "true".to_owned());
         }
         Ok(())
     }

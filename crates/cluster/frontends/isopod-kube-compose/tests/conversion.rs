@@ -555,9 +555,14 @@ fn a_directory_above_a_claim_does_not_start_empty() {
 }
 
 #[test]
-fn a_singleton_with_a_replicated_volume_gets_a_warning() -> Result<()> {
-    let fields = "labels: {isopod.io/singleton: true}, volumes: ['data:/d']";
-    assert!(outcome_with("x-isopod: {copies: 2}\n", fields, None)?.contains("running twice"));
+fn only_a_singleton_with_a_replicated_volume_is_marked_to_follow_it() -> Result<()> {
+    for (copies, is_singleton, is_marked) in [(2, true, true), (1, true, false), (2, false, false)]
+    {
+        let web = json!({"image": "i", "labels": {"isopod.io/singleton": is_singleton}, "volumes": ["data:/d"]});
+        let file = json!({"x-isopod": {"copies": copies}, "volumes": {"data": {}}, "services": {"web": web}});
+        let objects = json!(converted(&file.to_string(), |_| {})?.services[0].objects);
+        assert_eq!(objects.to_string().contains("isopod.io/follows-volumes"), is_marked, "{file}");
+    }
     Ok(())
 }
 

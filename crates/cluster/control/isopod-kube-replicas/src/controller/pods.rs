@@ -1,6 +1,7 @@
 //! Keeps a group's pods on its primary.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use isopod_kube_client::{Key, Patch, Resource};
 use isopod_kube_types::Meta;
@@ -12,6 +13,11 @@ use super::Controller;
 use super::objects::PRIMARY;
 use crate::group::{self, PRIMARY_LABEL_PREFIX};
 use crate::{Group, Result};
+
+/// The annotation of a pod that must never run twice: see `isopod_kube_workload::extension`.
+const SINGLETON: &str = "isopod.io/singleton";
+/// The time in which a node that is cut off stops its singletons: see the agent's `fence.rs`.
+const FENCE_TIME: Duration = Duration::from_secs(45);
 
 impl Controller<'_> {
     /// Puts each group's label on its primary, and removes it from all other nodes. The node
@@ -46,20 +52,52 @@ impl Controller<'_> {
         Ok(())
     }
 
-    /// Deletes the pods on a former primary at once, since they cannot write. During a planned
-    /// handover, also deletes the pods on the primary, with their grace period.
-    pub(super) async fn move_pods(&self, group: &Group) -> Result<()> {
+    /// Deletes the pods on a former primary without their grace period, since they cannot write.
+    /// During a planned handover, also deletes the pods on the primary, with their grace period.
+    pub(super) async fn move_pods(&mut self, group: &Group) -> Result<()> {
         let is_handing_over = group.record.roles.handover == Some(Handover::Planned);
         for pod in self.pods_of(group).iter().filter(|pod| !pod.spec.node_name.is_empty()) {
-            let mut options = json!({"preconditions": {"uid": pod.uid()}});
-            if pod.spec.node_name != group.primary() {
-                options["gracePeriodSeconds"] = 0.into();
-            } else if !is_handing_over || pod.is_terminating() {
-                continue;
+            if pod.spec.node_name == group.primary() {
+                if is_handing_over && !pod.is_terminating() {
+                    self.delete_pod(pod, None).await?;
+                }
+            } else if pod.annotation(SINGLETON) == Some("true") {
+                self.stop_singleton(pod).await?;
+            } else {
+                self.delete_pod(pod, Some(0)).await?;
             }
-            self.client.delete(&Resource::PODS, &pod.key(), &options).await?;
-            tracing::info!(pod = %pod.key(), "the pod follows its volumes off {}", pod.spec.node_name);
         }
+        Ok(())
+    }
+
+    /// Deletes a singleton only once it has stopped, since its successor starts when it is gone.
+    ///
+    /// A node that reaches the API stops the pod and completes the deletion itself. One that does not
+    /// has stopped the pod after [`FENCE_TIME`].
+    async fn stop_singleton(&mut self, pod: &Pod) -> Result<()> {
+        match self.stopping_since.get(pod.uid()) {
+            Some(since) if since.elapsed() < FENCE_TIME => {}
+            Some(_) => self.delete_pod(pod, Some(0)).await?,
+            None => {
+                self.delete_pod(pod, Some(1)).await?;
+                self.stopping_since.insert(pod.uid().to_owned(), Instant::now());
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn forget_stopped_singletons(&mut self) {
+        self.stopping_since.retain(|uid, _| self.pods.list().iter().any(|pod| pod.uid() == uid));
+    }
+
+    /// Deletes a pod, by default with its own grace period.
+    async fn delete_pod(&self, pod: &Pod, grace_period_s: Option<u32>) -> Result<()> {
+        let mut options = json!({"preconditions": {"uid": pod.uid()}});
+        if let Some(seconds) = grace_period_s {
+            options["gracePeriodSeconds"] = seconds.into();
+        }
+        self.client.delete(&Resource::PODS, &pod.key(), &options).await?;
+        tracing::info!(pod = %pod.key(), "the pod follows its volumes off {}", pod.spec.node_name);
         Ok(())
     }
 

@@ -28,6 +28,8 @@ use crate::worker::Worker;
 
 /// The annotation that marks a singleton: see `isopod_kube_workload::extension`.
 const SINGLETON: &str = "isopod.io/singleton";
+/// The annotation of a singleton whose claims are replicated.
+const FOLLOWS_VOLUMES: &str = "isopod.io/follows-volumes";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time without a renewal after which singletons are stopped. It is longer than a leader
 /// election or the restart of a server.
@@ -96,7 +98,8 @@ pub(crate) fn sandbox_annotations(pod: &Pod) -> BTreeMap<String, String> {
 }
 
 fn is_fenced(pod: &Pod) -> bool {
-    pod.annotation(SINGLETON) == Some("true") && !pod.is_static() && !is_tied_to_node(pod.spec())
+    let can_move = pod.annotation(FOLLOWS_VOLUMES) == Some("true") || !is_tied_to_node(pod.spec());
+    pod.annotation(SINGLETON) == Some("true") && !pod.is_static() && can_move
 }
 
 /// Returns whether a pod is pinned to a host name or uses a claim.
