@@ -12,6 +12,7 @@ mod conditions;
 mod console;
 mod dhcp;
 mod dhcp6;
+mod environment_file;
 mod firewall;
 mod health;
 mod journal;

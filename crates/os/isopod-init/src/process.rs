@@ -13,7 +13,7 @@ use isopod_sys::spawn::Fork;
 use rustix::process::{Gid, Uid};
 
 use crate::activation::Sockets;
-use crate::{notify, sandbox};
+use crate::{environment_file, notify, sandbox};
 
 pub(crate) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -117,12 +117,7 @@ fn build_environment(
 
     environment.extend(unit.environment.clone());
     for path in &unit.environment_files {
-        let text = match path.strip_prefix('-') {
-            // As in systemd, the prefix ignores every failure to read the file.
-            Some(path) => fs::read_to_string(path).unwrap_or_default(),
-            None => fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?,
-        };
-        environment.extend(text.lines().filter_map(assignment));
+        environment.extend(environment_file::read(path)?);
     }
     Ok(environment)
 }
@@ -225,16 +220,6 @@ fn supplementary_groups(user: &str) -> Vec<Gid> {
     text.lines().filter_map(gid_if_member).collect()
 }
 
-/// Parses a `KEY=VALUE` line of an environment file. Comments and other lines give `None`.
-fn assignment(line: &str) -> Option<(String, String)> {
-    let (key, value) =
-        line.trim().split_once('=').filter(|(key, _)| !key.starts_with(['#', ';']))?;
-    let value = value.trim();
-    let unquoted =
-        ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
-    Some((key.trim().to_owned(), unquoted.unwrap_or(value).to_owned()))
-}
-
 /// Substitutes variables in one argument, as systemd.service(5) describes.
 fn expand(word: &str, environment: &Environment) -> Vec<String> {
     let value = |name: &str| environment.get(name).map_or("", String::as_str);
@@ -266,7 +251,7 @@ mod tests {
 
     #[test]
     fn variables_expand_as_in_systemd() {
-        let environment = ["A=\"x y\"", "#B=z"].into_iter().filter_map(assignment).collect();
+        let environment = Environment::from([("A".into(), "x y".into())]);
         for (word, expected) in
             [("$A", &["x", "y"][..]), ("-${A}-", &["-x y-"]), ("$$A $A", &["$A $A"]), ("$B", &[])]
         {
@@ -282,5 +267,38 @@ mod tests {
 
         unit.extensions.working_directory_may_be_missing = true;
         assert!(enter_working_directory(&unit).is_ok());
+    }
+
+    /// Returns the variable `A` of a unit whose environment file has these contents.
+    fn variable_from_file(prefix: &str, contents: &[u8]) -> Result<Option<String>> {
+        let file = tempfile::NamedTempFile::new()?;
+        fs::write(file.path(), contents)?;
+        let mut unit = UnitFile::from(Unit::new("a", Kind::Oneshot));
+        unit.environment_files.push(format!("{prefix}{}", file.path().display()));
+        Ok(build_environment(&unit, &Account::default(), None, 1, &Sockets::default())?.remove("A"))
+    }
+
+    #[test]
+    fn environment_files_have_the_syntax_of_systemd() {
+        for (text, expected) in [
+            ("stray\n A = x y \r\n#A=z\n;A=z", "x y"),
+            ("A=\nB=z", ""),
+            ("A=x \\\ny", "x y"),
+            ("A=\"x \\\ny\"", "x y"),
+            ("A='x\\\nA=y '", "x\\\nA=y "),
+            (r#"A="\"\$\n""#, r#""$\n"#),
+            (r"A=it's\\\  ", r"it's\ "),
+            ("# It's a comment. \\\nA=x", "x"),
+        ] {
+            let value = variable_from_file("", text.as_bytes()).unwrap();
+            assert_eq!(value.as_deref(), Some(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_the_assignments_of_an_environment_file_must_be_utf8() {
+        assert_eq!(variable_from_file("-", b"# caf\xe9\nA=x").unwrap().as_deref(), Some("x"));
+        assert_eq!(variable_from_file("-", b"A=caf\xe9").unwrap(), None);
+        assert!(variable_from_file("", b"A=caf\xe9").is_err());
     }
 }
