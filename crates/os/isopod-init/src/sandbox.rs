@@ -156,7 +156,7 @@ fn change_mounts(name: &str, sandbox: &Sandbox) -> Result<()> {
     Ok(())
 }
 
-/// Returns the changes of the mount namespace. Those for `paths` come first, the strictest last.
+/// Returns the changes of the mount namespace. Of those for `paths`, the strictest come last.
 fn plan(name: &str, sandbox: &Sandbox) -> Result<Vec<(PathBuf, Change)>> {
     let mut changes = Vec::new();
     let mut paths = sandbox.paths.clone();
@@ -193,16 +193,29 @@ fn plan(name: &str, sandbox: &Sandbox) -> Result<Vec<(PathBuf, Change)>> {
         }
     }
     if sandbox.private_devices {
-        changes.retain(|(path, _)| !path.starts_with("/dev"));
-        changes.push(("/dev".into(), Change::EmptyDev));
+        let mut devices = Vec::new();
         for path in PSEUDO_DEVICES.map(|device| Path::new("/dev").join(device)) {
             // A device that cannot be examined is left out, which only restricts the unit further.
             if path.exists() {
-                changes.push((path.clone(), detach(&path)?));
+                devices.push((path.clone(), detach(&path)?));
             }
         }
+        changes = with_private_dev(devices, changes);
     }
     Ok(changes)
+}
+
+/// Puts a `/dev` that holds only `devices` before `changes`, which can then restrict those devices.
+/// Changes elsewhere in `/dev` are dropped: they would fail, or bring the host's devices back.
+fn with_private_dev(
+    devices: Vec<(PathBuf, Change)>,
+    mut changes: Vec<(PathBuf, Change)>,
+) -> Vec<(PathBuf, Change)> {
+    changes.retain(|(path, _)| {
+        !path.starts_with("/dev") || devices.iter().any(|(device, _)| path.starts_with(device))
+    });
+    let empty_dev = (PathBuf::from("/dev"), Change::EmptyDev);
+    std::iter::once(empty_dev).chain(devices).chain(changes).collect()
 }
 
 /// Reports an optional path that may exist, but gets no mount because it cannot be resolved.
@@ -253,4 +266,22 @@ fn apply(path: &Path, change: &Change) -> Result<()> {
         Change::Hide => mount("tmpfs", path, "tmpfs", &["ro", "mode=000"])?,
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_private_dev_keeps_the_restrictions_of_its_devices() {
+        let tree = OwnedFd::from(tempfile::tempfile().unwrap());
+        let devices = vec![(PathBuf::from("/dev/shm"), Change::Attach(tree))];
+        let hidden = ["/dev/kmsg", "/dev/shm", "/home"].map(|it| (PathBuf::from(it), Change::Hide));
+
+        let changes = with_private_dev(devices, Vec::from(hidden));
+
+        let paths: Vec<_> = changes.iter().map(|(path, _)| path.to_str().unwrap()).collect();
+        assert_eq!(paths, ["/dev", "/dev/shm", "/dev/shm", "/home"]);
+        assert!(matches!(changes[2].1, Change::Hide));
+    }
 }
