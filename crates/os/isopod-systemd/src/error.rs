@@ -12,6 +12,8 @@ use crate::syntax::SyntaxError;
 pub(crate) enum ValueError {
     #[error("a quote is not closed")]
     UnclosedQuote,
+    #[error("the escaped bytes are not valid UTF-8")]
+    NotUtf8,
     #[error("the program's name is missing")]
     MissingProgram,
     #[error("the prefix {0} is not supported")]

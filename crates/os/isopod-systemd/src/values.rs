@@ -23,7 +23,7 @@ fn tokens(text: &str) -> Result<Vec<Option<String>>, ValueError> {
     loop {
         while letters.next_if(char::is_ascii_whitespace).is_some() {}
         let Some(&first) = letters.peek() else { return Ok(tokens) };
-        let mut word = String::new();
+        let mut word = Vec::new();
         let mut quote = None;
         while let Some(letter) = letters.next() {
             match (letter, quote) {
@@ -31,12 +31,14 @@ fn tokens(text: &str) -> Result<Vec<Option<String>>, ValueError> {
                 ('"' | '\'', None) => quote = Some(letter),
                 _ if Some(letter) == quote => quote = None,
                 (_, None) if letter.is_ascii_whitespace() => break,
-                _ => word.push(letter),
+                _ => push_char(&mut word, letter),
             }
         }
         if quote.is_some() {
             return Err(ValueError::UnclosedQuote);
         }
+        let word = String::from_utf8(word).map_err(|_| ValueError::NotUtf8)?;
+
         // A quoted or escaped `;` starts with another character, and is an ordinary word.
         let is_separator = first == ';' && word == ";";
         tokens.push(if is_separator { None } else { Some(word) });
@@ -44,8 +46,8 @@ fn tokens(text: &str) -> Result<Vec<Option<String>>, ValueError> {
 }
 
 /// Decodes and appends the escape that follows a backslash. An unknown escape stays as it is.
-fn push_escape(word: &mut String, letters: &mut Peekable<Chars<'_>>) {
-    let Some(letter) = letters.next() else { return word.push('\\') };
+fn push_escape(word: &mut Vec<u8>, letters: &mut Peekable<Chars<'_>>) {
+    let Some(letter) = letters.next() else { return word.push(b'\\') };
     // Consumes `count` digits, if they give a valid character other than NUL after `prefix`.
     let mut numeric = |prefix: &str, count: usize, radix: u32| {
         let digits: String = letters.clone().take(count).collect();
@@ -71,10 +73,21 @@ fn push_escape(word: &mut String, letters: &mut Peekable<Chars<'_>>) {
         '0'..='3' => numeric(&letter.to_string(), 2, 8),
         _ => None,
     };
+
+    // Hexadecimal and octal escapes give one byte each, so that `\xc3\xa9` is one character.
+    let is_byte = matches!(letter, 'x' | '0'..='3');
     match decoded {
-        Some(decoded) => word.push(decoded),
-        None => word.extend(['\\', letter]),
+        Some(decoded) if is_byte => word.push(decoded as u8),
+        Some(decoded) => push_char(word, decoded),
+        None => {
+            word.push(b'\\');
+            push_char(word, letter);
+        }
     }
+}
+
+fn push_char(word: &mut Vec<u8>, letter: char) {
+    word.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
 }
 
 /// Parses the value of an `Exec...=` key, which may hold several commands.
@@ -168,4 +181,15 @@ pub(crate) fn milliseconds(text: &str) -> Result<Option<u64>, ValueError> {
         rest = rest.trim_start();
     }
     Ok(Some(total.ceil().min(MAX_SPAN_MS) as u64))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hexadecimal_and_octal_escapes_are_bytes() {
+        assert_eq!(words(r"\xc3\xa9 \303\251 \u00e9 é").unwrap(), ["é"; 4]);
+        assert!(words(r"\xe9").is_err());
+    }
 }
