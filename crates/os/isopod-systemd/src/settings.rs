@@ -1,6 +1,6 @@
 //! The keys of one unit, translated without regard to other units.
 
-use std::path::Path;
+use std::path::{Component, Path};
 
 use isopod_init_config::extended::{NotifyAccess, UnitFile};
 use isopod_init_config::socket::SocketUnit;
@@ -362,8 +362,20 @@ impl Settings {
         Ok(Support::Honoured)
     }
 
+    /// Adds directories below `parent`. An empty value removes those that were added so far.
     fn add_directories(&mut self, parent: &str, value: &str) -> Result<(), KeyError> {
-        self.directories.extend(words(value)?.iter().map(|name| format!("{parent}/{name}")));
+        if value.is_empty() {
+            self.directories.retain(|path| !Path::new(path).starts_with(parent));
+        }
+        for name in words(value)? {
+            // The unit's user becomes the owner. Like systemd, this skips only the invalid name.
+            if is_subdirectory(&name) {
+                self.directories.push(format!("{parent}/{name}"));
+            } else {
+                self.notes
+                    .push(format!("{name:?} is not a relative path below {parent} and is ignored"));
+            }
+        }
         Ok(())
     }
 
@@ -565,6 +577,13 @@ impl Support {
     }
 }
 
+/// Tests whether a path is relative, has no `..`, and is more than `.`.
+fn is_subdirectory(name: &str) -> bool {
+    let path = Path::new(name);
+    path.file_name().is_some()
+        && path.components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -625,5 +644,17 @@ mod tests {
         assert_eq!(service("TimeoutStopSec=").stop_timeout_ms, DEFAULT_TIMEOUT_MS);
         assert_eq!(service("TimeoutStartSec=").start_timeout_ms, Some(DEFAULT_TIMEOUT_MS));
         assert_eq!(service("RestartSec=5\nRestartSec=").restart_delay_ms, 5000);
+    }
+
+    #[test]
+    fn an_empty_state_directory_resets_only_its_own_list() {
+        let unit = service("StateDirectory=a\nCacheDirectory=b\nStateDirectory=");
+        assert_eq!(unit.start_pre[0].args, ["mkdir", "-p", "/var/cache/b"]);
+    }
+
+    #[test]
+    fn a_state_directory_stays_below_its_parent() {
+        let unit = service("StateDirectory=../../etc /a . b/.. c/d");
+        assert_eq!(unit.start_pre[0].args, ["mkdir", "-p", "/var/lib/c/d"]);
     }
 }
