@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::sync::Arc;
 
 use isopod_infra_backend::Encryption;
@@ -155,6 +155,14 @@ impl PlanFile {
             .mode(0o600)
             .open(path)
             .map_err(failed)?;
+
+        // A plan holds secrets, and `mode` applies only to a new file. A device such as /dev/null
+        // must keep its mode.
+        if file.metadata().map_err(failed)?.is_file() {
+            // This fails for another user's file, and on a file system without modes. OpenTofu
+            // writes a plan there too.
+            file.set_permissions(std::fs::Permissions::from_mode(0o600)).ok();
+        }
         file.write_all(&bytes).map_err(failed)
     }
 

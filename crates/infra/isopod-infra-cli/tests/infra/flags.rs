@@ -1,5 +1,8 @@
 //! Flags of OpenTofu that the recorded scenarios do not use.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+
 use serde_json::Value as Json;
 
 use crate::fixture::Project;
@@ -154,4 +157,15 @@ fn validate_reads_test_files_unless_it_is_told_not_to() {
     project.write("tests/a.tftest.hcl", "run \"a\" {\n");
     project.fails("validate", "a.tftest.hcl");
     project.ok("validate -no-tests");
+}
+
+#[test]
+fn a_plan_that_overwrites_a_file_is_private() {
+    let project = Project::with(PAIR);
+    let path = project.path("saved");
+    project.write("saved", "");
+    std::fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
+
+    project.ok("plan -out=saved");
+    assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
 }
