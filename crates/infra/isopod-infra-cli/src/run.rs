@@ -113,6 +113,14 @@ impl Run {
             );
         }
 
+        // OpenTofu accepts this too, so it is no error.
+        if targets.is_empty() && flags.given("target-file") {
+            self.session.ui.diagnostic(&Diagnostic::warning(
+                "Target file is empty",
+                "-target-file names no address, so it does not limit this operation.",
+            ));
+        }
+
         let skip_refresh = flags.off("refresh");
         let variables = self.session.inputs.resolve(&self.config.module, &self.session.ui)?;
 

@@ -169,3 +169,13 @@ fn a_plan_that_overwrites_a_file_is_private() {
     project.ok("plan -out=saved");
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
 }
+
+#[test]
+fn an_empty_target_file_selects_everything_with_a_warning() {
+    let project = Project::with(PAIR);
+    project.write("list", "# Nothing.\n");
+
+    let output = project.run("plan -target-file=list");
+    let text = format!("{}{}", output.stdout, output.stderr);
+    assert!(text.contains("Target file is empty") && text.contains("2 to add"), "{text}");
+}
