@@ -143,12 +143,12 @@ fn read(file: &Path) -> Result<BTreeMap<String, Vec<String>>> {
 
 /// Adds a file's settings. `key` replaces earlier values, and `key+` appends to them.
 fn merge(settings: &mut BTreeMap<String, Vec<String>>, text: &str) -> Result<()> {
-    let members =
-        match isopod_yaml::parse_one(text, &isopod_yaml::Options::kubernetes())?.to_json()? {
-            Value::Object(members) => members,
-            Value::Null => return Ok(()),
-            _ => bail!("expected a mapping of flag names to values"),
-        };
+    let document = isopod_yaml::parse_one(text, &isopod_yaml::Options::kubernetes())?;
+    let members = match document.to_json()? {
+        Value::Object(members) => members,
+        Value::Null => return Ok(()),
+        _ => bail!("expected a mapping of flag names to values"),
+    };
     for (key, value) in members {
         let values = settings.entry(key.trim_end_matches('+').to_owned()).or_default();
         if !key.ends_with('+') {
@@ -160,10 +160,9 @@ fn merge(settings: &mut BTreeMap<String, Vec<String>>, text: &str) -> Result<()>
                 Value::String(text) => values.push(text.clone()),
                 // YAML reads an unquoted 0644 as the number 420, and an unquoted 644 as itself.
                 Value::Number(number) if key == "write-kubeconfig-mode" => {
+                    let is_octal = document.get(&key).is_some_and(has_leading_zero);
                     values.push(match number.as_u64() {
-                        Some(mode @ ..0o1000) if text.contains(&format!("0{mode:o}")) => {
-                            format!("{mode:o}")
-                        }
+                        Some(mode) if is_octal => format!("{mode:o}"),
                         _ => number.to_string(),
                     })
                 }
@@ -173,6 +172,12 @@ fn merge(settings: &mut BTreeMap<String, Vec<String>>, text: &str) -> Result<()>
         }
     }
     Ok(())
+}
+
+/// Returns whether a value, or the last of a list, is written as `0644` and `0o644` are.
+fn has_leading_zero(node: &isopod_yaml::Node) -> bool {
+    let scalar = node.items().last().unwrap_or(node);
+    scalar.text().is_some_and(|spelling| spelling.starts_with('0'))
 }
 
 #[cfg(test)]
@@ -201,6 +206,18 @@ mod tests {
 
         std::os::unix::fs::symlink(drop_in_directory(&file), drop_in_directory(&file))?;
         assert!(read(&file).is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn the_kubeconfig_mode_is_read_as_it_is_written() -> Result<()> {
+        for (text, expected) in
+            [("640", "640"), ("0640", "640"), ("0o640", "640"), ("400\nnode-name: web-0620", "400")]
+        {
+            let mut settings = BTreeMap::new();
+            merge(&mut settings, &format!("write-kubeconfig-mode: {text}"))?;
+            assert_eq!(settings["write-kubeconfig-mode"], [expected], "{text}");
+        }
         Ok(())
     }
 }
