@@ -10,6 +10,9 @@ use std::time::UNIX_EPOCH;
 use isopod_kube_apiserver::AuditSink;
 
 const DAY_MS: u128 = 24 * 3600 * 1000;
+/// The length of the time in a rotated file's name. It tells these files from those of other
+/// programs, such as logrotate's `PATH.1`, which would count as rotated in 1970.
+const TIME_DIGITS: usize = 13;
 
 /// The limits of the log and of its rotated files. Zero `backups` or `age_days` is no limit.
 #[derive(Debug)]
@@ -44,7 +47,8 @@ impl AuditLog {
             return Ok(());
         }
         let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        match fs::rename(&self.path, self.path.with_added_extension(now_ms.to_string())) {
+        let rotated = self.path.with_added_extension(format!("{now_ms:0TIME_DIGITS$}"));
+        match fs::rename(&self.path, rotated) {
             // Another program has moved it, or the last rotation could not open its successor.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             renamed => renamed?,
@@ -59,6 +63,7 @@ impl AuditLog {
             .map(|entry| entry.path());
         let mut rotated: Vec<(u128, PathBuf)> = entries
             .filter(|path| path.with_extension("") == self.path)
+            .filter(|path| path.extension().is_some_and(|time| time.len() == TIME_DIGITS))
             .filter_map(|path| Some((path.extension()?.to_str()?.parse().ok()?, path)))
             .collect();
         rotated.sort();
@@ -101,6 +106,21 @@ mod tests {
         log.append(b"full\n")?;
         log.append(b"a\n")?;
         assert_eq!(fs::read(&path)?, b"a\n");
+        Ok(())
+    }
+
+    #[test]
+    fn only_its_own_rotated_files_expire() -> anyhow::Result<()> {
+        let directory = isopod_testkit::temp_dir("audit")?;
+        let path = directory.path().join("audit.log");
+        let files = ["1", "20260101", "1000000000000"].map(|end| path.with_added_extension(end));
+        for file in &files {
+            fs::write(file, "event\n")?;
+        }
+
+        let log = AuditLog::open(&path, Rotation { size_bytes: 4, backups: 0, age_days: 30 })?;
+        log.append(b"full\n")?;
+        assert_eq!(files.map(|file| file.exists()), [true, true, false]);
         Ok(())
     }
 }
