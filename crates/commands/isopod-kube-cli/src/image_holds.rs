@@ -85,7 +85,9 @@ fn images_of(object: &Value) -> impl Iterator<Item = String> {
     let paths = ["/spec/jobTemplate/spec/template/spec", "/spec/template/spec"];
     let pod = paths.iter().find_map(|path| object.pointer(path)).unwrap_or(&object["spec"]);
     let containers = pod["initContainers"].items().iter().chain(pod["containers"].items());
-    containers.map(|container| container["image"].text().to_owned())
+    let volumes = pod["volumes"].items().iter();
+    let mounted = volumes.filter_map(|volume| volume["image"]["reference"].as_str());
+    containers.map(|container| container["image"].text()).chain(mounted).map(str::to_owned)
 }
 
 /// Writes the file, as soon as the node has started the engine.
@@ -120,5 +122,12 @@ mod tests {
         for object in [pod, job, cron_job] {
             assert_eq!(Vec::from_iter(images_of(&object)), ["a", "b"], "{object}");
         }
+    }
+
+    #[test]
+    fn the_image_of_a_volume_is_held() {
+        let volumes = json!([{"emptyDir": {}}, {"image": {"reference": "model"}}]);
+        let pod = json!({"spec": {"containers": [{"image": "a"}], "volumes": volumes}});
+        assert_eq!(Vec::from_iter(images_of(&pod)), ["a", "model"]);
     }
 }
