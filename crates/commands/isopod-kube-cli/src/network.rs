@@ -131,6 +131,13 @@ fn data_directory(flags: &Parsed) -> Result<PathBuf> {
     Ok(std::path::absolute(data)?)
 }
 
+/// Returns the directory of local volumes. It is absolute, because PersistentVolumes record it.
+pub(crate) fn storage_directory(flags: &Parsed, data: &Path) -> Result<PathBuf> {
+    let given = path(flags, "default-local-storage-path");
+    std::path::absolute(given.unwrap_or_else(|| data.join("storage")))
+        .context("invalid --default-local-storage-path")
+}
+
 fn options(flags: &Parsed) -> Result<Options> {
     let data = data_directory(flags)?;
     let cluster_cidrs = process::cluster_cidrs(flags)?;
@@ -147,8 +154,7 @@ fn options(flags: &Parsed) -> Result<Options> {
         cluster_dns: component::cluster_dns(flags)?,
         cluster_domain: component::cluster_domain(flags),
         resolv_conf: path(flags, "resolv-conf"),
-        storage_directory: path(flags, "default-local-storage-path")
-            .unwrap_or_else(|| data.join("storage")),
+        storage_directory: storage_directory(flags, &data)?,
         server: server_options(flags, &data)?,
     })
 }
@@ -212,4 +218,23 @@ pub(crate) fn addresses_on(interface: &str, given: Vec<IpAddr>) -> Result<Vec<Ip
         "--node-ip {first} is not an address of --flannel-iface {interface}"
     );
     Ok(if given.is_empty() { vec![first] } else { given })
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_command::{Dialect, Syntax};
+
+    use super::*;
+
+    #[test]
+    fn a_relative_storage_path_becomes_absolute() -> Result<()> {
+        let words =
+            ["--default-local-storage-path=volumes", "--node-ip=192.0.2.1", "--node-name=a"];
+        let words = words.map(String::from);
+        let flags = isopod_command::parse(Syntax::new(Dialect::Pflag), COMMAND.flags, &words, true);
+
+        let options = options(&flags.expect("the flags are valid"))?;
+        assert_eq!(options.storage_directory, std::env::current_dir()?.join("volumes"));
+        Ok(())
+    }
 }

@@ -112,10 +112,9 @@ pub(crate) fn transfers(
     flags: &Parsed,
     data: &Path,
 ) -> Result<impl Future<Output = std::convert::Infallible> + use<>> {
-    let storage = crate::component::path(flags, "default-local-storage-path");
     let options = transfer::Options {
         name: crate::component::machine_name(flags)?,
-        storage: std::path::absolute(storage.unwrap_or_else(|| data.join("storage")))?,
+        storage: crate::network::storage_directory(flags, data)?,
         access: access(&data.join("server")),
     };
     let projects = ServerProjects { client: client.clone(), node: options.name.clone() };
