@@ -31,8 +31,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Prints the time, the node's name, a checksum of the cluster's CA, and the settings of ACME.
 const SURVEY: &str = r#"date +%s
-settings() { cat /etc/isopod/server.yaml /etc/isopod/server.yaml.d/*.yaml 2>/dev/null || :; }
-name=$(settings | sed -n 's/^node-name: *//p' | tail -n 1 | tr -d "\"'")
+settings() {
+    for file in /etc/isopod/server.yaml /etc/isopod/server.yaml.d/*; do
+        # A file may lack its last newline.
+        case $file in *.yaml | *.yml) cat "$file" 2>/dev/null || :; echo ;; esac
+    done
+}
+name=$(settings | sed -n 's/^node-name: *\([^#[:space:]]*\).*/\1/p' | tail -n 1 | tr -d "\"'")
 data=/var/lib/isopod/cluster
 # A node keeps its name when the host name changes.
 kept=$(sed -n 's/^ *"name": *"\([^"]*\)".*/\1/p' $data/agent/identity.json 2>/dev/null || :)
@@ -465,5 +470,23 @@ mod tests {
             assert_eq!(refusal.is_some(), !expected.is_empty(), "{refusal:?}");
             assert!(refusal.unwrap_or_default().contains(expected), "{expected}");
         }
+    }
+
+    #[test]
+    fn the_survey_reads_the_settings_as_the_server_does() -> Result<()> {
+        let directory = isopod_testkit::temp_dir("survey")?;
+        let root = directory.path();
+        std::fs::create_dir(root.join("server.yaml.d"))?;
+        std::fs::write(root.join("server.yaml"), "node-name: 'a' # the first")?;
+        std::fs::write(root.join("server.yaml.d/1.yaml"), "acme-email: one\n")?;
+        std::fs::write(root.join("server.yaml.d/2.yml"), "acme-server: two\n")?;
+
+        let script = SURVEY.replace("/etc/isopod", ".").replace("/var/lib/isopod", ".");
+        let mut shell = std::process::Command::new("sh");
+        let output = shell.arg("-ec").arg(script).current_dir(root).output()?;
+        let answer = String::from_utf8(output.stdout)?;
+        let after_time = Vec::from_iter(answer.lines().skip(1));
+        assert_eq!(after_time, ["a", "", "acme-email: one", "acme-server: two"]);
+        Ok(())
     }
 }
