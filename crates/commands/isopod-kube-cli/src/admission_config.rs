@@ -1,5 +1,6 @@
 //! kube-apiserver's `--admission-control-config-file`.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -43,8 +44,14 @@ pub(crate) fn apply(file: &Path, hardening: &mut Hardening) -> Result<()> {
     let AdmissionConfiguration { kind, plugins, .. } = read(file)?;
     ensure!(kind == "AdmissionConfiguration", "kind is {kind:?}; expected AdmissionConfiguration");
 
+    let mut configured = BTreeSet::new();
     for plugin in plugins {
         let name = plugin.name.clone();
+        // kube-apiserver uses a plugin's first entry.
+        if !configured.insert(name.clone()) {
+            tracing::warn!("{}: ignoring a further entry for the plugin {name}", file.display());
+            continue;
+        }
         configure(plugin, file, hardening).with_context(|| format!("plugin {name}"))?;
     }
     Ok(())
@@ -76,4 +83,29 @@ fn read<T: DeserializeOwned>(file: &Path) -> Result<T> {
     let context = || format!("cannot read {}", file.display());
     let text = std::fs::read_to_string(file).with_context(context)?;
     isopod_yaml::from_str(&text).with_context(context)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_first_entry_of_a_plugin_counts() -> Result<()> {
+        let entry = |limits: Value| {
+            let configuration = json!({"apiVersion": "v", "kind": "k", "limits": limits});
+            json!({"name": "EventRateLimit", "configuration": configuration})
+        };
+        let plugins = [json!([{"type": "Server", "qps": 1, "burst": 1}]), json!([])].map(entry);
+        let text = json!({"apiVersion": "v", "kind": "AdmissionConfiguration", "plugins": plugins});
+        let directory = isopod_testkit::temp_dir("admission")?;
+        let file = directory.path().join("admission.yaml");
+        std::fs::write(&file, format!("{text:#}"))?;
+
+        let mut hardening = Hardening::default();
+        apply(&file, &mut hardening)?;
+        assert_eq!(hardening.event_limits.len(), 1);
+        Ok(())
+    }
 }
