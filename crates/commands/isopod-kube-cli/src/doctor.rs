@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail};
 use futures_util::{StreamExt, stream};
 use http::Method;
 use isopod_app_cluster::BlockedIngress;
+use isopod_command::output::sanitize;
 use isopod_command::{Operands, Parsed, text};
 use isopod_kube_client::{Client, Config, Error, Key, Object, Query, Resource};
 use isopod_kube_network::NodeView;
@@ -74,7 +75,8 @@ fn run(flags: &Parsed) -> Result<()> {
         writeln!(out, "ok     {summary}")?;
     } else {
         for Problem { message, advice } in &problems {
-            writeln!(out, "error  {message}\n       fix: {advice}")?;
+            // Both may quote a node's answer.
+            writeln!(out, "error  {}\n       fix: {}", sanitize(message), sanitize(advice))?;
         }
     }
     anyhow::ensure!(problems.is_empty(), "the cluster's network has faults");

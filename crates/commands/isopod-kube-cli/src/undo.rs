@@ -6,7 +6,7 @@ use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
 use http::Method;
-use isopod_command::output::stdout;
+use isopod_command::output::{sanitize, stdout};
 use isopod_command::{Operands, Parsed, boolean, typed};
 use serde_json::{Value, json};
 
@@ -68,7 +68,7 @@ fn run(flags: &Parsed) -> Result<()> {
         "{} {outcome}: undid revision {} by {}{note}",
         target.label,
         change.revision,
-        change.user
+        sanitize(&change.user)
     )?)
 }
 
