@@ -7,6 +7,7 @@ use isopod_assemble::{System, require_loader};
 use isopod_base::Digest;
 use isopod_boot_image::{Node, Tree};
 use isopod_init_config::{Command, Kind, NETWORK_UNIT, Output, Restart, SYSTEM_UNITS, Unit};
+use isopod_update::Directory;
 
 /// The directory of the release in the installer's root.
 pub(crate) const INSTALLER_RELEASE: &str = "/usr/share/isopod/release";
@@ -219,9 +220,9 @@ fn add_commands(root: &mut Tree) -> Result<()> {
 pub(crate) fn add_installer(root: &mut Tree, release: &Path) -> Result<()> {
     for file in std::fs::read_dir(release)? {
         let file = file?;
-        // The build's own records, and the files that it is still writing, are of no use there.
+        // The directory may also hold the last build's installer, or the user's signing key.
         let name = file.file_name().display().to_string();
-        if name.starts_with('.') || name.contains("sbom") || name == "build.json" {
+        if !Directory::is_release_file(&name) {
             continue;
         }
         let path = format!("{INSTALLER_RELEASE}/{name}");
@@ -278,6 +279,22 @@ mod tests {
                 assert!(unit.after.iter().any(|other| other == ENGINE_UNIT), "{name}");
             }
         }
+        Ok(())
+    }
+
+    #[test]
+    fn an_installer_holds_only_the_files_of_the_release() -> Result<()> {
+        let directory = tempfile::tempdir()?;
+        let names = ["release.json", "root.img", "signing.key", "host.iso"];
+        for name in names {
+            std::fs::write(directory.path().join(name), "x")?;
+        }
+
+        let mut root = Tree::default();
+        add_installer(&mut root, directory.path())?;
+
+        let held = names.map(|name| root.get(format!("{INSTALLER_RELEASE}/{name}")).is_some());
+        assert_eq!(held, [true, true, false, false]);
         Ok(())
     }
 }

@@ -15,6 +15,9 @@ use crate::{Result, refuse};
 
 const FORMAT: u64 = 1;
 const DESCRIPTION: &str = "release.json";
+const ROOT: &str = "root.img";
+const VERITY: &str = "verity.img";
+const KERNEL: &str = "kernel.efi";
 const BOOT_LOADER: &str = "loader.efi";
 const BIOS_LOADER: &str = "loader.bios";
 
@@ -139,7 +142,7 @@ impl Release {
     }
 
     pub(crate) fn files(&self) -> [(&'static str, &Blob); 3] {
-        [("root.img", &self.root), ("verity.img", &self.verity), ("kernel.efi", &self.kernel)]
+        [(ROOT, &self.root), (VERITY, &self.verity), (KERNEL, &self.kernel)]
     }
 }
 
@@ -156,6 +159,12 @@ pub struct Directory {
 }
 
 impl Directory {
+    /// Tests whether a file of this name is part of a release.
+    #[doc(hidden)]
+    pub fn is_release_file(name: &str) -> bool {
+        [DESCRIPTION, ROOT, VERITY, KERNEL, BOOT_LOADER, BIOS_LOADER].contains(&name)
+    }
+
     /// Writes a release for this machine's architecture.
     pub fn create(
         path: &Path,
