@@ -119,6 +119,7 @@ impl NetworkService {
                 None => self.choose_subnet(v6, &taken)?,
             };
             taken.push(subnet);
+            let range = range.and_then(|range| usable_range(subnet, range));
             let gateway = gateway
                 .or(address.map(|address| address.address()))
                 .or_else(|| Some(first_address(subnet)));
@@ -287,6 +288,16 @@ fn settled_subnet(
     // Containers get their addresses from the range, and reach the gateway only within its subnet.
     let kept = recorded.filter(|subnet| range.is_none_or(|range| subnet.covers(&range)));
     bridge_address.or(kept).or(range).map(|subnet| subnet.network())
+}
+
+/// Returns `fixed-cidr` if it lies in the default network's subnet. Any other is only logged:
+/// dockerd starts with such settings too, and an error would keep every container down.
+fn usable_range(subnet: Subnet, range: Subnet) -> Option<Subnet> {
+    if !subnet.covers(&range) {
+        tracing::warn!(%range, %subnet, "ignoring a fixed-cidr that is not within the subnet of bip");
+        return None;
+    }
+    Some(range)
 }
 
 /// Parses the name of a driver with which users can create networks.
@@ -527,6 +538,20 @@ mod tests {
         ] {
             let settled = settled_subnet(subnet(bip), subnet(range), subnet("172.17.0.0/16"));
             assert_eq!(settled, subnet(expected), "{bip}, {range}");
+        }
+    }
+
+    #[test]
+    fn a_range_beyond_the_subnet_is_not_used() {
+        let subnet = |text: &str| text.parse::<Subnet>().expect("a subnet");
+        for (range, is_used) in [
+            ("10.9.1.0/24", true),
+            ("10.9.1.128/25", true),
+            ("10.9.0.0/16", false),
+            ("10.8.0.0/24", false),
+        ] {
+            let usable = usable_range(subnet("10.9.1.0/24"), subnet(range));
+            assert_eq!(usable.is_some(), is_used, "{range}");
         }
     }
 }
