@@ -181,6 +181,7 @@ impl NetworkService {
         }
         self.check_driver(&network)?;
         network.subnets = self.plan_subnets(&network, &request.subnets)?;
+        check_gateways(&network)?;
         Ok(network)
     }
 
@@ -382,6 +383,18 @@ fn complete_subnet(subnet: Subnet, request: &SubnetRequest) -> Result<NetworkSub
     Ok(NetworkSubnet { subnet, range, gateway, auxiliary })
 }
 
+/// Refuses a routed bridge network in which an auxiliary address has taken the gateway's place.
+fn check_gateways(network: &Network) -> Result<()> {
+    let needs_gateway = network.has_host_bridge() && !network.internal;
+    match network.subnets.iter().find(|subnet| subnet.gateway.is_none()) {
+        Some(subnet) if needs_gateway => Err(Error::invalid(format_args!(
+            "invalid auxiliary address {}: the gateway needs it (--gateway sets another)",
+            first_address(subnet.subnet)
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// The first address that a host can have.
 fn first_address(subnet: Subnet) -> IpAddr {
     // Point-to-point subnets reserve no network address (RFC 3021, RFC 6164).
@@ -552,6 +565,26 @@ mod tests {
         ] {
             let usable = usable_range(subnet("10.9.1.0/24"), subnet(range));
             assert_eq!(usable.is_some(), is_used, "{range}");
+        }
+    }
+
+    #[test]
+    fn an_auxiliary_address_cannot_displace_the_gateway_of_a_bridge() {
+        for (driver, address, gateway, is_valid) in [
+            (NetworkDriver::Bridge, "10.9.0.1", None, false),
+            (NetworkDriver::Bridge, "10.9.0.1", Some("10.9.0.254"), true),
+            (NetworkDriver::Bridge, "10.9.0.2", None, true),
+            (NetworkDriver::Macvlan, "10.9.0.1", None, true),
+        ] {
+            let request = SubnetRequest {
+                gateway: gateway.map(str::to_owned),
+                auxiliary: BTreeMap::from([("router".to_owned(), address.to_owned())]),
+                ..SubnetRequest::default()
+            };
+            let subnet: Subnet = "10.9.0.0/24".parse().expect("a subnet");
+            let subnets = vec![complete_subnet(subnet, &request).expect("addresses in the subnet")];
+            let network = Network { driver, subnets, ..Network::default() };
+            assert_eq!(check_gateways(&network).is_ok(), is_valid, "{request:?}");
         }
     }
 }
