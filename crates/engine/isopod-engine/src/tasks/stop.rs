@@ -112,7 +112,7 @@ impl TaskService {
             return sent.map_err(|error| cannot_kill(name, &error));
         }
 
-        self.note_stop(container).await?;
+        self.note_stop(container).await;
         // The container may have exited by itself since the check above.
         if self.cancel_restart(container).await? {
             return Ok(());
@@ -156,7 +156,7 @@ impl TaskService {
             .unwrap_or_else(|| self.settings.live_config().stop_timeout_s);
 
         tracing::debug!(signal, timeout_s = timeout, "stopping the container");
-        self.note_stop(container).await?;
+        self.note_stop(container).await;
         // It may have exited by itself since the check above.
         if self.cancel_restart(container).await? {
             return Ok(true);
@@ -181,13 +181,18 @@ impl TaskService {
     }
 
     /// Records that the user stopped the container, so that no policy restarts it.
-    async fn note_stop(&self, container: &Container) -> Result<()> {
+    ///
+    /// As in dockerd, a failed write does not prevent the stop: this container may be the one that
+    /// fills the disk. Its exit commits the record again.
+    async fn note_stop(&self, container: &Container) {
         if container.record().state.stopped_by_user {
-            return Ok(());
+            return;
         }
         self.reserve.make_room().await;
         let record = container.change(|record| record.state.stopped_by_user = true);
-        self.containers.commit(&record).await
+        if let Err(error) = self.containers.commit(&record).await {
+            tracing::warn!(container = %container.id, error = %error.full_message(), "failed to record the stop request");
+        }
     }
 
     /// Sends a signal to the container's first process, or to all if its pod asks for that.
