@@ -71,7 +71,11 @@ impl ContainerRemover {
         let record = container.change(|record| record.state.status = Status::Removing);
         self.reserve.make_room().await;
 
-        let anonymous = if with_volumes { self.volumes.own_volumes(&record) } else { Vec::new() };
+        let (anonymous, removal_guards) = if with_volumes {
+            self.volumes.lock_own_volumes(&record).await
+        } else {
+            (Vec::new(), Vec::new())
+        };
         tracing::debug!(volumes = ?anonymous, "deleting the container");
         let batch = Batch::new().delete(record.key());
         // If a power cut brings back the record of a `--rm` container that has run, the next start
@@ -82,6 +86,7 @@ impl ContainerRemover {
         } else {
             self.volumes.discard_volumes(anonymous, batch).await
         };
+        drop(removal_guards);
         if let Err(error) = committed {
             container.change(|record| record.state.status = before);
             return Err(error);

@@ -124,7 +124,16 @@ impl ContainerCreator {
                 point.driver = volume.driver;
             }
             // A volume that already has a source comes from `--volumes-from`.
-            MountKind::Volume => self.volumes.claim(claims, &point.name).await,
+            MountKind::Volume => {
+                self.volumes.claim(claims, &point.name).await;
+                // The other container may have been removed with its volumes before the claim.
+                if self.volumes.get(&point.name).is_none() {
+                    return Err(Error::conflict(format_args!(
+                        "cannot inherit volume {}: it has been removed",
+                        point.name
+                    )));
+                }
+            }
             MountKind::Image => {
                 // A client would read `NotFound` as "the container's own image is missing".
                 let image = self

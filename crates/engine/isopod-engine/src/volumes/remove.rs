@@ -10,8 +10,9 @@ use crate::filters::{check_filters, is_true, labels_match};
 use crate::trace::traced;
 use crate::{EventType, Filters, Pruned, Volume, journal};
 use isopod_journal::Batch;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use tokio::sync::OwnedMutexGuard;
 
 impl VolumeService {
     /// Removes a volume that no container uses. With `force`, a missing volume is no error.
@@ -159,13 +160,22 @@ impl VolumeService {
     }
 
     /// Returns the volumes that `rm -v` and `--rm` remove with a container: its anonymous ones
-    /// that no other container has.
-    pub(crate) fn own_volumes(&self, record: &Record) -> Vec<String> {
-        let mut names = record.anonymous_volumes();
-        names.retain(|name| {
-            self.containers.volume_users(name).iter().all(|user| *user == record.id)
-        });
-        names
+    /// that no other container has. Nothing can claim them until the returned guards are dropped.
+    pub(crate) async fn lock_own_volumes(
+        &self,
+        record: &Record,
+    ) -> (Vec<String>, Vec<OwnedMutexGuard<()>>) {
+        let mut names = Vec::new();
+        let mut guards = Vec::new();
+        // Each lock is taken once, and in the order of the names, so that removals cannot deadlock.
+        for name in BTreeSet::from_iter(record.anonymous_volumes()) {
+            let guard = self.removal_locks.get(&name).lock_owned().await;
+            if self.containers.volume_users(&name).iter().all(|user| *user == record.id) {
+                names.push(name);
+                guards.push(guard);
+            }
+        }
+        (names, guards)
     }
 
     /// Moves a volume's directory to where nothing finds it, before its record goes. Returns its

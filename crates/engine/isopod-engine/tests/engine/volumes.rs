@@ -68,6 +68,25 @@ async fn a_volume_goes_only_with_a_container_that_never_named_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_container_inherits_a_volume_that_is_being_removed() {
+    skip_unless_possible!("no_container_inherits_a_volume_that_is_being_removed");
+    let bench = Bench::new().await;
+
+    for _ in 0..20 {
+        let owner = bench.create(&["true"], |it| it.host.binds.push("/v".into())).await;
+        let volume = bench.details(&owner).await.mounts[0].name.clone();
+        let mut heir = request(&["true"]);
+        by_container(&mut heir, &volume, &owner);
+
+        let removal = remove(&bench, &owner, true);
+        let ((), created) = tokio::join!(removal, bench.engine.create_container(heir));
+        if created.is_ok() {
+            bench.engine.volume(&volume).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_creation_leaves_no_anonymous_volume() {
     skip_unless_possible!("a_failed_creation_leaves_no_anonymous_volume");
     let bench = Bench::new().await;
