@@ -21,6 +21,9 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+/// The uid, gid and mode of a cache mount that sets none.
+const DEFAULT_CACHE_PERMISSIONS: [u32; 3] = [0, 0, 0o755];
+
 /// The mounts of a step, and the resources behind them, which are released on drop.
 #[derive(Default)]
 pub(super) struct Mounts<'a> {
@@ -83,12 +86,27 @@ fn failed(mount: &Mount, reason: impl Into<String>) -> BuildError {
     BuildError::Mount { target: mount.target.clone(), reason: reason.into() }
 }
 
+/// Returns the uid, gid and mode with which a cache mount's directory is created.
+fn cache_permissions(mount: &Mount) -> [u32; 3] {
+    let [uid, gid, mode] = DEFAULT_CACHE_PERMISSIONS;
+    [mount.uid.unwrap_or(uid), mount.gid.unwrap_or(gid), mount.mode.unwrap_or(mode)]
+}
+
 /// The name of a cache mount's directory.
 pub(super) fn cache_name(mount: &Mount, input: Option<&Input>) -> String {
     let mut key = Key::new("cache mount");
     key.text(mount.id.as_ref().unwrap_or(&mount.target));
     if let Some(input) = input {
         key.text(&input.to_string()).text(&mount.source);
+    }
+
+    // Permissions are set only at creation, so others need another directory, as in BuildKit. The
+    // defaults add nothing, which keeps the names of existing and exported caches.
+    let permissions = cache_permissions(mount);
+    if permissions != DEFAULT_CACHE_PERMISSIONS {
+        for number in permissions {
+            key.number(u64::from(number));
+        }
     }
     key.finish()
 }
@@ -280,10 +298,9 @@ impl<'a> Mounts<'a> {
                 .map_err(io("fill"))?;
         }
 
-        let mode = std::fs::Permissions::from_mode(mount.mode.unwrap_or(0o755));
+        let [uid, gid, mode] = cache_permissions(mount);
+        let mode = std::fs::Permissions::from_mode(mode);
         std::fs::set_permissions(&temporary, mode).map_err(io("set the mode of"))?;
-        let uid = mount.uid.unwrap_or(0);
-        let gid = mount.gid.unwrap_or(0);
         chown(&temporary, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))
             .map_err(|error| io("set the owner of")(error.into()))?;
 
@@ -412,5 +429,16 @@ mod tests {
         assert_eq!(path.metadata()?.ino(), inode);
         assert!(!second.try_exists()?);
         Ok(())
+    }
+
+    #[test]
+    fn other_permissions_select_another_cache_mount() {
+        let name = |options: &str| {
+            let text = format!("type=cache,target=/c{options}");
+            cache_name(&isopod_dockerfile::parse_mount(&text).expect("a valid mount"), None)
+        };
+        let options = ["", ",uid=5", ",uid=6", ",gid=5", ",mode=0700"];
+        assert_eq!(BTreeSet::from(options.map(name)).len(), options.len());
+        assert_eq!(name(",uid=0,gid=0,mode=0755"), name(""));
     }
 }
