@@ -58,6 +58,9 @@ pub fn reconcile(
             planner.restore(service, &after)?;
         }
     }
+    for service in project.disabled.values() {
+        planner.restart_disabled(service, &creations_for(service, "networks", &networks));
+    }
     Ok(planner.finish())
 }
 
@@ -248,6 +251,22 @@ impl<'a> Planner<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Starts the containers of a service outside the active profiles that [`Self::release`] stopped.
+    ///
+    /// Removed ones are not created again, since the environment of such a service is not resolved.
+    fn restart_disabled(&mut self, service: &Service, after: &[usize]) {
+        // A start would run a job outside its schedule, or fail if a namespace's owner is replaced.
+        if is_scheduled(service) || service.namespace_owners().next().is_some() {
+            return;
+        }
+        for container in self.observed.of(service) {
+            let id = container.id.as_str();
+            if self.stopped.contains_key(id) && !self.removed.contains_key(id) {
+                self.plan.add(Step::Start(container.name.clone()), after.iter().copied());
+            }
+        }
     }
 
     /// Returns the steps that a service's containers must wait for.
