@@ -312,8 +312,12 @@ fn is_reachable(volume: &PersistentVolume, node: &ObjectMeta) -> bool {
 
 fn can_provision(class: &StorageClass, node: &ObjectMeta) -> bool {
     let includes_node = |term: &TopologySelectorTerm| {
-        let mut requirements = term.match_label_expressions.iter();
-        requirements.all(|own| node.labels.get(&own.key).is_some_and(|it| own.values.contains(it)))
+        // As in Kubernetes, an empty term selects no node, though an empty list allows them all.
+        let requirements = &term.match_label_expressions;
+        !requirements.is_empty()
+            && requirements
+                .iter()
+                .all(|own| node.labels.get(&own.key).is_some_and(|it| own.values.contains(it)))
     };
     let terms = &class.allowed_topologies;
     class.provisioner != "kubernetes.io/no-provisioner"

@@ -408,3 +408,19 @@ fn a_pod_is_not_bound_to_a_node_that_was_deleted_during_provisioning() {
     assert!(outcomes(&mut planner, 0).is_empty());
     assert_eq!(outcomes(&mut planner, 1000), ["b"]);
 }
+
+#[test]
+fn an_empty_topology_term_allows_no_node() {
+    let on_b = json!({"matchLabelExpressions": [{"key": "host", "values": ["b"]}]});
+    for (terms, expected) in
+        [(json!([]), Some("a")), (json!([{}]), None), (json!([{}, on_b]), Some("b"))]
+    {
+        let mut planner = cluster_with_driver(&json!({}));
+        planner.observe(
+            json!({"kind": "StorageClass", "metadata": {"name": "s"}, "provisioner": "disk",
+            "volumeBindingMode": "WaitForFirstConsumer", "allowedTopologies": terms}),
+        );
+        outcomes(&mut planner, 0);
+        assert_eq!(planner.expected_node(&Key::new("n", "p")), expected, "{terms}");
+    }
+}
