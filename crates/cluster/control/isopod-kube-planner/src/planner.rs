@@ -356,6 +356,14 @@ impl Planner {
             self.awaiting_volumes.clone().iter().for_each(|key| self.check_volumes(key, now));
         }
 
+        // A pod whose volumes are overdue backs off, so that parked pods can take the room it held.
+        let due = self.timers.iter().take_while(|(time, _)| *time <= now).map(|(_, key)| key);
+        let overdue: Vec<_> =
+            due.filter(|key| self.awaiting_volumes.contains(*key)).cloned().collect();
+        for key in overdue {
+            self.back_off(&key, now);
+        }
+
         let has_more_room = std::mem::take(&mut self.has_more_room);
         let has_new_neighbors = std::mem::take(&mut self.has_new_neighbors);
         if has_more_room || has_new_neighbors || has_new_volumes {

@@ -424,3 +424,19 @@ fn an_empty_topology_term_allows_no_node() {
         assert_eq!(planner.expected_node(&Key::new("n", "p")), expected, "{terms}");
     }
 }
+
+#[test]
+fn a_parked_pod_takes_the_room_of_one_whose_volume_is_overdue() {
+    let mut planner = cluster();
+    add_claim(&mut planner, "data", "1Gi", None);
+    let plain = json!({"nodeSelector": {"host": "a"}, "containers": cpu("2")});
+    let mut with_claim = plain.clone();
+    with_claim["volumes"] = json!([{"persistentVolumeClaim": {"claimName": "data"}}]);
+
+    planner.observe(pod("p", &with_claim));
+    assert_eq!(outcomes(&mut planner, 0), ["provision"]);
+    planner.observe(pod("q", &plain));
+    assert_refused(&mut planner, "Insufficient cpu");
+
+    assert_eq!(outcomes(&mut planner, 600_000), ["a"]);
+}
