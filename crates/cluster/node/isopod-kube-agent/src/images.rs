@@ -2,6 +2,7 @@
 
 mod credentials;
 mod error;
+mod intents;
 mod markers;
 mod reference;
 mod sharing;
@@ -18,6 +19,7 @@ use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
 
 use self::error::Error;
+use self::intents::Intents;
 use self::markers::Markers;
 use self::reference::{is_local, repository, split, with_default_tag};
 use self::sharing::{Outcome, Sharing, Stage};
@@ -33,6 +35,7 @@ const MINIMUM_AGE: Duration = Duration::from_secs(120);
 
 pub(crate) struct Images {
     pulls: Semaphore,
+    intents: Intents,
     markers: Markers,
     sharing: Sharing,
 }
@@ -107,9 +110,11 @@ struct Pulled {
 
 impl Images {
     pub(crate) fn new(options: &Options) -> Self {
+        let directory = options.root_directory.join("pulled-images-v1");
         Self {
             pulls: Semaphore::new(PARALLEL_PULLS),
-            markers: Markers(options.root_directory.join("pulled-images-v1")),
+            intents: Intents(directory.join("intents-v1")),
+            markers: Markers(directory),
             sharing: Sharing::default(),
         }
     }
@@ -234,11 +239,23 @@ impl Search<'_> {
         }
     }
 
+    /// Returns an image, and first marks it private if an unfinished pull with a login brought it.
+    async fn marked_image(&self, name: &str) -> Result<Option<v1::Image>, Error> {
+        let Images { intents, markers, .. } = &self.worker.agent.images;
+        let Some(image) = self.image(name).await? else { return Ok(None) };
+
+        let lacks_marker = markers.last_use(&image.id).is_none();
+        if lacks_marker && intents.covers(&image)? && !self.was_built_here().await {
+            markers.restrict(&image.id)?;
+        }
+        Ok(Some(image))
+    }
+
     /// Returns the image on this node, if the pod may run it without a pull. `is_current_copy`
     /// says that the image is an up-to-date copy of another node's build.
     async fn present(&self, is_current_copy: bool) -> Result<Option<v1::Image>, Reason> {
         let markers = &self.worker.agent.images.markers;
-        let image = self.image(&self.reference).await;
+        let image = self.marked_image(&self.reference).await;
         let image = image.map_err(|error| Reason::new("ImageInspectError", describe(&error)))?;
         let Some(image) = image else { return Ok(None) };
         // `Always` asks for a pull, unless the image does not come from a registry.
@@ -311,17 +328,35 @@ impl Search<'_> {
 
     /// Pulls the image, or failing that copies it from any node.
     async fn fetch(&self, sandbox: &v1::PodSandboxConfig) -> Result<v1::Image, Error> {
-        let markers = &self.worker.agent.images.markers;
-        let before = self.image(&self.reference).await?;
+        let Images { intents, markers, .. } = &self.worker.agent.images;
+        let before = self.marked_image(&self.reference).await?;
         let began = Instant::now();
 
-        self.worker.normal(self.container, "Pulling", &format!("Pulling image {:?}", self.text));
-        let Pulled { id, login, waited } = match self.pull(sandbox).await {
-            Ok(pulled) => pulled,
-            Err(error) => return self.copy_after_failed_pull(error, before.is_some()).await,
+        // The intent has no drop guard, because it must outlast a pull that is cancelled.
+        let logins = self.logins().await;
+        let intent = if logins.is_empty() {
+            None
+        } else {
+            Some(intents.record(&self.reference, before.as_ref())?)
+        };
+        let withdraw_intent = || {
+            if let Some(path) = &intent {
+                crate::remove_file(path);
+            }
         };
 
-        let image = self.image(&id).await?.ok_or(Error::PullRemoved)?;
+        self.worker.normal(self.container, "Pulling", &format!("Pulling image {:?}", self.text));
+        let Pulled { id, login, waited } = match self.pull(sandbox, logins).await {
+            Ok(pulled) => pulled,
+            Err(error) => {
+                withdraw_intent();
+                return self.copy_after_failed_pull(error, before.is_some()).await;
+            }
+        };
+
+        let image = self.marked_image(&id).await?;
+        withdraw_intent();
+        let image = image.ok_or(Error::PullRemoved)?;
         // The runtime also answers for a local image's ID, without asking a registry.
         if markers.is_private(&image.id) && is_local(&image, &self.reference) {
             return Err(Error::Private);
@@ -340,6 +375,7 @@ impl Search<'_> {
         if is_new {
             markers.record_name(&image.id, &self.reference)?;
         }
+        intents.clear(&self.reference)?;
 
         self.report_pull(&image, began.elapsed(), waited);
         Ok(image)
@@ -379,8 +415,12 @@ impl Search<'_> {
 
     /// Pulls the image with each matching login until one succeeds, or without a login if none
     /// matches.
-    async fn pull(&self, sandbox: &v1::PodSandboxConfig) -> Result<Pulled, Error> {
-        let mut logins = Vec::from_iter(self.logins().await.into_iter().map(Some));
+    async fn pull(
+        &self,
+        sandbox: &v1::PodSandboxConfig,
+        logins: Vec<v1::AuthConfig>,
+    ) -> Result<Pulled, Error> {
+        let mut logins = Vec::from_iter(logins.into_iter().map(Some));
         if logins.is_empty() {
             logins.push(None);
         }

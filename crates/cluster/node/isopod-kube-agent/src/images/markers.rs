@@ -9,10 +9,13 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-use isopod_base::Digest;
+use isopod_base::{Digest, files};
 use isopod_cri::v1::AuthConfig;
 
-use super::reference::{repository, split};
+use super::reference::full_name;
+
+/// A line that makes an image private, and is the hash of no login.
+const UNKNOWN_LOGIN: &[u8] = b"unknown\n";
 
 pub(super) struct Markers(pub(super) PathBuf);
 
@@ -101,6 +104,16 @@ impl Markers {
         }
     }
 
+    /// Makes an image without a marker private, so that every pod has to pull it first.
+    pub(super) fn restrict(&self, id: &str) -> io::Result<()> {
+        let path = self.path(id);
+        if path.try_exists()? {
+            return Ok(());
+        }
+        fs::create_dir_all(&self.0)?;
+        files::replace(&path, UNKNOWN_LOGIN, 0o600).map_err(io::Error::other)
+    }
+
     /// Returns whether pods need a login to use the image. If its marker cannot be read, they do.
     pub(super) fn is_private(&self, id: &str) -> bool {
         !self.logins(id).is_ok_and(|known| known.is_empty())
@@ -137,13 +150,6 @@ fn if_present<T>(id: &str, result: io::Result<T>) -> Option<T> {
             None
         }
     }
-}
-
-/// Returns a reference with its registry and its tag, and without its digest.
-fn full_name(reference: &str) -> String {
-    let (_, suffix) = split(reference);
-    let tag = suffix.split('@').next().unwrap_or_default();
-    format!("{}{tag}", repository(reference))
 }
 
 fn hash(id: &str, login: &AuthConfig) -> String {
@@ -197,6 +203,22 @@ mod tests {
 
         let login = AuthConfig { username: "u".into(), password: "p".into(), ..Default::default() };
         assert_eq!(hash("a", &login), Digest::sha256(b"a\0u\0p").to_string());
+    }
+
+    #[test]
+    fn a_restricted_image_admits_only_those_who_pull_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let markers = Markers(directory.path().into());
+        let logins = [AuthConfig { username: "u".into(), ..Default::default() }];
+        markers.restrict("a").unwrap();
+        assert!(markers.is_private("a") && !markers.admits("a", &logins));
+
+        markers.record("a", logins.first(), false).unwrap();
+        assert!(markers.is_private("a") && markers.admits("a", &logins));
+
+        markers.record("a", None, false).unwrap();
+        markers.restrict("a").unwrap();
+        assert!(!markers.is_private("a"));
     }
 
     #[test]

@@ -35,6 +35,13 @@ pub(super) fn repository(reference: &str) -> String {
     format!("{host}/{library}{path}")
 }
 
+/// Returns a reference with its registry and its tag, and without its digest.
+pub(super) fn full_name(reference: &str) -> String {
+    let (_, suffix) = split(reference);
+    let tag = suffix.split('@').next().unwrap_or_default();
+    format!("{}{tag}", repository(reference))
+}
+
 pub(super) fn with_default_tag(reference: &str) -> Result<String, InvalidReference> {
     let repository = repository(reference);
     let (_, path) = repository.split_once('/').unwrap_or_default();
