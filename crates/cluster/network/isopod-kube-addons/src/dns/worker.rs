@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -81,6 +83,8 @@ struct Feeder<'a> {
     context: &'a Context,
     caches: Caches,
     backlog: Arc<Backlog>,
+    /// Whether the last reading of `--resolv-conf` failed.
+    lacks_resolv_conf: AtomicBool,
 }
 
 impl<'a> Feeder<'a> {
@@ -94,7 +98,7 @@ impl<'a> Feeder<'a> {
                 backlog.grew.notify_one();
             }));
         }
-        Self { context, caches, backlog }
+        Self { context, caches, backlog, lacks_resolv_conf: AtomicBool::new(false) }
     }
 
     /// Starts a worker, and feeds it until it fails.
@@ -161,13 +165,24 @@ impl<'a> Feeder<'a> {
     fn upstream_servers(&self) -> Vec<SocketAddr> {
         let options = &self.context.options;
         let mut settings = match &options.resolv_conf {
-            Some(path) => {
-                Settings::parse(&String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()))
-            }
+            Some(path) => Settings::parse(&String::from_utf8_lossy(&self.read_resolv_conf(path))),
             None => Settings::of_system(),
         };
         settings.servers.retain(|server| !options.cluster_dns.contains(&server.ip()));
         settings.servers
+    }
+
+    /// Reads `--resolv-conf`, and warns once when that begins to fail. The file then counts as
+    /// empty, since the cluster's own names must still resolve.
+    fn read_resolv_conf(&self, path: &Path) -> Vec<u8> {
+        let bytes = std::fs::read(path);
+        let has_warned = self.lacks_resolv_conf.swap(bytes.is_err(), Ordering::Relaxed);
+        bytes.unwrap_or_else(|error| {
+            if !has_warned {
+                tracing::warn!(path = %path.display(), %error, "cluster DNS cannot read --resolv-conf");
+            }
+            Vec::new()
+        })
     }
 }
 

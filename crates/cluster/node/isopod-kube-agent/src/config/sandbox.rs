@@ -69,13 +69,17 @@ pub(crate) fn sandbox(
     })
 }
 
-/// Returns a pod's resolver settings, and warns if the pod cannot reach the servers that it inherits.
+/// Returns a pod's resolver settings, and warns if those that it inherits are missing or useless.
 fn pod_resolver(worker: &Worker, pod: &Pod) -> Resolver {
     let options = &worker.agent.options;
     let spec = pod.spec();
     let cluster_dns: Vec<_> = options.cluster_dns.iter().map(ToString::to_string).collect();
     let host = host_resolver(options, spec.host_network);
     let resolver = pod.resolver(host, &cluster_dns, &options.cluster_domain);
+
+    if let Some(message) = options.resolv_conf.as_deref().and_then(unreadable_file_warning) {
+        worker.warning("", "UnreadableResolvConf", &message);
+    }
 
     let is_inherited = spec.dns_policy != Some(DnsPolicy::None) && !spec.host_network;
     let is_stub = !resolver.servers.is_empty() && !has_remote_server(&resolver);
@@ -85,6 +89,16 @@ fn pod_resolver(worker: &Worker, pod: &Pod) -> Resolver {
         worker.warning("", "UnreachableNameserver", message);
     }
     resolver
+}
+
+/// Returns the warning for a `--resolv-conf` that cannot be read. As with the kubelet, an empty
+/// path means that pods inherit nothing.
+fn unreadable_file_warning(path: &Path) -> Option<String> {
+    if path.as_os_str().is_empty() {
+        return None;
+    }
+    let error = std::fs::read(path).err()?;
+    Some(format!("Cannot read the node's --resolv-conf {}: {error}", path.display()))
 }
 
 /// Returns the mapping of a port that is published on the node.
@@ -123,4 +137,20 @@ fn host_resolver(options: &Options, on_host: bool) -> Resolver {
 /// Returns whether a resolver has a server that is not on the loopback interface.
 fn has_remote_server(resolver: &Resolver) -> bool {
     resolver.servers.iter().any(|server| !server.starts_with("127.") && server != "::1")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_resolv_conf_is_reported() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("resolv.conf");
+        assert!(unreadable_file_warning(&path).is_some());
+
+        std::fs::write(&path, "").unwrap();
+        assert_eq!(unreadable_file_warning(&path), None);
+        assert_eq!(unreadable_file_warning(Path::new("")), None);
+    }
 }
