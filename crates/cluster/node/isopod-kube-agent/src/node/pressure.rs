@@ -122,12 +122,12 @@ async fn remove_unused_images(agent: &Agent) -> bool {
     }
 }
 
-/// Returns the containers' usage. If the runtime fails, each counts as using nothing.
-async fn container_stats(agent: &Agent) -> Vec<v1::ContainerStats> {
-    agent.runtime.container_stats().await.unwrap_or_else(|error| {
+/// Returns the containers' usage, or `None` if the runtime fails.
+async fn container_stats(agent: &Agent) -> Option<Vec<v1::ContainerStats>> {
+    let usage = agent.runtime.container_stats().await.inspect_err(|error| {
         tracing::warn!("cannot read the containers' usage for eviction: {error}");
-        Vec::new()
-    })
+    });
+    usage.ok()
 }
 
 /// Removes unused images down to the low threshold, if the disk's usage is above the high one.
@@ -154,7 +154,14 @@ async fn evict_one(agent: &Agent, shortage: &Shortage) {
         &format!("Attempting to reclaim {resource}"),
     );
 
-    let containers = container_stats(agent).await;
+    let containers = match container_stats(agent).await {
+        Some(containers) => containers,
+        // Every pod would seem to use no memory, and the wrong one would go. The kubelet also waits
+        // for the next round.
+        None if signal == Signal::Memory => return,
+        // Volumes are measured without the runtime, and PIDs are not counted by pod.
+        None => Vec::new(),
+    };
     let mut usage = Vec::new();
     for worker in agent.all_workers() {
         let Some(pod) = worker.allocation() else { continue };
@@ -253,7 +260,8 @@ async fn enforce_storage_limits(agent: &Agent) {
         return;
     }
 
-    let containers = container_stats(agent).await;
+    // Usage that is unknown counts as none, which exceeds no limit.
+    let containers = container_stats(agent).await.unwrap_or_default();
     for worker in workers {
         if let Some(message) = excess(&worker.pod(), &PodUsage::measure(&worker, &containers).await)
         {
