@@ -155,6 +155,8 @@ fn scale_of(plan: &mut Plan<'_>, pod: &Pod, reference: &OwnerReference) -> Optio
     if !SCALABLE.contains(&kind.as_str()) {
         let path = cache.collection(&kind)?.path(pod.namespace(), &reference.name);
         return match plan.ask::<Scale>(Query::Get(format!("{path}/scale")))? {
+            // A workload that was created again under the same name is not this pod's owner.
+            Ok(scale) if scale.metadata.uid != reference.uid => None,
             Ok(scale) => Some((scale.metadata.uid, scale.spec.replicas)),
             Err(failure) => {
                 // The budget gets an Event. A kind without this subresource fails on every retry.

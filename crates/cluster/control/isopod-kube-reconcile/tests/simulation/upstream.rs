@@ -303,3 +303,28 @@ fn a_job_that_is_being_deleted_still_forbids_the_next_run() {
         assert_eq!(Vec::from_iter(of_jobs.map(|write| write.verb)), expected, "{policy}");
     }
 }
+
+#[test]
+fn a_budget_ignores_the_scale_of_its_workloads_namesake() {
+    for (uid, expected) in [("owner", "SufficientPods"), ("namesake", "SyncFailed")] {
+        let spec = json!({"group": "x.test", "scope": "Namespaced",
+            "names": {"kind": "Herd", "plural": "herds"},
+            "versions": [{"name": "v1", "served": true, "storage": true}]});
+        let mut definition =
+            cluster_object("apiextensions.k8s.io/v1", "CustomResourceDefinition", spec);
+        definition["status"]["conditions"] = json!([{"type": "Established", "status": "True"}]);
+
+        let spec = json!({"maxUnavailable": 1, "selector": {"matchLabels": {"app": "x"}}});
+        let budget = object("policy/v1", "PodDisruptionBudget", spec);
+        let mut pod = object("v1", "Pod", json!({}));
+        pod["metadata"]["labels"] = json!({"app": "x"});
+        pod["metadata"]["ownerReferences"] = json!([{"apiVersion": "x.test/v1", "kind": "Herd",
+            "name": "x", "uid": "owner", "controller": true}]);
+        pod["status"]["conditions"] = json!([{"type": "Ready", "status": "True"}]);
+
+        let scale = json!({"metadata": {"uid": uid}, "spec": {"replicas": 1}});
+        let writes = writes(&mut manager_with([definition, pod, budget]), |_| scale.clone());
+        let write = writes.iter().find(|write| write.key.kind == "PodDisruptionBudget").unwrap();
+        assert_eq!(write.body["status"]["conditions"][0]["reason"], expected);
+    }
+}
