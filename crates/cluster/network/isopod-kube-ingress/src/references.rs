@@ -74,10 +74,14 @@ pub fn automatic_hosts(ingress: &Ingress) -> Vec<String> {
         return Vec::new();
     }
 
-    // A host for which `spec.tls` names a Secret uses the certificate in that Secret.
+    // A host for which `spec.tls` names a Secret uses the certificate in that Secret. An entry
+    // without hosts stands for those of all rules.
     let spec = Spec::of(ingress);
-    let has_secret =
-        |host: &str| spec.certificates.iter().any(|entry| entry.hosts.iter().any(|it| it == host));
+    let has_secret = |host: &str| {
+        spec.certificates
+            .iter()
+            .any(|entry| entry.hosts.is_empty() || entry.hosts.iter().any(|it| it == host))
+    };
     let hosts = spec.paths.iter().map(|path| path.host);
     hosts.filter(|host| !host.is_empty() && !has_secret(host)).map(String::from).collect()
 }

@@ -340,6 +340,20 @@ fn certificates_are_automatic_only_on_request() {
 }
 
 #[test]
+fn a_host_with_a_secret_gets_no_automatic_certificate() {
+    for (entry, count) in [
+        (json!({"secretName": "own"}), 0),
+        (json!({"secretName": "own", "hosts": ["shop.test"]}), 0),
+        (json!({"secretName": "own", "hosts": ["other.test"]}), 1),
+        (json!({}), 1),
+    ] {
+        let mut object = Ingress::to_json(&ingress("shop", "/", "own/tls=auto"));
+        object["spec"]["tls"] = json!([entry]);
+        assert_eq!(automatic_hosts(&typed::<Ingress>(object)).len(), count, "{entry}");
+    }
+}
+
+#[test]
 fn each_part_of_a_spec_is_served_or_reported() {
     let service = |port: Value| json!({"service": {"name": "web", "port": port}});
     let web = service(json!({"number": 80}));
