@@ -1,5 +1,8 @@
 //! The eviction subresource of pods, and the helpers that it shares with the binding subresource.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use isopod_kube_kinds::LabelSelector;
 use isopod_kube_schema::FieldPath;
 use isopod_kube_storage::Object;
@@ -39,36 +42,57 @@ impl Writer {
         self.admission.admit(call, Operation::Create, &eviction, None).await?;
 
         let call = Call { subresource: String::new(), ..call.clone() };
-        let (call, mut options) = DeleteOptions::from_json(call, &eviction["deleteOptions"])?;
-        let pod = self.store.load(&call).await?.ok_or_else(|| call.not_found())?.parse();
-        options.check_preconditions(&call, &pod)?;
-
-        let is_running =
-            !matches!(pod["status"]["phase"].as_str(), Some("Pending" | "Succeeded" | "Failed"));
-        if is_running && metadata_text(&pod, "deletionTimestamp").is_empty() {
-            self.charge_budget(&call, &pod).await?;
-        }
-
-        // The pod may have changed since it was read, or been replaced by one of the same name.
-        options.uid = Some(metadata_text(&pod, "uid").into());
-        let condition = json!({"type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI",
-            "message": "Eviction API: evicting"});
-        self.store
-            .edit(&call, |pod| {
-                options.check_preconditions(&call, pod)?;
-                set_condition(pod, condition.clone(), &call.now);
-                Ok(())
-            })
-            .await?;
-
-        // The write above changed the resource version, so only the UID can still identify the pod.
-        options.resource_version = None;
-        self.delete_admitted(&call, &options).await?;
+        let (call, options) = DeleteOptions::from_json(call, &eviction["deleteOptions"])?;
+        self.delete_within_budget(&call, options).await?;
         Ok(created())
     }
 
+    /// Charges the pod's budget at most once, marks the pod and deletes it. Starts again whenever
+    /// another write comes first, because a pod that was free to evict may have become ready.
+    async fn delete_within_budget(&self, call: &Call, mut options: DeleteOptions) -> Result<()> {
+        let mut is_charged = false;
+
+        loop {
+            let stored = self.store.load(call).await?.ok_or_else(|| call.not_found())?;
+            let pod = call.served.view(&stored);
+            options.check_preconditions(call, &pod)?;
+            // A later attempt must not evict a new pod of the same name.
+            options.uid = Some(metadata_text(&pod, "uid").into());
+
+            if !is_charged && is_running(&pod) {
+                is_charged = self.charge_budget(call, &pod).await?;
+            }
+            let Some(marked) = self.mark_evicted(call, &stored, &pod).await? else { continue };
+
+            // The mark has outdated any resource version that the client sent.
+            options.resource_version = None;
+            let resource_version = (!is_charged).then(|| marked.revision.to_string());
+            let guarded = DeleteOptions { resource_version, ..options.clone() };
+            match self.delete_admitted(call, &guarded).await {
+                Err(error) if error.code == 409 && !is_charged => {}
+                result => return result.map(drop),
+            }
+        }
+    }
+
+    /// Adds the condition `DisruptionTarget`. Returns `None` if the pod is no longer as `stored`.
+    async fn mark_evicted(
+        &self,
+        call: &Call,
+        stored: &Object,
+        pod: &Value,
+    ) -> Result<Option<Arc<Object>>> {
+        let condition = json!({"type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI",
+            "message": "Eviction API: evicting"});
+        let mut marked = pod.clone();
+        set_condition(&mut marked, condition, &call.now);
+        call.normalize(&mut marked).map_err(ApiError::internal)?;
+        self.store.save(call, marked, Some((stored, pod)), None).await
+    }
+
     /// Charges the eviction to the PodDisruptionBudget that selects the pod, if there is one.
-    async fn charge_budget(&self, call: &Call, pod: &Value) -> Result<()> {
+    /// Returns whether a disruption was taken from it.
+    async fn charge_budget(&self, call: &Call, pod: &Value) -> Result<bool> {
         let served = self.objects.registry.builtin("PodDisruptionBudget");
         // As in Kubernetes, a missing or invalid selector matches no pod.
         let selects = |budget: &Object| {
@@ -81,7 +105,7 @@ impl Writer {
         let mut budgets = self.objects.storage.all(&served.collection, &call.namespace);
         budgets.retain(|budget| selects(budget));
         let budget = match &budgets[..] {
-            [] => return Ok(()),
+            [] => return Ok(false),
             [budget] => budget,
             _ => {
                 let message = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
@@ -93,12 +117,25 @@ impl Writer {
         let is_ready = conditions
             .any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
         let budget_call = Call { served, name: budget.name().into(), ..call.clone() };
-        self.store.edit(&budget_call, |budget| take_disruption(budget, call, is_ready)).await
+        let is_charged = AtomicBool::new(false);
+        let charge = |budget: &mut Value| -> Result<()> {
+            is_charged.store(take_disruption(budget, call, is_ready)?, Ordering::Relaxed);
+            Ok(())
+        };
+        self.store.edit(&budget_call, charge).await?;
+        Ok(is_charged.load(Ordering::Relaxed))
     }
 }
 
-/// Charges a budget for the eviction of the call's pod, or refuses the eviction.
-fn take_disruption(budget: &mut Value, call: &Call, is_ready: bool) -> Result<()> {
+/// Returns whether a pod has started, and has neither ended nor been deleted.
+fn is_running(pod: &Value) -> bool {
+    !matches!(pod["status"]["phase"].as_str(), Some("Pending" | "Succeeded" | "Failed"))
+        && metadata_text(pod, "deletionTimestamp").is_empty()
+}
+
+/// Charges a budget for the eviction of the call's pod, or refuses the eviction. Returns `false` if
+/// the eviction is free.
+fn take_disruption(budget: &mut Value, call: &Call, is_ready: bool) -> Result<bool> {
     let name = metadata_text(budget, "name");
     let status = &budget["status"];
     let number = |name: &str| status[name].as_i64().unwrap_or(0);
@@ -110,7 +147,7 @@ fn take_disruption(budget: &mut Value, call: &Call, is_ready: bool) -> Result<()
     let allows_unready = budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
         || (healthy >= desired && desired > 0);
     if !is_ready && allows_unready {
-        return Ok(());
+        return Ok(false);
     }
 
     let generation = budget["metadata"]["generation"].as_i64();
@@ -146,7 +183,7 @@ fn take_disruption(budget: &mut Value, call: &Call, is_ready: bool) -> Result<()
 
     budget["status"]["disruptionsAllowed"] = (allowed - 1).into();
     budget["status"]["disruptedPods"][&call.name] = call.now.as_str().into();
-    Ok(())
+    Ok(true)
 }
 
 /// Returns the refusal of an eviction. `retry_s` is the wait that it suggests to the client.
@@ -206,12 +243,51 @@ mod tests {
         objects.storage.put(Write::new(&key, revision, "test"), &object).await.unwrap();
     }
 
+    async fn open(directory: &tempfile::TempDir) -> Wiring {
+        let backend = Embedded::open(&directory.path().join("db")).await.unwrap();
+        let storage = Storage::open(Box::new(backend), None).await.unwrap();
+        Wiring::new(Config::default(), Hardening::default(), storage).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_pod_that_becomes_ready_during_its_eviction_needs_its_budget() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let wiring = open(&directory).await;
+        let writer = wiring.writer().unwrap();
+        let objects = &writer.objects;
+
+        let pod = |phase: &str, ready: &str| {
+            json!({"apiVersion": "v1", "kind": "Pod",
+                "metadata": {"namespace": "a", "name": "web-0", "uid": "first"},
+                "status": {"phase": phase, "conditions": [{"type": "Ready", "status": ready}]}})
+        };
+        let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a"}});
+        let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+            "metadata": {"namespace": "a", "name": "web"},
+            "spec": {"selector": {}}, "status": {"disruptionsAllowed": 0}});
+        let pending = pod("Pending", "False");
+        let call = Call { subresource: "eviction".into(), ..objects.call_for(&pending) };
+        for object in [namespace, budget, pending] {
+            put(objects, object).await;
+        }
+
+        // The eviction is held after its first write, which marks the pod.
+        let mut eviction = Box::pin(writer.evict(&call, json!({"metadata": {"name": "web-0"}})));
+        let marked = objects.storage.revision() + 1;
+        tokio::select! {
+            biased;
+            reached = objects.storage.wait_for(marked) => reached.unwrap(),
+            result = &mut eviction => panic!("the eviction ended early: {result:?}"),
+        }
+        put(objects, pod("Running", "True")).await;
+
+        assert_eq!(eviction.await.unwrap_err().code, 429);
+    }
+
     #[tokio::test]
     async fn an_eviction_does_not_mark_the_successor_of_its_pod() {
         let directory = tempfile::TempDir::new().unwrap();
-        let backend = Embedded::open(&directory.path().join("db")).await.unwrap();
-        let storage = Storage::open(Box::new(backend), None).await.unwrap();
-        let wiring = Wiring::new(Config::default(), Hardening::default(), storage).unwrap();
+        let wiring = open(&directory).await;
         let writer = wiring.writer().unwrap();
         let objects = &writer.objects;
 
