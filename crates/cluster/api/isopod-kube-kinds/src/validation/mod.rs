@@ -161,7 +161,10 @@ impl Resource {
             "ConfigMap" => storage::config_map(object, old),
             "Secret" => storage::secret(object, old),
             "PersistentVolume" => storage::volume(object, old),
-            "PersistentVolumeClaim" => storage::claim(spec, old),
+            "PersistentVolumeClaim" => {
+                storage::claim(spec, old);
+                old.inspect(|old| storage::class_annotation_update(object, old));
+            }
             "StorageClass" => storage::storage_class(object, old),
             "CSIDriver" => csi::driver(spec, old),
             "CSINode" => csi::node(spec, old),

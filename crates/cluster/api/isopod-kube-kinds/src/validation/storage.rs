@@ -1,12 +1,13 @@
 //! ConfigMaps, Secrets, persistent volumes, their claims and storage classes.
 
-use isopod_kube_schema::Quantity;
+use isopod_kube_schema::{Object, Quantity};
 use serde_json::Value;
 
 use super::cursor::Cursor;
 use super::scheduling;
 use super::volume_drivers::{self, Holder};
 use crate::names;
+use crate::warnings::STORAGE_CLASS;
 
 const DATA_BYTES_MAX: usize = 1 << 20;
 
@@ -163,7 +164,8 @@ fn data_source(source: &Cursor<'_>) {
 fn claim_update(spec: &Cursor<'_>, old: &Value) {
     let is_bound = old["status"]["phase"] == "Bound";
     let may_change = |name: &str| match name {
-        "volumeName" | "storageClassName" => old["spec"][name].is_null(),
+        "volumeName" => old["spec"][name].is_null(),
+        "storageClassName" => may_gain_class(old, spec.get(name).text()),
         "resources" | "volumeAttributesClassName" => is_bound,
         _ => false,
     };
@@ -184,6 +186,26 @@ fn claim_update(spec: &Cursor<'_>, old: &Value) {
     let has_shrunk = size.quantity() < amount(&old["spec"]["resources"]["requests"]["storage"]);
     if has_shrunk && size.quantity() <= amount(&old["status"]["capacity"]["storage"]) {
         size.forbidden("field can not be less than status.capacity");
+    }
+}
+
+/// Returns whether a stored claim may get this `storageClassName`.
+fn may_gain_class(old: &Value, class: &str) -> bool {
+    old["spec"]["storageClassName"].is_null()
+        && old.annotation(STORAGE_CLASS).is_none_or(|annotated| annotated == class)
+}
+
+/// Checks that a claim keeps its class annotation, unless the class moves to `storageClassName`.
+/// Otherwise a provisioned claim could leave the quota of its class.
+pub(super) fn class_annotation_update(claim: &Cursor<'_>, old: &Value) {
+    let annotated = claim.value.annotation(STORAGE_CLASS);
+    let named = claim.value["spec"]["storageClassName"].as_str();
+    let is_moved = annotated.is_none() && named.is_some_and(|class| may_gain_class(old, class));
+
+    let class = annotated.unwrap_or_default();
+    if !is_moved && class != old.annotation(STORAGE_CLASS).unwrap_or_default() {
+        let path = claim.path.child("metadata.annotations").child(STORAGE_CLASS);
+        claim.report([path.invalid(class, "field is immutable")]);
     }
 }
 
@@ -284,4 +306,36 @@ pub(super) fn storage_class(class: &Cursor<'_>, old: Option<&Value>) {
     class.get("volumeBindingMode").present_one_of("Immediate WaitForFirstConsumer");
     let Some(old) = old else { return };
     class.frozen(old, &["provisioner", "parameters", "reclaimPolicy", "volumeBindingMode"]);
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use crate::Resource;
+
+    /// Returns the number of faults that an update adds. The objects may thus be incomplete.
+    fn added_faults(kind: &str, old: &Value, new: &Value) -> usize {
+        Resource::of_kind("v1", kind).unwrap().validate("", new, Some(old)).len()
+    }
+
+    #[test]
+    fn a_claim_cannot_change_its_class_by_annotation() {
+        let claim = |[annotated, named]: [Option<&str>; 2]| {
+            let annotations =
+                annotated.map(|class| json!({"volume.beta.kubernetes.io/storage-class": class}));
+            json!({"metadata": {"annotations": annotations}, "spec": {"storageClassName": named}})
+        };
+        for (old, new, faults) in [
+            ([None, None], [None, Some("a")], 0),
+            ([Some("a"), None], [None, Some("a")], 0),
+            ([Some("a"), None], [Some("a"), Some("a")], 0),
+            ([None, Some("a")], [Some("b"), Some("a")], 1),
+            ([Some("a"), None], [None, None], 1),
+            ([Some("a"), None], [Some("a"), Some("b")], 1),
+        ] {
+            let found = added_faults("PersistentVolumeClaim", &claim(old), &claim(new));
+            assert_eq!(found, faults, "{old:?} to {new:?}");
+        }
+    }
 }

@@ -35,7 +35,8 @@ const DRIVERS: [(&str, &str, &str); 9] = [
     ("cephfs", "cephfs", "v1.28, non-functional in v1.31+"),
     ("rbd", "rbd", "v1.28, non-functional in v1.31+"),
 ];
-const STORAGE_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+/// The deprecated annotation that overrides `storageClassName`.
+pub(crate) const STORAGE_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 const STORAGE_CLASS_ADVICE: &str =
     "deprecated since v1.8; use \"storageClassName\" attribute instead";
 const MOUNTABLE: &str = "kubernetes.io/enforce-mountable-secrets";
