@@ -274,12 +274,17 @@ fn mount_options(mount: &Cursor<'_>, container: &Cursor<'_>) {
 
     let recursive = unindexed("recursiveReadOnly");
     recursive.one_of("Disabled Enabled IfPossible");
-    if ["Enabled", "IfPossible"].contains(&recursive.text()) && mount.value["readOnly"] != true {
+    let is_recursive = ["Enabled", "IfPossible"].contains(&recursive.text());
+    if is_recursive && mount.value["readOnly"] != true {
         recursive.forbidden("may only be specified when readOnly is true");
     }
 
     let propagation = unindexed("mountPropagation");
     propagation.one_of("Bidirectional HostToContainer None");
+    // A mount that propagates into the volume later would be writable.
+    if is_recursive && propagation.is_set() && propagation.text() != "None" {
+        recursive.forbidden("may only be specified when mountPropagation is None or not specified");
+    }
     let is_privileged = container.value["securityContext"]["privileged"] == true;
     if propagation.text() == "Bidirectional" && !is_privileged {
         propagation.forbidden(
@@ -430,5 +435,37 @@ fn probe(probe: &Cursor<'_>, may_restart: bool) {
     }
     if may_restart && probe.get("successThreshold").int() != 1 {
         probe.get("successThreshold").invalid("must be 1");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use serde_json::json;
+
+    use super::*;
+
+    /// Counts the faults of a container whose pod has the claims `a` and `b`.
+    fn faults(mut container: Value) -> usize {
+        container["name"] = "c".into();
+        container["image"] = "i".into();
+        let volumes = ["a", "b"].map(|name| json!({"name": name, "persistentVolumeClaim": {}}));
+        let known: HashSet<&Value> = volumes.iter().map(|volume| &volume["name"]).collect();
+        let pod = json!({"volumes": volumes});
+
+        let errors = RefCell::new(Vec::new());
+        validate(&Cursor::new(&container, &errors), &Cursor::new(&pod, &errors), &known);
+        errors.into_inner().len()
+    }
+
+    #[test]
+    fn a_recursively_read_only_mount_has_no_propagation() {
+        for (propagation, expected) in [(None, 0), (Some("None"), 0), (Some("HostToContainer"), 1)]
+        {
+            let mount = json!({"name": "a", "mountPath": "/a", "readOnly": true,
+                "recursiveReadOnly": "Enabled", "mountPropagation": propagation});
+            assert_eq!(faults(json!({"volumeMounts": [mount]})), expected, "{mount}");
+        }
     }
 }
