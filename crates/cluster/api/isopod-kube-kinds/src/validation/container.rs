@@ -25,6 +25,7 @@ pub(super) fn validate(container: &Cursor<'_>, pod: &Cursor<'_>, volumes: &HashS
     environment_sources(container);
     mounts(container, volumes);
     devices(container, pod, volumes);
+    device_places(container);
     container.get("imagePullPolicy").one_of("Always IfNotPresent Never");
     resources(&container.get("resources"));
     claims(container, pod);
@@ -240,6 +241,25 @@ fn devices(container: &Cursor<'_>, pod: &Cursor<'_>, volumes: &HashSet<&Value>) 
         };
         if volume.is_some_and(|volume| !is_claim(&volume)) {
             name.invalid("can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode");
+        }
+    }
+}
+
+/// Checks that each block device is used once, at a path of its own that has no `..`.
+fn device_places(container: &Cursor<'_>) {
+    let mut seen_names = HashSet::new();
+    let mut seen_paths = HashSet::new();
+    for device in container.get("volumeDevices").items() {
+        let name = device.get("name");
+        if name.is_set() && !seen_names.insert(name.text()) {
+            name.invalid("must be unique");
+        }
+
+        let path = device.get("devicePath");
+        if path.text().split('/').any(|part| part == "..") {
+            path.invalid("can not contain backsteps ('..')");
+        } else if !seen_paths.insert(path.text()) {
+            path.invalid("must be unique");
         }
     }
 }
@@ -466,6 +486,17 @@ mod tests {
             let mount = json!({"name": "a", "mountPath": "/a", "readOnly": true,
                 "recursiveReadOnly": "Enabled", "mountPropagation": propagation});
             assert_eq!(faults(json!({"volumeMounts": [mount]})), expected, "{mount}");
+        }
+    }
+
+    #[test]
+    fn each_block_device_has_a_path_of_its_own() {
+        let first = json!({"name": "a", "devicePath": "/a"});
+        for (name, path, expected) in
+            [("b", "/b", 0), ("b", "/a", 1), ("a", "/b", 1), ("b", "/../b", 1)]
+        {
+            let second = json!({"name": name, "devicePath": path});
+            assert_eq!(faults(json!({"volumeDevices": [first, second]})), expected, "{second}");
         }
     }
 }
