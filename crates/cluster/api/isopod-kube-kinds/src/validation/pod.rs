@@ -57,14 +57,23 @@ pub(super) fn pod(pod: &Cursor<'_>, subresource: &str, old: Option<&Value>) {
         }
         (Some(old), "") => update(&own, &old["spec"]),
         // The only other subresource that changes the spec is `ephemeralcontainers`.
-        (Some(old), _) => ephemeral_containers_update(&own, &old["spec"]),
+        (Some(old), _) => ephemeral_containers_update(pod, old),
     }
 }
 
 /// Checks that an update only adds ephemeral containers.
-fn ephemeral_containers_update(spec: &Cursor<'_>, old: &Value) {
-    let containers = spec.get("ephemeralContainers");
-    for before in old["ephemeralContainers"].items() {
+fn ephemeral_containers_update(pod: &Cursor<'_>, old: &Value) {
+    let containers = pod.get("spec.ephemeralContainers");
+    let stored = &old["spec"]["ephemeralContainers"];
+
+    // A static pod runs from its file, so a container added to its mirror would never start. Only a
+    // change is refused, because `Resource::validate` forgives the faults of an unchanged write.
+    let is_mirror = old.annotation("kubernetes.io/config.mirror").is_some();
+    if is_mirror && containers.value != stored {
+        return pod.entry("").forbidden("static pods do not support ephemeral containers");
+    }
+
+    for before in stored.items() {
         let name = &before["name"];
         let verb = match containers.items().find(|now| now.value["name"] == *name) {
             None => "removed",
@@ -384,6 +393,8 @@ fn resource_claims(spec: &Cursor<'_>) {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -393,6 +404,19 @@ mod tests {
         }
         for domain in ["", "a.b..", "a_.b", "_", "__a", "A.b"] {
             assert_eq!(search_domain(domain).len(), 1, "{domain}");
+        }
+    }
+
+    #[test]
+    fn a_static_pod_gets_no_ephemeral_container() {
+        let pods = crate::Resource::of_kind("v1", "Pod").unwrap();
+        for (key, faults) in [("other", 0), ("kubernetes.io/config.mirror", 1)] {
+            let old = json!({"metadata": {"annotations": {key: "m"}}, "spec": {"nodeName": "n"}});
+            let mut new = old.clone();
+            new["spec"]["ephemeralContainers"] = json!([{"name": "e", "image": "i"}]);
+
+            let errors = pods.validate("ephemeralcontainers", &new, Some(&old));
+            assert_eq!(errors.len(), faults, "{errors:?}");
         }
     }
 }
