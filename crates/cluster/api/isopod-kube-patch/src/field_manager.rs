@@ -28,6 +28,8 @@ use crate::versions::{self, Uniform, Versioned, Versions, finish_now};
 use crate::{Conflict, PatchError};
 
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+/// The total size of the keys and values of annotations that validation allows.
+const ANNOTATIONS_BYTES_MAX: usize = 256 << 10;
 
 /// Fields that the server sets, and that nobody owns.
 const UNOWNED: [&str; 10] = [
@@ -304,6 +306,15 @@ impl FieldManager<'_> {
             annotations.remove(LAST_APPLIED);
         }
         *annotation = format!("{config}\n").into();
+
+        // As in Kubernetes, an annotation that would make the object invalid is given up.
+        if let Some(Value::Object(annotations)) = merged.pointer_mut("/metadata/annotations") {
+            let sizes =
+                annotations.iter().map(|(key, it)| key.len() + it.as_str().map_or(0, str::len));
+            if sizes.sum::<usize>() > ANNOTATIONS_BYTES_MAX {
+                annotations.remove(LAST_APPLIED);
+            }
+        }
     }
 
     fn is_kubectl(&self) -> bool {

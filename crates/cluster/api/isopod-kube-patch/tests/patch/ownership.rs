@@ -179,3 +179,15 @@ fn an_emptied_map_is_null_only_where_that_is_valid() {
         assert_eq!(emptied.get("spec"), Some(&expected));
     }
 }
+
+#[test]
+fn an_object_may_outgrow_the_annotation_of_client_side_apply() {
+    const KEY: &str = "kubectl.kubernetes.io/last-applied-configuration";
+    let live = json!({"metadata": {"uid": "1", "annotations": {KEY: "{}"}}});
+    for (bytes, is_kept) in [(1, true), (256 << 10, false)] {
+        let config = json!({"data": {"a": "x".repeat(bytes)}});
+        let applied =
+            apply_builtin("core.v1.ConfigMap", "kubectl", &live, config).expect("applies");
+        assert_eq!(applied["metadata"]["annotations"][KEY].is_string(), is_kept);
+    }
+}
