@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::cluster::NodeId;
 use crate::csi::{Drivers, StorageCapacity};
-use crate::matching::{capacity, class_of_claim, is_available_for, is_reserved_for, mismatch};
+use crate::matching::{capacity, class_of_claim, is_available_for, is_reserved_for};
 use crate::obstacle::{Obstacle, VolumeConflict};
 
 /// The annotation by which the scheduler tells a provisioner where a claim's pod will run.
@@ -137,8 +137,10 @@ impl Volumes {
             return None;
         }
 
+        // Unlike in Kubernetes, a reserved volume is awaited even if it does not suit the claim. A
+        // restore reserves its data so, and the pod must not start on a new, empty volume.
         let volumes = self.volumes.values();
-        let mut candidates = match volumes.clone().find(|own| will_bind(own, claim)) {
+        let mut candidates = match volumes.clone().find(|own| is_reserved_for(own, claim)) {
             Some(reserved) => vec![reserved.clone()],
             None => volumes.filter(|own| is_available_for(own, claim)).cloned().collect(),
         };
@@ -215,7 +217,7 @@ impl Volumes {
             let is_under_way = || {
                 is_bound(claim)
                     || claim.annotation(SELECTED_NODE) == Some(&node.name)
-                    || self.volumes.values().any(|own| will_bind(own, claim))
+                    || self.volumes.values().any(|own| is_reserved_for(own, claim))
             };
             let bound_volume =
                 if is_bound(claim) { self.volumes.get(&claim.spec.volume_name) } else { None };
@@ -297,12 +299,6 @@ impl Needs {
 
 fn is_bound(claim: &PersistentVolumeClaim) -> bool {
     !claim.spec.volume_name.is_empty() && claim.annotation(BIND_COMPLETED).is_some()
-}
-
-/// Returns whether the volume controller will bind a claim to a volume that is reserved for it. It
-/// passes over one that does not suit the claim.
-fn will_bind(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> bool {
-    is_reserved_for(volume, claim) && mismatch(volume, claim).is_none()
 }
 
 fn is_reachable(volume: &PersistentVolume, node: &ObjectMeta) -> bool {
