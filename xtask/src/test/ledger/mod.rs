@@ -44,9 +44,10 @@ const TEST_LIST: &str = "list/tests";
 const TEST_ESTIMATE: Duration = Duration::from_secs(180);
 
 /// Environment variables that replace the programs or inputs that tests use by default.
-const OVERRIDES: [&str; 16] = [
+const OVERRIDES: [&str; 17] = [
     "BACKUP_SEEDS",
     "CYCLES",
+    "HISTORIES",
     "ISOBOX_PEER",
     "ISOPOD_CLIENT_PEER",
     "ISOPOD_NETWORK_CASE",
