@@ -3,8 +3,7 @@
 use std::path::Path;
 
 use isopod_compose::{ComposeError, Project};
-use isopod_kube_workload::extension::{FOLLOWS_VOLUMES, SINGLETON};
-use isopod_kube_workload::{MountSource, Workload, object_name};
+use isopod_kube_workload::{MountSource, object_name};
 
 use crate::binds::PLACEHOLDERS;
 use crate::recording::PathKind;
@@ -139,18 +138,6 @@ impl Converter<'_> {
             return Err(refusal("its files would not be copied", advice));
         }
         self.part_of_claim(name, directory, path)
-    }
-
-    /// A node that is cut off spares a singleton with a claim, unless it knows that the standby will
-    /// start another.
-    pub(crate) fn mark_replicated_singleton(&self, workload: &mut Workload) -> Result<()> {
-        let is_singleton = workload.pod_annotations.get(SINGLETON).is_some_and(|it| it == "true");
-        let mounts = &workload.container.mounts;
-        let has_claim = mounts.iter().any(|it| matches!(it.source, MountSource::Claim { .. }));
-        if is_singleton && has_claim && self.project.is_replicated()? {
-            workload.pod_annotations.insert(FOLLOWS_VOLUMES.to_owned(), "true".to_owned());
-        }
-        Ok(())
     }
 
     /// Reports whether services use a node's files at a path, as after the restore of an old backup.

@@ -274,7 +274,6 @@ impl<'a> Converter<'a> {
         workload.container.mounts = self.mounts()?;
         self.add_image_volumes(&mut workload)?;
         self.keep_one_writer(&mut workload);
-        self.mark_replicated_singleton(&mut workload)?;
         if !workload.placement.constraints.is_empty() && self.project.is_replicated()? {
             self.warn("deploy.placement", "does not steer the copies, and may block a failover");
         }

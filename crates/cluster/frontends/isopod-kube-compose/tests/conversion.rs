@@ -555,18 +555,6 @@ fn a_directory_above_a_claim_does_not_start_empty() {
 }
 
 #[test]
-fn only_a_singleton_with_a_replicated_volume_is_marked_to_follow_it() -> Result<()> {
-    for (copies, is_singleton, is_marked) in [(2, true, true), (1, true, false), (2, false, false)]
-    {
-        let web = json!({"image": "i", "labels": {"isopod.io/singleton": is_singleton}, "volumes": ["data:/d"]});
-        let file = json!({"x-isopod": {"copies": copies}, "volumes": {"data": {}}, "services": {"web": web}});
-        let objects = json!(converted(&file.to_string(), |_| {})?.services[0].objects);
-        assert_eq!(objects.to_string().contains("isopod.io/follows-volumes"), is_marked, "{file}");
-    }
-    Ok(())
-}
-
-#[test]
 fn the_reader_of_an_empty_directory_gets_its_writers_volume() -> Result<()> {
     assert!(!outcome("volumes: ['./kept:/a', './kept:/b:ro']", None)?.contains("becomes a copy"));
     Ok(())

@@ -41,9 +41,6 @@ pub const HOST_GATEWAY: &str = "isopod.io/host-gateway";
 /// replacement.
 #[doc(hidden)]
 pub const SINGLETON: &str = "isopod.io/singleton";
-/// On a [`SINGLETON`]: its claims are replicated, so they do not tie it to its node.
-#[doc(hidden)]
-pub const FOLLOWS_VOLUMES: &str = "isopod.io/follows-volumes";
 
 /// The DNS zone of Docker-style names: `NAME.NETWORK.NAMESPACE.isopod.internal`.
 pub const ZONE: &str = "isopod.internal";

@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 pub use fence::watch_singletons;
-pub(crate) use fence::{fence_singletons, sandbox_annotations};
+pub(crate) use fence::{fence_singletons, note_local_volume, sandbox_annotations};
 use isopod_base::times::Timestamp;
 use isopod_base::{Backoff, lock};
 use isopod_kube_client::{Error, Patch, Resource};

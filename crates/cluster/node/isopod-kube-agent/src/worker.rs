@@ -26,6 +26,7 @@ mod teardown;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -63,6 +64,8 @@ pub(crate) struct Worker {
     pub(crate) meters: Mutex<BTreeMap<String, Arc<Meter>>>,
     /// The CSI volumes that may be expanded, by name.
     pub(crate) published_claims: Mutex<BTreeMap<String, Arc<PublishedClaim>>>,
+    /// Whether the pod follows its volumes to another node if this one is lost.
+    pub(crate) has_replicated_volume: AtomicBool,
     pub(crate) probe_counts: ProbeCounts,
     uid: String,
     state: Mutex<PodState>,
@@ -94,6 +97,7 @@ impl Worker {
             subscriptions: Subscriptions::default(),
             meters: Mutex::default(),
             published_claims: Mutex::default(),
+            has_replicated_volume: AtomicBool::new(false),
             probe_counts: ProbeCounts::default(),
             uid: pod.uid().to_owned(),
             termination: Termination::new(must_stop.then(|| pod.grace_period_s())),

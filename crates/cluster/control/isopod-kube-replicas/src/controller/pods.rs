@@ -75,14 +75,24 @@ impl Controller<'_> {
     /// A node that reaches the API stops the pod and completes the deletion itself. One that does not
     /// has stopped the pod after [`FENCE_TIME`].
     async fn stop_singleton(&mut self, pod: &Pod) -> Result<()> {
+        let is_held_by_finalizer = pod.metadata.deletion_grace_period_seconds == Some(0);
         match self.stopping_since.get(pod.uid()) {
             Some(since) if since.elapsed() < FENCE_TIME => {}
+            Some(_) if is_held_by_finalizer => self.fail_pod(pod).await?,
             Some(_) => self.delete_pod(pod, Some(0)).await?,
             None => {
                 self.delete_pod(pod, Some(1)).await?;
                 self.stopping_since.insert(pod.uid().to_owned(), Instant::now());
             }
         }
+        Ok(())
+    }
+
+    /// Reports the end of a pod in place of its node. Until then, its Job would block the next run.
+    async fn fail_pod(&self, pod: &Pod) -> Result<()> {
+        let path = format!("{}/status", Resource::PODS.path(&pod.key()));
+        let patch = json!({"metadata": {"uid": pod.uid()}, "status": {"phase": "Failed"}});
+        self.pods.observe(self.client.patch(&path, Patch::Merge, &patch).await?);
         Ok(())
     }
 

@@ -58,7 +58,7 @@ pub(crate) fn sandbox(
         dns_config: Some(v1::DnsConfig { servers, searches, options }),
         port_mappings: ports.filter_map(port_mapping).collect(),
         labels,
-        annotations: crate::node::sandbox_annotations(pod),
+        annotations: crate::node::sandbox_annotations(worker, pod),
         linux: Some(v1::LinuxPodSandboxConfig {
             cgroup_parent: agent.cgroups.parent(pod),
             security_context: Some(security::of_sandbox(spec, users)),

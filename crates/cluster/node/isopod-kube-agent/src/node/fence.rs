@@ -7,7 +7,9 @@
 mod watchdog;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -28,8 +30,8 @@ use crate::worker::Worker;
 
 /// The annotation that marks a singleton: see `isopod_kube_workload::extension`.
 const SINGLETON: &str = "isopod.io/singleton";
-/// The annotation of a singleton whose claims are replicated.
-const FOLLOWS_VOLUMES: &str = "isopod.io/follows-volumes";
+/// The directory in which `isopod-kube-replicas` mounts replicated volumes.
+const REPLICAS_DIRECTORY: &str = "/run/isopod-replicas";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time without a renewal after which singletons are stopped. It is longer than a leader
 /// election or the restart of a server.
@@ -64,8 +66,10 @@ pub(crate) async fn fence_singletons(agent: Arc<Agent>) {
         let workers = agent.all_workers();
         timeout(POLL_INTERVAL, join_all(workers.iter().map(|worker| stop(worker)))).await.ok();
 
-        // An agent that has started without the API has no worker for the pods from before.
-        let is_unattended = |uid: &str| agent.worker(uid).is_none();
+        // An agent that has started without the API has no worker for the pods from before, or one
+        // that has not yet read the pod's volumes.
+        let is_unattended =
+            |uid: &str| agent.worker(uid).is_none_or(|worker| !is_fenced(&worker, &worker.pod()));
         if let Err(error) = stop_sandboxes(&agent.runtime, is_unattended).await {
             tracing::warn!("cannot stop the pods that must not run twice: {error}");
             sleep(RETRY_PAUSE).await;
@@ -78,7 +82,7 @@ async fn stop(worker: &Worker) {
     let is_running = || worker.observation().containers.iter().any(|it| it.is_active());
     // A pod that waits for a restart or an image would start beside its successor.
     let may_start = || worker.allocation().is_some();
-    if is_fenced(&pod) && (is_running() || may_start()) {
+    if is_fenced(worker, &pod) && (is_running() || may_start()) {
         let why = Reason::new(
             "NodeIsolated",
             "The node could not reach the cluster, which may start the pod elsewhere.",
@@ -89,23 +93,32 @@ async fn stop(worker: &Worker) {
 
 /// Returns a pod's annotations for its sandbox. [`SINGLETON`] stays only if the pod must be fenced,
 /// since [`stop_sandboxes`] has no spec and goes by that annotation alone.
-pub(crate) fn sandbox_annotations(pod: &Pod) -> BTreeMap<String, String> {
+pub(crate) fn sandbox_annotations(worker: &Worker, pod: &Pod) -> BTreeMap<String, String> {
     let mut annotations = BTreeMap::from_iter(pod.meta().annotations.clone());
-    if !is_fenced(pod) {
+    if !is_fenced(worker, pod) {
         annotations.remove(SINGLETON);
     }
     annotations
 }
 
-fn is_fenced(pod: &Pod) -> bool {
-    let can_move = pod.annotation(FOLLOWS_VOLUMES) == Some("true") || !is_tied_to_node(pod.spec());
+/// Notes a local volume that a pod has mounted. A replicated one takes the pod along when it fails
+/// over, and only the volume tells: the pod's spec is the same with one copy and with two.
+pub(crate) fn note_local_volume(worker: &Worker, path: &Path) {
+    if path.starts_with(REPLICAS_DIRECTORY) {
+        worker.has_replicated_volume.store(true, Ordering::Relaxed);
+    }
+}
+
+fn is_fenced(worker: &Worker, pod: &Pod) -> bool {
+    let can_move =
+        worker.has_replicated_volume.load(Ordering::Relaxed) || !is_tied_to_node(pod.spec());
     pod.annotation(SINGLETON) == Some("true") && !pod.is_static() && can_move
 }
 
 /// Returns whether a pod is pinned to a host name or uses a claim.
 ///
-/// The controllers move no such pod off a silent node, so stopping it would only take a database
-/// down with each outage of the API. `cluster replace` demands that the old machine is off.
+/// Without a replicated volume, no such pod leaves a silent node, so stopping it would only take a
+/// database down with each outage of the API. `cluster replace` demands that the old machine is off.
 fn is_tied_to_node(pod: &PodSpec) -> bool {
     let required =
         pod.affinity.as_ref().and_then(|it| it.node_affinity.as_ref()?.required.as_ref());

@@ -57,6 +57,7 @@ pub(super) async fn mount(consumer: &Consumer<'_>, used: ClaimUse<'_>) -> Result
         volume
     } else if let Some(source) = local {
         let volume = local::mount(consumer, &persistent, source, &used).await?;
+        node::note_local_volume(worker, source.path.as_ref());
         if !volume.is_block {
             measure(Gauge::Path(volume.path.clone()));
         }
