@@ -6,10 +6,13 @@ use std::ffi::OsString;
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
-use isopod_command::Flag;
+use anyhow::{Context, Result, bail, ensure};
+use isopod_command::{Flag, Parsed};
 use isopod_kube_join::state;
 use serde_json::Value;
+
+pub(crate) const SERVER_FILE: &str = "/etc/isopod/server.yaml";
+pub(crate) const AGENT_FILE: &str = "/etc/isopod/agent.yaml";
 
 /// The flags that have a variable, and its name after one of the prefixes.
 const VARIABLES: &[(&str, &str)] = &[
@@ -52,9 +55,7 @@ pub(crate) fn prepend_flags(
     if given.given("kubeconfig") && !given.given("config") {
         return Ok(arguments);
     }
-    let named = given.get("config").map(String::from).or_else(|| variable("CONFIG_FILE"));
-    let is_present = |file: &PathBuf| may_exist(file) || may_exist(&drop_in_directory(file));
-    let file = named.map(PathBuf::from).or_else(|| Some(default_file.into()).filter(is_present));
+    let file = find(given.get("config"), &[default_file]);
     let mut settings = file.as_deref().map(read).transpose()?.unwrap_or_default();
     let is_flag = |key: &str| flags.iter().copied().flatten().any(|flag| flag.long == key);
     if let Some(file) = file {
@@ -78,6 +79,31 @@ pub(crate) fn prepend_flags(
     });
     arguments.splice(1..1, inserted);
     Ok(arguments)
+}
+
+/// Returns the data directory of a server or agent, for a command that works on its files:
+/// `--data-dir`, or else the one in its configuration file, or else the default.
+pub(crate) fn data_directory(flags: &Parsed, default_files: &[&str]) -> Result<PathBuf> {
+    if !flags.given("data-dir")
+        && let Some(file) = find(None, default_files)
+        && let Some(directory) = read(&file)?.remove("data-dir").and_then(|mut all| all.pop())
+    {
+        // The server resolves it from its own working directory, which is unknown here.
+        ensure!(
+            Path::new(&directory).is_absolute(),
+            "{}: data-dir is a relative path; name the directory with --data-dir",
+            file.display()
+        );
+        return Ok(directory.into());
+    }
+    crate::process::data_directory(flags)
+}
+
+/// Returns the file that `--config` or its variable names, or else the first default that is there.
+fn find(given: Option<&str>, default_files: &[&str]) -> Option<PathBuf> {
+    let named = given.map(String::from).or_else(|| variable("CONFIG_FILE"));
+    let is_present = |file: &PathBuf| may_exist(file) || may_exist(&drop_in_directory(file));
+    named.map(PathBuf::from).or_else(|| default_files.iter().map(PathBuf::from).find(is_present))
 }
 
 fn drop_in_directory(file: &Path) -> PathBuf {
@@ -217,6 +243,30 @@ mod tests {
             let mut settings = BTreeMap::new();
             merge(&mut settings, &format!("write-kubeconfig-mode: {text}"))?;
             assert_eq!(settings["write-kubeconfig-mode"], [expected], "{text}");
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn the_data_directory_is_the_configured_one_unless_given() -> Result<()> {
+        let directory = isopod_testkit::temp_dir("config")?;
+        let missing = directory.path().join("server.yaml").display().to_string();
+        let file = directory.path().join("agent.yaml").display().to_string();
+
+        for (text, flag, expected) in [
+            ("data-dir: /a", None, Some(PathBuf::from("/a"))),
+            ("data-dir: /a", Some("--data-dir=/b"), Some(PathBuf::from("/b"))),
+            ("debug: true", None, Some(isopod_kube_client::default_data_directory())),
+            ("data-dir: a", None, None),
+            ("- no mapping", None, None),
+        ] {
+            std::fs::write(&file, text)?;
+            let syntax = isopod_command::Syntax::new(isopod_command::Dialect::Pflag);
+            let words = Vec::from_iter(flag.map(String::from));
+            let flags =
+                isopod_command::parse(syntax, crate::server::FLAGS, &words, true).expect("parses");
+            let found = data_directory(&flags, &[missing.as_str(), file.as_str()]);
+            assert_eq!(found.ok(), expected, "{text}");
         }
         Ok(())
     }

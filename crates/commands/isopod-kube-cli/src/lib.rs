@@ -84,7 +84,7 @@ pub fn server_main(arguments: Vec<OsString>) -> i32 {
     if name.is_some_and(|name| name == "kube-apiserver") {
         return run("isopod", &["kube-apiserver"], &[&kube_apiserver::COMMAND], arguments);
     }
-    match config_file::prepend_flags("/etc/isopod/server.yaml", arguments, server::FLAGS) {
+    match config_file::prepend_flags(config_file::SERVER_FILE, arguments, server::FLAGS) {
         Ok(arguments) => run("isopod", &["server"], &[&server::COMMAND], arguments),
         Err(error) => report(&error, USAGE_CODE),
     }
@@ -100,7 +100,7 @@ pub fn command_main(arguments: Vec<OsString>) -> i32 {
     }
     if name == "agent" {
         return match config_file::prepend_flags(
-            "/etc/isopod/agent.yaml",
+            config_file::AGENT_FILE,
             arguments,
             agent::ALL_FLAGS,
         ) {

@@ -1,7 +1,7 @@
 //! `isopod server`: a cluster that needs no configuration, with k3s's flags.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -257,14 +257,19 @@ fn check_flags(flags: &Parsed, bind: SocketAddr) -> Result<Checked> {
 fn prepare_data_directory(flags: &Parsed) -> Result<PathBuf> {
     let data = process::data_directory(flags)?;
     let directory = data.join("server");
-    ensure!(
-        !state::exists(&directory.join("db"))?,
-        "{} is a data directory of k3s, which isopod cannot read; use another --data-dir",
-        data.display()
-    );
+    refuse_k3s_directory(&data)?;
     joined_agent::check_absent(&data, flags.given("server"))?;
     state::create_directory(&directory)?;
     Ok(data)
+}
+
+pub(crate) fn refuse_k3s_directory(data: &Path) -> Result<()> {
+    ensure!(
+        !state::exists(&data.join("server/db"))?,
+        "{} is a data directory of k3s, which isopod cannot read; use another --data-dir",
+        data.display()
+    );
+    Ok(())
 }
 
 /// Joins the cluster if that is asked for, and loads its objects.

@@ -124,10 +124,10 @@ async fn recover(flags: &Parsed) -> Result<()> {
 }
 
 fn server_directory(flags: &Parsed) -> Result<PathBuf> {
-    let data = flags
-        .get("data-dir")
-        .map_or_else(isopod_kube_client::default_data_directory, PathBuf::from);
-    Ok(std::path::absolute(data)?.join("server"))
+    let data = config_file::data_directory(flags, &[config_file::SERVER_FILE])?;
+    // A configuration file that was taken over from k3s may still name its directory.
+    crate::server::refuse_k3s_directory(&data)?;
+    Ok(data.join("server"))
 }
 
 fn token(flags: &Parsed, directory: &Path) -> Result<String> {

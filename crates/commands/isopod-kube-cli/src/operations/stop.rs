@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use isopod_command::output::stdout;
 use isopod_command::{Operands, Parsed, text};
 
-use crate::{Action, joined_agent, process, server, supervisor};
+use crate::{Action, config_file, joined_agent, process, server, supervisor};
 
 pub(crate) static COMMAND: Action = Action {
     names: &["stop-addons"],
@@ -21,7 +21,8 @@ pub(crate) static COMMAND: Action = Action {
 };
 
 async fn run(flags: &Parsed) -> Result<()> {
-    let data = process::data_directory(flags)?;
+    let data =
+        config_file::data_directory(flags, &[config_file::SERVER_FILE, config_file::AGENT_FILE])?;
     let mut folders = Vec::new();
     for folder in ["server", "agent"].map(|name| data.join(name)) {
         match folder.read_dir() {
