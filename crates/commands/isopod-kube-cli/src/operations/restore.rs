@@ -131,14 +131,19 @@ fn server_directory(flags: &Parsed) -> Result<PathBuf> {
 }
 
 fn token(flags: &Parsed, directory: &Path) -> Result<String> {
+    let read =
+        |file: &str| std::fs::read_to_string(file).with_context(|| format!("cannot read {file}"));
     if let Some(token) = flags.get("token") {
         return Ok(token.to_owned());
     }
     if let Some(file) = flags.get("token-file") {
-        return std::fs::read_to_string(file).with_context(|| format!("cannot read {file}"));
+        return read(file);
     }
     if let Some(token) = config_file::variable("TOKEN") {
         return Ok(token);
+    }
+    if let Some(file) = config_file::variable("TOKEN_FILE") {
+        return read(&file);
     }
 
     let own = state::read_bytes(&directory.join(TOKEN_FILE))?.context(
