@@ -348,15 +348,22 @@ struct Settings {
 async fn shared_settings(first: &Machine) -> Result<Settings> {
     let mut settings = Settings { yaml: String::new(), script: String::new() };
     for line in first.acme_settings.lines() {
-        let Some(path) = line.strip_prefix("acme-ca-file:") else {
+        let Some(path) = acme_ca_path(line)? else {
             settings.yaml += &format!("{line}\n");
             continue;
         };
-        let path = isopod_diagnosis::quote(path.trim().trim_matches(['"', '\'']));
+        let path = isopod_diagnosis::quote(&path);
         settings.script = write_file(ACME_CA_FILE, &first.shell.run(&format!("cat {path}")).await?);
         settings.yaml += &format!("acme-ca-file: {ACME_CA_FILE}\n");
     }
     Ok(settings)
+}
+
+/// Returns the path in a line of YAML, if the line sets `acme-ca-file`.
+fn acme_ca_path(line: &str) -> Result<Option<String>> {
+    let Some(value) = line.strip_prefix("acme-ca-file:") else { return Ok(None) };
+    let path = isopod_yaml::from_str::<String>(value.trim());
+    path.map(Some).with_context(|| format!("cannot read the first server's setting {line:?}"))
 }
 
 async fn join(
@@ -487,6 +494,19 @@ mod tests {
         let answer = String::from_utf8(output.stdout)?;
         let after_time = Vec::from_iter(answer.lines().skip(1));
         assert_eq!(after_time, ["a", "", "acme-email: one", "acme-server: two"]);
+        Ok(())
+    }
+
+    #[test]
+    fn a_comment_is_no_part_of_the_ca_path() -> Result<()> {
+        for (line, expected) in [
+            ("acme-ca-file: /ca.crt", Some("/ca.crt")),
+            ("acme-ca-file: /ca.crt # ours", Some("/ca.crt")),
+            ("acme-ca-file: '/ca #1.crt' # ours", Some("/ca #1.crt")),
+            ("acme-server: letsencrypt", None),
+        ] {
+            assert_eq!(acme_ca_path(line)?.as_deref(), expected, "{line}");
+        }
         Ok(())
     }
 }
