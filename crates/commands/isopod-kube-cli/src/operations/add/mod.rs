@@ -13,7 +13,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::times::Timestamp;
 use isopod_client::api::ProxySettings;
-use isopod_client::{Client, Endpoint, PLAIN_PORT, ServiceManager, install};
+use isopod_client::{
+    Client, ClientError, Endpoint, PLAIN_PORT, ServiceManager, install, nobody_listens,
+};
 use isopod_command::{Operands, Parsed, text, typed};
 use serde::Deserialize;
 use serde_json::json;
@@ -305,9 +307,11 @@ async fn start_first(
             Shell::Local => Endpoint::default_socket(),
             Shell::Remote(endpoint) => endpoint.clone(),
         };
-        // An engine that does not run serves no domain.
-        let proxy = Client::new(endpoint, false, None).proxy().status().await.unwrap_or_default();
-        script = acme_script(&proxy.settings);
+        let answer = Client::new(endpoint, false, None).proxy().status().await;
+        match answer {
+            Ok(proxy) => script = acme_script(&proxy.settings),
+            Err(error) => check_proxy_error(&first.shell, &error)?,
+        }
     }
 
     let registered = registered_address(members, first);
@@ -316,6 +320,22 @@ async fn start_first(
     first.shell.run(&format!("{script}{}{}", address.script, start(is_changed))).await?;
     await_node(first, first, new_ip, timeout).await?;
     survey(first.shell.clone()).await
+}
+
+/// Decides whether the cluster may start although the engine has not reported its ACME settings.
+fn check_proxy_error(shell: &Shell, error: &ClientError) -> Result<()> {
+    let cause = isopod_base::chain(error);
+    let problem = format!("cannot read the ACME settings of the engine on {shell}: {cause}");
+    match error {
+        // An engine that does not run, or that has no proxy, serves no domain.
+        ClientError::Unreachable { reason, .. } if nobody_listens(reason) => Ok(()),
+        ClientError::Api(_) if error.is_not_found() => Ok(()),
+        ClientError::Api(_) => {
+            bail!("{problem}; try again, or set acme-server in /etc/isopod/server.yaml there")
+        }
+        // Over SSH, an engine that does not run looks like any broken connection.
+        _ => say(&format!("Warning: {problem}")),
+    }
 }
 
 /// Returns the commands that give a server the ACME settings of an engine's proxy.
@@ -508,5 +528,12 @@ mod tests {
             assert_eq!(acme_ca_path(line)?.as_deref(), expected, "{line}");
         }
         Ok(())
+    }
+
+    #[test]
+    fn a_failed_proxy_is_not_taken_for_an_absent_one() {
+        let refusal = |status| ClientError::Api(isopod_client::ApiError::from_body(status, b""));
+        assert!(check_proxy_error(&Shell::Local, &refusal(404)).is_ok());
+        assert!(check_proxy_error(&Shell::Local, &refusal(503)).is_err());
     }
 }
