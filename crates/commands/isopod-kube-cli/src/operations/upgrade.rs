@@ -7,7 +7,8 @@ use anyhow::{Result, bail, ensure};
 use isopod_command::output::{align, print_json};
 use isopod_command::{Operands, Parsed, boolean, list, text, typed};
 use isopod_kube_operations::upgrade::{
-    Driver, Error, Plan, PlanOptions, Target, Timing, describe_binary, plan, plan_rollback,
+    Action as StepAction, Cluster, Driver, Error, Plan, PlanOptions, Target, Timing,
+    describe_binary, plan, plan_rollback,
 };
 
 use super::{CONNECTION_FLAGS, OUTPUT_FLAGS, block_on, connect, say, wants_json};
@@ -90,8 +91,8 @@ async fn run(flags: &Parsed) -> Result<()> {
         print_plan(&plan)?
     }
     ensure!(plan.blockers.is_empty(), "{}", plan.blockers.join("\nisopod: "));
-    if matches!(target, Some(Target::OsImage(_))) && !flags.given("host") {
-        warn_of_own_reboot(&plan)?;
+    if !flags.given("host") {
+        warn_of_own_reboot(&cluster, &plan)?;
     }
     if flags.on("dry-run") {
         return Ok(());
@@ -149,14 +150,26 @@ fn target(flags: &Parsed, binary: &Path) -> Result<Option<Target>> {
     }))
 }
 
-fn warn_of_own_reboot(plan: &Plan) -> Result<()> {
+fn warn_of_own_reboot(cluster: &Cluster, plan: &Plan) -> Result<()> {
     let own = crate::host::hostname();
-    if plan.steps.iter().any(|step| step.machine == own) {
+    let os = cluster.machines.get(&own).and_then(|machine| machine.report.os.as_ref());
+    let os_version = os.map(|os| os.version.as_str());
+    if plan.steps.iter().any(|step| step.machine == own && reboots(&step.action, os_version)) {
         say(&format!(
             "Warning: this command ends when {own} reboots, and {own} takes no pods until you repeat it. Run it on another machine, with --host."
         ))?;
     }
     Ok(())
+}
+
+/// Returns whether an action reboots a machine that runs `os_version`.
+fn reboots(action: &StepAction, os_version: Option<&str>) -> bool {
+    match action {
+        StepAction::Install(_) => false,
+        StepAction::UpdateOs(_) => true,
+        // A rollback to the running version only discards a staged release.
+        StepAction::RollBackOs(version) => os_version != Some(version.as_str()),
+    }
 }
 
 fn timing(flags: &Parsed, target: Option<&Target>) -> Result<Timing> {
@@ -185,4 +198,16 @@ fn print_plan(plan: &Plan) -> Result<()> {
         say(&format!("Skipping {}: {}", skipped.machine, skipped.reason))?;
     }
     plan.warnings.iter().try_for_each(|warning| say(&format!("Warning: {warning}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_os_rollback_reboots_unless_its_version_runs() {
+        let rollback = StepAction::RollBackOs("1.0".into());
+        assert!(reboots(&rollback, Some("1.1")));
+        assert!(!reboots(&rollback, Some("1.0")));
+    }
 }
