@@ -6,9 +6,8 @@ use serde_json::Value;
 use super::cursor::Cursor;
 use super::scheduling;
 use super::volume_drivers::{self, Holder};
-use crate::defaults::items;
 use crate::names;
-use crate::warnings::{STORAGE_CLASS, stable_label};
+use crate::warnings::STORAGE_CLASS;
 
 const DATA_BYTES_MAX: usize = 1 << 20;
 
@@ -289,36 +288,10 @@ fn volume_update(volume: &Cursor<'_>, old: &Value) {
     if old["volumeMode"] != new["volumeMode"] {
         volume.get("volumeMode").invalid_as(spec.get("volumeMode").text(), "field is immutable");
     }
-    if !may_replace_affinity(&old["nodeAffinity"], &new["nodeAffinity"]) {
-        let rule = "field is immutable, except for updating from beta label to GA";
-        volume.get("nodeAffinity").invalid_struct(
-            "core.v1.VolumeNodeAffinity",
-            &new["nodeAffinity"],
-            rule,
-        );
-    }
     let class = spec.get("volumeAttributesClassName");
     if class.value.is_null() && !old["volumeAttributesClassName"].is_null() {
         class.forbidden("update from non-nil value to nil is forbidden");
     }
-}
-
-/// Returns whether a volume's node affinity may change in this way. It says where the data is, so
-/// once it is set, an update may only replace beta labels with their stable names.
-fn may_replace_affinity(old: &Value, new: &Value) -> bool {
-    let Some(mut expected) = old.get("required").cloned() else { return true };
-    let new = &new["required"];
-
-    let new_terms = new["nodeSelectorTerms"].items();
-    for (term, new_term) in items(&mut expected, "nodeSelectorTerms").zip(new_terms) {
-        let new_rules = new_term["matchExpressions"].items();
-        for (rule, new_rule) in items(term, "matchExpressions").zip(new_rules) {
-            if stable_label(rule["key"].text()) == Some(new_rule["key"].text()) {
-                rule["key"] = new_rule["key"].clone();
-            }
-        }
-    }
-    expected == *new
 }
 
 pub(super) fn storage_class(class: &Cursor<'_>, old: Option<&Value>) {
@@ -363,29 +336,6 @@ mod tests {
         ] {
             let found = added_faults("PersistentVolumeClaim", &claim(old), &claim(new));
             assert_eq!(found, faults, "{old:?} to {new:?}");
-        }
-    }
-
-    #[test]
-    fn a_volume_stays_on_its_nodes() {
-        let pinned = |key: &str, value: &str| {
-            let rule = json!({"key": key, "operator": "In", "values": [value]});
-            let required = json!({"nodeSelectorTerms": [{"matchExpressions": [rule]}]});
-            json!({"spec": {"nodeAffinity": {"required": required}}})
-        };
-        let anywhere = json!({"spec": {}});
-        let beta = pinned("failure-domain.beta.kubernetes.io/zone", "a");
-        let stable = pinned("topology.kubernetes.io/zone", "a");
-        let elsewhere = pinned("topology.kubernetes.io/zone", "b");
-
-        for (old, new, faults) in [
-            (&anywhere, &stable, 0),
-            (&beta, &stable, 0),
-            (&stable, &beta, 1),
-            (&stable, &elsewhere, 1),
-            (&stable, &anywhere, 1),
-        ] {
-            assert_eq!(added_faults("PersistentVolume", old, new), faults, "{old} to {new}");
         }
     }
 }

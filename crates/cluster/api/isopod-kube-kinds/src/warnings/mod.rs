@@ -253,12 +253,6 @@ fn quota(hard: &Value, resource: &str) -> Option<String> {
     })
 }
 
-/// Returns the node label that replaces a beta one.
-pub(crate) fn stable_label(beta: &str) -> Option<&'static str> {
-    let (_, _, successor) = NODE_LABELS.into_iter().find(|(own, ..)| *own == beta)?;
-    beta.contains("beta.kubernetes.io/").then_some(successor)
-}
-
 fn deprecated_label(label: &str) -> Option<String> {
     Some(match NODE_LABELS.iter().find(|(own, ..)| *own == label)? {
         (_, "", successor) => format!("use {successor:?} instead"),
