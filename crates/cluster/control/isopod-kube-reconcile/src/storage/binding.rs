@@ -160,8 +160,10 @@ fn request_provisioning(plan: &mut Plan<'_>, claim: &Claim, provisioner: &str) {
 fn assign_default_class(plan: &mut Plan<'_>, claim: &Claim) {
     let classes = plan.cache.every::<StorageClass>();
     let defaults = classes.filter(|own| own.annotation(DEFAULT_CLASS) == Some("true"));
+    let names_a_class = claim.spec.storage_class_name.is_some()
+        || claim.annotation("volume.beta.kubernetes.io/storage-class").is_some();
     match defaults.max_by_key(|own| own.created()) {
-        Some(default) if claim.spec.storage_class_name.is_none() => {
+        Some(default) if !names_a_class => {
             plan.update(claim, |new| new.spec.storage_class_name = Some(default.name().to_owned()));
         }
         _ => plan.report(
