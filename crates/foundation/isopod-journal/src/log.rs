@@ -187,7 +187,13 @@ impl Log {
                 .map_err(Error::io("extend", &self.path))?;
             at += count;
         }
-        self.file.sync_all().map_err(Error::io("extend", &self.path))?;
+
+        // The sync also flushes unsynced frames. If it fails, they may be lost although the next
+        // one succeeds, and later frames would follow a hole.
+        match self.file.sync_all() {
+            Err(error) if self.synced < self.sequence => return Err(self.fail("sync", error)),
+            result => result.map_err(Error::io("extend", &self.path))?,
+        }
         self.capacity = target;
         Ok(())
     }
@@ -247,5 +253,17 @@ mod tests {
         let reopened = Journal::open(dir.path()).expect("opens");
         let keys = Vec::from_iter(reopened.scan("").into_iter().map(|(key, _)| key));
         assert_eq!(keys, ["after", "before"]);
+    }
+
+    #[test]
+    fn a_failed_sync_of_earlier_frames_is_fatal_while_extending_too() {
+        let dir = tempfile::tempdir().expect("directory");
+        let mut log = Log::create(dir.path(), 1, 0).expect("a log");
+        log.write(b"frame", false).expect("writes");
+
+        // This device takes writes, and refuses a sync.
+        log.file = File::options().write(true).open("/dev/null").expect("opens");
+        let error = log.extend(log.capacity + 1).expect_err("the sync fails");
+        assert!(matches!(error, Error::Unknown { .. }), "{error}");
     }
 }
