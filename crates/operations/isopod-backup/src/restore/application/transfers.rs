@@ -231,10 +231,11 @@ impl Transfers {
                 stop()?;
                 // The application has stopped.
                 order::meet(&party)?;
+                // The exchange begins at the next barrier, and a crash must find the mark by then.
+                state.begin_restore(&parts(project));
                 // Each machine has checked that nothing uses its targets.
                 order::meet(&party)?;
                 phase = Phase::Exchanging;
-                state.begin_restore(&parts(project));
                 Ok(())
             });
             drop(party);
@@ -252,6 +253,7 @@ impl Transfers {
             "{project} is half restored, and stays stopped; run this again:\n  {causes}"
         );
         if phase == Phase::Stopping && may_resume {
+            state.end_restore(&parts(project));
             resume().with_context(|| {
                 format!("{causes}\nNo data was replaced, but {project} is stopped")
             })?;
