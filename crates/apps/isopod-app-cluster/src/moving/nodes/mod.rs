@@ -93,6 +93,8 @@ pub async fn stop_order(client: &Client, pods: &[Pod]) -> Result<StopOrder> {
 /// Returns the drain or replacement that is moving a project's directories.
 pub(super) async fn transfer_of(client: &Client, project: &str) -> Result<Option<Transfer>> {
     let transfer = match Transfer::read(client).await {
+        // The record is a Secret of the system. A user who is confined to a namespace can never read
+        // it, so a refusal would keep them from deploying at all.
         Err(transfer::Error::Api(error)) if error.code() == 403 => None,
         read => read?.filter(|it| !it.progress.phase.is_final()),
     };
@@ -141,7 +143,8 @@ async fn await_successors(
     let mut controllers = BTreeMap::new();
     for pod in left.iter().filter(|pod| keeps_running(pod)) {
         let own = before.iter().filter(|it| owner(it) == owner(pod));
-        let count = own.filter(|it| it.is_active() && it.is_ready() || has_left(it)).count();
+        let was_serving = |it: &Pod| it.is_active() && it.is_ready();
+        let count = own.filter(|it| was_serving(it) || has_left(it)).count();
         controllers.insert(owner(pod), Replicas { pod, count });
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
+use isopod_client::ClientError;
 use isopod_client::api::apps::{DataPaths, Inventory, Release, Source};
 use isopod_client::api::optional;
 use isopod_compose_executor::{Model, data, load_source, routes, uncopied_files};
@@ -30,8 +31,8 @@ impl Planner<'_> {
                 Ok(_) => {
                     left.0.extend(self.lost_image(release).await?.map(|why| (release.number, why)))
                 }
-                Err(error) if is_outage(&error) => return Err(error),
-                Err(error) => drop(left.0.insert(release.number, error.to_string())),
+                Err(error) if is_outage(&error) || is_engine_outage(&error) => return Err(error),
+                Err(error) => drop(left.0.insert(release.number, format!("{error:#}"))),
             }
         }
         Ok(left)
@@ -169,4 +170,13 @@ impl Planner<'_> {
         }
         Ok(images.inspect(image).await?.id)
     }
+}
+
+/// Reports whether the engine has failed to answer, which says nothing about a release.
+fn is_engine_outage(error: &anyhow::Error) -> bool {
+    let request = match error.downcast_ref() {
+        Some(isopod_compose_executor::Error::Client(request)) => Some(request),
+        _ => error.downcast_ref::<ClientError>(),
+    };
+    request.is_some_and(|request| matches!(request.status(), None | Some(500..)))
 }
