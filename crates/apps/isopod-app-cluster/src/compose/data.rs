@@ -3,7 +3,9 @@
 //! The controllers that run have the last word, and an annotation of the namespace keeps the
 //! locations while the project is down. Neither ties a project to a machine that has left.
 
+mod annotation;
 mod destination;
+mod guard;
 pub(crate) mod relocation;
 
 use std::collections::BTreeMap;
@@ -11,7 +13,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_move::transfer::plan::HOSTNAME_LABEL;
-use isopod_app_service::{Mount, check_mounts, is_data_path};
 use isopod_client::api::apps::DataPaths;
 use isopod_compose::{Node, Project};
 use isopod_compose_executor::data::{self, Checkout};
@@ -20,14 +21,15 @@ use isopod_kube_compose::{Application, DataLocation, Target, claim_of_path};
 use isopod_kube_operations::status::Members;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{self, HostPathType, NodeSelectorOperator, Volume};
-use isopod_kube_workload::{label_value, object_name};
+use isopod_kube_workload::object_name;
 use serde_json::json;
 
+use self::annotation::{ANNOTATION_PREFIX, write};
+pub(super) use self::annotation::{all_locations, forget, read};
+pub(crate) use self::guard::check;
 use super::volumes::Deployed;
 use super::{data_node, data_node_annotation, placement, rollout, warn};
-use crate::lifecycle::{Controller, claim_name, host_path, view};
-
-const ANNOTATION_PREFIX: &str = "data-v1.isopod.io/";
+use crate::lifecycle::{Controller, host_path, view};
 
 /// The locations by their paths within the project.
 type Locations = BTreeMap<PathBuf, DataLocation>;
@@ -188,7 +190,9 @@ fn is_obsolete(
     let tied = controllers.iter().filter(|it| required_node(it) == Some(hostname));
     let mut paths = tied.flat_map(|it| &it.pod().volumes).filter_map(host_path);
     if has_left(hostname, nodes) {
-        return paths.all(|path| is_local && data::has_data(Path::new(path)));
+        // `has_data` alone also accepts a path that cannot be examined.
+        let is_restored = |path: &Path| path.metadata().is_ok() && data::has_data(path);
+        return paths.all(|path| is_local && is_restored(Path::new(path)));
     }
 
     let is_drained =
@@ -245,18 +249,6 @@ pub(crate) async fn record(
     write(client, query, &project.name, &all).await
 }
 
-/// Forgets the locations within some directories, whose files have gone into claims.
-pub(super) async fn forget(
-    client: &Client,
-    query: &Query,
-    project: &str,
-    directories: &[&Path],
-) -> Result<()> {
-    let mut all = read(client, query, project).await?;
-    all.retain(|_, location| !directories.iter().any(|it| location.path.starts_with(it)));
-    write(client, query, project, &all).await
-}
-
 /// Fails unless a path of this machine is a directory that root may read for a project.
 pub(super) fn ensure_own_directory(path: &Path) -> Result<()> {
     let shown = path.display();
@@ -270,66 +262,8 @@ pub(super) fn ensure_own_directory(path: &Path) -> Result<()> {
     Ok(())
 }
 
-async fn write(client: &Client, query: &Query, project: &str, all: &Locations) -> Result<()> {
-    let annotations = json!({annotation(project): serde_json::to_string(all)?});
-    let path = Resource::NAMESPACES.path(&Key::new("", &query.namespace));
-    match client
-        .patch(&path, Patch::Merge, &json!({"metadata": {"annotations": annotations}}))
-        .await
-    {
-        // The namespace is somebody else's, and the controllers have the locations for now.
-        Err(error) if error.code() == 403 => Ok(()),
-        patched => patched.map(drop).context("cannot record where the project's data is"),
-    }
-}
-
-/// Fails if a service would find an empty directory where it has data now.
-pub(crate) fn check(
-    project: &Project,
-    deployed: &Deployed,
-    application: &Application,
-) -> Result<()> {
-    let running = mounts(project, &deployed.typed_controllers(), &|_| true);
-    let has_data = |volume: &Volume| match (claim_name(volume), host_path(volume)) {
-        (Some(claim), _) => {
-            !application.claims.contains_key(claim)
-                || deployed.claims.iter().any(|it| it.name() == claim)
-        }
-        // A path outside the project is on a node, and cannot be examined here. The user has named
-        // it, so it is taken to have the data.
-        (_, Some(path)) => {
-            !Path::new(path).starts_with(&project.directory) || data::has_data(Path::new(path))
-        }
-        _ => true,
-    };
-    let planned = mounts(project, &controllers(application), &has_data);
-    Ok(check_mounts(&project.name, &running, &planned)?)
-}
-
 fn controllers(application: &Application) -> Vec<Controller> {
     application.services.iter().map(rollout::controller).map(view).collect()
-}
-
-/// Returns the writable mounts of claims and paths that the project's services have.
-fn mounts(
-    project: &Project,
-    controllers: &[Controller],
-    has_data: &dyn Fn(&Volume) -> bool,
-) -> Vec<Mount> {
-    let mut all = Vec::new();
-    for name in project.services.keys() {
-        let own = controllers.iter().filter(|it| it.workload() == object_name(name));
-        for (target, volume) in own.flat_map(written_mounts) {
-            let source = match (claim_name(volume), host_path(volume)) {
-                (Some(claim), _) => format!("the claim {claim}"),
-                (_, Some(path)) if is_data_path(Path::new(path)) => path.to_owned(),
-                _ => continue,
-            };
-            let service = name.clone();
-            all.push(Mount { service, target: target.into(), source, has_data: has_data(volume) });
-        }
-    }
-    all
 }
 
 /// Returns the volumes that a service's container can write to, each with its path there.
@@ -391,39 +325,6 @@ pub(crate) fn required_node(controller: &Controller) -> Option<&str> {
     })
 }
 
-/// Returns the locations that a Namespace records, each with its project.
-pub(super) fn all_locations(namespace: &serde_json::Value) -> Result<Vec<(String, DataLocation)>> {
-    let mut all = Vec::new();
-    for (key, text) in view::<core::Namespace>(namespace).metadata.annotations.iter() {
-        let Some(project) = key.strip_prefix(ANNOTATION_PREFIX) else { continue };
-        let locations: Locations = serde_json::from_str(text)
-            .with_context(|| format!("the annotation {key} is damaged"))?;
-        all.extend(locations.into_values().map(|location| (project.to_owned(), location)));
-    }
-    Ok(all)
-}
-
-fn annotation(project: &str) -> String {
-    format!("{ANNOTATION_PREFIX}{}", label_value(project))
-}
-
-/// Returns the locations that the namespace records for a project.
-pub(super) async fn read(client: &Client, query: &Query, project: &str) -> Result<Locations> {
-    let namespace = match client.find(&Resource::NAMESPACES, &Key::new("", &query.namespace)).await
-    {
-        // The namespace is somebody else's, so only the controllers have the locations, as in `write`.
-        Err(error) if error.code() == 403 => None,
-        found => found?,
-    };
-    let key = annotation(project);
-    let Some(text) = namespace.as_ref().and_then(|it| it.annotation(&key)) else {
-        return Ok(Locations::new());
-    };
-    serde_json::from_str(text).with_context(|| {
-        format!("the annotation {key} of the namespace {} is damaged", query.namespace)
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -444,6 +345,7 @@ mod tests {
             ("b", false, Some(tied("/dev/null")), false),
             ("b", false, Some(tied("/")), true),
             ("b", false, Some(tied("/not/restored")), false),
+            ("b", false, Some(tied(&"too-long-to-examine".repeat(20))), false),
         ] {
             let node = view(&json!({"metadata": {"labels": {HOSTNAME_LABEL: only_node}},
                 "spec": {"unschedulable": is_cordoned}}));
