@@ -71,6 +71,11 @@ def harmonise_process(process):
     head, _, options = files["/"].partition("options ")
     files["/"] = [head, sorted(options.split())]
 
+    # The link to a token stays root's. The owner of the token itself is compared.
+    for mount in process["mounts"].values():
+        if "/token" in mount.get("files", {}):
+            mount["files"]["/token"] = re.sub(r"^lrwxrwxrwx \d+:", "lrwxrwxrwx 0:", mount["files"]["/token"])
+
 
 def amount(quantity):
     number, suffix = re.fullmatch(r"([\d.]+)(\D*)", quantity).groups()

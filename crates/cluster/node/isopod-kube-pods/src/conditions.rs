@@ -54,12 +54,8 @@ pub(crate) fn owned(input: &StatusInput<'_>, status: &PodStatus) -> Conditions {
     }
 
     let containers_ready = containers_ready(input, status);
-    let has_sandbox = input.observed.ready_sandbox().is_some();
     verdicts.extend([
-        (
-            ConditionType::PodReadyToStartContainers,
-            Verdict { holds: has_sandbox, why: Reason::default() },
-        ),
+        (ConditionType::PodReadyToStartContainers, sandbox_ready(input)),
         (ConditionType::Initialized, initialized(input, status)),
         (ConditionType::Ready, ready(input, containers_ready.clone())),
         (ConditionType::ContainersReady, containers_ready),
@@ -69,6 +65,18 @@ pub(crate) fn owned(input: &StatusInput<'_>, status: &PodStatus) -> Conditions {
         verdicts.push(("AllContainersRestarting".into(), all_restarting(input, status)));
     }
     Conditions(verdicts.into_iter().map(|(kind, it)| condition(input, kind, it)).collect())
+}
+
+fn sandbox_ready(input: &StatusInput<'_>) -> Verdict {
+    if input.observed.ready_sandbox().is_some() {
+        return Verdict::met(Reason::default());
+    }
+    let message = if input.observed.sandboxes.is_empty() {
+        "no pod sandbox exists"
+    } else {
+        "pod sandbox is not ready"
+    };
+    Verdict::unmet(Reason::new("PodSandboxNotReady", message))
 }
 
 fn condition(input: &StatusInput<'_>, kind: ConditionType, verdict: Verdict) -> Condition {

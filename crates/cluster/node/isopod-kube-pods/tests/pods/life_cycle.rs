@@ -206,6 +206,20 @@ fn a_pod_succeeds_only_if_each_container_has_exited() {
 }
 
 #[test]
+fn a_pod_without_a_ready_sandbox_says_why() {
+    let message = |observed: &_| {
+        let status = status(&pod("Always", "a"), observed, false, &PodStatus::default(), at(1001));
+        status.conditions.get(ConditionType::PodReadyToStartContainers).unwrap().message.clone()
+    };
+    let mut observed = observe("a:running");
+    assert_eq!(message(&observed), "");
+    observed.sandboxes[0].ready = false;
+    assert_eq!(message(&observed), "pod sandbox is not ready");
+    observed.sandboxes.clear();
+    assert_eq!(message(&observed), "no pod sandbox exists");
+}
+
+#[test]
 fn a_status_does_not_change_with_time() {
     let (pod, observed) = (pod("Always", "i a"), observe("a:running,ready a:exit=1 i:exit=0"));
     let first = status(&pod, &observed, false, &PodStatus::default(), at(1001));
