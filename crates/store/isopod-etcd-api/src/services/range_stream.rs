@@ -35,8 +35,9 @@ pub(crate) async fn range_stream(call: Call, request: RangeRequest) -> Result<Re
     head.more = !request.count_only && usize::try_from(head.count).is_ok_and(|it| it > limit);
     let tail = convert::range_response(call.header(head.revision), head);
     let (replies, answers) = mpsc::channel(QUEUE);
-    let limit = if request.count_only { 0 } else { limit };
-    let pieces = Pieces { scan, left: limit, keys_only: request.keys_only, tail };
+    let matching = usize::try_from(tail.count).unwrap_or(usize::MAX);
+    let left = if request.count_only { 0 } else { limit.min(matching) };
+    let pieces = Pieces { scan, left, keys_only: request.keys_only, tail };
     tokio::spawn(pieces.send(call, replies));
     Ok(answers)
 }
@@ -63,10 +64,10 @@ fn refuse_what_needs_the_whole(request: &DomainRequest) -> Result<(), Status> {
 
 struct Pieces {
     scan: Scan,
-    /// Keys that the limit still allows.
+    /// The number of keys that are still to be sent.
     left: usize,
     keys_only: bool,
-    /// The last piece, without keys.
+    /// The last piece, which has the header and the count.
     tail: RangeResponse,
 }
 
@@ -88,6 +89,12 @@ impl Pieces {
                 }
                 kv
             });
+            // As in etcd, the last keys come with the header. kube-apiserver stops reading once its
+            // page is full, and needs the revision by then.
+            if self.left == 0 {
+                self.tail.kvs = kvs.collect();
+                break;
+            }
             let piece = RangeResponse { kvs: kvs.collect(), ..Default::default() };
             if replies.send(Ok(frame(piece))).await.is_err() {
                 return;

@@ -5,6 +5,7 @@
 
 mod apart;
 mod cluster;
+mod range_stream;
 mod set_ups;
 mod time_travel;
 
