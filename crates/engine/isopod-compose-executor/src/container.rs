@@ -1,5 +1,6 @@
 //! Creates, starts and replaces the containers of services.
 
+use isopod_client::ClientError;
 use isopod_client::api::{RemoveOptions, optional};
 use isopod_compose::Service;
 use isopod_docker_types::{ContainerCreateRequest, ContainerInspect, EndpointSettings, MountPoint};
@@ -136,7 +137,7 @@ pub async fn start_container(executor: &Executor<'_>, name: &str) -> Result<()> 
     hooks::post_start(executor, name).await
 }
 
-/// Replaces a container. The old one runs until the new one exists.
+/// Replaces a container. The old one runs until the new one exists, where the engine allows that.
 pub(crate) async fn recreate(
     executor: &Executor<'_>,
     service: &Service,
@@ -148,17 +149,35 @@ pub(crate) async fn recreate(
     let old = containers.inspect(id).await?;
     let old_name = old.name.trim_start_matches('/');
     let spec = successor_spec(executor, service, number, &old).await?;
-    containers.rename(id, &format!("{}_{old_name}", id.get(..12).unwrap_or(id))).await?;
+
+    let interim_name = format!("{}_{old_name}", id.get(..12).unwrap_or(id));
+    let renamed = containers.rename(id, &interim_name).await;
+    let stops_early = renamed.as_ref().is_err_and(is_overlay_refusal);
+    if stops_early {
+        executor.stop(id).await?;
+        containers.rename(id, &interim_name).await?;
+    } else {
+        renamed?;
+    }
 
     // While a successor exists, the proxy holds the service's requests and keeps its domains.
     if let Err(error) = create_container(executor, service, name, spec).await {
         containers.rename(id, old_name).await?;
+        if stops_early {
+            start_container(executor, old_name).await?;
+        }
         return Err(error);
     }
-    if let Err(error) = executor.stop(id).await {
+    if !stops_early && let Err(error) = executor.stop(id).await {
         containers.remove(name, FORCE).await?;
         containers.rename(id, old_name).await?;
         return Err(error);
     }
     Ok(containers.remove(id, FORCE).await?)
+}
+
+/// Reports whether dockerd has refused to rename a container because it runs on an overlay network
+/// (moby/moby#42351). Only the message tells.
+fn is_overlay_refusal(error: &ClientError) -> bool {
+    error.refusal().is_some_and(|refusal| refusal.message.contains("endpoint_table"))
 }
