@@ -155,7 +155,10 @@ pub(crate) async fn recreate(
     let stops_early = renamed.as_ref().is_err_and(is_overlay_refusal);
     if stops_early {
         executor.stop(id).await?;
-        containers.rename(id, &interim_name).await?;
+        if let Err(error) = containers.rename(id, &interim_name).await {
+            start_container(executor, old_name).await?;
+            return Err(error.into());
+        }
     } else {
         renamed?;
     }
