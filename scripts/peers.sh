@@ -10,11 +10,11 @@ use_current_dockerd
 
 # Providers for the tests of `isopod infra`, as a filesystem mirror under both registries' names.
 export ISOPOD_PROVIDER_MIRROR="$target/providers/plugins"
-if [ ! -d "$ISOPOD_PROVIDER_MIRROR/registry.opentofu.org/hashicorp/kubernetes" ]; then
+if [ ! -d "$ISOPOD_PROVIDER_MIRROR/registry.opentofu.org/hashicorp/aws" ]; then
     rm -rf "$target/providers"
     # shellcheck disable=SC2046
     micromamba create --yes --quiet --no-deps --prefix "$target/providers" --channel conda-forge \
-        $(printf 'terraform-provider-%s ' archive docker external kubernetes local null random time tls)
+        $(printf 'terraform-provider-%s ' archive aws docker external kubernetes local null random time tls)
     cp -al "$ISOPOD_PROVIDER_MIRROR/registry.terraform.io" "$ISOPOD_PROVIDER_MIRROR/registry.opentofu.org"
 fi
 
@@ -28,7 +28,7 @@ if [ ! -e "$infra_peers/.complete" ]; then
     PATH="$infra_peers/bin:$PATH" npm install --silent --ignore-scripts --global \
         --prefix "$infra_peers" azurite@3.37.0
     python3 -m venv "$infra_peers/venv"
-    "$infra_peers/venv/bin/pip" install --quiet 'moto[s3,dynamodb]==5.2.*' flask flask-cors \
+    "$infra_peers/venv/bin/pip" install --quiet 'moto[ec2,s3,dynamodb]==5.2.*' flask flask-cors \
         gcp-storage-emulator==2026.7.19
     touch "$infra_peers/.complete"
 fi

@@ -13,7 +13,6 @@ mod fixture;
 mod flags;
 mod gcs;
 mod installing;
-mod long;
 mod peers;
 mod pipelines;
 mod ssh;

@@ -1,6 +1,7 @@
 //! Tests that need `tofu` on `PATH`, and for real providers a filesystem mirror that
 //! `ISOPOD_PROVIDER_MIRROR` names. conda-forge has both.
 
+mod aws;
 mod backends;
 mod servers;
 mod wrappers;
