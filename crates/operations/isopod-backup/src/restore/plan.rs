@@ -192,7 +192,10 @@ impl<'a> Plan<'a> {
         let mut prepare = || {
             self.engine.stop_users(session, &staged.transfers())?;
             staged.check_unused()?;
-            staged.spare_new_files(session.manifest, &self.outline.occupied)
+            staged.spare_new_files(|data, target| {
+                self.outline.occupied.contains(target)
+                    || session.manifest.is_application_record(data)
+            })
         };
         if let Err(error) = prepare() {
             drop(hold);

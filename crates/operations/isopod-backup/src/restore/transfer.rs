@@ -2,14 +2,14 @@
 //! the containers run. Only the exchange of the names needs them stopped.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use isopod_restic::{Error, Stage};
 
 use super::Session;
 use super::files::refuse_if_in_use;
-use crate::manifest::{Data, Manifest};
+use crate::manifest::Data;
 use crate::mounts;
 use crate::output::{note, say, warn, with_progress};
 
@@ -78,16 +78,14 @@ impl<'a> Staged<'a> {
         self.stages.iter().try_for_each(|(it, _)| refuse_if_in_use(it.data, &it.target))
     }
 
-    /// Makes [`Staged::install`] keep the files of each target that the plan did not find `occupied`.
+    /// Makes [`Staged::install`] keep the files of each target whose loss the plan did not announce.
     /// The user has not agreed to lose those.
     pub(super) fn spare_new_files(
         &mut self,
-        manifest: &Manifest,
-        occupied: &BTreeSet<PathBuf>,
+        is_planned_loss: impl Fn(&Data, &Path) -> bool,
     ) -> Result<()> {
         for (Transfer { data, target }, stage) in &self.stages {
-            let is_planned_loss = occupied.contains(target) || manifest.is_application_record(data);
-            if !is_planned_loss && stage.would_replace_files()? {
+            if !is_planned_loss(data, target) && stage.would_replace_files()? {
                 warn(format!("{} has files that the plan did not find", data.name()));
                 self.filled.insert(target.clone());
             }

@@ -55,6 +55,9 @@ pub(super) struct Share {
     /// The paths that the node must have already.
     #[serde(default)]
     pub(super) required: Vec<PathBuf>,
+    /// The targets that the plan took for missing, and so did not mark as replaced.
+    #[serde(default)]
+    pub(super) vacant: Vec<PathBuf>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -124,6 +127,15 @@ impl std::fmt::Display for Canceled {
     }
 }
 
+impl Share {
+    /// Returns whether the plan took a target for missing. Both paths are resolved here, since a
+    /// target that did not exist at its staging could not be resolved then.
+    fn expects_vacant(&self, target: &Path) -> bool {
+        let target = resolved(target);
+        self.vacant.iter().any(|path| resolved(path) == target)
+    }
+}
+
 impl<'a> Worker<'a> {
     pub(super) fn of(session: &Session<'a>) -> Self {
         Self { settings: session.settings, repository: session.repository, engine: session.engine }
@@ -147,6 +159,7 @@ impl<'a> Worker<'a> {
 
             let hold = Hold::take(&self.engine.data_root()?, &staged.transfers())?;
             staged.check_unused()?;
+            staged.spare_new_files(|_, target| !share.expects_vacant(target))?;
             // No machine exchanges its data until the targets are unused on all of them.
             meet_others().map(|()| hold)
         };
@@ -294,5 +307,17 @@ mod tests {
             Item { data: InBackup { backup: String::new(), node: None, item }, target }
         });
         assert_eq!(in_staging_order(&items).len(), 1);
+    }
+
+    #[test]
+    fn a_vacant_target_is_known_by_either_name() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join("data")).unwrap();
+        std::os::unix::fs::symlink("data", root.path().join("current")).unwrap();
+
+        let share = Share { vacant: vec![root.path().join("current")], ..Share::default() };
+        for (name, expected) in [("current", true), ("data", true), ("other", false)] {
+            assert_eq!(share.expects_vacant(&root.path().join(name)), expected, "{name}");
+        }
     }
 }

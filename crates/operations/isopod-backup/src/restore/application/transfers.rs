@@ -37,6 +37,8 @@ pub(super) struct Transfers {
     items: BTreeMap<Host, Vec<Item>>,
     /// The paths that must already exist on each machine.
     required: BTreeMap<Host, Vec<PathBuf>>,
+    /// The targets on each machine that the plan takes for missing.
+    vacant: BTreeMap<Host, Vec<PathBuf>>,
     /// The images to load where they are missing: on this machine, and on each that gets data.
     pub(super) images: Vec<InBackup<Image>>,
 }
@@ -192,6 +194,9 @@ impl Transfers {
             (Outcome::Saved, false) => outline.step("restore", place),
             _ => outline.step("skip", format!("{name}: its data was excluded")),
         }
+        if !exists {
+            self.vacant.entry(host.clone()).or_default().push(item.target.clone());
+        }
         self.items.entry(host).or_default().push(item);
     }
 
@@ -267,8 +272,37 @@ impl Transfers {
         let mut shares = Vec::new();
         for (host, items) in self.items {
             let required = self.required.remove(&host).unwrap_or_default();
-            shares.push((host, Share { items, required, images: self.images.clone(), options }));
+            let vacant = self.vacant.remove(&host).unwrap_or_default();
+            let images = self.images.clone();
+            shares.push((host, Share { items, images, options, required, vacant }));
         }
         shares
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::{Data, Owner};
+
+    #[test]
+    fn an_order_names_the_targets_that_the_plan_found_missing() {
+        let mut transfers = Transfers::default();
+        for (path, exists) in [("/present", true), ("/missing", false)] {
+            let target = PathBuf::from(path);
+            let item = Data::new(Owner::Host { projects: vec![] }, target.clone(), Outcome::Saved);
+            let data = InBackup { backup: String::new(), node: None, item };
+            transfers.add(
+                Host::Local,
+                Item { data, target },
+                path,
+                exists,
+                &mut Outline::default(),
+            );
+        }
+
+        let (_, share) = transfers.into_shares(Options::default()).remove(0);
+        let sent = serde_json::to_value(share).unwrap();
+        assert_eq!(sent["vacant"], serde_json::json!(["/missing"]));
     }
 }
