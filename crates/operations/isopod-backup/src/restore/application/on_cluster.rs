@@ -16,6 +16,7 @@ use super::stopped::Stopped;
 use super::transfers::{self, Nodes, Transfers};
 use super::workloads::{self, Deployed, Storage, is_same_object};
 use crate::cluster::{Cluster, Node, REPLICAS_DIRECTORY};
+use crate::hooks::LOAD_KEY;
 use crate::manifest::{Data, Dump, Owner};
 use crate::output::{note, warn};
 use crate::restore::namespaces::{NamespacePlan, label};
@@ -74,6 +75,7 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
     describe_controllers(present, &controllers, &mut outline);
 
     let loads = plan_loads(saved, &mut outline)?;
+    refuse_unloadable(loads.keys(), &controllers, &mut outline);
     let Some(state) = request.agree_with_pushes(project, outline)? else { return Ok(()) };
 
     let stop = || stopped.stop(&deployed, lease.as_ref());
@@ -175,6 +177,25 @@ pub(super) fn plan_loads(
     }
     super::crossing::note_dumps(saved, |service| !loads.contains_key(service), outline);
     Ok(loads)
+}
+
+/// Adds an obstacle for each service to which `controllers` give no load command, as a release kept
+/// by `--keep-containers` may. The load would fail only after the other data has been replaced.
+fn refuse_unloadable<'a>(
+    services: impl Iterator<Item = &'a String>,
+    controllers: &[Value],
+    outline: &mut Outline,
+) {
+    for service in services {
+        let own = controllers.iter().filter(|it| it.name() == service.as_str());
+        let can_load =
+            own.filter_map(workloads::template).any(|it| it.annotation(LOAD_KEY).is_some());
+        if !can_load {
+            outline.obstacles.push(format!(
+                "the deployed release has no {LOAD_KEY} for {service}; leave out --keep-containers"
+            ));
+        }
+    }
 }
 
 /// Adds an obstacle for each bind mount whose pod is now on another node. The data returns to the
@@ -401,5 +422,26 @@ impl Changes {
         }
         let Some(saved) = &self.variables else { return Ok(()) };
         cluster.run(backups::restore_variables(&cluster.client, project, namespace, saved))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_dump_needs_a_service_with_a_load_command() {
+        let template = json!({"metadata": {"annotations": {LOAD_KEY: "psql"}}});
+        let controllers = [
+            json!({"metadata": {"name": "db"}, "spec": {"template": template}}),
+            json!({"metadata": {"name": "plain"}, "spec": {"template": {}}}),
+        ];
+        for (service, obstacle_count) in [("db", 0), ("plain", 1), ("gone", 1)] {
+            let mut outline = Outline::default();
+            refuse_unloadable([service.to_owned()].iter(), &controllers, &mut outline);
+            assert_eq!(outline.obstacles.len(), obstacle_count, "{service}");
+        }
     }
 }
