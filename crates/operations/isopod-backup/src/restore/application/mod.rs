@@ -92,7 +92,7 @@ impl Request<'_> {
     }
 
     /// Restores the data of `rollback --data`. Sets `has_begun` if a failure has left the project
-    /// stopped.
+    /// stopped or half restored.
     pub(super) fn roll_back(
         &self,
         project: &str,
@@ -101,11 +101,16 @@ impl Request<'_> {
     ) -> Result<()> {
         let saved =
             SavedApplication::read(self.session, self.backup, self.backups, project, namespace)?;
+        let Some(state) = self.state else { return on_cluster::roll_back(self, &saved) };
+        let is_marked = || !state.unfinished_parts().is_disjoint(&transfers::parts(project));
+        let was_marked = is_marked();
         let result = on_cluster::roll_back(self, &saved);
 
         // A note that cannot be read may list stopped controllers.
-        *has_begun = self.state.is_some()
-            && !Stopped::read(project).is_ok_and(|it| it.controllers.is_empty());
+        let has_stopped = !Stopped::read(project).is_ok_and(|it| it.controllers.is_empty());
+        // A project without controllers has none to stop, so only the mark shows its exchange.
+        let may_have_exchanged = !was_marked && is_marked();
+        *has_begun = has_stopped || may_have_exchanged;
         result
     }
 
