@@ -73,9 +73,12 @@ fn await_starts(gate: &Path) -> Result<()> {
     };
 
     let began = Instant::now();
-    while matches!(gate.try_lock(), Err(TryLockError::WouldBlock)) {
+    loop {
+        match gate.try_lock() {
+            Err(TryLockError::WouldBlock) => {}
+            locked => return locked.context("cannot wait for the containers that are starting"),
+        }
         ensure!(began.elapsed() < GATE_LIMIT, "a container has been starting for five minutes");
         std::thread::sleep(POLL_INTERVAL);
     }
-    Ok(())
 }
