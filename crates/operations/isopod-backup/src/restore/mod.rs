@@ -339,7 +339,10 @@ fn rename(manifest: Manifest, selection: &Selection, flags: &Parsed) -> Result<M
             note("The copy has no published ports and no domains.");
             renaming(project).of_project(manifest)
         }
-        ([], [volume], false) if directory.is_none() => Ok(renaming(volume).of_volume(manifest)),
+        ([], [volume], false) if directory.is_none() => {
+            ensure!(volume != new_name, "--as must name another volume than {volume}");
+            Ok(renaming(volume).of_volume(manifest))
+        }
         _ => bail!("--as takes one --project, or one --volume without --to"),
     }
 }

@@ -173,6 +173,7 @@ fn a_copy_and_a_trial_share_nothing_with_the_original() -> io::Result<()> {
     assert_eq!(machine.ok("port old-db-1", ""), "");
     assert_eq!(fs::read_to_string(world.path("copy/compose.yaml"))?, CHECKED_PROJECT);
 
+    machine.fails("restore --volume shop_data --as shop_data --yes", &["another volume"]);
     machine.ok("restore --volume shop_data --as spare", "");
     assert_eq!(fs::read_to_string(machine.volume("spare").join("table"))?, "row\n");
     Ok(())
