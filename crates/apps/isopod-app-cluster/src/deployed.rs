@@ -132,7 +132,8 @@ impl Deployed {
             listing.other_namespaces.extend(namespaces);
         }
 
-        let is_moving = super::moving::is_under_way(client, &self.name).await?;
+        let is_moving =
+            super::moving::is_under_way(client, &self.name, &self.query.namespace).await?;
         Ok(Survey { listing, container_ids, is_moving })
     }
 

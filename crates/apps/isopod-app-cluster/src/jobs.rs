@@ -36,7 +36,7 @@ impl Deployed {
     pub async fn run_job(&self, service: &str, is_detached: bool) -> Result<Run> {
         let Self { connection, query, name, .. } = self;
         let client = &connection.client;
-        lock::ensure_not_moving(client, name).await?;
+        lock::ensure_not_moving(client, name, &query.namespace).await?;
 
         let all: Vec<CronJob> = objects::list(client, query).await?;
         let cron = all.iter().find(|cron| cron.name() == object_name(service));

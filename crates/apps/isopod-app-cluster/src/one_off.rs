@@ -47,7 +47,7 @@ pub async fn run(deployed: &Deployed, exec: Exec<'_>, overrides: &Overrides<'_>)
     let Exec { service, command, .. } = exec;
     let Deployed { address, connection, query, name, .. } = deployed;
     let client = &connection.client;
-    lock::ensure_not_moving(client, name).await?;
+    lock::ensure_not_moving(client, name, &query.namespace).await?;
 
     let controllers = Controllers::read(client, query).await?;
     let controller = controllers.get(service)?;

@@ -6,6 +6,7 @@
 mod annotation;
 mod destination;
 mod guard;
+pub(crate) mod notice;
 pub(crate) mod relocation;
 
 use std::collections::BTreeMap;

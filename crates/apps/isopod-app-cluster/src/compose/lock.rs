@@ -39,9 +39,13 @@ enum Attempt {
 }
 
 /// Fails while `isopod move` has the project, or its data is being migrated.
-pub(crate) async fn ensure_not_moving(client: &Client, project: &str) -> Result<()> {
+pub(crate) async fn ensure_not_moving(
+    client: &Client,
+    project: &str,
+    namespace: &str,
+) -> Result<()> {
     ensure!(
-        !moving::is_under_way(client, project).await?,
+        !moving::is_under_way(client, project, namespace).await?,
         "{project} is being moved; `isopod move --status` waits for the outcome"
     );
     super::copies::ensure_no_migration(client, project).await
@@ -57,7 +61,7 @@ pub(crate) async fn hold<T>(
 ) -> Result<T> {
     let key = key(project, &query.namespace);
     let work = Box::pin(async {
-        ensure_not_moving(client, project).await?;
+        ensure_not_moving(client, project, &query.namespace).await?;
         work.await
     });
 
@@ -226,4 +230,65 @@ fn lost() -> anyhow::Error {
 /// Unlike [`Instant`], this clock runs while the machine is suspended.
 fn uptime() -> Duration {
     Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use isopod_kube_client::Config;
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio_rustls::TlsAcceptor;
+
+    use super::*;
+
+    fn self_signed_acceptor() -> TlsAcceptor {
+        let ca = isopod_kube_join::ca::generate().unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), format!("{}{}", ca.certificate(), ca.key())).unwrap();
+        let identity = isopod_tls::read_identity(file.path(), file.path()).unwrap();
+        TlsAcceptor::from(Arc::new(isopod_tls::server(identity, None).unwrap()))
+    }
+
+    /// Forbids every request but that for the notice of the project `shop` in the namespace `team`.
+    async fn answer(stream: TcpStream, is_draining: bool) {
+        let stream = self_signed_acceptor().accept(stream).await.unwrap();
+        let mut stream = BufReader::new(stream);
+        let mut head = String::new();
+        while stream.read_line(&mut head).await.unwrap() > "\r\n".len() {}
+
+        let is_for_notice = head.contains("/team/configmaps") && head.contains("shop--transfer");
+        let status = if is_for_notice { "200 OK" } else { "403 Forbidden" };
+        let items = Vec::from_iter(is_draining.then(|| json!({"metadata": {}})));
+        let body = json!({"metadata": {"resourceVersion": "1"}, "items": items}).to_string();
+        let headers = format!("connection: close\r\ncontent-length: {}", body.len());
+        let response = format!("HTTP/1.1 {status}\r\n{headers}\r\n\r\n{body}");
+        stream.write_all(response.as_bytes()).await.unwrap();
+        stream.flush().await.unwrap();
+        // Closing with an unread request body would reset the connection.
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.ok();
+    }
+
+    #[tokio::test]
+    async fn a_confined_user_is_refused_only_during_a_drain() {
+        for is_draining in [false, true] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let server = format!("https://{}", listener.local_addr().unwrap());
+            tokio::spawn(async move {
+                while let Ok((stream, _)) = listener.accept().await {
+                    tokio::spawn(answer(stream, is_draining));
+                }
+            });
+            let config = Config { server, is_insecure: true, ..Config::default() };
+            let client = Client::new(&config, "test").unwrap();
+
+            let query = Query::in_namespace("team");
+            let outcome = hold(&client, "shop", &query, "up", async { Ok(()) }).await;
+            assert_eq!(outcome.is_err(), is_draining, "{outcome:?}");
+            if let Err(error) = outcome {
+                assert!(error.to_string().starts_with("shop is being moved"), "{error:#}");
+            }
+        }
+    }
 }

@@ -57,7 +57,7 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
 
     // These checks come before the first change to the project's data and claims.
     let Draft { project, target, application, deployed, directories, .. } = &mut draft;
-    lock::ensure_not_moving(client, &project.name).await?;
+    lock::ensure_not_moving(client, &project.name, &target.namespace).await?;
     let size = request.new_volumes.chosen_size();
     let migration =
         copies::Migration::plan(client, project, deployed, target, application, directories, size)

@@ -99,8 +99,8 @@ pub static MOVE: Action = Action {
 };
 
 /// Reports whether a move of the project, or of its directories, has been requested and has not ended.
-pub(super) async fn is_under_way(client: &Client, project: &str) -> Result<bool> {
-    if nodes::transfer_of(client, project).await?.is_some() {
+pub(super) async fn is_under_way(client: &Client, project: &str, namespace: &str) -> Result<bool> {
+    if nodes::is_transferring(client, project, namespace).await? {
         return Ok(true);
     }
     Ok(Move::read(client, project).await?.is_some_and(|record| !record.progress.phase.is_final()))
@@ -135,9 +135,9 @@ async fn run(flags: &Parsed) -> Result<()> {
     .await?;
     let client = &connection.client;
     let name = &project.name;
-    lock::ensure_not_moving(client, name).await?;
-
     let mut query = Address::from_flags(flags)?.query(name);
+    lock::ensure_not_moving(client, name, &query.namespace).await?;
+
     match Engine::from_flags(flags)?.place_of(name).await? {
         Place::Cluster { namespace } if !flags.given("namespace") => query.namespace = namespace,
         Place::Elsewhere { host } => bail!("{name} has moved to {host}: use that --host"),

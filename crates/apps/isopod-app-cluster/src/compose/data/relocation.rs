@@ -18,7 +18,7 @@ use isopod_kube_types::core::{Namespace, NodeSelector, Pod, PodPhase};
 use isopod_kube_types::{Json, Meta, merge_patch};
 use serde_json::Value;
 
-use super::{ANNOTATION_PREFIX, Locations, destination, read, required_node, write};
+use super::{ANNOTATION_PREFIX, Locations, destination, notice, read, required_node, write};
 use crate::commands::delete;
 use crate::compose::volumes::Deployed;
 use crate::compose::{History, lock, removal, rollout, warn};
@@ -161,7 +161,8 @@ impl ServerProjects {
 
 impl Projects for ServerProjects {
     async fn is_current(&self, paths: &ProjectPaths) -> Result<bool> {
-        // No new command gets the lock while the transfer is under way.
+        // A command that takes the lock from here on sees the record or the notice, and gives up.
+        notice::post(&self.client, paths).await?;
         lock::await_free(&self.client, &paths.project, &paths.namespace).await?;
         let is_same = |now: &ProjectPaths| {
             let [old, new] = [paths, now].map(|it| it.directories.iter().map(|it| &it.path));

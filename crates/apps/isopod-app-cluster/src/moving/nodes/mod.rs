@@ -26,8 +26,8 @@ use isopod_kube_workload::extension::RUN_ONCE;
 use tokio::time::sleep;
 
 use super::console::{self, ask, print_plan, say};
-use crate::compose::data::relocation;
 pub use crate::compose::data::relocation::ServerProjects;
+use crate::compose::data::{notice, relocation};
 
 /// Each look lists pods, on servers that are busy starting them.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -90,16 +90,33 @@ pub async fn stop_order(client: &Client, pods: &[Pod]) -> Result<StopOrder> {
     })
 }
 
-/// Returns the drain or replacement that is moving a project's directories.
+/// Reports whether a drain or replacement is moving a project's directories.
+pub(super) async fn is_transferring(
+    client: &Client,
+    project: &str,
+    namespace: &str,
+) -> Result<bool> {
+    match Transfer::read(client).await {
+        // A user who is confined to a namespace can never read the record.
+        Err(transfer::Error::Api(error)) if error.code() == 403 => {
+            notice::is_posted(client, project, namespace).await
+        }
+        read => Ok(read?.is_some_and(|it| moves_project(&it, project))),
+    }
+}
+
+/// Returns the transfer that is moving a project's directories, if the user may read its record.
+/// A guard must use [`is_transferring`].
 pub(super) async fn transfer_of(client: &Client, project: &str) -> Result<Option<Transfer>> {
-    let transfer = match Transfer::read(client).await {
-        // The record is a Secret of the system. A user who is confined to a namespace can never read
-        // it, so a refusal would keep them from deploying at all.
-        Err(transfer::Error::Api(error)) if error.code() == 403 => None,
-        read => read?.filter(|it| !it.progress.phase.is_final()),
-    };
+    match Transfer::read(client).await {
+        Err(transfer::Error::Api(error)) if error.code() == 403 => Ok(None),
+        read => Ok(read?.filter(|it| moves_project(it, project))),
+    }
+}
+
+fn moves_project(transfer: &Transfer, project: &str) -> bool {
     let label = isopod_kube_workload::label_value(project);
-    Ok(transfer.filter(|it| it.paths.iter().any(|paths| paths.project == label)))
+    !transfer.progress.phase.is_final() && transfer.paths.iter().any(|it| it.project == label)
 }
 
 /// Waits for a transfer that another command has begun, and prints its outcome.
