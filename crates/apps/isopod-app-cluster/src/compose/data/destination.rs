@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 
 use isopod_app_service::is_data_path;
 
-const SYSTEM_TREES: [&str; 17] = [
+const SYSTEM_TREES: [&str; 18] = [
     "/bin",
     "/boot",
     "/etc",
@@ -18,6 +18,7 @@ const SYSTEM_TREES: [&str; 17] = [
     "/sbin",
     "/usr/bin",
     "/usr/lib",
+    "/usr/lib64",
     "/usr/libexec",
     "/usr/local/bin",
     "/usr/local/sbin",
@@ -83,6 +84,7 @@ mod tests {
         for path in [
             "/etc/isopod",
             "/root/.ssh",
+            "/usr/lib64/security",
             "/var/lib/isopod",
             "/var/lib",
             "/home/me",
