@@ -27,30 +27,42 @@ use shell::{Shell, write_file};
 
 const SETTINGS: &str = "/etc/isopod/server.yaml.d/50-cluster-add.yaml";
 const ACME_CA_FILE: &str = "/etc/isopod/acme-ca.crt";
-pub(super) const KUBECONFIG: &str = "--kubeconfig /var/lib/isopod/cluster/kubeconfig";
 const CLOCK_SKEW_MAX_S: i64 = 30;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Prints the time, the node's name, a checksum of the cluster's CA, and the settings of ACME.
-const SURVEY: &str = r#"date +%s
-settings() {
+/// Defines `settings`, which prints the server's configuration, and `setting`, which prints a key's
+/// last value. Sets `data` and `kubeconfig` to the server's paths.
+const CONFIGURATION: &str = r#"settings() {
     for file in /etc/isopod/server.yaml /etc/isopod/server.yaml.d/*; do
         # A file may lack its last newline.
         case $file in *.yaml | *.yml) cat "$file" 2>/dev/null || :; echo ;; esac
     done
 }
-name=$(settings | sed -n 's/^node-name: *\([^#[:space:]]*\).*/\1/p' | tail -n 1 | tr -d "\"'")
-data=/var/lib/isopod/cluster
+setting() {
+    # A quoted value ends at its quote, and a plain one at a comment.
+    settings | sed -n "s/^$1:[[:space:]]*//p" | tail -n 1 | sed \
+        -e 's/^"\([^"]*\)".*/\1/' -e t -e "s/^'\([^']*\)'.*/\1/" -e t \
+        -e 's/^#.*//' -e 's/[[:space:]]#.*//' -e 's/[[:space:]]*$//'
+}
+# The server runs in /, so a relative path starts there.
+data=$(setting data-dir)
+case $data in '') data=/var/lib/isopod/cluster ;; [!/]*) data=/$data ;; esac
+kubeconfig=$(setting write-kubeconfig)
+case $kubeconfig in '') kubeconfig=$data/kubeconfig ;; [!/]*) kubeconfig=/$kubeconfig ;; esac"#;
+
+/// Prints the time, the node's name, a checksum of the cluster's CA, and the settings of ACME.
+const SURVEY: &str = r#"date +%s
+name=$(setting node-name)
 # A node keeps its name when the host name changes.
-kept=$(sed -n 's/^ *"name": *"\([^"]*\)".*/\1/p' $data/agent/identity.json 2>/dev/null || :)
+kept=$(sed -n 's/^ *"name": *"\([^"]*\)".*/\1/p' "$data/agent/identity.json" 2>/dev/null || :)
 echo "${name:-${kept:-$(uname -n)}}" | tr A-Z a-z
-if [ -f $data/server/pki/ca.crt ]; then cksum <$data/server/pki/ca.crt
-elif [ -d $data/agent/cred ]; then echo agent; else echo; fi
+if [ -f "$data/server/pki/ca.crt" ]; then cksum <"$data/server/pki/ca.crt"
+elif [ -d "$data/agent/cred" ]; then echo agent; else echo; fi
 settings | grep '^acme-' || :"#;
 
 /// Starts the server, or with `restart=1` starts it again. Without a service manager it runs until
 /// a reboot.
-const START: &str = r#"answers() { isopod cluster status $kubeconfig >/dev/null 2>&1; }
+const START: &str = r#"answers() { isopod cluster status --kubeconfig "$kubeconfig" >/dev/null 2>&1; }
 if has_service_manager; then
     # On the container host OS the unit is enabled already, and runs if this file exists.
     mkdir -p /etc/isopod; [ -e /etc/isopod/server.yaml ] || : >/etc/isopod/server.yaml
@@ -158,7 +170,7 @@ async fn add(flags: &Parsed) -> Result<()> {
         join(first, machine, address, &settings, timeout).await?;
     }
 
-    let doctor = first.shell.run(&format!("isopod cluster doctor {KUBECONFIG} >&2")).await;
+    let doctor = first.shell.run(&format!("{} >&2", cluster_command("doctor"))).await;
     doctor.context("the machines have joined, but their network has the faults above")?;
     let count = status(first).await.nodes.len();
     say(&format!("The cluster has {count} nodes."))?;
@@ -190,7 +202,7 @@ async fn install_if_missing(shell: &Shell) -> Result<()> {
 
 async fn survey(shell: Shell) -> Result<Machine> {
     let before_s = Timestamp::now().seconds();
-    let answer = shell.run(SURVEY).await?;
+    let answer = shell.run(&with_configuration(SURVEY)).await?;
     let after_s = Timestamp::now().seconds();
 
     let [time, name, role, acme_settings] = answer.splitn(4, '\n').collect::<Vec<_>>()[..] else {
@@ -408,7 +420,7 @@ async fn join(
         let own = nodes.iter().find(|node| node.name == first.name);
         let address = &own.context("the first server does not answer")?.address;
         let host = if address.contains(':') { format!("[{address}]") } else { address.clone() };
-        let create = format!("isopod cluster token create --role server --ttl 1h {KUBECONFIG}");
+        let create = cluster_command("token create --role server --ttl 1h");
         let token = first.shell.run(&create).await?;
 
         let joining =
@@ -424,7 +436,18 @@ async fn join(
 
 fn start(restarts: bool) -> String {
     let restart = if restarts { "1" } else { "" };
-    with_service_manager_test(&format!("kubeconfig='{KUBECONFIG}' restart={restart}\n{START}"))
+    with_service_manager_test(&with_configuration(&format!("restart={restart}\n{START}")))
+}
+
+/// Returns a script that runs `isopod cluster` against the machine's own server. It ends with that
+/// command, so more arguments can be appended.
+pub(super) fn cluster_command(arguments: &str) -> String {
+    with_configuration(&format!("isopod cluster {arguments} --kubeconfig \"$kubeconfig\""))
+}
+
+/// Gives a script the definitions of [`CONFIGURATION`].
+fn with_configuration(script: &str) -> String {
+    format!("{CONFIGURATION}\n{script}")
 }
 
 /// Defines the function `has_service_manager` for a script.
@@ -434,7 +457,7 @@ fn with_service_manager_test(script: &str) -> String {
 
 /// Returns no nodes while the server does not answer.
 async fn status(first: &Machine) -> Status {
-    let script = format!("isopod cluster status -o json {KUBECONFIG} 2>/dev/null || :");
+    let script = format!("{} 2>/dev/null || :", cluster_command("status -o json"));
     let answer = first.shell.run(&script).await.unwrap_or_default();
     serde_json::from_str(&answer).unwrap_or_default()
 }
@@ -508,12 +531,34 @@ mod tests {
         std::fs::write(root.join("server.yaml.d/1.yaml"), "acme-email: one\n")?;
         std::fs::write(root.join("server.yaml.d/2.yml"), "acme-server: two\n")?;
 
-        let script = SURVEY.replace("/etc/isopod", ".").replace("/var/lib/isopod", ".");
+        let script =
+            with_configuration(SURVEY).replace("/etc/isopod", ".").replace("/var/lib/isopod", ".");
         let mut shell = std::process::Command::new("sh");
         let output = shell.arg("-ec").arg(script).current_dir(root).output()?;
         let answer = String::from_utf8(output.stdout)?;
         let after_time = Vec::from_iter(answer.lines().skip(1));
         assert_eq!(after_time, ["a", "", "acme-email: one", "acme-server: two"]);
+        Ok(())
+    }
+
+    #[test]
+    fn commands_use_the_configured_data_directory() -> Result<()> {
+        let directory = isopod_testkit::temp_dir("data-dir")?;
+        let command = cluster_command("status").replace("/etc/isopod", ".");
+        let script = format!("isopod() {{ printf %s \"$4\"; }}\n{command}");
+
+        for (yaml, expected) in [
+            ("debug: true", "/var/lib/isopod/cluster/kubeconfig"),
+            ("data-dir: /srv/a b # ours", "/srv/a b/kubeconfig"),
+            ("data-dir: '/srv/a #1'", "/srv/a #1/kubeconfig"),
+            ("data-dir: \"srv\"", "/srv/kubeconfig"),
+            ("data-dir: /srv\nwrite-kubeconfig: /admin.yaml", "/admin.yaml"),
+        ] {
+            std::fs::write(directory.path().join("server.yaml"), yaml)?;
+            let mut shell = std::process::Command::new("sh");
+            let output = shell.arg("-ec").arg(&script).current_dir(directory.path()).output()?;
+            assert_eq!(String::from_utf8(output.stdout)?, expected, "{yaml}");
+        }
         Ok(())
     }
 

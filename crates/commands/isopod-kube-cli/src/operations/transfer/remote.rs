@@ -8,7 +8,7 @@ use isopod_command::Parsed;
 use isopod_command::output::{sanitize, stdout};
 use isopod_diagnosis::quote;
 
-use crate::operations::add::{KUBECONFIG, remote};
+use crate::operations::add::{cluster_command, remote};
 
 /// `forwarded` names the command's own flags.
 pub(super) async fn run(
@@ -24,7 +24,7 @@ pub(super) async fn run(
     );
     let shell = remote(host)?;
 
-    let mut command = format!("isopod cluster {verb} {KUBECONFIG}");
+    let mut command = cluster_command(verb);
     for name in forwarded.iter().chain(&["wait-timeout"]).filter(|name| flags.given(name)) {
         let value = flags.get(name).unwrap_or("true");
         command += &format!(" {}", quote(&format!("--{name}={value}")));
