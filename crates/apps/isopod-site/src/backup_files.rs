@@ -10,6 +10,7 @@ use isopod_base::Digest;
 use serde_json::Value;
 
 use crate::document::{read_text, write_text};
+use crate::environment_file::{Entry, entries};
 use crate::record::{Access, Backups, is_credential};
 
 const SETTINGS: &str = "backup.yaml";
@@ -109,12 +110,16 @@ fn write_variables(path: &Path, variables: &BTreeMap<String, String>) -> Result<
     let own = old.split(VARIABLES_MARK).next().unwrap_or_default();
     // The user's line for a variable that the site sets is dropped. Otherwise the site could never
     // remove that credential.
-    let is_adopted = |line: &str| {
-        line.split_once('=').is_some_and(|(name, _)| variables.contains_key(name.trim()))
+    let is_adopted = |entry: &Entry<'_>| {
+        entry.assignment.as_ref().is_some_and(|(name, _)| variables.contains_key(*name))
     };
-    let mut text = String::from_iter(
-        own.lines().filter(|line| !is_adopted(line)).map(|line| format!("{line}\n")),
-    ) + VARIABLES_MARK;
+    let kept = entries(own).into_iter().filter(|entry| !is_adopted(entry));
+    let mut text = String::from_iter(kept.map(|entry| entry.text));
+    if !text.is_empty() && !text.ends_with('\n') {
+        text.push('\n');
+    }
+
+    text.push_str(VARIABLES_MARK);
     text.extend(variables.iter().map(|(name, value)| format!("{name}='{value}'\n")));
     write_text(path, &text)
 }
@@ -158,20 +163,11 @@ pub(crate) fn set_remotes(directory: &Path, backups: &Backups, list: &[String]) 
     apply(directory, backups)
 }
 
-/// Returns the variables of `backup.env`.
+/// Returns the variables of `backup.env`, as the backup's unit gets them.
 pub(crate) fn read_variables(directory: &Path) -> Result<BTreeMap<String, String>> {
     let text = read_text(&directory.join(VARIABLES))?.unwrap_or_default();
-    let lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
-
-    let mut variables = BTreeMap::new();
-    // systemd passes over a line without an equals sign too.
-    for (name, value) in lines.filter_map(|line| line.split_once('=')) {
-        let value = value.trim();
-        let inside = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
-        let value = inside('\'').or_else(|| inside('"')).unwrap_or(value);
-        variables.insert(name.trim().to_owned(), value.to_owned());
-    }
-    Ok(variables)
+    let assignments = entries(&text).into_iter().filter_map(|entry| entry.assignment);
+    Ok(assignments.map(|(name, value)| (name.to_owned(), value)).collect())
 }
 
 fn read_keys(path: &Path) -> Result<Keys> {
@@ -237,6 +233,27 @@ mod tests {
         {
             fs::write(etc.path().join(SETTINGS), yaml)?;
             assert_eq!(check_agreement(etc.path(), &backups).is_ok(), agrees, "{yaml}");
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn variables_have_the_syntax_of_systemd() -> Result<()> {
+        let etc = tempfile::tempdir()?;
+        let path = etc.path().join(VARIABLES);
+        for (written, expected) in [
+            (r"a\\b\$c\  ", r"a\b$c "),
+            (r#""a\"\$\n""#, r#"a"$\n"#),
+            (r" 'a\$' b'c", r"a\$b'c"),
+            ("a\\\nb=c", "ab=c"),
+            ("'a\nb=c'", "a\nb=c"),
+        ] {
+            fs::write(&path, format!("A={written}\n# B='"))?;
+            let expected = BTreeMap::from([("A".to_owned(), expected.to_owned())]);
+            assert_eq!(read_variables(etc.path())?, expected, "{written}");
+
+            write_variables(&path, &BTreeMap::from([("A".to_owned(), "new".to_owned())]))?;
+            assert_eq!(fs::read_to_string(&path)?, format!("# B='\n{VARIABLES_MARK}A='new'\n"));
         }
         Ok(())
     }
