@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use isopod_client::api::optional;
-use isopod_compose::{Drift, Node, Service, labels};
+use isopod_compose::{Drift, Node, Project, Service, labels};
 use isopod_docker_types::{
     ContainerSummary, NetworkCreateRequest, NetworkInspect, Volume, VolumeCreateRequest,
 };
@@ -52,7 +52,14 @@ pub(crate) async fn detect(
         {
             continue;
         }
-        if executor.reporter.confirm_volume_recreation(&volume.name) {
+        let holders = inactive_users(project, &snapshot.containers, key);
+        if !holders.is_empty() {
+            executor.warn(format!(
+                "volume {} differs from its definition and is kept, because inactive services use it ({}): enable their profiles, or remove their containers",
+                volume.name,
+                holders.join(", ")
+            ));
+        } else if executor.reporter.confirm_volume_recreation(&volume.name) {
             check_unshared(executor, snapshot, "volume", key, &volume.name).await?;
             drift.volumes.insert(key.clone());
         } else {
@@ -69,6 +76,18 @@ pub(crate) async fn detect(
         }
     }
     Ok(drift)
+}
+
+/// Returns the services outside the active profiles that use a volume and have containers. A plan
+/// could remove those but not create them again, so the volume stays, as in Docker Compose.
+fn inactive_users<'a>(
+    project: &'a Project,
+    containers: &[ContainerSummary],
+    key: &str,
+) -> Vec<&'a str> {
+    let users = project.disabled.values().filter(|service| service.uses("volumes", key));
+    let names = users.map(|service| service.name.as_str());
+    names.filter(|name| containers.iter().any(|container| container.service() == *name)).collect()
 }
 
 /// Returns the volumes of the selected services that differ from their definitions. `up` recreates
@@ -208,4 +227,31 @@ async fn stale_reason(
     };
     Ok((!service.shared_with().into_iter().all(is_shared))
         .then_some("a container whose namespaces or volumes it shared is gone"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ProjectLookup, find_project};
+
+    #[test]
+    fn a_container_of_an_inactive_profile_holds_its_volume() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let compose = "name: shop\nvolumes: {data: {}}\nservices:\n  \
+            db: {image: a, volumes: ['data:/data']}\n  \
+            backup: {image: a, profiles: [tools], volumes: ['data:/data']}\n  \
+            seed: {image: a, profiles: [tools], volumes: ['data:/data']}\n  \
+            admin: {image: a, profiles: [tools]}\n";
+        std::fs::write(directory.path().join("compose.yaml"), compose).expect("a file");
+        let operands = vec![directory.path().display().to_string()];
+        let lookup = ProjectLookup { operands, ..ProjectLookup::default() };
+        let project = find_project(&lookup).expect("a project").project;
+
+        let containers = ["db", "backup", "admin"].map(|service| {
+            let mut container = ContainerSummary::default();
+            container.labels.insert(labels::SERVICE.to_owned(), service.to_owned());
+            container
+        });
+        assert_eq!(inactive_users(&project, &containers, "data"), ["backup"]);
+    }
 }
