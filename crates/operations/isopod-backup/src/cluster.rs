@@ -53,8 +53,15 @@ pub(crate) fn is_server(data_dir: &Path) -> bool {
 /// have none.
 pub(crate) fn identity(data_dir: &Path) -> Option<String> {
     let path = data_dir.join(CA_CERTIFICATE);
-    let certificate = std::fs::read(&path).inspect_err(|it| warn_if_unexpected(&path, it)).ok()?;
-    Some(isopod_base::Digest::sha256(&certificate).to_string())
+    match std::fs::read(&path) {
+        Ok(certificate) => Some(isopod_base::Digest::sha256(&certificate).to_string()),
+        Err(error) if means_absent(&error) => None,
+        // The data is worth saving without the ID.
+        Err(error) => {
+            warn(format!("cannot identify the cluster by {}: {error}", path.display()));
+            None
+        }
+    }
 }
 
 /// Returns whether a server or an agent keeps its state in a data directory.
@@ -62,20 +69,19 @@ pub(crate) fn is_member(data_dir: &Path) -> bool {
     is_server(data_dir) || is_present(&data_dir.join(ADDONS_KUBECONFIG))
 }
 
+/// A file that cannot be inspected counts as present. Its reader then reports the error, where a
+/// backup would otherwise leave out the cluster and succeed.
 fn is_present(path: &Path) -> bool {
-    path.metadata().inspect_err(|error| warn_if_unexpected(path, error)).is_ok()
+    !path.metadata().is_err_and(|error| means_absent(&error))
 }
 
-/// Reports why a file of the cluster counts as absent. A denied access is expected, because a user
-/// other than root backs up only their own engine.
-fn warn_if_unexpected(path: &Path, error: &io::Error) {
-    let is_expected = matches!(
+/// Returns whether an error says that this user has no such file. A denied access does, because a
+/// user other than root backs up only their own engine.
+fn means_absent(error: &io::Error) -> bool {
+    matches!(
         error.kind(),
         ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied
-    );
-    if !is_expected {
-        warn(format!("cannot read {}, so it counts as absent: {error}", path.display()));
-    }
+    )
 }
 
 impl Cluster {
@@ -184,4 +190,18 @@ fn client(kubeconfig: &Path) -> Result<Client> {
 /// Returns the directory of a provisioned volume, given the path of its data.
 pub(crate) fn volume_directory(data: &Path) -> Option<&Path> {
     if data.ends_with(VOLUME_DATA) { data.parent()?.parent() } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_data_directory_may_hold_a_member() {
+        let data_dir = tempfile::tempdir().unwrap();
+        assert!(!is_member(data_dir.path()));
+
+        std::os::unix::fs::symlink("server", data_dir.path().join("server")).unwrap();
+        assert!(is_member(data_dir.path()));
+    }
 }
