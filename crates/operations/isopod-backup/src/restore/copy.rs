@@ -1,11 +1,12 @@
 //! Rewrites the manifest of one project or volume, so that it is restored under another name and
-//! shares nothing writable, no port and no domain with the original.
+//! shares no data, no port and no domain with the original. Except in a trial, it keeps its mounts of
+//! sockets, devices and the system's directories.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use isopod_docker_types::{ContainerInspect, NetworkInspect, Volume};
 
 use crate::engine::{
@@ -14,6 +15,7 @@ use crate::engine::{
 };
 use crate::links::{self, Link};
 use crate::manifest::{Manifest, Outcome, Owner};
+use crate::output::warn;
 
 /// The labels that the proxy reads.
 const PROXY_PREFIXES: [&str; 2] = ["isopod.proxy.", "traefik."];
@@ -76,6 +78,8 @@ impl Renaming<'_> {
     }
 
     pub(super) fn of_project(&self, mut manifest: Manifest) -> Result<Manifest> {
+        self.refuse_merged_volumes(&manifest.volumes)?;
+
         let mut data = std::mem::take(&mut manifest.data);
         data.retain(|data| {
             !manifest.is_application_record(data) && !manifest.is_push_history(data)
@@ -124,6 +128,21 @@ impl Renaming<'_> {
             manifest.sockets.clear();
         }
         Ok(manifest)
+    }
+
+    /// Fails if two volumes would get one name, as `shop_data` and `data` of the project `shop` do.
+    fn refuse_merged_volumes(&self, volumes: &[Volume]) -> Result<()> {
+        let mut originals = BTreeMap::new();
+        for Volume { name, .. } in volumes {
+            let renamed = self.rename(name, '_');
+            if let Some(other) = originals.insert(renamed.clone(), name) {
+                bail!(
+                    "the volumes {other} and {name} would both become {renamed}; \
+                     copy each with --volume and --as"
+                );
+            }
+        }
+        Ok(())
     }
 
     fn places(&self, manifest: &Manifest) -> Places {
@@ -311,6 +330,9 @@ impl Renaming<'_> {
         if self.is_trial && (reaches_system || is_unknown) {
             return Ok(None);
         }
+        if is_writable {
+            warn(format!("the copy shares {} with the original", source.display()));
+        }
         Ok(Some(source.to_owned()))
     }
 
@@ -411,6 +433,28 @@ fn name_neighbours(containers: &mut [ContainerInspect]) {
             {
                 *mode = format!("container:{name}");
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_volumes_never_become_one() {
+        let renaming = Renaming {
+            old_name: "shop",
+            new_name: "old",
+            directory: None,
+            is_trial: false,
+            keeps_networks: false,
+        };
+        for (external, is_accepted) in [("uploads", true), ("data", false)] {
+            let volumes = ["shop_data", external]
+                .map(|name| Volume { name: name.into(), ..Volume::default() });
+            let manifest = Manifest { volumes: volumes.into(), ..Manifest::default() };
+            assert_eq!(renaming.of_project(manifest).is_ok(), is_accepted, "{external}");
         }
     }
 }
