@@ -2,8 +2,8 @@
 
 /// Rewrites a pattern in Go's syntax for the `regex` crate.
 ///
-/// In Go, `\b`, `\d`, `\s` and `\w` are ASCII, classes do not nest and have no set operations, and
-/// a brace that starts no repetition is a literal.
+/// In Go, `\b`, `\d`, `\s` and `\w` and their negations are ASCII, `\040` is octal, classes do not
+/// nest and have no set operations, and a brace that starts no repetition is a literal.
 pub fn translate_pattern(pattern: &str) -> String {
     let mut rest = pattern;
     let mut out = String::new();
@@ -38,6 +38,11 @@ pub fn translate_pattern(pattern: &str) -> String {
 
 /// Translates what follows a backslash.
 fn escape(rest: &mut &str, in_class: bool, out: &mut String) {
+    if let Some(code) = take_octal(rest) {
+        out.push_str(&format!("\\x{{{code:x}}}"));
+        return;
+    }
+
     match take(rest) {
         Some(letter @ ('d' | 'D' | 's' | 'S' | 'w' | 'W')) => {
             out.push_str(if letter.is_uppercase() { "[^" } else { "[" });
@@ -46,23 +51,43 @@ fn escape(rest: &mut &str, in_class: bool, out: &mut String) {
                 's' => "\\t\\n\\f\\r ]",
                 _ => "0-9A-Za-z_]",
             });
+            // A class cannot start a range, so Go reads the dash of `[\w-.]` as a literal.
             if in_class && rest.starts_with('-') {
                 out.extend(['\\'].into_iter().chain(take(rest)));
             }
         }
         Some('b') if !in_class => out.push_str(r"(?-u:\b)"),
+        Some('B') if !in_class => out.push_str(r"(?-u:\B)"),
         Some('Q') => {
             let (literal, after) = rest.split_once("\\E").unwrap_or((rest, ""));
             out.push_str(&regex::escape(literal));
             *rest = after;
         }
+        // The `regex` crate lacks `\p{^Greek}`, Go's other spelling of `\P{Greek}`.
+        Some(letter @ ('p' | 'P')) if rest.starts_with("{^") => {
+            out.push_str(if letter == 'p' { r"\P{" } else { r"\p{" });
+            *rest = &rest["{^".len()..];
+            copy_through(rest, '}', out);
+        }
         Some(letter @ ('p' | 'P' | 'x')) if rest.starts_with('{') => {
             out.extend(['\\', letter]);
             copy_through(rest, '}', out);
         }
+        // `\<` and `\>` are literals in Go, but word boundaries in the `regex` crate.
         Some(literal @ ('<' | '>')) => out.push(literal),
         other => out.extend(['\\'].into_iter().chain(other)),
     }
+}
+
+/// Takes the digits of an octal escape, three at most, and returns their value.
+fn take_octal(rest: &mut &str) -> Option<u32> {
+    let digits = Vec::from_iter(rest.chars().take(3).map_while(|digit| digit.to_digit(8)));
+    // A lone `\1` to `\7` is a backreference, which both syntaxes refuse.
+    if matches!(digits[..], [] | [1..=7]) {
+        return None;
+    }
+    *rest = &rest[digits.len()..];
+    Some(digits.into_iter().fold(0, |code, digit| code * 8 + digit))
 }
 
 fn take(rest: &mut &str) -> Option<char> {
@@ -94,4 +119,31 @@ fn starts_repetition(rest: &str) -> bool {
     let after = rest.trim_start_matches(is_digit);
     after.len() < rest.len()
         && after.strip_prefix(',').unwrap_or(after).trim_start_matches(is_digit).starts_with('}')
+}
+
+#[cfg(test)]
+mod tests {
+    use regex::Regex;
+
+    use super::*;
+
+    #[test]
+    fn escapes_have_their_meaning_in_go() {
+        for (pattern, text, expected) in [
+            (r"a\b", "aé", true),
+            (r"a\B", "aé", false),
+            (r"a\B", "ab", true),
+            (r"^[\040-\176]+$", " a~", true),
+            (r"^[\040-\176]+$", "\t", false),
+            (r"^\0\12\1011$", "\0\nA1", true),
+            (r"\056", "a", false),
+            (r"^\p{^Greek}\P{^Greek}$", "aλ", true),
+            (r"^[\w-.]+$", "a-.", true),
+            (r"^\<a\>$", "<a>", true),
+        ] {
+            let regex = Regex::new(&translate_pattern(pattern)).unwrap();
+            assert_eq!(regex.is_match(text), expected, "{pattern} on {text:?}");
+        }
+        assert!(Regex::new(&translate_pattern(r"(a)\1")).is_err());
+    }
 }
