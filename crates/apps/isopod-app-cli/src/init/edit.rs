@@ -24,7 +24,8 @@ pub(super) struct Edited {
 }
 
 impl Edit {
-    /// Returns `None` if the layout of `text`, which is valid YAML, does not allow the edit.
+    /// Returns `None` if the layout of `text`, which is valid YAML, does not allow the edit, or if
+    /// the field to add exists.
     pub(super) fn apply(&self, text: &str) -> Option<Edited> {
         let ending = if text.contains("\r\n") { "\r\n" } else { "\n" };
         let mut lines = Vec::from_iter(text.split_inclusive('\n').map(str::to_owned));
@@ -61,6 +62,8 @@ impl Edit {
         let service = expected.get_mut("services").and_then(|all| all.get_mut(&self.service));
         let Some(Value::Object(fields)) = service else { return Ok(false) };
         match &self.value {
+            // The new key would hide a value that the service inherits through `<<`.
+            Some(_) if fields.contains_key(self.field) => return Ok(false),
             Some(value) => fields.insert(self.field.to_owned(), isopod_yaml::from_str(value)?),
             None => fields.remove(self.field),
         };

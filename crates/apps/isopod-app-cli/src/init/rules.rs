@@ -98,8 +98,19 @@ impl Service {
         only(all.iter().map(container_port))?.filter(|port| *port != 443)
     }
 
+    /// Reports whether the user has written a field. It sees only those in `others`.
     fn has(&self, field: &str) -> bool {
         self.others.contains_key(field)
+    }
+
+    /// Returns its health check, unless that is disabled. One without a `test` has the image's.
+    fn health_check(&self) -> Option<&Value> {
+        let check = self.others.get("healthcheck")?;
+        let disable = &check["disable"];
+        // The value may be a variable, which is not resolved here.
+        let may_be_disabled =
+            !(disable.is_null() || disable.as_bool() == Some(false) || disable == "false");
+        (!may_be_disabled && check["test"][0] != "NONE").then_some(check)
     }
 
     /// Returns the names and values of its `environment`, which is a list or a mapping.
@@ -123,7 +134,7 @@ impl Service {
 
     /// Reports whether its health check runs `pg_isready` on the Unix socket.
     fn checks_postgres_socket(&self) -> bool {
-        let check = self.others.get("healthcheck").map(Value::to_string).unwrap_or_default();
+        let check = self.health_check().map(Value::to_string).unwrap_or_default();
         let names_host =
             check.split([' ', '"']).any(|word| word.starts_with("-h") || word.contains("host="))
                 || check.contains("--host")
@@ -165,7 +176,7 @@ impl ServiceAdvice<'_> {
         let listens = is_front
             || service.ports.is_some()
             || service.expose.is_some()
-            || service.has("healthcheck");
+            || service.health_check().is_some();
         let keeps_data = service.database().is_some() && !service.has("command");
         let is_server = listens || keeps_data;
         // An extended service, which is not read here, may have a policy already.
@@ -203,14 +214,19 @@ impl ServiceAdvice<'_> {
             self.add("healthcheck", POSTGRES_CHECK, "let releases wait for the database");
             self.add("labels", POSTGRES_DUMP, "put a dump into each backup");
             self.note_if_lacking("labels", "isopod.io/backup-command");
-        } else if !service.has("healthcheck") {
+        }
+
+        // A check that the user has disabled is not overwritten.
+        let is_check_added = is_stock_postgres && !service.has("healthcheck");
+        if service.health_check().is_none() && !is_check_added {
             self.note("give it a health check over TCP");
         }
     }
 
     fn route(&mut self, Front { domain, port, .. }: &Front) {
         let service = self.service;
-        self.add(
+        // Skipping this for an existing `x-isopod` would leave it with neither domain nor ports.
+        self.require(
             "x-isopod",
             &format!("{{domain: {domain:?}, port: {port}}}"),
             "serve the domain with HTTPS",
@@ -231,7 +247,7 @@ impl ServiceAdvice<'_> {
             || ["container_name", "extends", "network_mode", "volumes", "volumes_from"]
                 .iter()
                 .any(|it| service.has(it));
-        if service.has("healthcheck") && !is_exclusive {
+        if service.health_check().is_some() && !is_exclusive {
             self.add(
                 "deploy",
                 "{update_config: {order: start-first}}",
@@ -271,13 +287,19 @@ impl ServiceAdvice<'_> {
     /// Adds a field, unless the user has written one.
     fn add(&mut self, field: &'static str, value: &str, reason: &'static str) {
         if !self.service.has(field) {
-            self.advice.edits.push(Edit {
-                service: self.name.to_owned(),
-                field,
-                value: Some(value.to_owned()),
-                reason,
-            });
+            self.require(field, value, reason);
         }
+    }
+
+    /// Adds a field that the service's later edits need. If the user has written one,
+    /// [`Edit::apply`] refuses, which leaves this edit and the later ones to the user.
+    fn require(&mut self, field: &'static str, value: &str, reason: &'static str) {
+        self.advice.edits.push(Edit {
+            service: self.name.to_owned(),
+            field,
+            value: Some(value.to_owned()),
+            reason,
+        });
     }
 
     /// Adds a note if the user has written `field`, but without `setting`.
@@ -332,6 +354,47 @@ pub(super) fn only<T>(mut all: impl Iterator<Item = T>) -> Option<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn advise_with_front(text: &str) -> Advice {
+        let file: File = isopod_yaml::from_str(text).unwrap();
+        file.advise(Some(&Front { service: "web".into(), domain: "a.test".into(), port: 80 }))
+    }
+
+    #[test]
+    fn a_disabled_health_check_counts_as_none() {
+        for (check, is_enabled) in [
+            ("{test: x}", true),
+            ("{test: x, disable: false}", true),
+            ("{test: x, disable: true}", false),
+            ("{test: [NONE]}", false),
+        ] {
+            let advise = |name: &str, image: &str| {
+                advise_with_front(&format!(
+                    "services:\n  {name}:\n    image: {image}\n    healthcheck: {check}\n"
+                ))
+            };
+            for (name, field) in [("task", "restart"), ("web", "deploy")] {
+                let is_added = advise(name, "app").edits.iter().any(|it| it.field == field);
+                assert_eq!(is_added, is_enabled, "{field} with {check}");
+            }
+            for image in ["postgres", "redis"] {
+                let is_noted = advise("db", image).notes.iter().any(|it| it.contains("over TCP"));
+                assert_eq!(is_noted, !is_enabled, "{image} with {check}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_domain_replaces_no_existing_extension() {
+        for field in ["x-isopod: {port: 81}", "<<: *base"] {
+            let text = format!(
+                "x-base: &base\n  x-isopod: {{port: 81}}\nservices:\n  web:\n    {field}\n"
+            );
+            let edits = advise_with_front(&text).edits;
+            let edit = edits.iter().find(|it| it.field == "x-isopod").unwrap();
+            assert!(edit.apply(&text).is_none(), "{field}");
+        }
+    }
 
     #[test]
     fn pitfalls_get_a_note() {
