@@ -97,7 +97,17 @@ impl ServiceAllocator {
                 && metadata_text(object.value(), "deletionTimestamp").is_empty()
         });
         let cidrs = objects.iter().flat_map(|object| items(&object.value()["spec"]["cidrs"]));
-        cidrs.filter_map(|cidr| cidr.as_str()?.parse().ok()).collect()
+
+        let mut ranges = Vec::new();
+        for cidr in cidrs.filter_map(Value::as_str) {
+            match cidr.parse::<ServiceRange>() {
+                Ok(range) => ranges.push(range),
+                // Validation accepts any size. Upstream, too, logs and skips an IPv6 range that is
+                // larger than a /64, so that the other ranges stay usable.
+                Err(error) => tracing::warn!("a range of a ServiceCIDR is not used: {error}"),
+            }
+        }
+        ranges
     }
 }
 
@@ -353,12 +363,16 @@ impl Allocator<'_> {
             return Ok(range.address(0));
         }
 
+        // This address is kept for the Service `kubernetes`, also where another range overlaps it.
+        let api_server_ip = self.pools.service_ranges[0].address(1);
         let free = self.ranges(family).into_iter().find_map(|range| {
-            // The first address of the first range belongs to the Service `kubernetes`.
-            let offsets = 2..=*range.offsets().end();
+            let offsets = range.offsets();
             // The static band of Kubernetes' KEP-3070.
             let reserved = (offsets.end() / 16).clamp(16, 256);
-            let is_free = |offset| !self.ips.contains(&range.address(offset));
+            let is_free = |offset| {
+                let ip = range.address(offset);
+                ip != api_server_ip && !self.ips.contains(&ip)
+            };
             pick(offsets, reserved, is_free).map(|offset| range.address(offset))
         });
         free.ok_or_else(|| {
@@ -492,6 +506,29 @@ fn pick(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_api_servers_address_is_held_back() {
+        let pools = Pools {
+            service_ranges: vec!["10.43.0.0/30".parse().unwrap()],
+            node_ports: 30_000..=32_767,
+        };
+        let added = [pools.service_ranges[0], "10.44.0.0/30".parse().unwrap()];
+        let mut allocator = Allocator {
+            pools: &pools,
+            state: State { added_ranges: &added, ..State::default() },
+            name: "web",
+            ips: HashSet::new(),
+            ports: HashSet::new(),
+        };
+
+        for expected in ["10.43.0.2", "10.44.0.2", "10.44.0.1"] {
+            let ip = allocator.next_ip(&json!("IPv4")).unwrap();
+            assert_eq!(ip.to_string(), expected);
+            allocator.ips.insert(ip);
+        }
+        assert!(allocator.next_ip(&json!("IPv4")).is_err());
+    }
 
     #[test]
     fn a_health_check_needs_a_port_of_its_own() {
