@@ -65,6 +65,8 @@ export interface Application extends ProjectName {
   services: Service[];
   domains: Domain[];
   jobs?: Job[];
+  /** The reason why its jobs cannot be listed. */
+  jobsError?: Error;
   /** Absent unless it has replicated volumes. */
   replicaGroups?: Live<ReplicaGroup[]>;
 }

@@ -1,6 +1,6 @@
 // The compose commands that read or change one application.
 
-import { poll } from "./live";
+import { type Live, poll } from "./live";
 import { commandJson, runCommand } from "./transport";
 
 export interface ProjectName {
@@ -84,10 +84,14 @@ export function jobRuns(project: ProjectName) {
 /** Returns the jobs of several projects by their keys, with one command at a time. */
 export function jobsOfAll(projects: ProjectName[]) {
   return poll(`all-jobs/${projects.map(projectKey)}`, 20_000, async (signal) => {
-    const found = new Map<string, Job[]>();
+    const found = new Map<string, Live<Job[]>>();
     for (const project of projects) {
-      // The project's Jobs tab shows the error.
-      found.set(projectKey(project), await listJobs(project, signal).catch(() => []));
+      // One project's error must not hide the jobs of the others.
+      const result = await listJobs(project, signal).then(
+        (data) => ({ data }),
+        (error: Error) => ({ error }),
+      );
+      found.set(projectKey(project), result);
     }
     return found;
   });

@@ -79,8 +79,7 @@ export function keyVersions(key: string): Source<KeyValue[]> {
     while (version && version.mod_revision !== versions[0]?.mod_revision) {
       newer.push(version);
       const hasEarlier = version.version > 1 && newer.length < HISTORY_LIMIT;
-      // The history ends where the store was compacted.
-      version = hasEarlier ? await get(version.mod_revision - 1).catch(() => undefined) : undefined;
+      version = hasEarlier ? await get(version.mod_revision - 1).catch(endIfCompacted) : undefined;
     }
     versions = [...newer, ...(version ? versions : [])].slice(0, HISTORY_LIMIT);
     return versions;
@@ -109,4 +108,10 @@ export function decodeBytes(base64 = ""): { text: string; isText: boolean } {
   }
   const hex = (character: string) => `\\x${character.charCodeAt(0).toString(16).padStart(2, "0")}`;
   return { text: binary.replace(/[^ -~]/g, hex), isText: false };
+}
+
+/** Ends a key's history where the store was compacted, and passes any other error on. */
+function endIfCompacted(error: Error): undefined {
+  if (error.message.includes("has been compacted")) return undefined;
+  throw error;
 }

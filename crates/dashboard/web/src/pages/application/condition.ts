@@ -7,6 +7,7 @@ import { count } from "../../format";
 import { type Health, isUnhealthy } from "../../health";
 
 const DAY_MS = 86_400_000;
+const UNKNOWN: Health = { tone: "busy", label: "Not known" };
 
 export interface Problem {
   subject: string;
@@ -90,9 +91,10 @@ function groupProblems(group: ReplicaGroup): Problem[] {
 }
 
 export function problemsOf(application: Application): Problem[] {
-  const { record, unreadable, services, domains, jobs, replicaGroups } = application;
+  const { record, unreadable, services, domains, jobs, jobsError, replicaGroups } = application;
   const problems: Problem[] = [];
   if (unreadable) problems.push(failure("Record", "Unreadable", unreadable));
+  if (jobsError) problems.push({ subject: "Jobs", health: UNKNOWN, text: jobsError.message });
   for (const { service, problem } of jobs ?? []) {
     if (problem) problems.push(failure(service, "Job", problem));
   }
@@ -104,6 +106,9 @@ export function problemsOf(application: Application): Problem[] {
     ...domains.flatMap(domainProblems),
     ...(replicaGroups?.data ?? []).flatMap(groupProblems),
   );
+  if (replicaGroups?.error) {
+    problems.push({ subject: "Volumes", health: UNKNOWN, text: replicaGroups.error.message });
+  }
   const last = record?.releases.at(-1);
   if (last?.outcome === "failed") {
     problems.push(failure(`Release ${last.number}`, "Failed", last.cause));
@@ -114,11 +119,13 @@ export function problemsOf(application: Application): Problem[] {
 export function applicationHealth(application: Application): Health {
   const { record, services, domains, jobs } = application;
   if (record?.transaction) return { tone: "busy", label: "Releasing" };
-  if (problemsOf(application).length === 0) {
+  const problems = problemsOf(application);
+  if (problems.length === 0) {
     if (!isAtRest(application)) return { tone: "good", label: "Healthy" };
     if (jobs?.some((job) => !job.is_suspended)) return { tone: "good", label: "Scheduled" };
     return { tone: "idle", label: services.length > 0 ? "Stopped" : "Down" };
   }
+  if (problems.every(({ health }) => health === UNKNOWN)) return UNKNOWN;
 
   const isServing =
     services.some(({ health }) => health.tone !== "bad" && health.tone !== "idle") &&

@@ -90,7 +90,10 @@ const COLUMNS: Column<Application>[] = [
 export function useWithJobs(all: Application[]): Application[] {
   const owners = all.filter(({ services }) => services.some(({ isScheduled }) => isScheduled));
   const jobs = useLive(owners.length > 0 ? jobsOfAll(owners) : undefined).data;
-  return all.map((one) => ({ ...one, jobs: jobs?.get(projectKey(one)) }));
+  return all.map((one) => {
+    const own = jobs?.get(projectKey(one));
+    return { ...one, jobs: own?.data, jobsError: own?.error };
+  });
 }
 
 export function ApplicationsPage() {
