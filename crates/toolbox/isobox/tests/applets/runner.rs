@@ -1,5 +1,6 @@
 //! Runs cases, two at a time, each in a directory of its own.
 
+use std::ffi::OsStr;
 use std::io::Read;
 use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
@@ -14,10 +15,10 @@ use tempfile::TempDir;
 use crate::cases::Case;
 use crate::dialogue;
 
-/// Longer than this no case takes.
+/// The time after which a case counts as hung and is killed.
 pub(crate) const TIMEOUT: Duration = isopod_testkit::HANG;
 
-/// Whose tools run.
+/// The implementation under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Peer {
     Isobox,
@@ -44,7 +45,7 @@ impl Peer {
     }
 }
 
-/// The system's own, whatever tools are tested.
+/// The host's `unshare`. The path is absolute so that the applet under test is not used.
 const UNSHARE: &str = "/usr/bin/unshare";
 
 /// The directory of the links to the shell, among the links to the tools.
@@ -55,7 +56,7 @@ pub(crate) struct Tools {
     pub(crate) peer: Peer,
     pub(crate) directory: TempDir,
     pub(crate) applets: Vec<String>,
-    /// Whether cases can have mounts of their own: only root's, and not in every container.
+    /// Whether mount namespaces can be created. That needs root, and some containers forbid it.
     has_namespaces: bool,
 }
 
@@ -99,50 +100,44 @@ impl Tools {
         Self { peer, directory, applets, has_namespaces }
     }
 
-    /// A script for the shell under test itself.
+    /// Returns a command that runs a script in the shell under test.
     fn script(&self, script: &str, directory: &Path) -> Command {
         let links = self.directory.path().join(SHELL_LINKS);
-        let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", links.display());
-        let mut command = Command::new(links.join("ash"));
-        command
-            .arg0("ash")
-            .args(["-c", script])
-            .current_dir(directory)
-            .env_clear()
-            .env("PATH", path)
-            .env("LC_ALL", "C")
-            .env("TZ", "UTC0")
-            .env("HOME", directory)
-            .env("CASES", concat!(env!("CARGO_MANIFEST_DIR"), "/tests"))
-            .stdin(Stdio::null())
-            .process_group(0);
+        let mut command = case_command(links.join("ash"), &links, directory);
+        command.arg0("ash").args(["-c", script]);
         command
     }
 
-    /// A shell command with these tools in front of the path. Root's are in a mount namespace of
-    /// their own: whatever a tool does wrong, the machine keeps its mounts.
+    /// Returns a command that runs a script in the host's shell, with these tools first in `PATH`.
+    /// It gets a mount namespace if possible, so that a faulty tool cannot change the host's mounts.
     pub(crate) fn shell(&self, script: &str, directory: &Path) -> Command {
-        let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", self.directory.path().display());
-        let mut command = if self.has_namespaces {
-            let mut command = Command::new(UNSHARE);
+        let program = if self.has_namespaces { UNSHARE } else { "/bin/sh" };
+        let mut command = case_command(program, self.directory.path(), directory);
+        if self.has_namespaces {
             command.args(["--mount", "/bin/sh"]);
-            command
-        } else {
-            Command::new("/bin/sh")
-        };
-        command
-            .args(["-c", script])
-            .current_dir(directory)
-            .env_clear()
-            .env("PATH", path)
-            .env("LC_ALL", "C")
-            .env("TZ", "UTC0")
-            .env("HOME", directory)
-            .env("CASES", concat!(env!("CARGO_MANIFEST_DIR"), "/tests"))
-            .stdin(Stdio::null())
-            .process_group(0);
+        }
+        command.args(["-c", script]);
         command
     }
+}
+
+/// Returns a command with the fixed environment of all cases, and with `links` first in `PATH`.
+fn case_command(program: impl AsRef<OsStr>, links: &Path, directory: &Path) -> Command {
+    let mut command = isolated_command(program, directory);
+    command
+        .env("PATH", format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", links.display()))
+        .env("LC_ALL", "C")
+        .env("TZ", "UTC0")
+        .env("HOME", directory)
+        .env("CASES", concat!(env!("CARGO_MANIFEST_DIR"), "/tests"));
+    command
+}
+
+/// Returns a command without variables or input, in a process group that a timeout can kill.
+fn isolated_command(program: impl AsRef<OsStr>, directory: &Path) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir(directory).env_clear().stdin(Stdio::null()).process_group(0);
+    command
 }
 
 /// The outcome of a case.
@@ -152,7 +147,7 @@ pub(crate) enum Outcome {
     Failed(String),
 }
 
-/// Runs all; the report is in the order of the cases.
+/// Runs the cases, and returns their names and outcomes in the same order.
 pub(crate) fn run_all(tools: &Tools, cases: Vec<Case>) -> Vec<(String, Outcome)> {
     let next = Mutex::new(cases.iter().enumerate());
     let report = Mutex::new(Vec::new());
@@ -172,20 +167,15 @@ pub(crate) fn run_all(tools: &Tools, cases: Vec<Case>) -> Vec<(String, Outcome)>
     report.into_iter().map(|(_, name, outcome)| (name, outcome)).collect()
 }
 
-/// Another program with the surroundings of a command.
-fn inside(command: &Command, program: &str, arguments: &[&str]) -> Command {
-    let mut other = Command::new(program);
-    other.args(arguments).env_clear().stdin(Stdio::null()).process_group(0);
-    other.current_dir(command.get_current_dir().expect("a directory"));
-    for (name, value) in command.get_envs() {
-        other.env(name, value.expect("only set"));
+/// Returns a command for `program` with the working directory and the variables of `original`.
+fn with_environment_of(original: &Command, program: &str, arguments: &[&str]) -> Command {
+    let directory = original.get_current_dir().expect("every case has a directory");
+    let mut command = isolated_command(program, directory);
+    command.args(arguments);
+    for (name, value) in original.get_envs() {
+        command.env(name, value.expect("no variable is removed"));
     }
-    other
-}
-
-fn with_words_of(mut program: Command, command: &Command) -> Command {
-    program.arg(command.get_program()).args(command.get_args());
-    program
+    command
 }
 
 fn run(tools: &Tools, case: &Case) -> Outcome {
@@ -193,9 +183,11 @@ fn run(tools: &Tools, case: &Case) -> Outcome {
     if let Some((_, reason)) = exception {
         return Outcome::Excepted(reason.clone());
     }
+
+    // A skipped case returns `Passed`, like a `#[test]` that skips itself. `cargo xtask test`
+    // subtracts the reported skips from the passes (xtask/src/test/report.rs).
     if case.needs_root && !rustix::process::geteuid().is_root() {
         isopod_testkit::skip(&case.name(), "it needs root");
-        // Who sums up a run takes skips from what passed.
         return Outcome::Passed;
     }
     if let Some(missing) = case.needs.iter().find(|need| isopod_testkit::peer(need).is_none()) {
@@ -210,12 +202,13 @@ fn run(tools: &Tools, case: &Case) -> Outcome {
     };
     if case.machine {
         let arguments = ["--fork", "--kill-child", "--pid", "--mount", "--ipc", "--uts", "--net"];
-        command = inside(&command, UNSHARE, &arguments);
+        command = with_environment_of(&command, UNSHARE, &arguments);
         command.args(["--mount-proc", "/bin/sh", "-c", include_str!("machine.sh"), "sh"]);
         command.arg(&case.script);
     } else if case.terminal {
-        let script = inside(&command, "/usr/bin/setsid", &["--ctty", "--wait"]);
-        command = with_words_of(script, &command);
+        let mut setsid = with_environment_of(&command, "/usr/bin/setsid", &["--ctty", "--wait"]);
+        setsid.arg(command.get_program()).args(command.get_args());
+        command = setsid;
     }
     let (output, errors, status) = if case.terminal {
         let (shown, status) = dialogue::hold(command, &case.answers);
