@@ -6,10 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_app::{
-    Application, Origin, Outcome, PREVIEW_INFIX, Release, Source, StoredVariables, VariableChanges,
+    Application, Outcome, PREVIEW_INFIX, Release, Source, StoredVariables, VariableChanges,
     VariableUpdate, Variables,
 };
-use isopod_base::times::Timestamp;
 use isopod_transaction::baseline::Findings;
 use isopod_transaction::{history, plan};
 
@@ -65,8 +64,7 @@ pub async fn plan_variables<R: Runtime>(
     let is_confined = update.is_limited || application.name.contains(PREVIEW_INFIX);
 
     let good = application.releases.iter().filter(|it| it.outcome == Outcome::Good);
-    let mut released = variables_of(&*site, Vec::from_iter(good)).await?;
-    released.push(released_before_expiry(application, &wanted));
+    let released = variables_of(&*site, Vec::from_iter(good)).await?;
     let mut revisions = Vec::new();
     for (source, services) in sources_of(site, current, stand_in).await? {
         let values = without_rolled_back(&wanted, &to_release, &source.stored, &released);
@@ -115,29 +113,6 @@ async fn variables_of<S: Store>(
         all.extend(find_source(store, id).await?.map(|source| source.stored));
     }
     Ok(all)
-}
-
-/// Returns the variables whose age shows that they have been released, since the sources that would
-/// show it are deleted when a release expires. Each `up` and `env set` takes along the values that
-/// wait for a release, so a value that is older than one of them waits no longer.
-fn released_before_expiry(application: &Application, wanted: &StoredVariables) -> StoredVariables {
-    let good = application.releases.iter().filter(|it| it.outcome == Outcome::Good);
-    let deployed = Vec::from_iter(good.filter(|it| it.origin == Origin::Up));
-    let Some(last_expired) = deployed.iter().rposition(|it| !it.is_kept) else {
-        return StoredVariables::new();
-    };
-    // A value has its time from the client's clock, and may look newer than its own release. The
-    // next release leaves a margin for that.
-    let limit = deployed.get(last_expired + 1).unwrap_or(&deployed[last_expired]);
-
-    let is_older = |time: &str| match (Timestamp::parse(time), Timestamp::parse(&limit.author.time))
-    {
-        (Ok(changed), Ok(began)) => changed < began,
-        _ => false,
-    };
-    let mut released = wanted.clone();
-    released.retain(|_, variable| is_older(&variable.time));
-    released
 }
 
 /// Returns the `wanted` variables, but keeps the `running` value of each that a rollback has taken

@@ -63,7 +63,7 @@ pub(crate) struct Fake {
     pub(crate) models: BTreeMap<u64, Model>,
     pub(crate) variables: Variables,
     pub(crate) pending: Option<PendingVariables>,
-    pub(crate) sources: BTreeMap<String, Source>,
+    sources: BTreeMap<String, Source>,
     /// The services that the open transaction starts.
     work: BTreeSet<String>,
 

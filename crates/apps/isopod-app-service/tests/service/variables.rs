@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isopod_app::{Variable, VariableUpdate};
+use isopod_app::VariableUpdate;
 use isopod_app_service::{Error, RollbackRequest, assess, plan_rollback, plan_variables};
 use isopod_transaction::machine::Verdict;
 
@@ -209,34 +209,4 @@ fn a_rolled_back_value_returns_only_when_it_is_set_again() {
     assert_ne!(fake.containers["web"].definition.greeting, "hello");
     fake.set("GREETING", "hello");
     assert_eq!(fake.containers["web"].definition.greeting, "hello");
-}
-
-#[test]
-fn a_rolled_back_value_stays_away_after_its_release_has_expired() {
-    let variable = |value: &str, year: u32| Variable {
-        value: value.to_owned(),
-        time: format!("{year}-01-01T00:00:00Z"),
-        ..Variable::default()
-    };
-    let mut fake = deployed();
-    fake.variables.own.insert("GREETING".to_owned(), variable("hello", 2020));
-    fake.up(FIRST);
-    now(fake.run(&Command::Rollback)).unwrap();
-
-    for round in 0..8 {
-        fake.set("PASSWORD", &round.to_string());
-        assert!(!fake.containers["web"].definition.greeting.contains("hello"), "round {round}");
-
-        // A real store keeps only the sources of kept releases.
-        let kept = fake.record.releases.iter().filter(|it| it.is_kept);
-        let needed =
-            Vec::from_iter(kept.flat_map(|it| it.services.values()).map(|it| &it.source_id));
-        fake.sources.retain(|id, _| needed.contains(&id));
-    }
-    assert!(!fake.record.release(2).unwrap().is_kept);
-
-    // A newer value from `--no-release` is still taken along.
-    fake.variables.own.insert("GREETING".to_owned(), variable("later", 2100));
-    fake.set("PASSWORD", "last");
-    assert!(fake.containers["web"].definition.greeting.contains("later"));
 }
