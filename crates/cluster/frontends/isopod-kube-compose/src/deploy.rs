@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use isopod_compose::Node;
 use isopod_compose::jobs::is_scheduled;
-use isopod_compose::{Condition, Node};
 use isopod_kube_workload::extension::RUN_ONCE;
 use isopod_kube_workload::{
     self as workload, Constraint, EndpointMode, Mode, MountSource, RestartCondition, RestartPolicy,
@@ -144,14 +144,14 @@ impl Converter<'_> {
     }
 
     /// Returns whether the service has ports, a route or a health check, as a long-running one does.
+    /// A disabled check counts too. Workers often turn off the check of the web server's image, and
+    /// deployed ones rely on being restarted.
     fn is_server(&self) -> bool {
         let networking = &self.spec.networking;
         let has_ports = !networking.ports.is_empty() || !networking.expose.is_empty();
         let has_route =
             ["x-isopod.domain", "x-isopod.routes"].iter().any(|it| self.service.at(it).is_some());
-        // A disabled check does not count: a task often turns off the check of a server's image.
-        let has_health_check = self.service.readiness() == Condition::Healthy;
-        has_ports || has_route || has_health_check
+        has_ports || has_route || !self.spec.process.healthcheck.test.is_empty()
     }
 
     /// Returns whether the image's own command runs, and the image says that it listens.

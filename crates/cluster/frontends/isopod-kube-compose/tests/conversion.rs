@@ -349,20 +349,6 @@ fn only_a_service_without_a_policy_that_is_no_server_runs_once() -> Result<()> {
 }
 
 #[test]
-fn a_disabled_health_check_makes_no_server() -> Result<()> {
-    for (check, is_task) in
-        [("{test: [NONE]}", true), ("{test: x, disable: true}", true), ("{test: x}", false)]
-    {
-        let without_policy = outcome(&format!("healthcheck: {check}"), None)?;
-        assert_eq!(without_policy.contains("isopod.io/run-once"), is_task, "{check}");
-
-        let with_policy = outcome(&format!("restart: 'no', healthcheck: {check}"), None)?;
-        assert_eq!(with_policy.contains(r#""kind":"Job""#), is_task, "{check}");
-    }
-    Ok(())
-}
-
-#[test]
 fn an_unhealthy_service_keeps_its_port_unless_another_pod_can_serve() -> Result<()> {
     for (deploy, stays_open) in
         [("{}", true), ("{replicas: 2}", false), ("{update_config: {order: start-first}}", false)]
