@@ -77,6 +77,15 @@ impl Engine {
         self.run(["pull", "--quiet"].into_iter().chain(platform.as_deref()).chain(["--", image]))
     }
 
+    /// Reports whether there may be an engine, even one that does not answer now. A crashed engine
+    /// leaves its socket behind, and its containers running.
+    pub(super) fn may_exist(&self) -> bool {
+        match &self.client.endpoint {
+            Endpoint::Unix(socket) => !matches!(socket.try_exists(), Ok(false)),
+            Endpoint::Tcp(_) => true,
+        }
+    }
+
     /// Reports whether it can be asked. A user of another machine's cluster may have no engine, or
     /// no right to it.
     pub(super) fn is_there(&self) -> bool {

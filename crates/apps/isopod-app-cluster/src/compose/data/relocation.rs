@@ -147,8 +147,9 @@ impl ServerProjects {
         }
 
         let engine = Engine::from_flags(&Parsed::default())?;
-        if engine.is_there() {
-            for container in engine.client.containers().list(true, &Filters::default()).await? {
+        if engine.may_exist() {
+            let containers = engine.client.containers().list(true, &Filters::default()).await;
+            for container in containers.context("cannot tell which paths the engine uses")? {
                 let user = format!("the container {:.12}", container.id);
                 used.extend(
                     container.mounts.into_iter().map(|it| (user.clone(), it.source.into())),
