@@ -227,6 +227,9 @@ impl Prepared {
         write_disks(&recipe, &release, &mut outputs)?;
         if let Some(path) = &recipe.iso {
             image::add_installer(&mut system.root, directory)?;
+            // The kernel unpacks the installer into a tmpfs by default, which may take only half
+            // of the free memory. On a machine with 1 GiB that is too little.
+            system.cmdline.push_str(" rootfstype=ramfs");
             write_installer(&recipe, &system, Path::new(path), &mut outputs)?;
         }
         outputs.commit()?;

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Write;
 use std::process::Stdio;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use isopod_testkit::{Limited, ProcessGuard};
 use isopod_vm::{Console, Disk, DiskBus, DiskFormat};
 
@@ -115,9 +115,10 @@ fn install(guest: &Guest, medium: Disk, refusal: &str) -> Result<()> {
     let mut qemu = ProcessGuard::spawn(machine.command()?.stdin(Stdio::piped()).stdout(console))?;
     let mut keyboard = qemu.child().stdin.take().context("piped")?;
     let await_text = |text: &str| {
-        Limited::seconds(900)
-            .until(text, || guest.console().contains(text))
-            .context(guest.console())
+        let is_decided = || [text, "Kernel panic"].iter().any(|it| guest.console().contains(it));
+        Limited::seconds(900).until(text, is_decided).context(guest.console())?;
+        ensure!(guest.console().contains(text), "{}", guest.console());
+        Ok(())
     };
     await_text("To install")?;
     for expected in ["Installed version 1", refusal] {
