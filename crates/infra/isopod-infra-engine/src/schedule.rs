@@ -85,16 +85,18 @@ pub(crate) fn run<W: Work>(dependencies: &[Vec<usize>], threads: usize, work: &W
         }
     };
     std::thread::scope(|scope| {
-        let started = (0..threads)
-            .filter(|_| {
-                std::thread::Builder::new()
-                    .stack_size(STACK_BYTES)
-                    .spawn_scoped(scope, worker)
-                    .is_ok()
-            })
-            .count();
-        if started == 0 {
+        let spawn =
+            || std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, worker);
+        // If the system refuses some threads, the others do their work.
+        let started = Vec::from_iter((0..threads).filter_map(|_| spawn().ok()));
+        if started.is_empty() {
             worker();
+        }
+
+        // Dropping a handle would detach its thread. glibc's `pthread_detach` can read from the
+        // stack of a thread that has just ended, and a stack of this size is unmapped at once.
+        for thread in started {
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         }
     });
 }
