@@ -120,30 +120,3 @@ fn starts_repetition(rest: &str) -> bool {
     after.len() < rest.len()
         && after.strip_prefix(',').unwrap_or(after).trim_start_matches(is_digit).starts_with('}')
 }
-
-#[cfg(test)]
-mod tests {
-    use regex::Regex;
-
-    use super::*;
-
-    #[test]
-    fn escapes_have_their_meaning_in_go() {
-        for (pattern, text, expected) in [
-            (r"a\b", "aé", true),
-            (r"a\B", "aé", false),
-            (r"a\B", "ab", true),
-            (r"^[\040-\176]+$", " a~", true),
-            (r"^[\040-\176]+$", "\t", false),
-            (r"^\0\12\1011$", "\0\nA1", true),
-            (r"\056", "a", false),
-            (r"^\p{^Greek}\P{^Greek}$", "aλ", true),
-            (r"^[\w-.]+$", "a-.", true),
-            (r"^\<a\>$", "<a>", true),
-        ] {
-            let regex = Regex::new(&translate_pattern(pattern)).unwrap();
-            assert_eq!(regex.is_match(text), expected, "{pattern} on {text:?}");
-        }
-        assert!(Regex::new(&translate_pattern(r"(a)\1")).is_err());
-    }
-}

@@ -99,3 +99,23 @@ fn operands_of_the_wrong_type_are_refused() {
     }
     assert!(!compile("self.n + 1").expect("is well typed").may_return("boolean"));
 }
+
+#[test]
+fn escapes_have_their_meaning_in_go() {
+    for (pattern, text, expected) in [
+        (r"a\b", "aé", true),
+        (r"a\B", "aé", false),
+        (r"a\B", "ab", true),
+        (r"^[\040-\176]+$", " a~", true),
+        (r"^[\040-\176]+$", "\t", false),
+        (r"^\0\12\1011$", "\0\nA1", true),
+        (r"\056", "a", false),
+        (r"^\p{^Greek}\P{^Greek}$", "aλ", true),
+        (r"^[\w-.]+$", "a-.", true),
+        (r"^\<a\>$", "<a>", true),
+    ] {
+        let regex = regex::Regex::new(&isopod_kube_cel::translate_pattern(pattern)).unwrap();
+        assert_eq!(regex.is_match(text), expected, "{pattern} on {text:?}");
+    }
+    assert!(regex::Regex::new(&isopod_kube_cel::translate_pattern(r"(a)\1")).is_err());
+}
