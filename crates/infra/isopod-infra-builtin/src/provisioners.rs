@@ -204,8 +204,6 @@ fn stream(
 ) -> Result<(), BuiltinError> {
     let (mut reader, writer) = std::io::pipe()?;
     let mut child = command.stdout(writer.try_clone()?).stderr(writer).spawn()?;
-    // The command holds the pipe's writing ends, which would keep it open for ever.
-    drop(command);
 
     // The command's children may hold the pipe long after it is killed, so nobody joins this thread.
     let (sender, chunks) = mpsc::sync_channel(QUEUE_LENGTH);
@@ -217,6 +215,9 @@ fn stream(
             }
         }
     });
+    // The command holds the pipe's writing ends, which would keep it open for ever. They close only
+    // now, because glibc's `pthread_detach` can crash if its thread ends during the call.
+    drop(command);
 
     let mut lines = Lines::new(output);
     let mut stopped = forward(&chunks, interrupted, |chunk| lines.push(&chunk)).is_err();
