@@ -165,27 +165,33 @@ fuzz() {
         -max_total_time=$((fuzz_minutes * 60)) -timeout=10 -rss_limit_mb=2048 -max_len=65536
 }
 
+# cargo_test ARGUMENT...: `cargo test` with the compiler and the features that scripts/test uses, so that
+# it finds that build. Plain `cargo test` would compile the workspace a second time.
+cargo_test() {
+    RUSTC_WORKSPACE_WRAPPER=$(command -v clippy-driver) cargo test --locked --package isopod-features "$@"
+}
+
 # soak NAME. SEED reproduces a run.
 soak() {
     case $1 in
     kills)
         # 1,000 kills of engine and supervisor while a container counts.
         ISOPOD_TEST_KILLS=1000 ISOPOD_TEST_SEED="${SEED:-1}" \
-            cargo test --locked --package isopod-engine --test engine -- killed_supervisors_and_engines
+            cargo_test --package isopod-engine --test engine -- killed_supervisors_and_engines
         ;;
     kills-under-load)
         # The engine is killed while 50 containers run, start, log, serve and are built.
         ISOPOD_TEST_KILLS=200 ISOPOD_TEST_CONTAINERS=50 ISOPOD_TEST_SEED="${SEED:-1}" \
-            cargo test --locked --package isopod --test e2e -- killed_under_load
+            cargo_test --package isopod --test e2e -- killed_under_load
         ;;
     containers)
         ISOPOD_TEST_CYCLES="${CYCLES:-100000}" \
-            cargo test --locked --package isopod --test e2e -- --nocapture the_engine_does_not_grow
+            cargo_test --package isopod --test e2e -- --nocapture the_engine_does_not_grow
         ;;
     toolbox-programs)
         # Random programs for the toolbox, beside two other implementations.
         ISOPOD_TEST_SEED="${SEED:-2}" ISOPOD_TEST_CASES="${PROGRAMS:-20000}" \
-            cargo test --locked --package isobox --test differential
+            cargo_test --package isobox --test differential
         ;;
     store-seeds)
         # Simulated clusters of the store, under faults.
@@ -195,7 +201,7 @@ soak() {
     store-kills)
         # Each round kills three members of the store and cuts one off, which makes about 500 kills.
         ISOPOD_TEST_KILLS=167 \
-            cargo test --locked --package isopod-etcd-api --test cluster -- members_killed_and_cut_off
+            cargo_test --package isopod-etcd-api --test cluster -- members_killed_and_cut_off
         ;;
     *) fail "there is no soak $1: see scripts/long.sh list" ;;
     esac
