@@ -1,4 +1,5 @@
-//! Any text is translated as a systemd unit or a network file, or gets a note.
+//! Any text is translated as a systemd unit or a network file, or gets a note. It is also an
+//! environment file.
 
 #![no_main]
 
@@ -14,4 +15,5 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
         &["a.netdev", "b.network", "c.nmconnection"].map(|it| (it.into(), text.into())),
     );
     Manager::default().read(text);
+    isopod_environment_file::parse(text.as_bytes()).expect("text is UTF-8");
 });

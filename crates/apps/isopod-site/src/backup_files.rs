@@ -7,10 +7,10 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use isopod_base::Digest;
+use isopod_environment_file::{Content, Entry, parse};
 use serde_json::Value;
 
 use crate::document::{read_text, write_text};
-use crate::environment_file::{Entry, entries};
 use crate::record::{Access, Backups, is_credential};
 
 const SETTINGS: &str = "backup.yaml";
@@ -110,11 +110,12 @@ fn write_variables(path: &Path, variables: &BTreeMap<String, String>) -> Result<
     let own = old.split(VARIABLES_MARK).next().unwrap_or_default();
     // The user's line for a variable that the site sets is dropped. Otherwise the site could never
     // remove that credential.
-    let is_adopted = |entry: &Entry<'_>| {
-        entry.assignment.as_ref().is_some_and(|(name, _)| variables.contains_key(*name))
+    let is_adopted = |entry: &Entry| match &entry.content {
+        Content::Assignment { name, .. } => variables.contains_key(name),
+        Content::Comment | Content::Stray => false,
     };
-    let kept = entries(own).into_iter().filter(|entry| !is_adopted(entry));
-    let mut text = String::from_iter(kept.map(|entry| entry.text));
+    let kept = parse(own.as_bytes())?.into_iter().filter(|entry| !is_adopted(entry));
+    let mut text = String::from_iter(kept.map(|entry| &own[entry.span]));
     if !text.is_empty() && !text.ends_with('\n') {
         text.push('\n');
     }
@@ -166,8 +167,13 @@ pub(crate) fn set_remotes(directory: &Path, backups: &Backups, list: &[String]) 
 /// Returns the variables of `backup.env`, as the backup's unit gets them.
 pub(crate) fn read_variables(directory: &Path) -> Result<BTreeMap<String, String>> {
     let text = read_text(&directory.join(VARIABLES))?.unwrap_or_default();
-    let assignments = entries(&text).into_iter().filter_map(|entry| entry.assignment);
-    Ok(assignments.map(|(name, value)| (name.to_owned(), value)).collect())
+    let mut variables = BTreeMap::new();
+    for entry in parse(text.as_bytes())? {
+        if let Content::Assignment { name, value } = entry.content {
+            variables.insert(name, value);
+        }
+    }
+    Ok(variables)
 }
 
 fn read_keys(path: &Path) -> Result<Keys> {

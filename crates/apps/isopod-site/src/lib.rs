@@ -19,7 +19,6 @@ pub mod channel;
 mod cluster;
 #[doc(hidden)]
 pub mod document;
-mod environment_file;
 mod launcher;
 mod operations;
 #[doc(hidden)]

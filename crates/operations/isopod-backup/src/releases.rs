@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use isopod_app_service::data::UNCHANGED_CODE;
 use isopod_client::{Endpoint, PLAIN_PORT};
 use isopod_command::Parsed;
+use isopod_environment_file::{Content, Entry};
 
 use crate::engine::{Engine, WORKER_ENDPOINT};
 use crate::manifest::Scope;
@@ -133,36 +134,28 @@ fn adopt_environment(words: &[String]) -> Result<()> {
     Err(command.exec()).context("cannot start again with the variables of backup.env")
 }
 
-/// Reads the plain part of the syntax of systemd's `EnvironmentFile=`, and refuses the rest.
+/// Returns the variables that systemd gives the timer's backups. A line that systemd would skip is
+/// refused, since it was probably meant to set a credential.
 fn parse_variables(text: &str) -> Result<BTreeMap<String, String>> {
     let mut variables = BTreeMap::new();
-    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
-        if line.is_empty() || line.starts_with(['#', ';']) {
-            continue;
-        }
-        let Some((name, value)) = parse_assignment(line) else {
+    for Entry { line, content, .. } in isopod_environment_file::parse(text.as_bytes())? {
+        match content {
+            Content::Comment => {}
+            Content::Assignment { name, value } if is_name(&name) && !value.contains('\0') => {
+                variables.insert(name, value);
+            }
             // The line is not quoted, because it may hold a secret.
-            bail!("line {number}: expected NAME=VALUE; put a value with \\ or \" in single quotes");
-        };
-        variables.insert(name.to_owned(), value.to_owned());
+            Content::Assignment { .. } | Content::Stray => {
+                bail!("line {line}: expected NAME=VALUE")
+            }
+        }
     }
     Ok(variables)
 }
 
-fn parse_assignment(line: &str) -> Option<(&str, &str)> {
-    let (name, value) = line.split_once('=')?;
-    let (name, value) = (name.trim(), value.trim());
-    let inside = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
-
-    // systemd would interpret these characters as quotes or escapes. No variable can hold a NUL.
-    let (value, special) = match (inside('\''), inside('"')) {
-        (Some(value), _) => (value, "'\0"),
-        (_, Some(value)) => (value, "\"\\\0"),
-        _ => (value, "'\"\\\0"),
-    };
-    let is_name =
-        !name.is_empty() && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_');
-    (is_name && !value.contains(|it: char| special.contains(it))).then_some((name, value))
+fn is_name(name: &str) -> bool {
+    let is_word = name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_');
+    is_word && !name.starts_with(|it: char| it.is_ascii_digit())
 }
 
 #[cfg(test)]
@@ -177,8 +170,10 @@ mod tests {
             (r#"A='x\"$y'"#, Ok(r#"x\"$y"#)),
             (r#"A=" it's ""#, Ok(" it's ")),
             ("B=1\nexport A=1", Err("line 2")),
-            (r"A=x\", Err("line 1")),
-            ("A=\"two\nlines\"", Err("line 1")),
+            ("1A=x", Err("line 1")),
+            ("B='1\n2'\nA", Err("line 3")),
+            (r#"A=it's\ "x""#, Ok(r#"it's "x""#)),
+            ("A=\"two\nlines\"", Ok("two\nlines")),
         ] {
             match (parse_variables(text), expected) {
                 (Ok(variables), Ok(value)) => assert_eq!(variables["A"], value),

@@ -279,23 +279,6 @@ mod tests {
     }
 
     #[test]
-    fn environment_files_have_the_syntax_of_systemd() {
-        for (text, expected) in [
-            ("stray\n A = x y \r\n#A=z\n;A=z", "x y"),
-            ("A=\nB=z", ""),
-            ("A=x \\\ny", "x y"),
-            ("A=\"x \\\ny\"", "x y"),
-            ("A='x\\\nA=y '", "x\\\nA=y "),
-            (r#"A="\"\$\n""#, r#""$\n"#),
-            (r"A=it's\\\  ", r"it's\ "),
-            ("# It's a comment. \\\nA=x", "x"),
-        ] {
-            let value = variable_from_file("", text.as_bytes()).unwrap();
-            assert_eq!(value.as_deref(), Some(expected), "{text}");
-        }
-    }
-
-    #[test]
     fn only_the_assignments_of_an_environment_file_must_be_utf8() {
         assert_eq!(variable_from_file("-", b"# caf\xe9\nA=x").unwrap().as_deref(), Some("x"));
         assert_eq!(variable_from_file("-", b"A=caf\xe9").unwrap(), None);
