@@ -1,8 +1,10 @@
 //! `isopod site upgrade`: sends this release to the servers, which install it.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, bail, ensure};
 use isopod_client::install;
-use isopod_command::{Flag, Operands, Parsed, boolean, text};
+use isopod_command::{Flag, Operands, Parsed, boolean, text, typed};
 use isopod_site::calls::Call;
 use isopod_site::upgrade::Upgrade;
 use isopod_site::{block_on, note};
@@ -15,7 +17,16 @@ const FLAGS: &[Flag] = &[
     boolean("dry-run", ' ', "Show the plan, and install nothing"),
     text("host", 'H', "Any server of the site, as ssh://USER@HOST"),
     boolean("rollback", ' ', "Take the last upgrade back"),
+    typed(
+        "timeout",
+        ' ',
+        "duration",
+        "Time for each machine to become healthy (default: 90s, or 2m in a cluster)",
+    ),
 ];
+
+/// The shortest `--timeout`, as for `isopod cluster upgrade`.
+const TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 pub(crate) static UPGRADE: Action = Action {
     names: &["upgrade"],
@@ -44,6 +55,7 @@ fn run(site: Site, flags: &Parsed) -> Result<()> {
         is_dry_run: flags.on("dry-run"),
         allows_downgrade: flags.on("allow-downgrade"),
         is_follower: false,
+        timeout: timeout(flags)?,
     };
 
     // Nothing changes unless every machine can be reached.
@@ -67,6 +79,15 @@ fn run(site: Site, flags: &Parsed) -> Result<()> {
         Upgrade { is_rollback: true, .. } => say("The upgrade is taken back"),
         _ => say(format!("Upgraded to {}", isopod_base::version::current())),
     }
+}
+
+fn timeout(flags: &Parsed) -> Result<Option<Duration>> {
+    if !flags.given("timeout") {
+        return Ok(None);
+    }
+    let timeout = Duration::from_nanos(flags.duration_ns("timeout").max(0).unsigned_abs());
+    ensure!(timeout >= TIMEOUT_MIN, "--timeout must be at least {}s", TIMEOUT_MIN.as_secs());
+    Ok(Some(timeout))
 }
 
 /// A server that has got this release.

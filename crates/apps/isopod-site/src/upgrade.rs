@@ -41,6 +41,9 @@ pub struct Upgrade {
     pub allows_downgrade: bool,
     /// Whether the cluster's upgrade, begun on another server, has replaced this machine's program.
     pub is_follower: bool,
+    /// The limit for each machine's start and health check, in place of the default.
+    #[serde(default)]
+    pub timeout: Option<Duration>,
 }
 
 /// A file of a release.
@@ -109,16 +112,23 @@ fn upgrade_cluster(request: Upgrade) -> Result<()> {
     let kubeconfig = isopod_kube_client::default_data_directory().join("kubeconfig");
     let mut command = Command::new(stage()?.join("bin/isopod"));
     command.args(["cluster", "upgrade", "--kubeconfig"]).arg(kubeconfig);
+    execute(command.args(cluster_flags(request)))
+}
+
+/// Returns the flags that give `isopod cluster upgrade` the request.
+fn cluster_flags(request: Upgrade) -> Vec<String> {
+    let mut flags = Vec::new();
     for (is_set, flag) in [
         (request.is_rollback, "--rollback"),
         (request.is_dry_run, "--dry-run"),
         (request.allows_downgrade, "--allow-downgrade"),
     ] {
         if is_set {
-            command.arg(flag);
+            flags.push(flag.to_owned());
         }
     }
-    execute(&mut command)
+    flags.extend(request.timeout.map(|timeout| format!("--timeout={}ms", timeout.as_millis())));
+    flags
 }
 
 /// Replaces all files but the program. The units apply from each service's next start.
@@ -164,7 +174,8 @@ fn change_single_server(request: Upgrade) -> Result<()> {
 
     let known = Findings::of_machine()?.problems();
     save_installed(|_| true)?;
-    let result = activate(&stage()?).and_then(|()| await_health(&known));
+    let timeout = request.timeout.unwrap_or(HEALTH_TIMEOUT);
+    let result = activate(&stage()?).and_then(|()| await_health(&known, timeout));
     if let Err(error) = &result {
         note(format!("Taking the upgrade back: {error:#}"));
         roll_back().context("the upgrade has failed, and so has the way back")?;
@@ -218,7 +229,7 @@ fn check_engine() -> Result<()> {
 }
 
 /// Waits until the machine has no problem that it did not have before.
-fn await_health(known: &[Problem]) -> Result<()> {
+fn await_health(known: &[Problem], timeout: Duration) -> Result<()> {
     // An engine that was down has hidden the other problems, so none can be called new.
     if known.iter().any(|problem| problem.key == ENGINE_DOWN_KEY) {
         return Ok(());
@@ -231,7 +242,7 @@ fn await_health(known: &[Problem]) -> Result<()> {
         problems.retain(|problem| !problem.key.starts_with(DISK_KEY_PREFIX));
         problems.retain(|problem| known.iter().all(|it| it.key != problem.key));
         let Some(problem) = problems.first() else { return Ok(()) };
-        ensure!(began.elapsed() < HEALTH_TIMEOUT, "{}", problem.line);
+        ensure!(began.elapsed() < timeout, "{}", problem.line);
         std::thread::sleep(Duration::from_secs(2));
     }
 }
@@ -354,6 +365,18 @@ fn execute(command: &mut Command) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cluster_gets_the_timeout() {
+        let request = Upgrade {
+            is_rollback: true,
+            is_dry_run: false,
+            allows_downgrade: false,
+            is_follower: false,
+            timeout: Some(Duration::from_secs(300)),
+        };
+        assert_eq!(cluster_flags(request), ["--rollback", "--timeout=300000ms"]);
+    }
 
     #[test]
     fn a_step_outlives_output_that_is_no_text() -> Result<()> {

@@ -130,7 +130,7 @@ upgrade_and_return() {
     mkdir next
     cp "$ISOPOD_BIN" next/isopod
     echo next | tee -a next/isopod >next/isobox
-    on laptop next/isopod site upgrade --host "${@/#/ssh://me@}"
+    on laptop next/isopod site upgrade --timeout 5m --host "${@/#/ssh://me@}"
     for host; do
         on "$host" sh -ec 'cmp next/isopod "/proc/$(head -n 1 /run/isopod/engine.pid)/exe"; cmp next/isobox /usr/bin/isobox'
     done
@@ -155,6 +155,7 @@ upgrade() {
     upgrade_and_return a
     says "$started" on a isopod inspect -f '{{.State.StartedAt}}' shop-web-1
     fails 'no upgrade to take back' at a site upgrade --rollback
+    fails 'at least 5s' at a site upgrade --timeout 1s
 }
 
 cluster() {
