@@ -168,7 +168,7 @@ fn read(file: &Path) -> Result<BTreeMap<String, Vec<String>>> {
 }
 
 /// Adds a file's settings. `key` replaces earlier values, and `key+` appends to them.
-fn merge(settings: &mut BTreeMap<String, Vec<String>>, text: &str) -> Result<()> {
+pub(crate) fn merge(settings: &mut BTreeMap<String, Vec<String>>, text: &str) -> Result<()> {
     let document = isopod_yaml::parse_one(text, &isopod_yaml::Options::kubernetes())?;
     let members = match document.to_json()? {
         Value::Object(members) => members,

@@ -7,16 +7,14 @@
 
 use std::net::IpAddr;
 
+use super::configuration::Configuration;
+
 /// Prints a machine's network for [`Network::parse`].
 pub(super) const SURVEY: &str = r#"echo "login ${SSH_CONNECTION:-}"
 ip -o address show 2>/dev/null | sed 's/^/address /'
-sed -n 's/^\([^[:space:]]*\)[[:space:]]*00000000[[:space:]].*/default \1/p' /proc/net/route
-for file in /etc/isopod/server.yaml /etc/isopod/server.yaml.d/*.yaml /etc/isopod/server.yaml.d/*.yml; do
-    case $file in */40-cluster-add-address.yaml) continue ;; esac
-    grep -E '^(node-ip|flannel-iface):' "$file" 2>/dev/null | tr -d "\"'[]" | tr , ' ' || :
-done"#;
+sed -n 's/^\([^[:space:]]*\)[[:space:]]*00000000[[:space:]].*/default \1/p' /proc/net/route"#;
 
-/// The file for the result of [`Network::setting`], which [`SURVEY`] leaves out.
+/// The file for the result of [`Network::setting`], which [`Configuration`] leaves out.
 pub(super) const SETTINGS: &str = "/etc/isopod/server.yaml.d/40-cluster-add-address.yaml";
 
 /// The starts of the names of interfaces that lead only to a machine's own containers and guests.
@@ -50,9 +48,8 @@ pub(super) struct Network {
 }
 
 impl Network {
-    pub(super) fn parse(answer: &str) -> Self {
+    pub(super) fn parse(answer: &str, configuration: &Configuration) -> Self {
         let mut network = Self::default();
-        let mut flannel_interface = None;
         let ip = |text: &str| text.parse().ok().map(|ip: IpAddr| ip.to_canonical());
 
         for line in answer.lines() {
@@ -67,19 +64,16 @@ impl Network {
                 ["default", interface] => {
                     network.default_interface.get_or_insert_with(|| interface.to_owned());
                 }
-                ["node-ip:", ref values @ ..] => {
-                    network.is_configured = true;
-                    network.fixed = values.first().and_then(|value| ip(value));
-                }
-                ["flannel-iface:", interface, ..] => {
-                    network.is_configured = true;
-                    flannel_interface = Some(interface);
-                }
                 _ => {}
             }
         }
 
-        network.fixed = network.fixed.or_else(|| network.first_ipv4_on(flannel_interface?));
+        // A dual-stack node names two addresses, as a list or with a comma, and joins by the first.
+        let node_ips = configuration.values("node-ip").iter().flat_map(|value| value.split(','));
+        let node_ip = node_ips.map(str::trim).find(|value| !value.is_empty());
+        let interface = configuration.value("flannel-iface");
+        network.is_configured = node_ip.is_some() || interface.is_some();
+        network.fixed = node_ip.and_then(ip).or_else(|| network.first_ipv4_on(interface?));
         network
     }
 
@@ -264,13 +258,18 @@ mod tests {
     fn network(text: &str) -> Network {
         let mut words = text.split_whitespace();
         let mut answer = format!("login 192.0.2.9 1 {} 22\ndefault eth0\n", words.next().unwrap());
+        let mut yaml = String::new();
         for (index, word) in words.enumerate() {
-            answer += &match word.strip_prefix('=') {
-                Some(ip) => format!("node-ip: {ip}\n"),
-                None => format!("address 2: eth{index} inet {word} scope global eth{index}\n"),
-            };
+            match word.strip_prefix('=') {
+                Some(ip) => yaml = format!("node-ip: {ip}"),
+                None => answer += &format!("address 2: eth{index} inet {word} scope global\n"),
+            }
         }
-        Network::parse(&answer)
+        Network::parse(&answer, &configuration(&yaml))
+    }
+
+    fn configuration(yaml: &str) -> Configuration {
+        Configuration::parse(&format!("server.yaml\0{yaml}\0")).unwrap()
     }
 
     #[test]
@@ -340,10 +339,9 @@ mod tests {
 
     #[test]
     fn the_first_of_two_configured_addresses_is_fixed() {
-        let line = SURVEY.lines().find(|line| line.contains("grep -E")).unwrap();
-        let script = format!("file=-; echo 'node-ip: 10.2.0.1,fd00::1' | {line}");
-        let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
-        let network = Network::parse(&String::from_utf8_lossy(&output.stdout));
-        assert_eq!(network.fixed, Some([10, 2, 0, 1].into()));
+        for yaml in ["node-ip: 10.2.0.1,fd00::1", "node-ip:\n  - 10.2.0.1\n  - fd00::1"] {
+            let network = Network::parse("", &configuration(yaml));
+            assert_eq!(network.fixed, Some([10, 2, 0, 1].into()), "{yaml}");
+        }
     }
 }

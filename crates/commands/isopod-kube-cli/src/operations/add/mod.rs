@@ -4,6 +4,7 @@
 //! settings go into a drop-in file, and the user's own `server.yaml` stays as it is.
 
 mod addresses;
+pub(super) mod configuration;
 pub(super) mod shell;
 
 use std::net::IpAddr;
@@ -23,6 +24,7 @@ use serde_json::json;
 use super::{block_on, say};
 use crate::Action;
 use addresses::{Choice, Network};
+use configuration::Configuration;
 use shell::{Shell, write_file};
 
 const SETTINGS: &str = "/etc/isopod/server.yaml.d/50-cluster-add.yaml";
@@ -30,35 +32,13 @@ const ACME_CA_FILE: &str = "/etc/isopod/acme-ca.crt";
 const CLOCK_SKEW_MAX_S: i64 = 30;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Defines `settings`, which prints the server's configuration, and `setting`, which prints a key's
-/// last value. Sets `data` and `kubeconfig` to the server's paths.
-const CONFIGURATION: &str = r#"settings() {
-    for file in /etc/isopod/server.yaml /etc/isopod/server.yaml.d/*; do
-        # A file may lack its last newline.
-        case $file in *.yaml | *.yml) cat "$file" 2>/dev/null || :; echo ;; esac
-    done
-}
-setting() {
-    # A quoted value ends at its quote, and a plain one at a comment.
-    settings | sed -n "s/^$1:[[:space:]]*//p" | tail -n 1 | sed \
-        -e 's/^"\([^"]*\)".*/\1/' -e t -e "s/^'\([^']*\)'.*/\1/" -e t \
-        -e 's/^#.*//' -e 's/[[:space:]]#.*//' -e 's/[[:space:]]*$//'
-}
-# The server runs in /, so a relative path starts there.
-data=$(setting data-dir)
-case $data in '') data=/var/lib/isopod/cluster ;; [!/]*) data=/$data ;; esac
-kubeconfig=$(setting write-kubeconfig)
-case $kubeconfig in '') kubeconfig=$data/kubeconfig ;; [!/]*) kubeconfig=/$kubeconfig ;; esac"#;
-
-/// Prints the time, the node's name, a checksum of the cluster's CA, and the settings of ACME.
+/// Prints the time, the node's default name, and a checksum of the cluster's CA.
 const SURVEY: &str = r#"date +%s
-name=$(setting node-name)
 # A node keeps its name when the host name changes.
 kept=$(sed -n 's/^ *"name": *"\([^"]*\)".*/\1/p' "$data/agent/identity.json" 2>/dev/null || :)
-echo "${name:-${kept:-$(uname -n)}}" | tr A-Z a-z
+echo "${kept:-$(uname -n)}"
 if [ -f "$data/server/pki/ca.crt" ]; then cksum <"$data/server/pki/ca.crt"
-elif [ -d "$data/agent/cred" ]; then echo agent; else echo; fi
-settings | grep '^acme-' || :"#;
+elif [ -d "$data/agent/cred" ]; then echo agent; else echo; fi"#;
 
 /// Starts the server, or with `restart=1` starts it again. Without a service manager it runs until
 /// a reboot.
@@ -115,8 +95,7 @@ struct Machine {
     clock_offset_s: RangeInclusive<i64>,
     /// The part that it has in a cluster, by its data directory.
     role: Option<Role>,
-    /// Its lines of YAML that concern ACME.
-    acme_settings: String,
+    configuration: Configuration,
 }
 
 #[derive(PartialEq, Eq)]
@@ -170,7 +149,8 @@ async fn add(flags: &Parsed) -> Result<()> {
         join(first, machine, address, &settings, timeout).await?;
     }
 
-    let doctor = first.shell.run(&format!("{} >&2", cluster_command("doctor"))).await;
+    let doctor = first.configuration.cluster_command("doctor");
+    let doctor = first.shell.run(&format!("{doctor} >&2")).await;
     doctor.context("the machines have joined, but their network has the faults above")?;
     let count = status(first).await.nodes.len();
     say(&format!("The cluster has {count} nodes."))?;
@@ -201,19 +181,20 @@ async fn install_if_missing(shell: &Shell) -> Result<()> {
 }
 
 async fn survey(shell: Shell) -> Result<Machine> {
+    let configuration = Configuration::read(&shell).await?;
     let before_s = Timestamp::now().seconds();
-    let answer = shell.run(&with_configuration(SURVEY)).await?;
+    let answer = shell.run(&configuration.with_paths(SURVEY)).await?;
     let after_s = Timestamp::now().seconds();
 
-    let [time, name, role, acme_settings] = answer.splitn(4, '\n').collect::<Vec<_>>()[..] else {
+    let [time, default_name, role] = Vec::from_iter(answer.lines())[..] else {
         bail!("unexpected answer from {shell}");
     };
     let time_s: i64 = time.parse().with_context(|| format!("cannot read the clock of {shell}"))?;
     Ok(Machine {
-        name: name.to_owned(),
+        name: configuration.value("node-name").unwrap_or(default_name).to_ascii_lowercase(),
         clock_offset_s: time_s - after_s..=time_s - before_s,
         role: Role::parse(role),
-        acme_settings: acme_settings.to_owned(),
+        configuration,
         shell,
     })
 }
@@ -261,7 +242,8 @@ struct Address {
 async fn choose_addresses(machines: &[Machine], members: &[Node]) -> Result<Vec<Address>> {
     let mut networks = Vec::new();
     for machine in machines {
-        networks.push(Network::parse(&machine.shell.run(addresses::SURVEY).await?));
+        let answer = machine.shell.run(addresses::SURVEY).await?;
+        networks.push(Network::parse(&answer, &machine.configuration));
     }
     if machines[0].shell == Shell::Local {
         networks[0].login = networks.get(1).and_then(|other| other.client);
@@ -314,7 +296,7 @@ async fn start_first(
     timeout: Duration,
 ) -> Result<Machine> {
     let mut script = String::new();
-    if first.acme_settings.is_empty() {
+    if first.configuration.acme_settings().is_empty() {
         let endpoint = match &first.shell {
             Shell::Local => Endpoint::default_socket(),
             Shell::Remote(endpoint) => endpoint.clone(),
@@ -329,7 +311,7 @@ async fn start_first(
     let registered = registered_address(members, first);
     let new_ip = address.ip.filter(|ip| registered.is_some_and(|old| old != *ip));
     let is_changed = !script.is_empty() || new_ip.is_some();
-    first.shell.run(&format!("{script}{}{}", address.script, start(is_changed))).await?;
+    first.shell.run(&format!("{script}{}{}", address.script, start(first, is_changed))).await?;
     await_node(first, first, new_ip, timeout).await?;
     survey(first.shell.clone()).await
 }
@@ -378,24 +360,16 @@ struct Settings {
 }
 
 async fn shared_settings(first: &Machine) -> Result<Settings> {
-    let mut settings = Settings { yaml: String::new(), script: String::new() };
-    for line in first.acme_settings.lines() {
-        let Some(path) = acme_ca_path(line)? else {
-            settings.yaml += &format!("{line}\n");
-            continue;
-        };
-        let path = isopod_diagnosis::quote(&path);
-        settings.script = write_file(ACME_CA_FILE, &first.shell.run(&format!("cat {path}")).await?);
-        settings.yaml += &format!("acme-ca-file: {ACME_CA_FILE}\n");
+    let mut values = first.configuration.acme_settings();
+    let mut script = String::new();
+    if let Some(path) = first.configuration.path("acme-ca-file") {
+        let path = isopod_diagnosis::quote(&path.to_string_lossy());
+        script = write_file(ACME_CA_FILE, &first.shell.run(&format!("cat {path}")).await?);
+        values.insert("acme-ca-file", ACME_CA_FILE);
     }
-    Ok(settings)
-}
 
-/// Returns the path in a line of YAML, if the line sets `acme-ca-file`.
-fn acme_ca_path(line: &str) -> Result<Option<String>> {
-    let Some(value) = line.strip_prefix("acme-ca-file:") else { return Ok(None) };
-    let path = isopod_yaml::from_str::<String>(value.trim());
-    path.map(Some).with_context(|| format!("cannot read the first server's setting {line:?}"))
+    let lines = values.iter().map(|(key, value)| format!("{key}: {}\n", json!(value)));
+    Ok(Settings { yaml: String::from_iter(lines), script })
 }
 
 async fn join(
@@ -415,18 +389,18 @@ async fn join(
 
     let Settings { yaml, script } = settings;
     if node.is_some_and(|node| node.ready) {
-        machine.shell.run(&start(false)).await?;
+        machine.shell.run(&start(machine, false)).await?;
     } else {
         let own = nodes.iter().find(|node| node.name == first.name);
         let address = &own.context("the first server does not answer")?.address;
         let host = if address.contains(':') { format!("[{address}]") } else { address.clone() };
-        let create = cluster_command("token create --role server --ttl 1h");
+        let create = first.configuration.cluster_command("token create --role server --ttl 1h");
         let token = first.shell.run(&create).await?;
 
         let joining =
             format!("{yaml}server: \"https://{host}:6443\"\ntoken: {}\n", json!(token.trim()));
         let files = format!("{script}{}{}", own_address.script, write_file(SETTINGS, &joining));
-        machine.shell.run(&(files + &start(true))).await?;
+        machine.shell.run(&(files + &start(machine, true))).await?;
     }
     await_node(first, machine, None, timeout).await?;
 
@@ -434,20 +408,10 @@ async fn join(
     machine.shell.run(&write_file(SETTINGS, yaml)).await.map(drop)
 }
 
-fn start(restarts: bool) -> String {
+fn start(machine: &Machine, restarts: bool) -> String {
     let restart = if restarts { "1" } else { "" };
-    with_service_manager_test(&with_configuration(&format!("restart={restart}\n{START}")))
-}
-
-/// Returns a script that runs `isopod cluster` against the machine's own server. It ends with that
-/// command, so more arguments can be appended.
-pub(super) fn cluster_command(arguments: &str) -> String {
-    with_configuration(&format!("isopod cluster {arguments} --kubeconfig \"$kubeconfig\""))
-}
-
-/// Gives a script the definitions of [`CONFIGURATION`].
-fn with_configuration(script: &str) -> String {
-    format!("{CONFIGURATION}\n{script}")
+    let script = machine.configuration.with_paths(&format!("restart={restart}\n{START}"));
+    with_service_manager_test(&script)
 }
 
 /// Defines the function `has_service_manager` for a script.
@@ -457,8 +421,8 @@ fn with_service_manager_test(script: &str) -> String {
 
 /// Returns no nodes while the server does not answer.
 async fn status(first: &Machine) -> Status {
-    let script = format!("{} 2>/dev/null || :", cluster_command("status -o json"));
-    let answer = first.shell.run(&script).await.unwrap_or_default();
+    let command = first.configuration.cluster_command("status -o json");
+    let answer = first.shell.run(&format!("{command} 2>/dev/null || :")).await.unwrap_or_default();
     serde_json::from_str(&answer).unwrap_or_default()
 }
 
@@ -505,7 +469,7 @@ mod tests {
             name: name.to_owned(),
             clock_offset_s: offset_s - 5..=offset_s,
             role: Role::parse(role),
-            acme_settings: String::new(),
+            configuration: Configuration::default(),
         };
 
         for (other, expected) in [
@@ -520,59 +484,6 @@ mod tests {
             assert_eq!(refusal.is_some(), !expected.is_empty(), "{refusal:?}");
             assert!(refusal.unwrap_or_default().contains(expected), "{expected}");
         }
-    }
-
-    #[test]
-    fn the_survey_reads_the_settings_as_the_server_does() -> Result<()> {
-        let directory = isopod_testkit::temp_dir("survey")?;
-        let root = directory.path();
-        std::fs::create_dir(root.join("server.yaml.d"))?;
-        std::fs::write(root.join("server.yaml"), "node-name: 'a' # the first")?;
-        std::fs::write(root.join("server.yaml.d/1.yaml"), "acme-email: one\n")?;
-        std::fs::write(root.join("server.yaml.d/2.yml"), "acme-server: two\n")?;
-
-        let script =
-            with_configuration(SURVEY).replace("/etc/isopod", ".").replace("/var/lib/isopod", ".");
-        let mut shell = std::process::Command::new("sh");
-        let output = shell.arg("-ec").arg(script).current_dir(root).output()?;
-        let answer = String::from_utf8(output.stdout)?;
-        let after_time = Vec::from_iter(answer.lines().skip(1));
-        assert_eq!(after_time, ["a", "", "acme-email: one", "acme-server: two"]);
-        Ok(())
-    }
-
-    #[test]
-    fn commands_use_the_configured_data_directory() -> Result<()> {
-        let directory = isopod_testkit::temp_dir("data-dir")?;
-        let command = cluster_command("status").replace("/etc/isopod", ".");
-        let script = format!("isopod() {{ printf %s \"$4\"; }}\n{command}");
-
-        for (yaml, expected) in [
-            ("debug: true", "/var/lib/isopod/cluster/kubeconfig"),
-            ("data-dir: /srv/a b # ours", "/srv/a b/kubeconfig"),
-            ("data-dir: '/srv/a #1'", "/srv/a #1/kubeconfig"),
-            ("data-dir: \"srv\"", "/srv/kubeconfig"),
-            ("data-dir: /srv\nwrite-kubeconfig: /admin.yaml", "/admin.yaml"),
-        ] {
-            std::fs::write(directory.path().join("server.yaml"), yaml)?;
-            let mut shell = std::process::Command::new("sh");
-            let output = shell.arg("-ec").arg(&script).current_dir(directory.path()).output()?;
-            assert_eq!(String::from_utf8(output.stdout)?, expected, "{yaml}");
-        }
-        Ok(())
-    }
-
-    #[test]
-    fn a_comment_is_no_part_of_the_ca_path() -> Result<()> {
-        for (line, expected) in [
-            ("acme-ca-file: /ca.crt", Some("/ca.crt")),
-            ("acme-ca-file: /ca.crt # ours", Some("/ca.crt")),
-            ("acme-ca-file: '/ca #1.crt' # ours", Some("/ca #1.crt")),
-            ("acme-server: letsencrypt", None),
-        ] {
-            assert_eq!(acme_ca_path(line)?.as_deref(), expected, "{line}");
-        }
-        Ok(())
     }
 
     #[test]

@@ -8,7 +8,8 @@ use isopod_command::Parsed;
 use isopod_command::output::{sanitize, stdout};
 use isopod_diagnosis::quote;
 
-use crate::operations::add::{cluster_command, remote};
+use crate::operations::add::configuration::Configuration;
+use crate::operations::add::remote;
 
 /// `forwarded` names the command's own flags.
 pub(super) async fn run(
@@ -24,7 +25,7 @@ pub(super) async fn run(
     );
     let shell = remote(host)?;
 
-    let mut command = cluster_command(verb);
+    let mut command = Configuration::read(&shell).await?.cluster_command(verb);
     for name in forwarded.iter().chain(&["wait-timeout"]).filter(|name| flags.given(name)) {
         let value = flags.get(name).unwrap_or("true");
         command += &format!(" {}", quote(&format!("--{name}={value}")));
