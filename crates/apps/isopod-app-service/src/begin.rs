@@ -17,6 +17,7 @@ use isopod_transaction::{history, machine};
 use crate::error::Error;
 use crate::faults::probe_within;
 use crate::policy::policy;
+use crate::reverted;
 use crate::site::{Probe, Runtime, Store};
 use crate::variables::{effective_variables, settle_variables};
 
@@ -118,6 +119,9 @@ pub async fn begin<R: Runtime>(
     release.author = Author { time: Timestamp::now().rfc3339(), ..requester.author };
     if variables.is_none() && release.origin == Origin::Up {
         check_variables(site, application, &deployments).await?;
+    }
+    if let Origin::Rollback(target) = release.origin {
+        reverted::record(site, application, target).await?;
     }
 
     // A change of variables has deployments too, but they only reload the stored sources.

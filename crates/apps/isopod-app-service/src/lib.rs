@@ -39,6 +39,7 @@ mod images;
 pub mod logins;
 mod mounts;
 mod policy;
+mod reverted;
 mod review;
 mod revision;
 mod rollback;

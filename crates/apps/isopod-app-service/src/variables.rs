@@ -14,6 +14,7 @@ use isopod_transaction::{history, plan};
 
 use crate::begin::Proposal;
 use crate::error::Error;
+use crate::reverted::{self, keep_rollbacks};
 use crate::revision::Revision;
 use crate::site::{Event, Runtime, Store};
 
@@ -63,11 +64,10 @@ pub async fn plan_variables<R: Runtime>(
     // A preview is confined as a limited key is, even if the user has full access.
     let is_confined = update.is_limited || application.name.contains(PREVIEW_INFIX);
 
-    let good = application.releases.iter().filter(|it| it.outcome == Outcome::Good);
-    let released = variables_of(&*site, Vec::from_iter(good)).await?;
+    let reverted = reverted::read(&*site, application).await?;
     let mut revisions = Vec::new();
     for (source, services) in sources_of(site, current, stand_in).await? {
-        let values = without_rolled_back(&wanted, &to_release, &source.stored, &released);
+        let values = keep_rollbacks(&reverted, &wanted, &to_release, &source.stored);
         let revision = Revision::new(source, services, &values, is_confined)?;
         for service in revision.with_other_builds() {
             let text = format!("the image of {service} gets the change with the next deployment");
@@ -99,7 +99,7 @@ pub async fn plan_variables<R: Runtime>(
 }
 
 /// Returns the variables of each stored source of some releases.
-async fn variables_of<S: Store>(
+pub(crate) async fn variables_of<S: Store>(
     store: &S,
     releases: Vec<&Release>,
 ) -> Result<Vec<StoredVariables>, S::Error> {
@@ -113,25 +113,6 @@ async fn variables_of<S: Store>(
         all.extend(find_source(store, id).await?.map(|source| source.stored));
     }
     Ok(all)
-}
-
-/// Returns the `wanted` variables, but keeps the `running` value of each that a rollback has taken
-/// back and that is not among the `changes`. Unlike a value from `--no-release`, such a value has
-/// been `released` before.
-fn without_rolled_back(
-    wanted: &StoredVariables,
-    changes: &VariableChanges,
-    running: &StoredVariables,
-    released: &[StoredVariables],
-) -> StoredVariables {
-    let mut values = StoredVariables::new();
-    for (name, variable) in wanted {
-        let was_released = released.iter().any(|earlier| earlier.get(name) == Some(variable));
-        let stays = was_released && !variable.is_password && !changes.values.contains_key(name);
-        let value = if stays { running.get(name) } else { Some(variable) };
-        values.extend(value.map(|value| (name.clone(), value.clone())));
-    }
-    values
 }
 
 /// Checks an update against the stored and the pending variables, and returns its changes.
@@ -150,11 +131,15 @@ async fn changes_to_make<S: Store>(
 
     let requested = with_stored(update, stored);
     let Some(pending) = store.pending().await? else {
-        check_removals(&application.name, &requested, stored)?;
         // After a rollback or `--no-release`, the stored value is not the one that runs.
         let must_run = update.is_released() && !update.keeps_values;
         let current = application.current_release().filter(|_| must_run);
         let running = variables_of(store, Vec::from_iter(current)).await?;
+
+        // A rollback may have brought back a variable that is no longer stored.
+        let mut known = stored.clone();
+        known.extend(running.iter().flat_map(|it| reverted::restored(application, it)));
+        check_removals(&application.name, &requested, &known)?;
         return Ok(real_changes(requested, stored, &running));
     };
 

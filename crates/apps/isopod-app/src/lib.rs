@@ -38,7 +38,7 @@ pub use policy::{OnFailure, Patience, Policy, ServiceKind};
 #[doc(hidden)]
 pub use record::{
     Application, Author, Bind, Commit, DIRECTORY, FORWARD_LABEL, Inventory, MOVE_FILE, Origin,
-    Outcome, Place, RECORD_FILE, Release, ReleaseBackup, ServiceSummary, VERSION, Volume,
+    Outcome, Place, RECORD_FILE, Release, ReleaseBackup, Reverted, ServiceSummary, VERSION, Volume,
 };
 #[doc(hidden)]
 pub use source::{DataPaths, Source};

@@ -47,6 +47,26 @@ pub struct Application {
     /// program exits until its database is up. These runs do not count as restart loops.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub recovered_runs: BTreeSet<String>,
+    /// The changes of variables that the last rollback holds back until the next deployment.
+    #[serde(skip_serializing_if = "Reverted::is_empty")]
+    pub reverted: Reverted,
+}
+
+/// Changes of variables that were stored before a rollback. A variable's random revision stands
+/// for it, so the record has neither its name nor its value.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reverted {
+    /// The revisions of the values that were set.
+    pub values: BTreeSet<String>,
+    /// The revisions of the values that were removed.
+    pub removals: BTreeSet<String>,
+}
+
+impl Reverted {
+    fn is_empty(&self) -> bool {
+        self.values.is_empty() && self.removals.is_empty()
+    }
 }
 
 /// The place where an application runs.

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use isopod_app::VariableUpdate;
-use isopod_app_service::{Error, RollbackRequest, assess, plan_rollback, plan_variables};
+use isopod_app_service::{Error, RollbackRequest, Store, assess, plan_rollback, plan_variables};
 use isopod_transaction::machine::Verdict;
 
-use crate::fake::{Fault, GLACIAL_START};
+use crate::fake::{Fake, Fault, GLACIAL_START};
 use crate::shop::{Command, FIRST, Version, deployed, now, proposal_of, update};
 
 #[test]
@@ -209,4 +209,77 @@ fn a_rolled_back_value_returns_only_when_it_is_set_again() {
     assert_ne!(fake.containers["web"].definition.greeting, "hello");
     fake.set("GREETING", "hello");
     assert_eq!(fake.containers["web"].definition.greeting, "hello");
+}
+
+/// Returns the `WEB_MODE` that a site had stored when it made the release of `web` that runs.
+fn running_mode(fake: &Fake) -> Option<String> {
+    let id = &fake.record.current_release().unwrap().services["web"].source_id;
+    let source = now(fake.source(id)).unwrap().unwrap();
+    source.stored.get("WEB_MODE").map(|variable| variable.value.clone())
+}
+
+/// Changes another variable until every earlier release has expired, and checks `WEB_MODE` each time.
+fn greet_many_times(fake: &mut Fake, expected_mode: Option<&str>) {
+    for count in 0..8 {
+        fake.set("GREETING", &format!("hello-{count}")).unwrap();
+        assert_eq!(running_mode(fake).as_deref(), expected_mode, "after {count} changes");
+    }
+}
+
+fn unset_mode(fake: &mut Fake) {
+    let mut update = VariableUpdate::default();
+    update.changes.values.insert("WEB_MODE".to_owned(), None);
+
+    let mut application = fake.record.clone();
+    let findings = now(assess(fake, &mut application)).unwrap();
+    let proposal = now(plan_variables(fake, &application, &findings, &update, None)).unwrap();
+    now(fake.transact(application, &findings, proposal.unwrap())).unwrap();
+}
+
+#[test]
+fn a_rolled_back_value_stays_away_after_its_release_has_expired() {
+    let mut fake = deployed();
+    fake.set("WEB_MODE", "new");
+    now(fake.run(&Command::Rollback)).unwrap();
+    greet_many_times(&mut fake, None);
+
+    // A second rollback no longer finds that release.
+    now(fake.run(&Command::Rollback)).unwrap();
+    greet_many_times(&mut fake, None);
+
+    fake.up(FIRST);
+    assert_eq!(running_mode(&fake).as_deref(), Some("new"));
+}
+
+#[test]
+fn a_rolled_back_removal_waits_until_it_is_made_again() {
+    let mut fake = deployed();
+    fake.set("WEB_MODE", "new");
+    unset_mode(&mut fake);
+    now(fake.run(&Command::Rollback)).unwrap();
+    greet_many_times(&mut fake, Some("new"));
+
+    now(fake.run(&Command::Rollback)).unwrap();
+    greet_many_times(&mut fake, Some("new"));
+
+    unset_mode(&mut fake);
+    greet_many_times(&mut fake, None);
+}
+
+#[test]
+fn only_changes_that_were_stored_after_a_rollback_go_out_with_the_next() {
+    // As `--no-release` does, or a change that reaches no service of the running release.
+    let store = |fake: &mut Fake, value| {
+        fake.variables.change(update("WEB_MODE", value, false).changes);
+    };
+    let mut fake = deployed();
+    fake.set("GREETING", "hi");
+    store(&mut fake, "before");
+    now(fake.run(&Command::Rollback)).unwrap();
+    greet_many_times(&mut fake, None);
+
+    store(&mut fake, "after");
+    greet_many_times(&mut fake, Some("after"));
+    fake.variables.own.remove("WEB_MODE");
+    greet_many_times(&mut fake, None);
 }
