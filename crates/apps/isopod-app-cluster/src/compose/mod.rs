@@ -86,7 +86,7 @@ impl Interrupted {
 }
 
 /// Returns the HTTP status of the API request that has caused an error, or 0 if it had no answer.
-fn status_of(error: &anyhow::Error) -> Option<i64> {
+pub(super) fn status_of(error: &anyhow::Error) -> Option<i64> {
     let request = error.chain().find_map(|it| it.downcast_ref::<isopod_kube_client::Error>());
     request.map(isopod_kube_client::Error::code)
 }

@@ -19,6 +19,8 @@ pub(crate) struct Deployed {
 
 impl Deployed {
     pub(crate) async fn read(client: &Client, query: &Query) -> Result<Self> {
+        // A release needs no right to kinds that it lacks, or to claims that an administrator has made.
+        // A claim that cannot be listed counts as empty, so `data::check` refuses to switch to it.
         let list = async |resource: Resource| match client.list(&resource, query).await {
             Err(error) if error.code() == 403 => Ok(Vec::new()),
             listed => {

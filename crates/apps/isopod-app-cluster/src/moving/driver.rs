@@ -23,6 +23,7 @@ use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
+use super::super::compose::data::notice;
 use super::super::compose::{self, History, removal};
 use super::super::engine::Engine;
 use super::engine_proxy::ProxyFiles;
@@ -157,9 +158,11 @@ impl Driver<'_> {
         self.record.plan.direction == Direction::ToCluster
     }
 
-    /// Looks for everything that would make the move fail, and changes nothing.
+    /// Looks for everything that would make the move fail, and changes nothing of the project.
     async fn check(&mut self) -> Result<()> {
         let plan = &self.record.plan;
+        notice::post(self.client, &plan.project, &plan.namespace).await?;
+
         let containers = engine_side::describe(&self.engine, &plan.project).await?;
         // The client does not hold the engine's lock, so a release may have followed its plan.
         if let Some(planned) = &plan.container_ids {

@@ -32,6 +32,7 @@ use isopod_command::{Flag, Operands, Parsed, boolean, text, typed};
 use isopod_compose_executor::data::{self, Checkout};
 use isopod_kube_client::Client;
 
+use super::compose::data::notice;
 use super::compose::{self, Loaded, lock};
 use super::engine::Engine;
 use super::server::{self, Connection, Policy};
@@ -100,10 +101,26 @@ pub static MOVE: Action = Action {
 
 /// Reports whether a move of the project, or of its directories, has been requested and has not ended.
 pub(super) async fn is_under_way(client: &Client, project: &str, namespace: &str) -> Result<bool> {
-    if nodes::is_transferring(client, project, namespace).await? {
-        return Ok(true);
-    }
-    Ok(Move::read(client, project).await?.is_some_and(|record| !record.progress.phase.is_final()))
+    let last = match Move::read(client, project).await {
+        Err(error) if is_forbidden(&error) => {
+            return notice::is_posted(client, project, namespace).await;
+        }
+        read => read?,
+    };
+    let is_moving = last.is_some_and(|record| !record.progress.phase.is_final());
+    Ok(is_moving || nodes::is_transferring(client, project, namespace).await?)
+}
+
+/// Returns the name and the namespace of each project that `isopod move` has not finished with.
+pub(super) async fn projects_under_way(client: &Client) -> Result<Vec<(String, String)>> {
+    let moves = Move::list(client).await?.into_iter();
+    let unfinished = moves.filter(|record| !record.progress.phase.is_final());
+    Ok(unfinished.map(|record| (record.plan.project, record.plan.namespace)).collect())
+}
+
+/// Reports whether the user may not read the records, as one who is confined to a namespace.
+fn is_forbidden(error: &anyhow::Error) -> bool {
+    compose::status_of(error) == Some(403)
 }
 
 async fn run(flags: &Parsed) -> Result<()> {
@@ -163,7 +180,10 @@ async fn run(flags: &Parsed) -> Result<()> {
         if let Some(last) = Move::read(client, name).await? {
             last.delete(client).await?;
         }
-        Move::new(planner.prepare(proposal).await?).save(client).await
+        Move::new(planner.prepare(proposal).await?).save(client).await?;
+        // The server posts it again, and fails the move if it cannot. This one is only earlier.
+        notice::post(client, name, &query.namespace).await.ok();
+        Ok(())
     };
     lock::hold(client, name, &query, "move", request).await?;
     follow(client, name).await
@@ -227,10 +247,16 @@ async fn follow_last(flags: &Parsed) -> Result<()> {
     };
     if !last.is_under_way()
         && let Ok(connection) = connection
-        && let Some(record) = Move::read(&connection.client, &name).await?
-        && record.plan.requested_at_s > last.requested_at_s()
     {
-        return follow(&connection.client, &name).await;
+        match Move::read(&connection.client, &name).await {
+            Ok(Some(record)) if record.plan.requested_at_s > last.requested_at_s() => {
+                return follow(&connection.client, &name).await;
+            }
+            Err(error) if is_forbidden(&error) => {
+                compose::warn(format!("the cluster may have a later move: {error:#}"));
+            }
+            read => drop(read?),
+        }
     }
     last.follow().await
 }
@@ -246,7 +272,14 @@ fn place(plan: &record::Plan) -> String {
 async fn follow(client: &Client, project: &str) -> Result<()> {
     let began = Instant::now();
     let read = async || {
-        Ok(match Move::read(client, project).await? {
+        let record = match Move::read(client, project).await {
+            // Unlike an outage, this does not pass.
+            Err(error) if is_forbidden(&error) => {
+                return Ok(Err(error.context(format!("cannot read the moves of {project}"))));
+            }
+            read => read?,
+        };
+        Ok(match record {
             None => Err(anyhow!("{project} has never been moved")),
             Some(record) if began.elapsed() > PICKUP_TIMEOUT => {
                 withdraw_if_ignored(client, record).await

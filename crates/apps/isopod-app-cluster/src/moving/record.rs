@@ -188,11 +188,21 @@ impl Move {
 
     /// Returns a project's last move.
     pub(super) async fn read(client: &Client, project: &str) -> Result<Option<Self>> {
-        let secret = match objects::find(client, &key(project)).await {
-            Err(error) if error.code() == 403 => None,
-            found => found?,
-        };
+        let secret = objects::find(client, &key(project)).await?;
         secret.as_ref().map(Self::decode).transpose()
+    }
+
+    /// Returns the last move of each project, but for those that this isopod cannot read or carry out.
+    pub(super) async fn list(client: &Client) -> Result<Vec<Self>> {
+        let query = Query { labels: NODE_LABEL.into(), ..Query::in_namespace(NAMESPACE) };
+        let secrets: Vec<Secret> = objects::list(client, &query).await?;
+
+        let decode = |secret| {
+            Self::decode(secret)
+                .inspect_err(|error| tracing::warn!("skipping a move: {error:#}"))
+                .ok()
+        };
+        Ok(secrets.iter().filter_map(decode).collect())
     }
 
     pub(super) fn decode(secret: &Secret) -> Result<Self> {

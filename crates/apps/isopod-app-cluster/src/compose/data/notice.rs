@@ -1,14 +1,15 @@
-//! The ConfigMap that announces, in a project's namespace, that a transfer is moving its directories.
+//! The ConfigMap that announces, in a project's namespace, that its data is being moved by `move`,
+//! `cluster drain` or `cluster replace`.
 //!
-//! The transfer's record is in `kube-system`, which a user who is confined to a namespace cannot
-//! read. Only such users go by the notice. They can edit it, so no transfer depends on its content.
+//! Their records are in `kube-system`, which a user who is confined to a namespace cannot read. Only
+//! such users go by the notice. They can edit it, so nothing else depends on its content.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Once};
 
 use anyhow::{Context, Result};
 use isopod_app_move::mover::RETRY_DELAY;
-use isopod_app_move::transfer::{ProjectPaths, Transfer};
+use isopod_app_move::transfer::Transfer;
 use isopod_kube_client::{Client, Informer, Key, Query, Resource, now_micro};
 use isopod_kube_operations::objects;
 use isopod_kube_types::Meta;
@@ -19,13 +20,13 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::compose::warn;
+use crate::moving;
 
 /// The label of every notice. A notice lacks the project's label, or a release would prune it.
 const LABEL: &str = "isopod.io/transfer-notice";
 
-/// Announces the transfer of a project's directories.
-pub(super) async fn post(client: &Client, paths: &ProjectPaths) -> Result<()> {
-    let ProjectPaths { project, namespace, .. } = paths;
+/// Announces that a project's data is being moved. The record of that must exist already.
+pub(crate) async fn post(client: &Client, project: &str, namespace: &str) -> Result<()> {
     // A namespace that is being deleted takes neither a notice nor a release.
     let found = objects::find::<Namespace>(client, &Key::new("", namespace)).await?;
     if found.is_none_or(|it| it.is_terminating()) {
@@ -49,7 +50,7 @@ pub(crate) async fn is_posted(client: &Client, project: &str, namespace: &str) -
     static WARNED: Once = Once::new();
 
     // This is a list because `down` and the pruning of old releases need that right anyway.
-    let query = Query::named(&key(&label_value(project), namespace));
+    let query = Query::named(&key(project, namespace));
     let unknown = || format!("cannot tell whether {project} is being moved");
     match client.list(&Resource::CONFIG_MAPS, &query).await {
         // A refusal would keep such a user from ever deploying.
@@ -82,16 +83,20 @@ pub(crate) async fn maintain(client: &Client) -> Infallible {
     }
 }
 
-/// Deletes the notices that no running transfer needs, and returns the number of the others.
+/// Deletes the notices that no running transfer or move needs, and returns the number of the others.
 async fn sweep(client: &Client) -> Result<usize> {
     // A record is written before its notices, so in this order no new notice looks stale.
     let notices: Vec<ConfigMap> = objects::list(client, &all_notices()).await?;
     let transfer = Transfer::read(client).await?.filter(|it| !it.progress.phase.is_final());
-    let moving = transfer.map(|it| it.paths).unwrap_or_default();
+    let paths = transfer.iter().flat_map(|it| &it.paths);
+    let mut announced = Vec::from_iter(paths.map(|it| key(&it.project, &it.namespace)));
+    for (project, namespace) in moving::projects_under_way(client).await? {
+        announced.push(key(&project, &namespace));
+    }
 
     let mut needed = 0;
     for notice in &notices {
-        if moving.iter().any(|it| key(&it.project, &it.namespace) == notice.key()) {
+        if announced.contains(&notice.key()) {
             needed += 1;
             continue;
         }
@@ -106,8 +111,9 @@ async fn sweep(client: &Client) -> Result<usize> {
     Ok(needed)
 }
 
-fn key(project_label: &str, namespace: &str) -> Key {
-    Key::new(namespace, &format!("{}--transfer", object_name(project_label)))
+/// `project` is a project's name or its label, which is all that a transfer knows.
+fn key(project: &str, namespace: &str) -> Key {
+    Key::new(namespace, &format!("{}--transfer", object_name(&label_value(project))))
 }
 
 fn all_notices() -> Query {

@@ -163,7 +163,7 @@ impl ServerProjects {
 impl Projects for ServerProjects {
     async fn is_current(&self, paths: &ProjectPaths) -> Result<bool> {
         // A command that takes the lock from here on sees the record or the notice, and gives up.
-        notice::post(&self.client, paths).await?;
+        notice::post(&self.client, &paths.project, &paths.namespace).await?;
         lock::await_free(&self.client, &paths.project, &paths.namespace).await?;
         let is_same = |now: &ProjectPaths| {
             let [old, new] = [paths, now].map(|it| it.directories.iter().map(|it| &it.path));
