@@ -66,9 +66,6 @@ async fn examine_each(
             continue;
         }
         look_into(client, &mut all[index]).await;
-        let secrets = Secrets::read(client, &all[index]).await;
-        secrets.conceal_in_check(&mut all[index].inspect);
-        all[index].secrets = secrets;
 
         let container = &all[index];
         let diagnosis = container.diagnose(all, Timestamp::now());
@@ -94,12 +91,19 @@ pub async fn trace(
     let mut all = load(client, &listed).await?;
 
     let now = Timestamp::now();
-    if let Some(index) = crate::trace::target(entrance, &all) {
+    let target = crate::trace::target(entrance, &all);
+    if let Some(index) = target {
         look_into(client, &mut all[index]).await;
     }
+    let mut report = crate::trace::follow(entrance, &all, now);
+    if let Some(index) = target {
+        let conceal = |problem| all[index].secrets.conceal_in_problem(problem);
+        report.problems = report.problems.into_iter().map(conceal).collect();
+    }
+
     let hint =
         if entrance.is_local { crate::trace::unpublished(&all, entrance.port) } else { None };
-    Ok((crate::trace::follow(entrance, &all, now), hint))
+    Ok((report, hint))
 }
 
 /// Examines the project of the container that a request reaches, since a reverse proxy only passes on
@@ -218,6 +222,9 @@ pub(crate) async fn inspect_all(
 /// Reads the log and the free space of a container that is examined. A mount of a dead NFS server
 /// takes long, so those of other containers are left alone.
 async fn look_into(client: &Client, container: &mut Container) {
+    container.secrets = Secrets::read(client, container).await;
+    container.secrets.conceal_in_check(&mut container.inspect);
+
     container.seen.usage = observe(client, &container.inspect, &container.mounts()).usage;
     let tail = log(client, &container.inspect.id, LOG_LINES, String::new()).await;
     container.is_log_unreadable = tail.is_none();

@@ -54,6 +54,19 @@ isopod explain shop >said || :
 grep -F '<stored GREETING>' said
 if grep hello-secret said; then false; fi
 
+# So it does in the log of a container that it reaches by a URL.
+mkdir blog
+cat >blog/compose.yaml <<'YAML'
+services:
+  web: {image: demo, ports: ["127.0.0.1:18099:80"], environment: [KEY], command: [sh, -c, 'echo "error: $$KEY"; exit 1']}
+YAML
+echo hello-secret | isopod env set -p blog --no-release KEY
+isopod compose -f blog/compose.yaml up -d
+await is exited isopod inspect -f '{{.State.Status}}' blog-web-1
+isopod explain http://127.0.0.1:18099/ >said || :
+grep -F '<stored KEY>' said
+if grep hello-secret said; then false; fi
+
 # Neither a stopped service nor a rollback gets an empty directory in place of its data.
 mkdir moved /var/lib/before
 cat >moved/compose.yaml <<'YAML'
