@@ -4,6 +4,12 @@ b anna /home/anna /home/anna anna
 % machine
 ~ busybox: variables of its own choice only
 
+# one command runs once for each of its lines
+$ printf 'A=%s\n@reboot touch /run/ran-$A\n' shop wiki | crontab -; crond; for i in $(seq 1000); do [ -e /run/ran-shop ] && [ -e /run/ran-wiki ] && break; /bin/sleep 0.01; done; echo /run/ran-*
+/run/ran-shop /run/ran-wiki
+% machine
+~ busybox: variables of its own choice only
+
 # wrong lines are told
 $ printf '61 * * * * x\n* * * * *\n@never y\n' >/var/spool/cron/crontabs/root; echo x >/var/spool/cron/crontabs/nobody2; crond -f -d 7 2>log & while ! grep -q nobody2 log || ! grep -q 'line 3' log; do /bin/sleep 0.01; done; kill $!; sed 's/ [0-9][^)]*)/)/' log | sort
 crond: crond (isobox) started, log level 7

@@ -70,7 +70,7 @@ struct Tab {
 struct Running {
     pid: i32,
     user: String,
-    command: String,
+    job: Job,
     /// The mail's recipient, and the job's output.
     mail: Option<(String, File)>,
 }
@@ -290,7 +290,8 @@ impl Daemon {
             .collect();
         for (user, job) in due {
             let command = &job.command;
-            let same = |other: &Running| other.user == user && other.command == *command;
+            // As in BusyBox, only a line's own run holds it up. Another may have the same command.
+            let same = |other: &Running| other.user == user && other.job == job;
             if self.running.iter().any(same) {
                 self.say(cx, NORMAL, &format!("user {user}: process already running: {command}"));
                 continue;
@@ -314,7 +315,7 @@ impl Daemon {
             };
             let done = self.running.swap_remove(at);
             let Some((to, mut output)) = done.mail else { continue };
-            let header_bytes = mail_header(&to, &done.command).len() as u64;
+            let header_bytes = mail_header(&to, &done.job.command).len() as u64;
             if let Err(error) = mail_output(cx, &done.user, &mut output, header_bytes) {
                 self.say(cx, NORMAL, &format!("can't send mail to {to}: {error}"));
             }
@@ -366,7 +367,7 @@ fn start(cx: &mut Context<'_>, name: &str, job: &Job) -> Result<Running> {
         }
         enter_account(cx, &user)
     })?;
-    Ok(Running { pid, user: name.to_owned(), command: job.command.clone(), mail })
+    Ok(Running { pid, user: name.to_owned(), job: job.clone(), mail })
 }
 
 fn mail_header(to: &str, command: &str) -> String {
