@@ -299,8 +299,9 @@ impl Session<'_, '_> {
     }
 
     fn retrieve(&mut self, path: &str) -> Result<String> {
-        let file = self.open(path, OFlags::RDONLY)?;
+        // A transfer that fails uses the offset up too, or the next file would lose its start.
         let from = std::mem::take(&mut self.restart_offset);
+        let file = self.open(path, OFlags::RDONLY)?;
         rustix::fs::seek(&file, SeekFrom::Start(from)).map_err(|errno| Error::path(path, errno))?;
         let Some(data) = self.accept_data()? else { return Ok(NO_DATA_CONNECTION.to_owned()) };
         Ok(transfer_reply(copy::copy(file.as_fd(), data.as_fd(), u64::MAX).is_ok()))

@@ -48,6 +48,13 @@ $ mkdir w; unshare -rnpf sh -c 'ip link set lo up; tcpsvd 127.0.0.1 21 ftpd w & 
 ~ busybox: not in this build
 ~ gnu: not a tool of GNU
 
+# a failed download leaves no offset for the next one
+$ mkdir w; echo whole >w/a; unshare -rnpf sh -c 'ip link set lo up; tcpsvd 127.0.0.1 21 ftpd w & until grep -q :0015 /proc/net/tcp*; do sleep .01; done; curl -s -Q "REST 2" -Q "*RETR gone" ftp://127.0.0.1/a'
+whole
+% curl
+~ busybox: not in this build
+~ gnu: not a tool of GNU
+
 # lists a directory with a space in its name
 $ mkdir -p 'w/a b'; touch 'w/a b/f'; unshare -rnpf sh -c 'ip link set lo up; tcpsvd 127.0.0.1 21 ftpd w & until grep -q :0015 /proc/net/tcp*; do sleep .01; done; curl -sl --ftp-method nocwd ftp://127.0.0.1/a%20b/' | tr -d '\r'
 f
