@@ -78,7 +78,7 @@ pub(crate) async fn run(context: Arc<Context>) -> error::Result<()> {
         return Ok(());
     }
     let queue = WorkQueue::new();
-    queue.add(Job::Mount(context.options.storage_directory.clone()));
+    queue_mounts(&context, &queue);
     if context.is_enabled("local-storage") {
         watch(&context, &queue);
     }
@@ -129,6 +129,21 @@ impl Job {
     }
 }
 
+/// Queues the default directory, and each other one as soon as a volume of this node names it.
+fn queue_mounts(context: &Context, queue: &WorkQueue<Job>) {
+    queue.add(Job::Mount(context.options.storage_directory.clone()));
+
+    let queue = queue.clone();
+    let node = context.node_name().to_owned();
+    context.informers.volumes().on_change(move |change| {
+        let volume = change.object();
+        let is_new_here = change.old.is_none() && volume.annotation(NODE_ANNOTATION) == Some(&node);
+        if is_new_here && let Some(directory) = volume.annotation(NODE_PATH_ANNOTATION) {
+            queue.add(Job::Mount(directory.into()));
+        }
+    });
+}
+
 fn watch(context: &Context, queue: &WorkQueue<Job>) {
     let on_claim = queue.clone();
     context.informers.claims().on_change(move |change| {
@@ -137,13 +152,8 @@ fn watch(context: &Context, queue: &WorkQueue<Job>) {
     });
 
     let on_volume = queue.clone();
-    let node = context.node_name().to_owned();
     context.informers.volumes().on_change(move |change| {
         let volume = change.object();
-        let is_new_here = change.old.is_none() && volume.annotation(NODE_ANNOTATION) == Some(&node);
-        if is_new_here && let Some(directory) = volume.annotation(NODE_PATH_ANNOTATION) {
-            on_volume.add(Job::Mount(directory.into()));
-        }
         if volume.status.phase == Some(VolumePhase::Released) {
             on_volume.add(Job::Reclaim(volume.key()));
         }
