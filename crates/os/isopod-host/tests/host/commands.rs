@@ -4,57 +4,75 @@ use anyhow::Result;
 
 use crate::Scratch;
 
-/// The stand-in prints its arguments, and knows only objects named `old`.
-const PODMAN: &str = r#"
-mkdir -p root/usr/bin; cat >root/usr/bin/docker <<'END'
-#!/bin/sh
+/// Prints its arguments, and knows only objects named `old`. It notes `stop` and `rm` in `calls`.
+const DOCKER: &str = r#"#!/bin/sh
 case $* in *inspect*old | version) exit ;; *inspect*) exit 1 ;; stop* | rm*) echo "$1" >>calls; exit ;; esac
 echo "$*${PASSWORD:+ with $PASSWORD}"
-END
-chmod +x root/usr/bin/docker; podman() { isopod host podman --root root -- "$@"; }
-ln -s ../usr/share/zoneinfo/Asia/Tokyo root/etc/localtime
-podman ps --all; podman volume exists old; echo $?; podman volume exists new; echo $?
-podman network create --ignore old; podman volume create old --ignore; podman network create --ignore --internal new
-podman run --replace --name old --name new web
-podman run -itv a:b --replace --name old --cgroups=split --tz local -p80:80 web --replace --secret x; cat calls
-
-printf one | podman secret create db -; printf two | podman secret create db -; printf two | podman secret create --replace db -
-podman secret create ../db calls; podman secret ls; stat -c %a root/var/lib/isopod-host/secrets/db
-podman run --secret db,type=env,target=PASSWORD web
-podman run --secret=db,target=key,mode=0400,uid=$(id -u),gid=$(id -g) web | sed 's/=root.*-400:/=COPY:/'
-cat root/var/lib/isopod-host/secrets/db/*-400; echo; podman run --secret db,colour=red web
-podman secret rm db; podman secret exists db; echo $?; podman run --secret db web
 "#;
 
-const PODMAN_OUTPUT: &str = r#"ps --all
-0
-1
-network create --internal new
-run --name=old --name=new web
-run -itv a:b --name=old --env=TZ=Asia/Tokyo -p80:80 web --replace --secret x
-stop
-rm
-db
-isopod: the secret db exists: use --replace
-db
-isopod: a secret's name has letters, digits, dots, dashes and underscores: "../db"
-NAME
-db
-700
-run --env=PASSWORD web with two
-run --volume=COPY:/run/secrets/key:ro web
-two
-isopod: --secret db,colour=red: colour=red is not valid
-db
-1
-isopod: there is no secret db: run podman secret create db FILE
-"#;
+/// Runs shell commands in order on one root, and compares the output of each.
+fn check_podman(cases: &[(&str, &str)]) -> Result<()> {
+    let scratch = Scratch::new()?;
+    scratch.write("root/usr/bin/docker", DOCKER)?;
+    let prepare = "chmod +x root/usr/bin/docker; mkdir -p root/etc
+        ln -s ../usr/share/zoneinfo/Asia/Tokyo root/etc/localtime";
+    assert_eq!(scratch.script(prepare)?, "");
+
+    let podman = r#"podman() { isopod host podman --root root -- "$@"; }"#;
+    for (command, expected) in cases {
+        let output = scratch.script(&format!("{podman}\n{command}"))?;
+        assert_eq!(output.trim_end(), *expected, "{command}");
+    }
+    Ok(())
+}
 
 #[test]
-fn podman_adds_its_own_flags_and_secrets_to_docker() -> Result<()> {
-    let output = Scratch::new()?.script(PODMAN)?;
-    assert!(output == PODMAN_OUTPUT, "{output}");
-    Ok(())
+fn podman_adds_its_own_flags_to_docker() -> Result<()> {
+    check_podman(&[
+        ("podman ps --all", "ps --all"),
+        ("podman volume exists old; echo $?", "0"),
+        ("podman volume exists new; echo $?", "1"),
+        ("podman network create --ignore old", ""),
+        ("podman volume create old --ignore", ""),
+        ("podman network create --ignore --internal new", "network create --internal new"),
+        ("podman run --replace --name old --name new web", "run --name=old --name=new web"),
+        (
+            "podman run -itv a:b --replace --name old --cgroups=split --tz local -p80:80 web --replace --secret x",
+            "run -itv a:b --name=old --env=TZ=Asia/Tokyo -p80:80 web --replace --secret x",
+        ),
+        ("cat calls", "stop\nrm"),
+    ])
+}
+
+#[test]
+fn podman_adds_secrets_to_docker() -> Result<()> {
+    check_podman(&[
+        ("printf one | podman secret create db -", "db"),
+        ("printf two | podman secret create db -", "isopod: the secret db exists: use --replace"),
+        ("printf two | podman secret create --replace db -", "db"),
+        (
+            "printf two | podman secret create ../db -",
+            r#"isopod: a secret's name has letters, digits, dots, dashes and underscores: "../db""#,
+        ),
+        ("podman secret ls", "NAME\ndb"),
+        ("stat -c %a root/var/lib/isopod-host/secrets/db", "700"),
+        ("podman run --secret db,type=env,target=PASSWORD web", "run --env=PASSWORD web with two"),
+        (
+            "podman run --secret=db,target=key,mode=0400,uid=$(id -u),gid=$(id -g) web | sed 's/=root.*-400:/=COPY:/'",
+            "run --volume=COPY:/run/secrets/key:ro web",
+        ),
+        ("cat root/var/lib/isopod-host/secrets/db/*-400", "two"),
+        (
+            "podman run --secret db,colour=red web",
+            "isopod: --secret db,colour=red: colour=red is not valid",
+        ),
+        ("podman secret rm db", "db"),
+        ("podman secret exists db; echo $?", "1"),
+        (
+            "podman run --secret db web",
+            "isopod: there is no secret db: run podman secret create db FILE",
+        ),
+    ])
 }
 
 #[test]
