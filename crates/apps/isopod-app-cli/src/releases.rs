@@ -190,6 +190,8 @@ fn note(release: &Release, previous: Option<&Release>) -> String {
             let names = Vec::from_iter(names.into_iter().map(String::as_str));
             if names.is_empty() {
                 "no change".to_owned()
+            } else if release.author.command == "env" {
+                format!("changed variables of {}", names.join(", "))
             } else {
                 format!("changed {}", names.join(", "))
             }

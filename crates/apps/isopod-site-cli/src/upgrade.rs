@@ -77,7 +77,8 @@ fn run(site: Site, flags: &Parsed) -> Result<()> {
     match request {
         Upgrade { is_dry_run: true, .. } => say("Nothing was installed"),
         Upgrade { is_rollback: true, .. } => say("The upgrade is taken back"),
-        _ => say(format!("Upgraded to {}", isopod_base::version::current())),
+        // The servers have said whether they had it already.
+        _ => say(format!("The site runs {}", isopod_base::version::current())),
     }
 }
 

@@ -65,7 +65,8 @@ async fn logs(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
         if !flags.on("follow") {
             if page.lines.is_empty() && !is_json && tail > 0 {
-                writeln!(stderr(), "Nothing is logged yet; see `isopod proxy logs --help`.")?;
+                let hint = "`isopod proxy set --access-log` logs the others too";
+                writeln!(stderr(), "No failed request is logged. {hint}.")?;
             }
             return Ok(0);
         }
