@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
 use isopod_client::api::optional;
-use isopod_command::output::short_id;
+use isopod_command::output::{sanitize, short_id};
 use isopod_compose::Project;
 use isopod_compose_executor::{Labeled, jobs, label_filter};
 use isopod_docker_types::ContainerSummary;
@@ -152,9 +152,14 @@ impl Planner<'_> {
         proposal: &mut Proposal,
     ) -> Result<()> {
         let (engine, name) = (&self.engine.client, &self.project.name);
-        let planned = application.services.iter().flat_map(domains_of).collect();
+        let planned: BTreeSet<_> = application.services.iter().flat_map(domains_of).collect();
         proposal.losses.add_routes(&engine_proxy::routes(engine, name).await?, &planned);
         proposal.losses.add_engine_peers(engine, name, &self.containers).await?;
+        let metrics_address = engine.proxy().status().await?.settings.metrics_address;
+        if let Some(address) = metrics_address.filter(|it| !it.is_empty() && !planned.is_empty()) {
+            let advice = "for the cluster's proxy, set ingress-metrics-address in each server.yaml";
+            proposal.rows.insert(format!("leave\tthe metrics at {}\t{advice}", sanitize(&address)));
+        }
 
         proposal.logins =
             Logins::needed(&self.engine, self.connection, &self.project.name, application).await;
