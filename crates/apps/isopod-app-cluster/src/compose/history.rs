@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::document::{self, Slot};
-pub(crate) use super::model::{ServiceRelease, Services};
-use super::model::{identity, summarize};
+use super::model::identity;
+pub(crate) use super::model::{ServiceRelease, Services, summarize};
 use super::release::Task;
 use super::{rollout, warn};
 

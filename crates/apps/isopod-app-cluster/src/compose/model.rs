@@ -176,7 +176,7 @@ impl ServiceRelease {
 }
 
 /// Returns the entries of a release's record, by the names of the services.
-pub(super) fn summarize(services: &Services) -> BTreeMap<String, ServiceSummary> {
+pub(crate) fn summarize(services: &Services) -> BTreeMap<String, ServiceSummary> {
     services.values().map(|it| (it.service.clone(), it.summary())).collect()
 }
 

@@ -152,6 +152,19 @@ pub(super) async fn deploy(client: &Client, plan: &Plan) -> Result<()> {
     release::deploy(client, &plan.query(), &change, &options).await
 }
 
+/// Gives the move's release the author, time and commit of the release whose number it has taken.
+pub(super) async fn restore_authorship(client: &Client, plan: &Plan) -> Result<()> {
+    let Some(original) = &plan.release else { return Ok(()) };
+    let mut history = History::read(client, &plan.query()).await?;
+    let mut releases = history.application.releases.iter_mut();
+    let Some(own) = releases.find(|it| it.number == original.number) else { return Ok(()) };
+
+    own.author.clone_from(&original.author);
+    own.commit.clone_from(&original.commit);
+    own.origin = original.origin;
+    history.save(client).await
+}
+
 /// Stops the services, and frees their ports for the engine.
 pub(super) async fn stop(client: &Client, plan: &Plan) -> Result<()> {
     let query = plan.query();

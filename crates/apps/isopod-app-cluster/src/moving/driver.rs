@@ -314,6 +314,7 @@ impl Driver<'_> {
         cluster_side::mark_claims(self.client, plan, !is_to_cluster).await?;
         if is_to_cluster {
             cluster_side::record_data_node(self.client, plan).await?;
+            cluster_side::restore_authorship(self.client, plan).await?;
             engine_side::remove(&self.engine, &plan.project).await?;
             if !pages.is_empty() {
                 maintenance::clear_on_engine(&self.engine, plan).await?;

@@ -18,6 +18,7 @@ pub mod nodes;
 mod planning;
 mod record;
 mod releases;
+mod translation;
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};

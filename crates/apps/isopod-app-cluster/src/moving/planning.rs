@@ -142,6 +142,7 @@ impl<'a> Planner<'a> {
             domains: BTreeSet::new(),
             wait_timeout_s: wait_timeout(self.flags).as_secs(),
             source_id: None,
+            release: None,
             container_ids: (direction == Direction::ToCluster)
                 .then(|| self.containers.iter().map(|it| it.id.clone()).collect()),
         };
@@ -216,7 +217,7 @@ impl<'a> Planner<'a> {
             "{changed}: run `isopod up`, and move it then"
         );
         data::record(client, &self.query, self.project, &source.data, &application).await?;
-        self.store_history(earlier).await?;
+        self.store_history(earlier, &mut plan).await?;
 
         Inputs::record(&mut source, &target, &[])?;
         let id = isopod_base::id::full()[..16].to_owned();

@@ -11,6 +11,7 @@ use isopod_app_move::Kind;
 use isopod_app_move::mover::Progress;
 use isopod_app_move::pair::Pair;
 use isopod_app_move::verdict::Verdict;
+use isopod_client::api::apps::Release;
 use isopod_docker_types::RestartPolicy;
 use isopod_kube_client::{Client, Key, Query, Resource};
 use isopod_kube_compose::PROJECT_LABEL;
@@ -64,6 +65,9 @@ pub(super) struct Plan {
     /// The stored source of `services`, from which a change of variables makes the next release.
     #[serde(default)]
     pub(super) source_id: Option<String>,
+    /// The engine's entry of the release that runs, if its history comes along to the cluster.
+    #[serde(default)]
+    pub(super) release: Option<Release>,
     /// The engine's containers from which a move to the cluster was planned. Older clients record none.
     #[serde(default)]
     pub(super) container_ids: Option<BTreeSet<String>>,

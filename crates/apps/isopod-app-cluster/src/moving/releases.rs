@@ -17,6 +17,7 @@ use isopod_compose_executor::{
 use isopod_release::Archive;
 
 use super::machines::agent::Agent;
+use super::translation::Translation;
 use crate::compose::warn;
 
 /// Prints an executor's warnings, and nothing else.
@@ -98,7 +99,9 @@ impl LeftBehind {
 pub(super) async fn store(engine: &Client, agent: &mut Agent, mut archive: Archive) -> Result<()> {
     let Archive { application, models, .. } = &mut archive;
     application.current.take_if(|number| !models.contains_key(number));
+    let mut translation = Translation::default();
     for release in &mut application.releases {
+        let old = release.clone();
         let model = models.get(&release.number);
         release.is_kept = model.is_some();
         release.copies = model.map(Model::copies).unwrap_or_default();
@@ -108,6 +111,12 @@ pub(super) async fn store(engine: &Client, agent: &mut Agent, mut archive: Archi
             entry.image_id.clone_from(&service.image_id);
             entry.config_hash.clone_from(&service.config_hash);
         }
+        if release.is_kept {
+            translation.learn(&old, &release.services);
+        }
+    }
+    for release in application.releases.iter_mut().filter(|it| !it.is_kept) {
+        translation.apply(release);
     }
 
     let _lock = engine.apps().lock(&application.name, "move", |_| {}).await?;

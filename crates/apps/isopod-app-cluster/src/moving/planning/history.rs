@@ -11,10 +11,12 @@ use isopod_transaction::history::is_usable;
 use serde_json::Value;
 
 use super::{Planner, Proposal};
-use crate::compose::history::{History, ServiceRelease, Services};
+use crate::compose::history::{History, ServiceRelease, Services, summarize};
 use crate::compose::images::{config_of, split_tag};
 use crate::compose::inputs::Inputs;
 use crate::compose::rollout;
+use crate::moving::record::Plan;
+use crate::moving::translation::Translation;
 
 /// A release of the engine, as the cluster is to record it.
 pub(super) struct EarlierRelease {
@@ -137,8 +139,13 @@ impl Planner<'_> {
         Ok(tags)
     }
 
-    /// Stores the earlier releases on the cluster. The move's own release follows them.
-    pub(super) async fn store_history(&self, earlier: Vec<EarlierRelease>) -> Result<()> {
+    /// Stores the earlier releases on the cluster. The move's own release follows them, in place of
+    /// the one that runs.
+    pub(super) async fn store_history(
+        &self,
+        earlier: Vec<EarlierRelease>,
+        plan: &mut Plan,
+    ) -> Result<()> {
         let client = &self.connection.client;
         let mut history = History::read(client, &self.query).await?;
         let Some(record) = &self.record else { return Ok(()) };
@@ -147,9 +154,21 @@ impl Planner<'_> {
             return Ok(());
         }
         history.application.id.clone_from(&record.id);
+        plan.release = record.current_release().cloned();
 
-        for EarlierRelease { entry, converted } in earlier {
+        let mut translation = Translation::default();
+        for EarlierRelease { entry, converted } in &earlier {
+            if let Some(converted) = converted {
+                translation.learn(entry, &summarize(&converted.services));
+            }
+        }
+        if let Some(current) = &plan.release {
+            translation.learn(current, &summarize(&plan.services));
+        }
+
+        for EarlierRelease { mut entry, converted } in earlier {
             let Some(Converted { services, stores, sources, .. }) = converted else {
+                translation.apply(&mut entry);
                 history.import(entry, None);
                 continue;
             };
