@@ -42,7 +42,11 @@ elif [ -d "$data/agent/cred" ]; then echo agent; else echo; fi"#;
 
 /// Starts the server, or with `restart=1` starts it again. Without a service manager it runs until
 /// a reboot.
-const START: &str = r#"answers() { isopod cluster status --kubeconfig "$kubeconfig" >/dev/null 2>&1; }
+const START: &str = r#"answers() {
+    # The kubeconfig also leads to the other servers, so this one must listen too. 0A is that state.
+    grep -qsE ":$(printf %04X "$port") 0+:0000 0A" /proc/net/tcp /proc/net/tcp6 &&
+        isopod cluster status --kubeconfig "$kubeconfig" >/dev/null 2>&1
+}
 if has_service_manager; then
     # On the container host OS the unit is enabled already, and runs if this file exists.
     mkdir -p /etc/isopod; [ -e /etc/isopod/server.yaml ] || : >/etc/isopod/server.yaml
@@ -410,8 +414,9 @@ async fn join(
 
 fn start(machine: &Machine, restarts: bool) -> String {
     let restart = if restarts { "1" } else { "" };
-    let script = machine.configuration.with_paths(&format!("restart={restart}\n{START}"));
-    with_service_manager_test(&script)
+    let port = machine.configuration.value("https-listen-port").unwrap_or("6443");
+    let script = format!("restart={restart} port={}\n{START}", isopod_diagnosis::quote(port));
+    with_service_manager_test(&machine.configuration.with_paths(&script))
 }
 
 /// Defines the function `has_service_manager` for a script.
