@@ -65,7 +65,7 @@ async fn logs(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
         if !flags.on("follow") {
             if page.lines.is_empty() && !is_json && tail > 0 {
-                let hint = "`isopod proxy set --access-log` logs the others too";
+                let hint = "Others are logged only with `isopod proxy set --access-log`";
                 writeln!(stderr(), "No failed request is logged. {hint}.")?;
             }
             return Ok(0);
