@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_move::transfer::plan::VOLUME_NODE;
+use isopod_client::api::apps::Origin;
 use isopod_compose::{Condition, Dependency};
 use isopod_compose_executor::load_source;
 use isopod_kube_client::{Client, Key, Query, Resource};
@@ -152,16 +153,20 @@ pub(super) async fn deploy(client: &Client, plan: &Plan) -> Result<()> {
     release::deploy(client, &plan.query(), &change, &options).await
 }
 
-/// Gives the move's release the author, time and commit of the release whose number it has taken.
+/// Gives the move's release the author, time and commit of the engine's release that it repeats.
 pub(super) async fn restore_authorship(client: &Client, plan: &Plan) -> Result<()> {
     let Some(original) = &plan.release else { return Ok(()) };
     let mut history = History::read(client, &plan.query()).await?;
+    let current = history.application.current;
     let mut releases = history.application.releases.iter_mut();
-    let Some(own) = releases.find(|it| it.number == original.number) else { return Ok(()) };
+    let Some(own) = releases.find(|it| Some(it.number) == current) else { return Ok(()) };
 
     own.author.clone_from(&original.author);
     own.commit.clone_from(&original.commit);
-    own.origin = original.origin;
+    // `Adopted` would claim that the entry may lack services.
+    if let Origin::Rollback(_) = original.origin {
+        own.origin = original.origin;
+    }
     history.save(client).await
 }
 

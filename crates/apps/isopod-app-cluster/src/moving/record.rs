@@ -65,7 +65,7 @@ pub(super) struct Plan {
     /// The stored source of `services`, from which a change of variables makes the next release.
     #[serde(default)]
     pub(super) source_id: Option<String>,
-    /// The engine's entry of the release that runs, if its history comes along to the cluster.
+    /// The engine's entry of the release that runs, if the cluster gets that same release.
     #[serde(default)]
     pub(super) release: Option<Release>,
     /// The engine's containers from which a move to the cluster was planned. Older clients record none.

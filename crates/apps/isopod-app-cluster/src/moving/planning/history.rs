@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, ensure};
 use isopod_client::api::apps::{Application as Record, Release, Source};
 use isopod_command::output::short_id;
-use isopod_compose_executor::load_source;
+use isopod_compose_executor::{ServiceModel, load_source};
 use isopod_kube_compose::{Files, Target, convert};
 use isopod_transaction::history::is_usable;
 use serde_json::Value;
@@ -139,6 +139,13 @@ impl Planner<'_> {
         Ok(tags)
     }
 
+    /// Reports whether the checkout gives a service the definition that it has in a release.
+    fn defines_as_in(&self, release: &Release, service: &str) -> bool {
+        let Some(definition) = self.project.service(service) else { return false };
+        let hash = ServiceModel::of(self.project, definition).config_hash;
+        release.services.get(service).is_some_and(|it| it.config_hash == hash)
+    }
+
     /// Stores the earlier releases on the cluster. The move's own release follows them, in place of
     /// the one that runs.
     pub(super) async fn store_history(
@@ -154,7 +161,6 @@ impl Planner<'_> {
             return Ok(());
         }
         history.application.id.clone_from(&record.id);
-        plan.release = record.current_release().cloned();
 
         let mut translation = Translation::default();
         for EarlierRelease { entry, converted } in &earlier {
@@ -162,8 +168,13 @@ impl Planner<'_> {
                 translation.learn(entry, &summarize(&converted.services));
             }
         }
-        if let Some(current) = &plan.release {
-            translation.learn(current, &summarize(&plan.services));
+        // The move deploys the checkout, which may be ahead of the release that runs.
+        if let Some(current) = record.current_release() {
+            let mut unchanged = summarize(&plan.services);
+            let count = unchanged.len().max(current.services.len());
+            unchanged.retain(|name, _| self.defines_as_in(current, name));
+            translation.learn(current, &unchanged);
+            plan.release = (unchanged.len() == count).then(|| current.clone());
         }
 
         for EarlierRelease { mut entry, converted } in earlier {
