@@ -17,7 +17,7 @@ max_bytes=80000000
 list_steps() {
     cat <<END
 tests 20 build/de186f59
-tests 20 build/c87baaba
+tests 30 build/c87baaba
 tests 30 build/1b831ed8
 tests 30 build/arm64
 api 30 api/semver
@@ -46,9 +46,9 @@ run_step() {
     case $1 in release/* | demo/* | soak/*) use_release_build ;; esac
 
     case $1 in
-    build/de186f59) build_released de186f59 "${ISOPOD_RELEASED:?scripts/test --long sets it}" ;;
-    build/c87baaba) build_released c87baaba "${ISOPOD_RELEASED_APPS:?scripts/test --long sets it}" ;;
-    build/1b831ed8) build_last_release ;;
+    build/de186f59) build_unoptimised de186f59 "${ISOPOD_RELEASED:?scripts/test --long sets it}" ;;
+    build/c87baaba) build_optimised c87baaba "${ISOPOD_RELEASED_APPS:?scripts/test --long sets it}" ;;
+    build/1b831ed8) build_optimised 1b831ed8 "${ISOPOD_LAST_RELEASE:?scripts/test --long sets it}" ;;
     # A step of its own, so that no test's time limit applies. Cargo would also rebuild everything
     # under a test's environment variables.
     build/arm64) scripts/package --arch arm64 --fast "$target/arm64" ;;
@@ -87,8 +87,8 @@ use_release_build() {
     export ISOPOD_BIN="$isopod" ISOBOX_BIN="${isopod%/*}/isobox" ISOPOD_INIT_BIN="${isopod%/*}/isopod-init"
 }
 
-# build_released COMMIT DIRECTORY: makes the programs and the package of a release, unoptimised.
-build_released() (
+# build_unoptimised COMMIT DIRECTORY: makes the programs and the package of a release.
+build_unoptimised() (
     [ ! -d "$2" ] || exit 0
     tree=$2-sources
     mkdir -p "$tree/out"
@@ -104,17 +104,18 @@ build_released() (
     rm -rf "$tree"
 )
 
-# build_last_release: makes the package of 1b831ed8 in $ISOPOD_LAST_RELEASE. It is optimised, since it
-# runs the shop under emulation.
-build_last_release() (
-    [ ! -d "${ISOPOD_LAST_RELEASE:?scripts/test --long sets it}" ] || exit 0
-    tree=$ISOPOD_LAST_RELEASE-sources
+# build_optimised COMMIT DIRECTORY: the same with that release's own release build. Unoptimised, it is
+# too slow to run the shop under emulation.
+build_optimised() (
+    [ ! -d "$2" ] || exit 0
+    tree=$2-sources
     mkdir -p "$tree"
-    git archive 1b831ed8 | tar -C "$tree" -x || exit
+    git archive "$1" | tar -C "$tree" -x || exit
     cd "$tree" || exit
     unset CARGO_TARGET_DIR ISOPOD_BIN
     scripts/package --fast --format deb out || exit
-    mv out "$ISOPOD_LAST_RELEASE"
+    cp target/*/release/isopod target/*/release/isobox out/ || exit
+    mv out "$2"
     rm -rf "$tree"
 )
 
