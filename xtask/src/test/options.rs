@@ -142,9 +142,13 @@ impl<'a> Options<'a> {
         self.tiers.contains(&job.tier) && self.matches(&job.id)
     }
 
-    /// Returns whether an id passes `--filter`.
+    /// Returns whether an id passes `--filter`. A filter that ends with `$` must end the id.
     pub(super) fn matches(&self, id: &str) -> bool {
-        self.filters.is_empty() || self.filters.iter().any(|part| id.contains(part))
+        let is_named = |filter: &&str| match filter.strip_suffix('$') {
+            Some(end) => id.ends_with(end),
+            None => id.contains(filter),
+        };
+        self.filters.is_empty() || self.filters.iter().any(is_named)
     }
 }
 

@@ -122,6 +122,7 @@ fn an_entry_runs_again_only_when_its_own_sources_change() {
     }
     assert_eq!(run_steps(&repository, ""), "", "a commit outdated a result");
     assert_eq!(run_steps(&repository, "--filter demo/store"), "store");
+    assert_eq!(run_steps(&repository, "--filter demo/store$ --filter demo/$"), "store");
 }
 
 #[test]
