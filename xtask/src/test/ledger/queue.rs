@@ -75,6 +75,12 @@ pub(super) fn choose(
             queue.extend(ids.filter_map(|id| available.remove(id)));
         }
     }
+
+    // A step runs alone, so between two tests it would keep the second from running beside the first.
+    // With a budget it keeps its place, because the entries that need it may never start.
+    if options.budget.is_none() {
+        queue.sort_by_key(|it| !plan.prerequisite_steps().any(|step| step == it.job.id));
+    }
     Ok(queue)
 }
 
