@@ -204,6 +204,8 @@ static RESUME: Action = Action {
 struct Row<'a> {
     id: &'a str,
     time: String,
+    /// A backup that has waited for a release holds data from well after `time`, but none after this.
+    end_time: Option<String>,
     host: &'a str,
     series: &'a str,
     site: &'a str,
@@ -262,6 +264,7 @@ fn list(flags: &Parsed) -> Result<()> {
         let rows = backups.iter().map(|backup| Row {
             id: &backup.id,
             time: backup.snapshot.time().rfc3339(),
+            end_time: backup.snapshot.end_time().map(|time| time.rfc3339()),
             host: &backup.machine.host,
             series: backup.machine.series(),
             site: backup.site_id(),
@@ -276,7 +279,7 @@ fn list(flags: &Parsed) -> Result<()> {
         return Ok(print_json(&rows.collect::<Vec<_>>())?);
     }
 
-    let mut table = String::from("ID\tTIME\tHOST\tSTATUS\tADDED\tSERIES\n");
+    let mut table = String::from("ID\tTIME\tHOST\tSTATUS\tADDED\tSERIES\tENDED\n");
     for backup in &backups {
         let cells = [
             backup.short_id().to_owned(),
@@ -285,6 +288,7 @@ fn list(flags: &Parsed) -> Result<()> {
             status_of(backup, holds_last_copy(backup)),
             human_size(backup.snapshot.added_bytes()),
             sanitize(backup.machine.series()),
+            backup.snapshot.end_time().map(|time| local_time(time.seconds())).unwrap_or_default(),
         ];
         table += &(cells.join("\t") + "\n");
     }

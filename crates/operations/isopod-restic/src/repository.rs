@@ -238,6 +238,12 @@ impl Snapshot {
         Timestamp::from_nanos(self.0.time.timestamp().as_nanosecond())
     }
 
+    /// Returns the time at which the backup ended, if the program that took it has recorded that.
+    pub fn end_time(&self) -> Option<Timestamp> {
+        let end = &self.0.summary.as_ref()?.backup_end;
+        Some(Timestamp::from_nanos(end.timestamp().as_nanosecond()))
+    }
+
     /// Returns the ID that it had before a repair or a change of its tags, or else its own.
     pub fn original_id(&self) -> String {
         self.0.original.unwrap_or(self.0.id).to_hex().to_string()

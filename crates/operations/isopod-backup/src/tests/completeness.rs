@@ -185,6 +185,21 @@ fn a_pinned_backup_deletes_none_and_stays_until_it_is_named() {
 }
 
 #[test]
+fn the_list_tells_when_a_backup_ended() {
+    let Some(world) = World::new("end of a backup") else { return };
+    let machine = world.machine("a");
+    machine.ok("backup", "");
+
+    let backup = &machine.backups()[0];
+    let time = |key: &str| {
+        isopod_base::times::Timestamp::parse(backup[key].as_str().expect(key)).expect(key)
+    };
+    assert!(time("time") < time("endTime"), "{backup}");
+    let ended = isopod_command::output::local_time(time("endTime").seconds());
+    assert!(machine.ok("backup list", "").trim_end().ends_with(&ended));
+}
+
+#[test]
 fn a_volume_behind_a_link_is_saved_without_its_excluded_files() -> io::Result<()> {
     let Some(world) = World::new("backup of a moved volume") else { return Ok(()) };
     let machine = world.machine("a");

@@ -202,6 +202,7 @@ impl<'a> Writer<'a> {
         summary.data_added = self.archiver.added_bytes;
         summary.data_added_packed = self.archiver.packer.finish()?;
         summary.backup_start = self.began.clone();
+        summary.backup_end = Zoned::now();
 
         let mut file = SnapshotFile {
             tree,
