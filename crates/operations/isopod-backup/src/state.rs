@@ -297,14 +297,30 @@ impl State {
     }
 }
 
+/// Joins the lines of a message. One that ends without punctuation, as in a list, gets a full stop.
 fn one_line(error: &anyhow::Error) -> String {
     let message = isopod_base::chain(error.as_ref()).to_string();
-    message.split_whitespace().collect::<Vec<_>>().join(" ")
+    let mut joined = String::new();
+    for line in message.lines().filter(|line| !line.trim().is_empty()) {
+        if joined.ends_with(['.', ':', ';', ',']) {
+            joined += " ";
+        } else if !joined.is_empty() {
+            joined += ". ";
+        }
+        joined += &Vec::from_iter(line.split_whitespace()).join(" ");
+    }
+    joined
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_items_of_a_failure_stay_apart() {
+        let error = anyhow::anyhow!("it is incomplete:\n  a is  missing\n\n  b too\nFix that.");
+        assert_eq!(one_line(&error), "it is incomplete: a is missing. b too. Fix that.");
+    }
 
     #[test]
     fn a_restore_clears_only_its_own_mark() -> Result<()> {
