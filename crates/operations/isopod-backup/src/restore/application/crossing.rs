@@ -72,11 +72,12 @@ pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Resu
         containers.iter().try_for_each(|it| engine.run(api().start(&it.id)))?;
         stopped.remove()
     };
-    transfers.run(session, state, project, stop, start)?;
+    let damage = transfers.run(session, state, project, stop, start)?;
     state.end_restore(&transfers::parts(project));
     start().with_context(|| format!("the data is restored, but {project} does not start"))?;
     drop(lock);
-    passwords::restore_on_engine(engine, project, &saved.record()?, saved.has_all_data()?)
+    passwords::restore_on_engine(engine, project, &saved.record()?, saved.has_all_data()?)?;
+    damage.report()
 }
 
 /// Restores the data that an engine has saved into the project's workloads on the cluster.
@@ -106,7 +107,8 @@ pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<(
     let Some(state) = request.agree(&outline)? else { return Ok(()) };
 
     let start = || stopped.resume(deployed);
-    transfers.run(session, state, project, || stopped.stop(deployed, lease.as_ref()), start)?;
+    let stop = || stopped.stop(deployed, lease.as_ref());
+    let damage = transfers.run(session, state, project, stop, start)?;
     state.end_restore(&transfers::parts(project));
     start().context("the data is restored; `isopod up` starts the project")?;
     drop(lease);
@@ -117,7 +119,8 @@ pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<(
         &session.engine_record(project)?,
         session.has_all_data(project),
     )?;
-    await_services(session, deployed, &running)
+    await_services(session, deployed, &running)?;
+    damage.report()
 }
 
 /// Takes the application's lock, unless this is a dry run.

@@ -79,7 +79,7 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
     let Some(state) = request.agree_with_pushes(project, outline)? else { return Ok(()) };
 
     let stop = || stopped.stop(&deployed, lease.as_ref());
-    transfers.run(session, state, project, stop, || stopped.resume(&deployed))?;
+    let damage = transfers.run(session, state, project, stop, || stopped.resume(&deployed))?;
 
     let finish = || {
         let failures = volumes.run(session, &[])?;
@@ -100,7 +100,8 @@ pub(super) fn restore(request: &Request<'_>, saved: &SavedApplication) -> Result
 
     let mut services = saved.running_services()?;
     services.retain(|name| controllers.iter().any(|it| it.name() == name));
-    await_services(session, &deployed, &services)
+    await_services(session, &deployed, &services)?;
+    damage.report()
 }
 
 /// Restores the data for `rollback --data`. That command holds the application's lock, and applies
@@ -123,7 +124,7 @@ pub(super) fn roll_back(request: &Request<'_>, saved: &SavedApplication) -> Resu
     let loads = plan_loads(saved, &mut outline)?;
     let Some(state) = request.agree(&outline)? else { return Ok(()) };
 
-    transfers.run(
+    let damage = transfers.run(
         session,
         state,
         project,
@@ -135,7 +136,8 @@ pub(super) fn roll_back(request: &Request<'_>, saved: &SavedApplication) -> Resu
     claims.apply(&deployed)?;
     load_dumps(&deployed, &nodes, &controllers, loads)?;
     state.end_restore(&transfers::parts(project));
-    stopped.remove()
+    stopped.remove()?;
+    damage.report()
 }
 
 fn place_of(saved: &SavedApplication, cluster: &Cluster) -> Deployed {

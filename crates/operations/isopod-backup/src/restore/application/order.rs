@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use isopod_command::Parsed;
@@ -15,7 +16,7 @@ use crate::engine::{Engine, resolved};
 use crate::manifest::{Data, Dump, Image, Manifest, Outcome, Owner};
 use crate::output::warn;
 use crate::remote::Starter;
-use crate::rendezvous::{Party, Vote};
+use crate::rendezvous::{Party, Tally, Vote};
 use crate::restore::cluster::ClaimStep;
 use crate::restore::hold::Hold;
 use crate::restore::space::Needs;
@@ -28,6 +29,10 @@ use crate::{catalog, places};
 /// The word after `backup`. It includes a version, so that a node refuses an order in a format that
 /// it does not know.
 pub(crate) const COMMAND: &str = "restore-share-1";
+
+/// The time that a node gets to end the containers of pods that are gone from the API.
+const KILL_TIME: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -111,10 +116,12 @@ pub(crate) fn main(starter: Option<Starter>) -> Result<()> {
     }
 }
 
-/// Waits for all machines, and fails if one has failed.
-pub(super) fn meet(party: &Party) -> Result<()> {
-    ensure!(!party.meet(Vote::Proceed)?.has_absence, Canceled);
-    Ok(())
+/// Waits for all machines, and fails if one has failed. An objection stops nothing: it reports
+/// damage that the user has accepted.
+pub(super) fn meet(party: &Party, vote: Vote) -> Result<Tally> {
+    let tally = party.meet(vote)?;
+    ensure!(!tally.has_absence, Canceled);
+    Ok(tally)
 }
 
 /// The end of a task because of another's failure.
@@ -148,20 +155,20 @@ impl<'a> Worker<'a> {
         party: Option<&Party>,
         on_exchange: impl FnOnce(),
     ) -> Result<()> {
-        let meet_others = || party.map_or(Ok(()), meet);
+        let meet_others = |vote| party.map_or(Ok(()), |party| meet(party, vote).map(drop));
         let mut staged = Staged::default();
         let mut prepare = || {
             self.stage(share, &mut staged)?;
             // All machines have staged their data. The server now stops the application.
-            meet_others()?;
+            meet_others(Vote::object_if(staged.damaged_count > 0))?;
             // The application has stopped.
-            meet_others()?;
+            meet_others(Vote::Proceed)?;
 
             let hold = Hold::take(&self.engine.data_root()?, &staged.transfers())?;
-            staged.check_unused()?;
+            await_unused(&staged)?;
             staged.spare_new_files(|_, target| !share.expects_vacant(target))?;
             // No machine exchanges its data until the targets are unused on all of them.
-            meet_others().map(|()| hold)
+            meet_others(Vote::Proceed).map(|()| hold)
         };
 
         // `prepared` keeps the hold until the exchange is over.
@@ -243,6 +250,18 @@ impl<'a> Worker<'a> {
         let manifest = &Manifest::read(reader)?;
         let engine_root = engine.data_root()?;
         work(&Session { settings, repository, reader, engine, manifest, engine_root, options })
+    }
+}
+
+/// Waits until nothing has a target mounted. A pod without a grace period leaves the API at once,
+/// before its node has killed its containers.
+fn await_unused(staged: &Staged<'_>) -> Result<()> {
+    let began = Instant::now();
+    loop {
+        match staged.check_unused() {
+            Err(_) if began.elapsed() < KILL_TIME => std::thread::sleep(POLL_INTERVAL),
+            outcome => return outcome,
+        }
     }
 }
 

@@ -77,7 +77,7 @@ pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Resu
     let api = || engine.client.containers();
     let stop = || present.iter().try_for_each(|it| Ok(engine.run(api().stop(&it.id, None))?));
     let resume = || present.iter().rev().try_for_each(|it| Ok(engine.run(api().start(&it.id))?));
-    transfers.run(session, state, project, stop, resume)?;
+    let damage = transfers.run(session, state, project, stop, resume)?;
 
     let start = |services| engine.run(draft.start(services, session.settings.verify_timeout));
     let finish = || {
@@ -97,7 +97,8 @@ pub(super) fn to_engine(request: &Request<'_>, saved: &SavedApplication) -> Resu
     let started = start(release.running.keys().cloned().collect());
     drop(lock);
     state.yield_to_releases(|| engine.run(draft.record()))??;
-    started.with_context(|| format!("{project} is restored, but does not run"))
+    started.with_context(|| format!("{project} is restored, but does not run"))?;
+    damage.report()
 }
 
 pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<()> {
@@ -134,7 +135,7 @@ pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<(
     let transfers = place_on_cluster(sources, deployed, &nodes, &mounts)?;
     let stopped = Stopped::of(deployed)?;
     let stop = || stopped.stop(deployed, lease.as_ref());
-    transfers.run(session, state, project, stop, || stopped.resume(deployed))?;
+    let damage = transfers.run(session, state, project, stop, || stopped.resume(deployed))?;
 
     let finish = || {
         let variables = &release.record.variables;
@@ -153,7 +154,8 @@ pub(super) fn to_cluster(request: &Request<'_>, deployed: &Deployed) -> Result<(
     cluster
         .run(draft.release())
         .with_context(|| format!("{project} is restored, but does not run"))?;
-    stopped.remove()
+    stopped.remove()?;
+    damage.report()
 }
 
 fn half_restored(project: &str) -> String {

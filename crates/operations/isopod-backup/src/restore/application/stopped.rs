@@ -29,6 +29,16 @@ pub(crate) struct Stopped {
     pub(crate) container_ids: Vec<String>,
 }
 
+/// The refusal to stop a project whose lock is no longer held. Nothing has been changed.
+#[derive(Debug)]
+pub(super) struct LockLost;
+
+impl std::fmt::Display for LockLost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("another command has taken the project's lock")
+    }
+}
+
 impl Stopped {
     /// Reads a project's note, which is empty unless a restore of the project was interrupted.
     pub(super) fn read(project: &str) -> Result<Self> {
@@ -65,9 +75,10 @@ impl Stopped {
         Ok(note)
     }
 
-    /// Writes the note, and then deletes the noted controllers. Fails if the lease has been lost.
+    /// Writes the note, and then deletes the noted controllers. Fails with [`LockLost`] if the
+    /// lease has been lost.
     pub(super) fn stop(&self, deployed: &Deployed, lease: Option<&Lease>) -> Result<()> {
-        ensure!(lease.is_none_or(Lease::is_held), "another command has taken the project's lock");
+        ensure!(lease.is_none_or(Lease::is_held), LockLost);
         self.write()?;
         deployed.stop(&self.controllers)
     }

@@ -8,12 +8,13 @@ use isopod_kube_client::{Key, Object, Query, Resource};
 
 use super::order::{self, Canceled, Item, Load, Order, Share, Task, Worker};
 use super::saved::{InBackup, SavedApplication};
+use super::stopped::LockLost;
 use super::workloads;
 use crate::cluster::{Cluster, Node, PersistentVolume, PersistentVolumeClaim};
 use crate::hooks::{LOAD_KEY, parse_command};
 use crate::manifest::{Dump, Image, Outcome};
 use crate::remote::{self, Invocation};
-use crate::rendezvous::{Barrier, Party};
+use crate::rendezvous::{Barrier, Party, Vote};
 use crate::restore::{Options, Outline, Session, objects};
 use crate::state::State;
 
@@ -52,6 +53,20 @@ enum Phase {
     Stopping,
     /// Some machines may have replaced their data.
     Exchanging,
+}
+
+/// Whether any machine has restored less than was saved, which only `--accept-damage` allows.
+#[must_use = "the restore must end with `report`"]
+pub(super) struct Damage {
+    is_found: bool,
+}
+
+impl Damage {
+    /// Fails if files were lost. Each machine has named its own.
+    pub(super) fn report(self) -> Result<()> {
+        ensure!(!self.is_found, "the repository has lost the files that are named above");
+        Ok(())
+    }
 }
 
 /// Returns the names under which [`State`] records a project's unfinished restore.
@@ -214,13 +229,14 @@ impl Transfers {
         project: &str,
         stop: impl FnOnce() -> Result<()>,
         resume: impl FnOnce() -> Result<()>,
-    ) -> Result<()> {
+    ) -> Result<Damage> {
         let shares = self.into_shares(session.options);
         let worker = Worker::of(session);
         // An unfinished earlier restore may have left a mix of old and restored data, on which the
         // application must not start.
         let may_resume = state.unfinished_parts().is_disjoint(&parts(project));
         let mut phase = Phase::Staging;
+        let mut damage = Damage { is_found: false };
 
         let results = std::thread::scope(|scope| {
             let (party, others) = Barrier::parties(shares.len());
@@ -231,15 +247,20 @@ impl Transfers {
             }
 
             // `Worker::restore` waits at the same three barriers. At the first, all data is staged.
-            let directed = order::meet(&party).and_then(|()| {
-                phase = Phase::Stopping;
-                stop()?;
+            let directed = order::meet(&party, Vote::Proceed).and_then(|staged| {
+                damage.is_found = staged.has_objection;
+                let stopped = stop();
+                // The command that has the lock now may have removed what `resume` would create.
+                if !stopped.as_ref().is_err_and(anyhow::Error::is::<LockLost>) {
+                    phase = Phase::Stopping;
+                }
+                stopped?;
                 // The application has stopped.
-                order::meet(&party)?;
+                order::meet(&party, Vote::Proceed)?;
                 // The exchange begins at the next barrier, and a crash must find the mark by then.
                 state.begin_restore(&parts(project));
                 // Each machine has checked that nothing uses its targets.
-                order::meet(&party)?;
+                order::meet(&party, Vote::Proceed)?;
                 phase = Phase::Exchanging;
                 Ok(())
             });
@@ -248,7 +269,7 @@ impl Transfers {
             Vec::from_iter(others.chain([directed]))
         });
         if results.iter().all(Result::is_ok) {
-            return Ok(());
+            return Ok(damage);
         }
 
         let causes = results.into_iter().filter_map(Result::err).filter(|it| !it.is::<Canceled>());
