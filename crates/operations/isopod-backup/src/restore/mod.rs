@@ -248,7 +248,8 @@ fn restore_selection(
     is_new_machine: bool,
 ) -> Result<()> {
     let application::Request { session: whole, backup, state, is_confirmed, .. } = *request;
-    let manifest = settings::split_shared_directories(whole.reader, Manifest::read(whole.reader)?)?;
+    let saved = Manifest::read(whole.reader)?;
+    let manifest = settings::split_shared_directories(whole.reader, saved, selection)?;
     let manifest = rename(selection.apply(manifest)?, selection, flags)?;
     manifest.gaps.iter().for_each(|gap| warn(format!("the backup is incomplete: {gap}")));
 

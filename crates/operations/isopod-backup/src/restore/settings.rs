@@ -3,8 +3,10 @@
 use anyhow::Result;
 use isopod_restic::{Error, Reader};
 
+use super::selection::Selection;
 use crate::host_image::HostImage;
 use crate::manifest::{Data, Manifest, Outcome};
+use crate::output::warn;
 
 /// Replaces each directory to which both the host OS image and the machine add files by its entries.
 ///
@@ -13,6 +15,7 @@ use crate::manifest::{Data, Manifest, Outcome};
 pub(super) fn split_shared_directories(
     reader: &Reader<'_>,
     mut manifest: Manifest,
+    selection: &Selection,
 ) -> Result<Manifest> {
     let image = HostImage::of_this_machine();
     for data in std::mem::take(&mut manifest.data) {
@@ -30,9 +33,14 @@ pub(super) fn split_shared_directories(
             entries => entries?,
         };
         let paths = entries.iter().filter_map(|it| Some(data.path.join(it.path.file_name()?)));
-        // A restore resolves its target, so it would overwrite the file that a link points to.
-        let own = paths.filter(|path| !image.owns(path) && !path.is_symlink());
-        manifest.data.extend(own.map(|path| Data { path, size_bytes: None, ..data.clone() }));
+        for path in paths.filter(|path| !image.owns(path)) {
+            // A restore resolves its target, so it would overwrite the file that a link points to.
+            if !path.is_symlink() {
+                manifest.data.push(Data { path, size_bytes: None, ..data.clone() });
+            } else if selection.is_everything() {
+                warn(format!("{} is not restored, since it is a symbolic link", path.display()));
+            }
+        }
     }
     Ok(manifest)
 }
