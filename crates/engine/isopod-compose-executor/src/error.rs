@@ -28,7 +28,7 @@ pub enum Error {
         name: Option<String>,
     },
     /// A step of a plan failed.
-    #[error("cannot {step}")]
+    #[error("cannot {}", action(step))]
     Step {
         /// The step.
         step: Box<Step>,
@@ -66,5 +66,14 @@ pub(crate) type Result<T> = std::result::Result<T, Error>;
 impl Error {
     pub(crate) fn io(action: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         |source| Self::Io { action: action.into(), source }
+    }
+}
+
+/// Describes a step without the reason for taking it, which would read as the cause of its failure.
+fn action(step: &Step) -> String {
+    match step {
+        Step::Recreate { name, .. } => format!("recreate container {name}"),
+        Step::Remove { name, .. } => format!("remove container {name}"),
+        other => other.to_string(),
     }
 }

@@ -25,7 +25,7 @@ use crate::hooks;
 use crate::pre_start::PreStart;
 use crate::probe::await_reachable;
 use crate::supervision::Watch;
-use crate::wait::{Limits, last_check, meets, pause};
+use crate::wait::{Explanation, Limits, last_check, meets, pause};
 
 /// The end of a standby name. No service's container has it, unless by its `container_name`.
 const STANDBY_SUFFIX: &str = ".standby";
@@ -168,7 +168,7 @@ async fn start_successor(
     hooks::post_start(executor, successor).await?;
 
     executor.reporter.report(Event::Waiting(name, service.readiness()));
-    let fault = match await_health(executor, service, successor, limits).await? {
+    let fault = match await_health(executor, replica, successor, limits).await? {
         Some(fault) => Some(fault),
         None => await_reachable(executor, service, successor, old, limits).await?,
     };
@@ -330,11 +330,13 @@ async fn take_over(executor: &Executor<'_>, successor: &str, request: &TakeOver)
 /// Returns the reason if it fails.
 async fn await_health(
     executor: &Executor<'_>,
-    service: &Service,
+    replica: &Replica<'_>,
     id: &str,
     limits: Limits<'_>,
 ) -> Result<Option<String>> {
+    let Replica { service, name, .. } = *replica;
     let began = Instant::now();
+    let mut explanation = Explanation::new(name);
     let monitor = service.duration("deploy.update_config.monitor");
     let mut watch = Watch::new(executor, &service.name, ServiceKind::Server);
     let mut restarts = 0;
@@ -369,8 +371,9 @@ async fn await_health(
             _ if limits.is_late() => {
                 break format!("was not ready in time{}", last_check(state));
             }
-            _ => pause(began).await,
+            _ => explanation.give_if_due(executor, state),
         }
+        pause(began).await;
     };
     Ok(Some(reason))
 }

@@ -27,6 +27,28 @@ pub(crate) struct Limits<'a> {
     pub(crate) canceled: &'a AtomicBool,
 }
 
+/// The one warning that says why a long wait for a container goes on.
+pub(crate) struct Explanation<'a> {
+    container: &'a str,
+    /// It is `None` once the warning has been given.
+    due_at: Option<Instant>,
+}
+
+impl<'a> Explanation<'a> {
+    pub(crate) fn new(container: &'a str) -> Self {
+        Self { container, due_at: Some(Instant::now() + EXPLAIN_AFTER) }
+    }
+
+    pub(crate) fn give_if_due(&mut self, executor: &Executor<'_>, state: &ContainerState) {
+        if self.due_at.is_some_and(|time| Instant::now() > time)
+            && let Some(cause) = obstacle(state)
+        {
+            executor.warn(format!("still waiting for container {}, which {cause}", self.container));
+            self.due_at = None;
+        }
+    }
+}
+
 impl Limits<'_> {
     pub(crate) fn is_canceled(self) -> bool {
         self.canceled.load(Ordering::Relaxed)
@@ -84,7 +106,7 @@ async fn await_condition(
     limits: Limits<'_>,
 ) -> Result<Option<String>> {
     let began = Instant::now();
-    let mut explain_at = Some(began + EXPLAIN_AFTER);
+    let mut explanation = Explanation::new(name);
     let mut watch = Watch::new(executor, service, awaited_kind(condition));
     let mut is_first_look = true;
     loop {
@@ -120,12 +142,7 @@ async fn await_condition(
         }
         is_first_look = false;
 
-        if explain_at.is_some_and(|time| Instant::now() > time)
-            && let Some(cause) = obstacle(&state)
-        {
-            executor.warn(format!("still waiting for container {name}, which {cause}"));
-            explain_at = None;
-        }
+        explanation.give_if_due(executor, &state);
         pause(began).await;
     }
 }

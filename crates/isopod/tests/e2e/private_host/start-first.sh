@@ -31,12 +31,13 @@ serves 2
 
 serving=$(isopod inspect -f '{{.Id}}' shop-web-1)
 VERSION=3 START='ls /no-database' fails 'no-database: No such file' isopod up -d
-VERSION=3 START='sleep 9999' fails 'not ready in time' isopod up -d --wait-timeout 1
+VERSION=3 START='sleep 9999' fails 'shop-web-1: the new container was not ready in time' isopod up -d --wait-timeout 1
 is shop-web-1 names
 
 # A `compose up` that is killed leaves its standby, which the next `up` removes.
-VERSION=3 START='sleep 9999' isopod compose up -d &
+VERSION=3 START='sleep 9999' isopod compose up -d 2>waiting &
 await is true isopod inspect -f '{{.State.Running}}' shop-web-1.standby
+await grep -q 'still waiting for container shop-web-1, which is not healthy yet' waiting
 kill -KILL $!
 wait $! || :
 VERSION=2 isopod up -d
