@@ -36,6 +36,8 @@ pub(crate) fn connect(flags: &Parsed, user: Option<&str>) -> Result<(Api, String
 
     if let Some(server) = flags.get("server") {
         server.trim_end_matches('/').clone_into(&mut config.server);
+        // Otherwise the client would fail over if this is the kubeconfig's own server.
+        config.source = None;
     }
     if flags.on("insecure-skip-tls-verify") {
         config.is_insecure = true;
