@@ -30,15 +30,18 @@ use shell::{Shell, write_file};
 const SETTINGS: &str = "/etc/isopod/server.yaml.d/50-cluster-add.yaml";
 const ACME_CA_FILE: &str = "/etc/isopod/acme-ca.crt";
 const CLOCK_SKEW_MAX_S: i64 = 30;
+/// A part of the error with which a removed server ends.
+const REMOVED: &str = "was removed from the cluster";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Prints the time, the node's default name, and a checksum of the cluster's CA.
+/// Prints the time, the node's default name, a checksum of the cluster's CA, and whether it has a store.
 const SURVEY: &str = r#"date +%s
 # A node keeps its name when the host name changes.
 kept=$(sed -n 's/^ *"name": *"\([^"]*\)".*/\1/p' "$data/agent/identity.json" 2>/dev/null || :)
 echo "${kept:-$(uname -n)}"
 if [ -f "$data/server/pki/ca.crt" ]; then cksum <"$data/server/pki/ca.crt"
-elif [ -d "$data/agent/cred" ]; then echo agent; else echo; fi"#;
+elif [ -d "$data/agent/cred" ]; then echo agent; else echo; fi
+if [ -d "$data/server/store" ]; then echo store; else echo none; fi"#;
 
 /// Starts the server, or with `restart=1` starts it again. Without a service manager it runs until
 /// a reboot.
@@ -99,6 +102,8 @@ struct Machine {
     clock_offset_s: RangeInclusive<i64>,
     /// The part that it has in a cluster, by its data directory.
     role: Option<Role>,
+    /// Whether it has a member of the cluster's store, which may have been removed from the group.
+    has_store: bool,
     configuration: Configuration,
 }
 
@@ -190,7 +195,7 @@ async fn survey(shell: Shell) -> Result<Machine> {
     let answer = shell.run(&configuration.with_paths(SURVEY)).await?;
     let after_s = Timestamp::now().seconds();
 
-    let [time, default_name, role] = Vec::from_iter(answer.lines())[..] else {
+    let [time, default_name, role, store] = Vec::from_iter(answer.lines())[..] else {
         bail!("unexpected answer from {shell}");
     };
     let time_s: i64 = time.parse().with_context(|| format!("cannot read the clock of {shell}"))?;
@@ -198,6 +203,7 @@ async fn survey(shell: Shell) -> Result<Machine> {
         name: configuration.value("node-name").unwrap_or(default_name).to_ascii_lowercase(),
         clock_offset_s: time_s - after_s..=time_s - before_s,
         role: Role::parse(role),
+        has_store: store == "store",
         configuration,
         shell,
     })
@@ -446,8 +452,17 @@ async fn await_node(
 
     let began = Instant::now();
     while !status(first).await.nodes.iter().any(is_ready) {
+        // Without its old store a machine joins anew, and its log may still have an earlier refusal.
+        if machine.has_store {
+            ensure!(
+                !last_output(machine).await.contains(REMOVED),
+                "{} has the data of a server that {REMOVED}. Copy what you need from it, delete it \
+                 with `isopod uninstall --purge` there, and run this again",
+                machine.shell
+            );
+        }
         if began.elapsed() > timeout {
-            let log = machine.shell.run(&with_service_manager_test(LOG)).await.unwrap_or_default();
+            let log = last_output(machine).await;
             let lines =
                 log.lines().map(|line| format!("\n  {}", isopod_command::output::sanitize(line)));
             bail!(
@@ -463,6 +478,11 @@ async fn await_node(
     say(&format!("{} is ready", machine.name))
 }
 
+/// Returns the end of a server's log. It only explains a failure, so it is empty if it cannot be read.
+async fn last_output(machine: &Machine) -> String {
+    machine.shell.run(&with_service_manager_test(LOG)).await.unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -474,6 +494,7 @@ mod tests {
             name: name.to_owned(),
             clock_offset_s: offset_s - 5..=offset_s,
             role: Role::parse(role),
+            has_store: false,
             configuration: Configuration::default(),
         };
 
