@@ -1,33 +1,64 @@
-//! Removes the program, if this process was started from the package or the tarball.
+//! Removes the program, if this process was started from `/usr/bin`.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use isopod_client::ServiceManager;
 
 use crate::files::ignore_missing;
 use crate::phase::Step;
 use crate::units;
 
 const PROGRAM: &str = "/usr/bin/isopod";
+const TOOLBOX: &str = "/usr/bin/isobox";
+const UNIT_DIRECTORY: &str = "/usr/lib/systemd/system";
+/// Beside a program without a package or a manifest, this marks an installation over SSH.
+const ENGINE_UNIT: &str = "/usr/lib/systemd/system/isopod.service";
 /// The tarball's files and its own directories, one path a line, each before its parent.
 const MANIFEST: &str = "/usr/share/isopod/files";
 
 /// Returns the step that removes the program.
 pub(crate) fn survey() -> Result<Option<Step>> {
-    if std::env::current_exe().context("cannot find this program")? != Path::new(PROGRAM) {
+    let own = std::env::current_exe().context("cannot find this program")?;
+    let is_part_of_os = ServiceManager::detect() == Some(ServiceManager::HostOs);
+    if own != Path::new(PROGRAM) || is_part_of_os {
         return Ok(None);
     }
 
     let owner = Command::new("dpkg-query").args(["--search", PROGRAM]).output();
-    if owner.is_ok_and(|output| output.stdout.starts_with(b"isopod:")) {
-        return Ok(Some(Step::new("remove the package isopod", remove_package)));
+    match owner.as_ref().map(|output| output.stdout.as_slice()) {
+        Ok(line) if line.starts_with(b"isopod:") => {
+            return Ok(Some(Step::new("remove the package isopod", remove_package)));
+        }
+        // No package has it, or the host has no dpkg.
+        Ok([]) | Err(_) => {}
+        Ok(_other_package) => return Ok(None),
     }
 
-    let Ok(manifest) = fs::read_to_string(MANIFEST) else { return Ok(None) };
-    let description = format!("delete {PROGRAM} and the other files in {MANIFEST}");
-    Ok(Some(Step::new(description, move || remove_files(&manifest))))
+    let (description, paths) = match fs::read_to_string(MANIFEST) {
+        Ok(manifest) => (
+            format!("delete {PROGRAM} and the other files in {MANIFEST}"),
+            Vec::from_iter(manifest.lines().map(PathBuf::from)),
+        ),
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            return Err(error).with_context(|| format!("cannot read {MANIFEST}"));
+        }
+        Err(_) if Path::new(ENGINE_UNIT).exists() => (
+            format!("delete {PROGRAM}, {TOOLBOX} and isopod's units in {UNIT_DIRECTORY}"),
+            installed_over_ssh(),
+        ),
+        Err(_) => return Ok(None),
+    };
+    Ok(Some(Step::new(description, move || remove_files(&paths))))
+}
+
+/// Returns the files that `--install` and `cluster add` put on a machine. They write no manifest.
+fn installed_over_ssh() -> Vec<PathBuf> {
+    let units = units::UNITS.iter().map(|name| Path::new(UNIT_DIRECTORY).join(name));
+    Vec::from_iter(units.chain([TOOLBOX, PROGRAM].map(PathBuf::from)))
 }
 
 fn remove_package() -> Result<()> {
@@ -41,11 +72,13 @@ fn remove_package() -> Result<()> {
     Ok(())
 }
 
-fn remove_files(manifest: &str) -> Result<()> {
-    let mut paths = Vec::from_iter(manifest.lines().map(PathBuf::from));
-    // Both are needed to repeat an interrupted run.
-    let is_last =
-        |path: &PathBuf| path == Path::new(PROGRAM) || Path::new(MANIFEST).starts_with(path);
+fn remove_files(paths: &[PathBuf]) -> Result<()> {
+    let mut paths = paths.to_vec();
+    // The program and its marks are needed to repeat an interrupted run.
+    let is_last = |path: &PathBuf| {
+        [PROGRAM, ENGINE_UNIT].map(Path::new).contains(&path.as_path())
+            || Path::new(MANIFEST).starts_with(path)
+    };
     paths.sort_by_key(is_last);
 
     for path in paths {

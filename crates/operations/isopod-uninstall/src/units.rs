@@ -11,7 +11,7 @@ use crate::installation::Installation;
 use crate::phase::Step;
 
 /// The units in the order of stopping: the engine's come after those that use it.
-const UNITS: [&str; 6] = [
+pub(crate) const UNITS: [&str; 6] = [
     "isopod-backup.timer",
     "isopod-backup.service",
     "isopod-server.service",

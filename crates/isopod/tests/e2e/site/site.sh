@@ -156,6 +156,10 @@ upgrade() {
     says "$started" on a isopod inspect -f '{{.State.StartedAt}}' shop-web-1
     fails 'no upgrade to take back' at a site upgrade --rollback
     fails 'at least 5s' at a site upgrade --timeout 1s
+
+    at a uninstall --yes
+    is_left() { on a sh -c 'ls /usr/bin /usr/lib/systemd/system | grep -E "^iso(pod|box)"'; }
+    if is_left; then return 1; fi
 }
 
 cluster() {
