@@ -29,6 +29,7 @@ use super::MOVED_TO_ENGINE;
 use super::maintenance::Pages;
 use super::record::Plan;
 use crate::commands::delete;
+use crate::image_name::has_id_tag;
 
 const BINDING_TIMEOUT: Duration = Duration::from_secs(120);
 const POD_TIMEOUT: Duration = Duration::from_secs(300);
@@ -95,7 +96,12 @@ pub(super) async fn healthy_claims(client: &Client, plan: &Plan) -> Result<BTree
 
 /// Fails if a pod that is no service of the project mounts one of its claims.
 pub(super) async fn ensure_no_other_user(client: &Client, plan: &Plan) -> Result<()> {
-    match user(client, plan, |pod| pod.label(WORKLOAD_LABEL).is_some()).await? {
+    // Another project in the namespace may mount a claim as an external volume.
+    let project = label_value(&plan.project);
+    let is_service = |pod: &Pod| {
+        pod.label(WORKLOAD_LABEL).is_some() && pod.label(PROJECT_LABEL) == Some(&project)
+    };
+    match user(client, plan, is_service).await? {
         Some(pod) => bail!("the pod {} uses a claim of the project; end it first", pod.name()),
         None => Ok(()),
     }
@@ -136,7 +142,7 @@ pub(super) async fn deploy(client: &Client, plan: &Plan) -> Result<()> {
 
         let controller: Controller = view(release.controller());
         let image = controller.image();
-        change.built_images.extend(image.contains(":id-").then(|| image.to_owned()));
+        change.built_images.extend(has_id_tag(image).then(|| image.to_owned()));
         change.application.services.push(component);
     }
 

@@ -53,6 +53,7 @@ pub(super) const MOVED_TO_ENGINE: &str = "isopod.io/data-is-on-engine";
 const QUESTION: &str = "It is down for a moment. Move it?";
 /// The time that a server gets to take a request.
 const PICKUP_TIMEOUT: Duration = Duration::from_secs(60);
+const NOTICE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The flags that describe the claims which a move to the cluster creates.
 const CLAIM_FLAGS: [&str; 2] = ["storage-class", "volume-size"];
@@ -243,7 +244,9 @@ async fn follow_last(flags: &Parsed) -> Result<()> {
                     "{name} has never been moved to another machine, and no cluster answers"
                 )),
             });
-            return follow(&connection?.client, &name).await;
+            let client = &connection?.client;
+            await_end_if_confined(client, flags, &name).await?;
+            return follow(client, &name).await;
         }
     };
     if !last.is_under_way()
@@ -260,6 +263,24 @@ async fn follow_last(flags: &Parsed) -> Result<()> {
         }
     }
     last.follow().await
+}
+
+/// Waits until a project's notice is gone, if the user cannot read the record of its move.
+async fn await_end_if_confined(client: &Client, flags: &Parsed, project: &str) -> Result<()> {
+    let is_confined = Move::read(client, project).await.is_err_and(|error| is_forbidden(&error));
+    let namespace = Address::from_flags(flags)?.query(project).namespace;
+    if !is_confined || !notice::is_posted(client, project, &namespace).await? {
+        return Ok(());
+    }
+
+    writeln!(stderr(), "Waiting for the move of {project}")?;
+    while notice::is_posted(client, project, &namespace).await? {
+        tokio::time::sleep(NOTICE_POLL_INTERVAL).await;
+    }
+    bail!(
+        "the move of {project} has ended, but this user may not read its outcome; `isopod compose ps` \
+         shows what runs"
+    )
 }
 
 fn place(plan: &record::Plan) -> String {
