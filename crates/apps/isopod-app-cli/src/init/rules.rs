@@ -14,6 +14,10 @@ const DATABASES: [&str; 6] = ["mariadb", "mongo", "mysql", "postgres", "redis", 
 const POSTGRES_CHECK: &str = r#"{test: "pg_isready -h localhost", interval: 5s, start_period: 2m}"#;
 const POSTGRES_DUMP: &str =
     r#"{isopod.io/backup-command: 'pg_dumpall -U "$${POSTGRES_USER:-postgres}"'}"#;
+/// MariaDB's temporary server has no TCP port either. `ping` succeeds even if the server refuses the login.
+const MARIADB_CHECK: &str =
+    r#"{test: "mariadb-admin -h 127.0.0.1 ping", interval: 5s, start_period: 2m}"#;
+const DUMP_LABEL: &str = "isopod.io/backup-command";
 
 /// A compose file as it is written, before interpolation.
 #[derive(Deserialize)]
@@ -205,21 +209,35 @@ impl ServiceAdvice<'_> {
         }
 
         // Other vendors' images, and servers with their own command, may have other accounts and ports.
-        let is_stock_postgres = database == "postgres"
-            && service.image == service.short_image()
+        let is_stock = service.image == service.short_image()
             && !service.has("command")
             && !service.has("extends");
+        let is_stock_postgres = is_stock && database == "postgres";
         if is_stock_postgres {
             self.add("init", "true", "PostgreSQL takes a killed health check for a crash");
-            self.add("healthcheck", POSTGRES_CHECK, "let releases wait for the database");
-            self.add("labels", POSTGRES_DUMP, "put a dump into each backup");
-            self.note_if_lacking("labels", "isopod.io/backup-command");
         }
 
-        // A check that the user has disabled is not overwritten.
-        let is_check_added = is_stock_postgres && !service.has("healthcheck");
-        if service.health_check().is_none() && !is_check_added {
-            self.note("give it a health check over TCP");
+        let check = match database {
+            "postgres" if is_stock => Some(POSTGRES_CHECK),
+            "mariadb" if is_stock => Some(MARIADB_CHECK),
+            _ => None,
+        };
+        match check {
+            // A check that the user has disabled is not overwritten.
+            Some(check) if !service.has("healthcheck") => {
+                self.add("healthcheck", check, "let releases wait for the database");
+            }
+            _ if service.health_check().is_none() => self.note("give it a health check over TCP"),
+            _ => {}
+        }
+
+        // The command for any other database depends on how its password is passed.
+        let has_dump = service.others.get("labels").is_some_and(|it| mentions(it, DUMP_LABEL));
+        let is_cache = ["redis", "valkey"].contains(&database);
+        if is_stock_postgres && !service.has("labels") {
+            self.add("labels", POSTGRES_DUMP, "put a dump into each backup");
+        } else if !has_dump && !is_cache {
+            self.note(&format!("add `{DUMP_LABEL}` to its `labels`, as the guides show"));
         }
     }
 
@@ -231,6 +249,14 @@ impl ServiceAdvice<'_> {
             &format!("{{domain: {domain:?}, port: {port}}}"),
             "serve the domain with HTTPS",
         );
+
+        // The author of an image that is built here knows where it writes.
+        let may_keep_files = !["build", "extends", "volumes"].iter().any(|it| service.has(it));
+        if may_keep_files {
+            self.note(
+                "if its image stores files, such as uploads, give it a named volume for them",
+            );
+        }
 
         // The proxy takes over the HTTP port and HTTPS. Any other port must stay published.
         let is_proxied = |entry: &Value| [Some(*port), Some(443)].contains(&container_port(entry));
@@ -304,8 +330,7 @@ impl ServiceAdvice<'_> {
 
     /// Adds a note if the user has written `field`, but without `setting`.
     fn note_if_lacking(&mut self, field: &str, setting: &str) {
-        if self.service.others.get(field).is_some_and(|value| !value.to_string().contains(setting))
-        {
+        if self.service.others.get(field).is_some_and(|value| !mentions(value, setting)) {
             self.note(&format!("add `{setting}` to its `{field}`, as the guides show"));
         }
     }
@@ -317,6 +342,11 @@ impl ServiceAdvice<'_> {
     fn note(&mut self, text: &str) {
         self.advice.notes.push(format!("{}: {text}", self.name));
     }
+}
+
+/// Reports whether a field has a setting, in whichever form it is written.
+fn mentions(field: &Value, setting: &str) -> bool {
+    field.to_string().contains(setting)
 }
 
 /// Reports whether a variable holds a password that is not interpolated.
@@ -381,6 +411,40 @@ mod tests {
                 let is_noted = advise("db", image).notes.iter().any(|it| it.contains("over TCP"));
                 assert_eq!(is_noted, !is_enabled, "{image} with {check}");
             }
+        }
+    }
+
+    #[test]
+    fn each_database_gets_a_check_and_a_dump_or_a_note() {
+        for (service, added, noted) in [
+            ("{image: 'postgres:17'}", "healthcheck labels", ""),
+            ("{image: 'postgres:17', labels: [a=b]}", "healthcheck", "backup-command"),
+            ("{image: 'mariadb:11'}", "healthcheck", "backup-command"),
+            ("{image: 'mariadb:11', labels: [isopod.io/backup-command=x]}", "healthcheck", ""),
+            ("{image: 'vendor/mariadb:11'}", "", "TCP backup-command"),
+            ("{image: 'redis:8'}", "", "TCP"),
+        ] {
+            let advice = advise_with_front(&format!("services:\n  db: {service}\n"));
+            for field in ["healthcheck", "labels"] {
+                let is_added = advice.edits.iter().any(|it| it.field == field);
+                assert_eq!(is_added, added.contains(field), "{field} for {service}");
+            }
+            for subject in ["TCP", "backup-command"] {
+                let is_noted = advice.notes.iter().any(|it| it.contains(subject));
+                assert_eq!(is_noted, noted.contains(subject), "{subject} for {service}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_image_of_others_may_need_a_volume() {
+        for (service, expected) in [
+            ("{image: app}", true),
+            ("{build: .}", false),
+            ("{image: app, volumes: ['a:/a']}", false),
+        ] {
+            let notes = advise_with_front(&format!("services:\n  web: {service}\n")).notes;
+            assert_eq!(notes.iter().any(|it| it.contains("named volume")), expected, "{service}");
         }
     }
 
