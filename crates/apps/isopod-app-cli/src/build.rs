@@ -98,7 +98,7 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
         let push = flags.on("push") && service.text("image").is_some();
         let built = if push || platforms.len() > 1 {
-            images.build_on(&session, service, &platforms, push).await.map(drop)
+            images.build_on_engine(service, &platforms, push).await
         } else {
             images.provide(service, &platforms).await
         };
@@ -107,6 +107,11 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     }
 
     if let Some(path) = flags.get("image-ids") {
+        // dockerd need not keep an image that it has pushed, or one for other platforms.
+        let names = order.iter().map(|service| project.image_of(service));
+        for name in names.filter(|name| images.built_id(name).is_none()) {
+            warn(format!("--image-ids leaves out {name}: the engine does not have what was built"));
+        }
         let ids = serde_json::to_vec(&*images.built.borrow())?;
         std::fs::write(path, ids).with_context(|| format!("write {path}"))?;
     }
@@ -204,6 +209,18 @@ impl<'a> Images<'a> {
         let Ok(image) = self.session.client.images().inspect(id).await else { return false };
         self.built.borrow_mut().insert(self.project.image_of(service), image.id);
         true
+    }
+
+    /// Builds an image on the session's engine itself, and records its ID.
+    async fn build_on_engine(
+        &self,
+        service: &Service,
+        platforms: &[String],
+        push: bool,
+    ) -> Result<()> {
+        let id = self.build_on(self.session, service, platforms, push).await?;
+        self.record(service, &id).await;
+        Ok(())
     }
 
     /// Builds an image for the session's engine: on this machine, if that engine is behind SSH.
@@ -321,9 +338,9 @@ impl<'a> Images<'a> {
 
     /// Returns this machine's engine, if it should build for the session's, which is behind SSH.
     async fn local_builder(&self, service: &Service) -> Option<Rc<Session>> {
-        let is_off =
+        let must_build_on_server =
             self.project.environment.get("ISOPOD_REMOTE_BUILD").is_some_and(|it| is_true(it));
-        if !self.session.client.endpoint.is_ssh() || is_off {
+        if !self.session.client.endpoint.is_ssh() || must_build_on_server {
             return None;
         }
 
