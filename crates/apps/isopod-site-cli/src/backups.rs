@@ -57,7 +57,7 @@ pub(crate) static SET: Action = Action {
     names: &["backups set"],
     usage: "[OPTIONS] [REPOSITORY]",
     summary: "Set up the site's backups, or change them",
-    details: "REPOSITORY is a folder of the server, sftp:[USER@]HOST:PATH, s3:HOST/BUCKET[/PREFIX] or rest:URL. It is created if it is new, and tested from every server. Settings that are not given stay as they are, also those of a hand-written backup.yaml. A first set-up with --password-file gets no default retention.",
+    details: "REPOSITORY is a folder of the server, sftp:[USER@]HOST:PATH, s3:HOST/BUCKET[/PREFIX] or rest:URL. It is created if it is new, and tested from every server. Settings that are not given stay as they are, also those of a hand-written backup.yaml, but for its ages, which follow the schedule. A first set-up with --password-file gets no default retention.",
     examples: &[
         (
             "backups set -H ssh://me@a --recovery-file ~/a.recovery sftp:nas:/backups",

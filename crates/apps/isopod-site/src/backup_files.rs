@@ -26,7 +26,7 @@ const HEADER: &str =
 /// The end of the variables that the user has written.
 const VARIABLES_MARK: &str = "# `isopod site backups set` writes the rest of this file.\n";
 
-type Keys = BTreeMap<String, Value>;
+pub(crate) type Keys = BTreeMap<String, Value>;
 
 /// Fails if a hand-written file has another repository or retention than the site. Only a command
 /// on this machine may replace those, since a shorter retention deletes backups.
