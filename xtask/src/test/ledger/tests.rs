@@ -187,6 +187,15 @@ fn a_prerequisite_runs_first_even_if_it_has_passed_and_its_failure_holds_back_th
 }
 
 #[test]
+fn a_prerequisite_precedes_all_entries_unless_there_is_a_budget() {
+    let repository = repository();
+    let plan = format!("{PLAN}{RULES}after build/programs demo/store\n");
+    repository.write("xtask/test-plan.txt", &plan);
+    assert_eq!(run_steps(&repository, "--filter demo/ --budget 5h"), "engine programs store");
+    assert_eq!(run_steps(&repository, "--filter demo/"), "programs engine store");
+}
+
+#[test]
 fn an_entry_waits_for_a_prerequisite_that_does_not_fit_the_budget() {
     let repository = repository();
     repository.write("xtask/test-plan.txt", &format!("{PLAN}{RULES}after build/programs demo/*\n"));
