@@ -4,6 +4,7 @@
 //! The machine runs a copy of this test program. `ISOPOD_TEST_ONLY` selects cases by a part of
 //! their names, or several parts with spaces between them.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::Path;
 use std::process::Command;
@@ -25,6 +26,8 @@ const SOURCES: [&str; 5] = [
     "scripts",
     NAT_SCRIPT,
 ];
+/// The variables that name the folders with earlier releases, for the cases in `upgrade.txt`.
+const RELEASES: [&str; 2] = ["ISOPOD_RELEASED", "ISOPOD_RELEASED_APPS"];
 const PACKAGES: [&str; 15] = [
     "bind9-dnsutils",
     "curl",
@@ -64,22 +67,34 @@ impl Tier {
     }
 }
 
-pub(crate) fn tests() -> Vec<Test> {
-    vec![
+pub(crate) fn tests() -> Result<Vec<Test>> {
+    let mut tests = vec![
         Test::new("long::debian::one_node", |test| run_on_one_node(test, Tier::Default)),
         Test::new("long::debian::one_node_long", |test| run_on_one_node(test, Tier::Long)),
-        Test::new("long::debian::hosts", |test| run_on_hosts(test, Tier::Default)),
-        Test::new("long::debian::hosts_long", |test| run_on_hosts(test, Tier::Long)),
+        Test::new("long::debian::hosts", |test| {
+            run_cases(test, Tier::Default, "hosts::", hosts::cases()?)
+        }),
         Test::new("long::debian::agents_behind_nat", run_behind_nat),
-    ]
+    ];
+
+    // Together, the long cases on simulated hosts would take longer than the runner allows a test.
+    let mut long = hosts::cases()?;
+    long.retain(|case| Tier::of(case) == Some(Tier::Long));
+    for file in BTreeSet::from_iter(long.iter().map(file_of)) {
+        let cases = Vec::from_iter(long.iter().filter(|case| file_of(case) == file).cloned());
+        tests.push(Test::new(format!("long::debian::hosts_long::{file}"), move |test| {
+            run_cases(test, Tier::Long, "hosts::", cases.clone())
+        }));
+    }
+    Ok(tests)
+}
+
+fn file_of(case: &Case) -> &str {
+    case.name.split_once('/').map_or(&case.name, |(file, _)| file)
 }
 
 fn run_on_one_node(test: &str, tier: Tier) -> Result<()> {
     run_cases(test, tier, "", isopod_cluster_suite::cases()?)
-}
-
-fn run_on_hosts(test: &str, tier: Tier) -> Result<()> {
-    run_cases(test, tier, "hosts::", hosts::cases()?)
 }
 
 /// Runs one tier of `cases`, whose tests' names begin with `prefix`.
@@ -95,9 +110,10 @@ fn run_cases(test: &str, tier: Tier, prefix: &str, mut cases: Vec<Case>) -> Resu
         Tier::Default => CASE_SECONDS,
         Tier::Long => LONG_CASE_SECONDS,
     };
+    let releases = RELEASES.map(|variable| format!("{variable}=/srv/{variable}")).join(" ");
     let mut failed = Vec::new();
     for name in names {
-        let script = format!("ISOPOD_BIN=/srv/isopod /srv/suite --exact {name}");
+        let script = format!("{releases} ISOPOD_BIN=/srv/isopod /srv/suite --exact {name}");
         match machine.run_within(seconds, "root", &script) {
             Ok(output) if output.ends_with("1 passed, 0 failed") => continue,
             Ok(output) => writeln!(std::io::stderr(), "{output}")?,
@@ -133,6 +149,9 @@ fn boot(test: &str) -> Result<Option<Debian>> {
     // Debian's package would also start dockerd. The swarm's cases need only the client.
     let docker = peer("docker").context("needs the docker command")?;
     std::fs::copy(docker, files.path().join("docker"))?;
+    for variable in RELEASES {
+        copy_release(variable, files.path())?;
+    }
     copy_sources(&files.path().join("repository"))?;
     let machine = Debian::boot_large("bookworm", &PACKAGES, files.path())?;
 
@@ -158,6 +177,17 @@ fn copy_sources(target: &Path) -> Result<()> {
     let mut copy = Command::new("cp");
     copy.current_dir(REPOSITORY).args(["-a", "--parents"]).args(SOURCES).arg(target);
     let output = Limited::HANG.output(&mut copy)?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
+}
+
+/// Copies an earlier release, if it has been built. Without it, only the cases that need it fail.
+fn copy_release(variable: &str, files: &Path) -> Result<()> {
+    let Some(folder) = std::env::var_os(variable).filter(|it| Path::new(it).is_dir()) else {
+        return Ok(());
+    };
+    let mut copy = Command::new("cp");
+    let output = Limited::HANG.output(copy.arg("-a").arg(folder).arg(files.join(variable)))?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }

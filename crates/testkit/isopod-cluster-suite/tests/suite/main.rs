@@ -22,7 +22,7 @@ fn main() -> Result<ExitCode> {
     for case in hosts::cases()? {
         tests.push(as_root(format!("hosts::{}", case.test_name()), case, hosts::run));
     }
-    tests.extend(debian::tests());
+    tests.extend(debian::tests()?);
     tests.extend(peers::tests());
     harness::run(tests)
 }
