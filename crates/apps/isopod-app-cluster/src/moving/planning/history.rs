@@ -139,6 +139,20 @@ impl Planner<'_> {
         Ok(tags)
     }
 
+    /// Adds a row for each service that the checkout defines otherwise than the release that runs, as
+    /// after a rollback. The move deploys the checkout's definition.
+    pub(super) fn plan_changes(&self, rows: &mut BTreeSet<String>) {
+        let Some(current) = self.record.as_ref().and_then(Record::current_release) else { return };
+        for name in current.services.keys() {
+            if self.project.service(name).is_some() && !self.defines_as_in(current, name) {
+                rows.insert(format!(
+                    "change\tservice {name}\tit gets this checkout's settings, not those of release {}",
+                    current.number
+                ));
+            }
+        }
+    }
+
     /// Reports whether the checkout gives a service the definition that it has in a release.
     fn defines_as_in(&self, release: &Release, service: &str) -> bool {
         let Some(definition) = self.project.service(service) else { return false };

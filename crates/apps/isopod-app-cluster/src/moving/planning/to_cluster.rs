@@ -61,6 +61,7 @@ impl Planner<'_> {
         let Proposal { plan, rows, .. } = proposal;
         self.plan_claims(&mut application, plan).await?;
         self.plan_services(&application, plan, rows).await?;
+        self.plan_changes(rows);
 
         for (claim, data) in &plan.transfers {
             rows.insert(format!("copy\t{data}\tto the claim {claim} on node {}", plan.node));
