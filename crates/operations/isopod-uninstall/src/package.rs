@@ -19,6 +19,9 @@ const UNIT_DIRECTORY: &str = "/usr/lib/systemd/system";
 const ENGINE_UNIT: &str = "/usr/lib/systemd/system/isopod.service";
 /// The tarball's files and its own directories, one path a line, each before its parent.
 const MANIFEST: &str = "/usr/share/isopod/files";
+/// The commands that succeed if a package owns the file that follows.
+const OWNER_QUERIES: [(&str, &[&str]); 2] =
+    [("rpm", &["--query", "--file"]), ("pacman", &["--query", "--owns"])];
 
 /// Returns the step that removes the program.
 pub(crate) fn survey() -> Result<Option<Step>> {
@@ -38,6 +41,10 @@ pub(crate) fn survey() -> Result<Option<Step>> {
         Ok(_other_package) => return Ok(None),
     }
 
+    if is_in_foreign_package() {
+        return Ok(None);
+    }
+
     let (description, paths) = match fs::read_to_string(MANIFEST) {
         Ok(manifest) => (
             format!("delete {PROGRAM} and the other files in {MANIFEST}"),
@@ -53,6 +60,16 @@ pub(crate) fn survey() -> Result<Option<Step>> {
         Err(_) => return Ok(None),
     };
     Ok(Some(Step::new(description, move || remove_files(&paths))))
+}
+
+/// Reports whether a package manager other than dpkg has installed the program. isopod publishes no
+/// such package, so its removal is left to that manager.
+fn is_in_foreign_package() -> bool {
+    OWNER_QUERIES.iter().any(|(manager, arguments)| {
+        let query = Command::new(manager).args(*arguments).arg(PROGRAM).output();
+        // A manager that cannot start is not installed, and owns nothing.
+        query.is_ok_and(|output| output.status.success())
+    })
 }
 
 /// Returns the files that `--install` and `cluster add` put on a machine. They write no manifest.

@@ -157,6 +157,13 @@ upgrade() {
     fails 'no upgrade to take back' at a site upgrade --rollback
     fails 'at least 5s' at a site upgrade --timeout 1s
 
+    # A program that belongs to an RPM package stays.
+    says 'delete /usr/bin/isopod' at a uninstall --dry-run
+    on a ln -sf true /usr/bin/rpm
+    plan=$(at a uninstall --dry-run)
+    [[ $plan != *'delete /usr/bin/isopod'* ]]
+    on a rm /usr/bin/rpm
+
     at a uninstall --yes
     is_left() { on a sh -c 'ls /usr/bin /usr/lib/systemd/system | grep -E "^iso(pod|box)"'; }
     if is_left; then return 1; fi
