@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_base::units::parse_duration;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text, typed};
 use isopod_site::calls::{Call, Survey};
 use isopod_site::document;
@@ -41,6 +42,21 @@ const RETENTION_FLAGS: &[Flag] = &[
     typed("keep-yearly", ' ', "uint16", "Keep the newest backup of this many years"),
 ];
 
+const AGE_FLAGS: &[Flag] = &[
+    typed(
+        "max-age",
+        ' ',
+        "duration",
+        "Age at which the last backup is late; 0 for never, or auto to follow the schedule (at first: auto)",
+    ),
+    typed(
+        "max-node-age",
+        ' ',
+        "duration",
+        "Greatest age of the backup that covers another node's claims, or auto (at first: auto)",
+    ),
+];
+
 const EXCLUSION_FLAGS: &[Flag] = &[
     list("exclude", ' ', "Data to leave out, as for `isopod backup`; replaces the list"),
     list("exclude-files", ' ', "Files to leave out, as for `isopod backup`; replaces the list"),
@@ -57,7 +73,7 @@ pub(crate) static SET: Action = Action {
     names: &["backups set"],
     usage: "[OPTIONS] [REPOSITORY]",
     summary: "Set up the site's backups, or change them",
-    details: "REPOSITORY is a folder of the server, sftp:[USER@]HOST:PATH, s3:HOST/BUCKET[/PREFIX] or rest:URL. It is created if it is new, and tested from every server. Settings that are not given stay as they are, also those of a hand-written backup.yaml, but for its ages, which follow the schedule. A first set-up with --password-file gets no default retention.",
+    details: "REPOSITORY is a folder of the server, sftp:[USER@]HOST:PATH, s3:HOST/BUCKET[/PREFIX] or rest:URL. It is created if it is new, and tested from every server. Settings that are not given stay as they are, also those of a hand-written backup.yaml. A first set-up with --password-file gets no default retention.",
     examples: &[
         (
             "backups set -H ssh://me@a --recovery-file ~/a.recovery sftp:nas:/backups",
@@ -65,7 +81,7 @@ pub(crate) static SET: Action = Action {
         ),
         ("backups set -H ssh://me@a --schedule @hourly --keep-hourly 24", "Back up more often"),
     ],
-    flags: &[server::FLAGS, SET_FLAGS, RETENTION_FLAGS, EXCLUSION_FLAGS],
+    flags: &[server::FLAGS, SET_FLAGS, RETENTION_FLAGS, AGE_FLAGS, EXCLUSION_FLAGS],
     operands: Operands::AtMost(1),
     run: |site, flags| set(&site, &flags),
     ..Action::DEFAULT
@@ -95,15 +111,19 @@ pub(crate) static RECOVER: Action = Action {
 };
 
 fn set(site: &Site, flags: &Parsed) -> Result<()> {
-    let Survey { record, manual_backups, retention, .. } = site.call(Call::Survey)?;
+    let Survey { record, manual_backups, retention, manual_ages, .. } = site.call(Call::Survey)?;
     let stored = record.backups;
     let first = || {
         let blank = Backups { options: retention, ..Backups::new(Access::default()) };
         with_default_retention(blank, flags)
     };
     let mut backups = stored.clone().or(manual_backups).unwrap_or_else(first);
+    if stored.is_none() {
+        backups.chosen_ages = manual_ages;
+    }
     edit_access(&mut backups.access, flags)?;
     edit_policy(&mut backups, flags)?;
+    edit_ages(&mut backups, flags)?;
 
     let file = flags.get("recovery-file").map(RecoveryFile::new);
     match &file {
@@ -187,6 +207,22 @@ fn edit_policy(backups: &mut Backups, flags: &Parsed) -> Result<()> {
         backups.options.insert(flag.long.to_owned(), patterns.cloned().collect());
     }
     backups.timetable().map(drop).context("invalid --schedule or --time-zone")
+}
+
+fn edit_ages(backups: &mut Backups, flags: &Parsed) -> Result<()> {
+    for key in AGE_FLAGS.iter().map(|flag| flag.long) {
+        match flags.get(key) {
+            None => {}
+            Some("auto") => {
+                backups.chosen_ages.remove(key);
+            }
+            Some(age) => {
+                parse_duration(age).with_context(|| format!("invalid --{key}"))?;
+                backups.chosen_ages.insert(key.to_owned(), age.into());
+            }
+        }
+    }
+    Ok(())
 }
 
 fn export(site: &Site, path: &Path) -> Result<()> {

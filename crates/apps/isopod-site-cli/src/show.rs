@@ -69,7 +69,9 @@ fn settings(site: &Site) -> Result<Settings> {
 }
 
 fn describe(backups: Backups) -> Result<BTreeMap<String, Value>> {
-    let Backups { revision: _, access, schedule, time_zone, verifies, mut options } = backups;
+    // The options hold the ages that apply, chosen or not.
+    let Backups { revision: _, chosen_ages: _, access, schedule, time_zone, verifies, mut options } =
+        backups;
     let own = [
         ("repository", Value::from(access.location()?.to_string())),
         ("env", access.variables.into_keys().collect()),

@@ -26,13 +26,13 @@ const HEADER: &str =
 /// The end of the variables that the user has written.
 const VARIABLES_MARK: &str = "# `isopod site backups set` writes the rest of this file.\n";
 
-pub(crate) type Keys = BTreeMap<String, Value>;
+type Keys = BTreeMap<String, Value>;
 
 /// Fails if a hand-written file has another repository or retention than the site. Only a command
 /// on this machine may replace those, since a shorter retention deletes backups.
 pub(crate) fn check_agreement(directory: &Path, backups: &Backups) -> Result<()> {
     let path = directory.join(SETTINGS);
-    if read_text(&path)?.is_some_and(|text| text.starts_with(HEADER)) {
+    if is_written_by_site(&path)? {
         return Ok(());
     }
     let own_retention = retention(directory)?;
@@ -58,6 +58,25 @@ pub(crate) fn retention(directory: &Path) -> Result<Keys> {
     let mut keys = read_keys(&directory.join(SETTINGS))?;
     keys.retain(|key, _| is_retention(key));
     Ok(keys)
+}
+
+/// Returns the age limits of a hand-written `backup.yaml`.
+pub(crate) fn manual_ages(directory: &Path) -> Result<Keys> {
+    let path = directory.join(SETTINGS);
+    if is_written_by_site(&path)? {
+        return Ok(Keys::new());
+    }
+    let mut keys = read_keys(&path)?;
+    keys.retain(|key, _| is_age_limit(key));
+    Ok(keys)
+}
+
+fn is_written_by_site(path: &Path) -> Result<bool> {
+    Ok(read_text(path)?.is_some_and(|text| text.starts_with(HEADER)))
+}
+
+fn is_age_limit(key: &str) -> bool {
+    matches!(key, "max-age" | "max-node-age")
 }
 
 fn is_retention(key: &str) -> bool {
@@ -141,7 +160,7 @@ pub(crate) fn adopt(directory: &Path) -> Result<Option<Backups>> {
     };
 
     variables.retain(|name, _| is_credential(name));
-    keys.retain(|key, _| is_retention(key) || key.ends_with("-age"));
+    keys.retain(|key, _| is_retention(key) || is_age_limit(key));
     // A missing password stays empty here. `Access::location` refuses it before any use.
     let access = Access { repository, password: password.unwrap_or_default(), variables };
     Ok(Some(Backups { options: keys, ..Backups::new(access) }))

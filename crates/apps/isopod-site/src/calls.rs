@@ -64,6 +64,9 @@ pub struct Survey {
     /// The `keep-*` keys of `backup.yaml`, which need not name a repository.
     #[serde(default)]
     pub retention: BTreeMap<String, serde_json::Value>,
+    /// The age limits of a hand-written `backup.yaml`.
+    #[serde(default)]
+    pub manual_ages: BTreeMap<String, serde_json::Value>,
     /// The SSH destinations that this server backs up with itself.
     #[serde(default)]
     pub remotes: Vec<String>,

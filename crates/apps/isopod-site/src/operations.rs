@@ -5,9 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use isopod_status::monitor::Alert;
-use serde_json::Value;
 
-use crate::backup_files::Keys;
 use crate::calls::Survey;
 use crate::channel::Channel;
 use crate::cluster::Cluster;
@@ -34,7 +32,8 @@ pub(crate) fn survey() -> Result<Survey> {
     };
     let remotes = backup_files::remotes(Path::new(CONFIG_DIRECTORY))?;
     let retention = backup_files::retention(Path::new(CONFIG_DIRECTORY))?;
-    Ok(Survey { record, manual_backups, retention, remotes })
+    let manual_ages = backup_files::manual_ages(Path::new(CONFIG_DIRECTORY))?;
+    Ok(Survey { record, manual_backups, retention, manual_ages, remotes })
 }
 
 /// Reports whether the cluster serves the domains: this is a server, and its engine has no route.
@@ -48,8 +47,8 @@ pub(crate) fn uses_ingress() -> Result<bool> {
 /// Tests and stores the settings of backups, unless they have changed since the revision `base`.
 /// Returns the failures that came after they were stored.
 pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<Vec<String>> {
-    let given_options = backups.options.clone();
     derive_age_limits(&mut backups)?;
+    backups.options.extend(backups.chosen_ages.clone());
     if backups.verifies && Cluster::of_this_machine()?.is_some() {
         note(
             "warning: verification runs a copy of each application with production's secrets. On a cluster, the copy can reach programs that listen on its node",
@@ -58,9 +57,6 @@ pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<
 
     // A repository that was there before must not be replaced by an empty one on the wrong disk.
     let Survey { record, manual_backups, .. } = survey()?;
-    if manual_backups.is_some() {
-        replaced_options(&given_options, &backups.options).into_iter().for_each(note);
-    }
     let stored_revision = record.backups.as_ref().map(|it| it.revision.clone());
     let earlier = record.backups.or(manual_backups);
     let is_known = earlier.is_some_and(|it| it.access.repository == backups.access.repository);
@@ -102,15 +98,6 @@ fn derive_age_limits(backups: &mut Backups) -> Result<()> {
         backups.options.insert(key.to_owned(), format!("{hours}h").into());
     }
     Ok(())
-}
-
-/// Returns a warning for each hand-written setting that [`derive_age_limits`] has replaced.
-fn replaced_options(written: &Keys, derived: &Keys) -> Vec<String> {
-    let warning = |(key, old): (&String, &Value)| {
-        let new = derived.get(key).filter(|new| *new != old)?;
-        Some(format!("warning: {key} changes from {old} to {new}: it now follows the schedule"))
-    };
-    written.iter().filter_map(warning).collect()
 }
 
 /// Waits for the other servers' tests of a revision, and returns their failures.
@@ -174,20 +161,4 @@ fn change(edit: impl FnOnce(&mut Record) -> Result<()>) -> Result<()> {
     // The engine creates the directories, and starts the agent.
     block_on(engine(true).version())?;
     store::update(Cluster::of_this_machine()?.as_ref(), edit).map(drop)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_replaced_age_is_reported() {
-        let keys = |text: &str| serde_json::from_str::<Keys>(text).unwrap();
-        let written = keys(r#"{"keep-last": 3, "max-age": 0, "max-node-age": "26h"}"#);
-        let derived = keys(r#"{"keep-last": 3, "max-age": "48h", "max-node-age": "26h"}"#);
-        assert_eq!(
-            replaced_options(&written, &derived),
-            [r#"warning: max-age changes from 0 to "48h": it now follows the schedule"#]
-        );
-    }
 }

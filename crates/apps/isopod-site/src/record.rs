@@ -38,6 +38,9 @@ pub struct Backups {
     pub verifies: bool,
     /// Further keys of each server's `backup.yaml`.
     pub options: BTreeMap<String, Value>,
+    /// The age limits that the user has chosen, by their keys. The others follow the schedule.
+    #[serde(default)]
+    pub chosen_ages: BTreeMap<String, Value>,
 }
 
 /// All that it takes to open a repository. This is the content of a recovery file.
@@ -61,6 +64,7 @@ impl Backups {
             time_zone: "UTC".to_owned(),
             verifies: false,
             options: BTreeMap::new(),
+            chosen_ages: BTreeMap::new(),
         }
     }
 

@@ -88,11 +88,18 @@ server() {
     at a site alerts add saved "http://$laptop:8000/saved" --ping backup
     received '^mail Test from a'
 
+    on a sh -c 'mkdir -p /etc/isopod; echo "max-age: 0" >/etc/isopod/backup.yaml'
     fails 'needs --recovery-file' at a site backups set "$PWD/repository"
     at a site backups set "$PWD/repository" --recovery-file recovery --schedule '@every 3s' -e AWS_REGION=secret
     # Waits for at least two pings.
     await says '^[2-9]' received ^/saved
-    at a site backups set --schedule '@every 24h'
+    at a site backups set --schedule '@every 24h' --max-node-age 90h
+    # The ages that the user has chosen outlast a new schedule.
+    says '^max-age: 0$' on a cat /etc/isopod/backup.yaml
+    fails 'invalid --max-age' at a site backups set --max-age soon
+    at a site backups set --max-age auto
+    says '^max-age: "48h"' on a cat /etc/isopod/backup.yaml
+    says '^max-node-age: "90h"' on a cat /etc/isopod/backup.yaml
     shown=$(at a site show)
     [[ $shown == *repository* && $shown != *secret* ]]
     await at a backup
