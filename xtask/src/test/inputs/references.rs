@@ -99,7 +99,7 @@ mod tests {
         for (text, expected) in [
             (r#"include_str!("../b/table.txt")"#, "crates/x/b/table.txt"),
             ("$HERE/../../y/data/.", "crates/x/y/data crates/y/data"),
-            (r#"concat!(DIR, "/../../../docs/")"#, "crates/x/docs crates/docs docs"),
+            (r#"concat!(DIR, "/../../../site/")"#, "crates/x/site crates/site site"),
             (r#"join("../../..") join("../a/own") join("../../x")"#, "crates/x/x"),
             ("//! See ../b/DESIGN.md.", ""),
         ] {
