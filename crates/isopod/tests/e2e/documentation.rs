@@ -5,28 +5,113 @@
 //! the image `demo` made of it. Blocks marked `console` are not run. A page that starts a cluster,
 //! or assumes one, gets a whole simulated host. `shop/guides.sh` runs the tutorial and the guides.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use isopod_testkit::skip;
 
-const FOR_NEWCOMERS: [&str; 2] = ["README.md", "first-container.md"];
-const WITH_A_CLUSTER: [&str; 4] = ["cluster.md", "on-a-cluster.md", "offers.md", "swarm.md"];
-const ON_A_RUNNING_SERVER: [&str; 4] =
-    ["api-server.md", "snapshots.md", "rotation.md", "kubectl.md"];
 const START_SERVER: &str = "isopod server >server.log 2>&1 &
 until isopod kubectl get serviceaccount default 2>/dev/null; do sleep 1; done\n";
 const IMPORT_DEMO: &str = "isopod import -c 'CMD [\"/bin/sh\"]' rootfs.tar demo\n";
 
-#[test]
-fn every_command_in_the_documentation_works() {
-    check_pages("every_command_in_the_documentation_works", false);
+/// The surroundings that a page assumes.
+#[derive(Clone, Copy, PartialEq)]
+enum Setup {
+    /// An engine without images.
+    Newcomer,
+    /// An engine with the image `demo`.
+    Engine,
+    /// A simulated host with that image.
+    Host,
+    /// Such a host, on which a server runs.
+    Server,
+}
+
+/// Defines a test for each page. `xtask/test-plan.txt` selects by the module, and by the test's name,
+/// which must be that of the file.
+macro_rules! pages {
+    ($($module:ident { $($name:ident: $setup:ident $path:literal,)* })*) => {
+        const PAGES: &[(&str, &str)] = &[$($((stringify!($name), $path),)*)*];
+
+        $(mod $module {
+            $(#[test]
+            fn $name() {
+                super::check_page($path, super::Setup::$setup);
+            })*
+        })*
+    };
+}
+
+pages! {
+    start {
+        readme: Newcomer "README.md",
+        first_container: Newcomer "docs/start/first-container.md",
+    }
+    containers {
+        builds: Engine "docs/reference/engine/builds.md",
+        containers: Engine "docs/reference/engine/containers.md",
+        data: Engine "docs/concepts/data.md",
+        engine: Engine "docs/concepts/engine.md",
+        images: Engine "docs/reference/engine/images.md",
+        networks: Engine "docs/reference/engine/networks.md",
+        registry: Engine "docs/reference/engine/registry.md",
+        runtime: Engine "docs/reference/engine/runtime.md",
+        sockets: Engine "docs/reference/engine/sockets.md",
+    }
+    apps {
+        compose: Engine "docs/reference/apps/compose.md",
+        https: Engine "docs/reference/apps/https.md",
+        releases: Engine "docs/concepts/releases.md",
+        status: Engine "docs/reference/operations/status.md",
+    }
+    cluster {
+        api_server: Server "docs/reference/cluster/api-server.md",
+        cluster: Host "docs/concepts/cluster.md",
+        kubectl: Server "docs/reference/cluster/kubectl.md",
+        offers: Host "docs/reference/cluster/offers.md",
+        on_a_cluster: Host "docs/reference/apps/on-a-cluster.md",
+        rotation: Server "docs/reference/cluster/rotation.md",
+        snapshots: Server "docs/reference/cluster/snapshots.md",
+        swarm: Host "docs/reference/cluster/swarm.md",
+    }
+    infra {
+        infra: Engine "docs/reference/infra/infra.md",
+        state: Engine "docs/reference/infra/state.md",
+    }
+    toolbox {
+        shell: Engine "docs/reference/os/shell.md",
+        toolbox: Engine "docs/reference/os/toolbox.md",
+        versions: Engine "docs/project/versions.md",
+    }
+    other {
+        devbox: Engine "docs/reference/devbox.md",
+        host_configuration: Engine "docs/reference/os/host-configuration.md",
+        packages: Engine "docs/reference/os/packages.md",
+        store: Engine "docs/reference/store.md",
+    }
 }
 
 #[test]
-fn every_command_about_a_cluster_works() {
-    check_pages("every_command_about_a_cluster_works", true);
+fn every_page_with_commands_has_a_test_of_its_name() {
+    let root = repository();
+    let mut documents = vec![root.join("README.md")];
+    documents.extend(files(&root.join("docs"), "md"));
+    // `shop/guides.sh` runs these pages.
+    let with_the_shop = ["docs/guides", "docs/start/tutorial.md"].map(|path| root.join(path));
+    documents.retain(|path| !with_the_shop.iter().any(|prefix| path.starts_with(prefix)));
+    documents.retain(|path| !commands_of(path).is_empty());
+
+    let test_of = |path: PathBuf| {
+        let stem = path.file_stem().expect("a name").to_string_lossy();
+        (stem.to_lowercase().replace('-', "_"), path.clone())
+    };
+    let expected = BTreeSet::from_iter(documents.into_iter().map(test_of));
+    let listed = PAGES.iter().map(|(name, path)| ((*name).to_owned(), root.join(path)));
+    let listed = BTreeSet::from_iter(listed);
+    let differences = Vec::from_iter(expected.symmetric_difference(&listed));
+    assert!(differences.is_empty(), "correct `pages!`: {differences:?}");
 }
 
 /// Returns the files below a folder that have this extension, sorted. Skips `node_modules`.
@@ -48,74 +133,45 @@ pub(super) fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-fn needs_cluster(document: &Path) -> bool {
-    WITH_A_CLUSTER.iter().chain(&ON_A_RUNNING_SERVER).any(|name| document.ends_with(name))
+/// Returns the `sh` blocks of a page.
+fn commands_of(document: &Path) -> String {
+    let text = std::fs::read_to_string(document).expect("a document is text");
+    blocks(&text, "sh").join("\n")
 }
 
-/// Runs either the pages that need a cluster, or the others.
-fn check_pages(name: &str, with_cluster: bool) {
+/// Runs the commands of a page, after the set-up that it assumes.
+fn check_page(path: &str, setup: Setup) {
     if !rustix::process::geteuid().is_root() {
-        return skip(name, "containers with limits need root");
+        return skip(path, "containers with limits need root");
     }
     if !Path::new("/bin/busybox").exists() {
-        return skip(name, "busybox-static is not installed");
+        return skip(path, "busybox-static is not installed");
     }
 
-    let root = repository();
-    let mut documents = vec![root.join("README.md")];
-    documents.extend(files(&root.join("docs"), "md"));
-    // `shop/guides.sh` runs these pages.
-    let with_the_shop = ["docs/guides", "docs/start/tutorial.md"].map(|path| root.join(path));
-    documents.retain(|path| !with_the_shop.iter().any(|prefix| path.starts_with(prefix)));
-    documents.retain(|path| needs_cluster(path) == with_cluster);
-    documents.sort();
+    let image = if setup == Setup::Newcomer { "rm -r rootfs rootfs.tar\n" } else { IMPORT_DEMO };
+    let server = if setup == Setup::Server { START_SERVER } else { "" };
+    let commands = commands_of(&repository().join(path));
+    let script = format!("set -ex\n{image}{server}{commands}");
 
-    let failures: Vec<String> = documents.iter().filter_map(|path| run(path).err()).collect();
-    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
-}
-
-/// Returns a script of the set-up that a page assumes, followed by the page's `sh` blocks.
-/// Returns `None` for a page without such blocks.
-fn script_of(document: &Path) -> Option<String> {
-    let text = std::fs::read_to_string(document).expect("a document is text");
-    let commands = blocks(&text, "sh").join("\n");
-    if commands.is_empty() {
-        return None;
-    }
-
-    let is_for_newcomers = FOR_NEWCOMERS.iter().any(|name| document.ends_with(name));
-    let image = if is_for_newcomers { "rm -r rootfs rootfs.tar\n" } else { IMPORT_DEMO };
-    let needs_server = ON_A_RUNNING_SERVER.iter().any(|name| document.ends_with(name));
-    let server = if needs_server { START_SERVER } else { "" };
-    Some(format!("set -ex\n{image}{server}{commands}"))
-}
-
-/// Runs the commands of a page. The error holds their output.
-fn run(document: &Path) -> Result<(), String> {
-    let Some(script) = script_of(document) else { return Ok(()) };
     let dir = tempfile::tempdir().expect("temporary directory");
     let bin = prepare(dir.path());
 
     let mut command = Command::new("timeout");
     command.arg("1200").current_dir(dir.path()).stdin(std::process::Stdio::null());
     command.env("PATH", format!("{}:{}", bin.display(), std::env::var("PATH").unwrap_or_default()));
-    if needs_cluster(document) {
-        on_a_host(&mut command, &script);
-    } else {
-        with_own_engine(&mut command, dir.path(), &script);
+    match setup {
+        Setup::Newcomer | Setup::Engine => with_own_engine(&mut command, dir.path(), &script),
+        Setup::Host | Setup::Server => on_a_host(&mut command, &script),
     }
 
     let output = command.output().expect("sh runs");
-    if output.status.success() {
-        return Ok(());
-    }
-    Err(format!(
-        "{}: {}\n{}{}",
-        document.display(),
+    assert!(
+        output.status.success(),
+        "{path}: {}\n{}{}",
         output.status,
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr)
-    ))
+    );
 }
 
 /// Completes the command so that the script has a host to itself, with the default paths.

@@ -89,7 +89,25 @@ fn tests_of(lines: &Pairs, path: &str) -> Vec<String> {
         };
         let rest = path.strip_prefix(head)?;
         let (stem, rest) = rest.split_at(rest.find(['.', '/'])?);
-        matches(tail, rest).then(|| tests.replace(STEM, stem))
+        // The name of a Rust function has no hyphens.
+        let function = format!("::{}", stem.replace('-', "_"));
+        matches(tail, rest).then(|| tests.replace("::%", &function).replace(STEM, stem))
     };
     lines.iter().filter_map(tests_of_line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stem_keeps_its_hyphens_unless_it_names_a_function() {
+        let mut rules = Rules::default();
+        assert!(rules.add("reads", "demo/% docs/%.md"));
+        assert!(rules.add("reads", "a/e2e/pages::% docs/%.md"));
+        assert_eq!(
+            rules.readers("docs/os-update.md"),
+            ["demo/os-update", "a/e2e/pages::os_update"]
+        );
+    }
 }
