@@ -10,6 +10,8 @@ use super::signature;
 
 /// The longest chain of imports that is followed. It ends cycles of glob imports.
 const DEPTH_MAX: usize = 8;
+/// Begins the unit tests of a source file.
+const TEST_MODULE: &str = "\n#[cfg(test)]\nmod tests {";
 
 /// The definition that a name stands for.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,6 +94,9 @@ impl Modules {
                 self.modules[id].add_item(id, item, self.scope);
                 continue;
             };
+            if module.ident == "tests" && !is_public(&module.vis) {
+                continue;
+            }
             let inner = folder.join(module.ident.to_string());
             let files = [inner.with_extension("rs"), inner.join("mod.rs")];
             let inner = match (&module.content, files.iter().find(|file| file.is_file())) {
@@ -324,7 +329,11 @@ fn trait_members(item: &syn::ItemTrait) -> Vec<String> {
 fn parse(path: &Path) -> Result<Vec<Item>> {
     let context = || format!("read {}", path.display());
     let text = std::fs::read_to_string(path).with_context(context)?;
-    Ok(syn::parse_file(&text).with_context(context)?.items)
+    // Parsing is most of tidy's time, and unit tests export nothing. Clippy keeps them at the end.
+    let code = text.split(TEST_MODULE).next().unwrap_or_default();
+    // A file that only quotes such a module does not parse when it is cut there.
+    let file = syn::parse_file(code).or_else(|_| syn::parse_file(&text));
+    Ok(file.with_context(context)?.items)
 }
 
 fn is_public(visibility: &Visibility) -> bool {
