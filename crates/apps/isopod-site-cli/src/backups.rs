@@ -6,8 +6,8 @@ use anyhow::{Context, Result, bail, ensure};
 use isopod_base::units::parse_duration;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text, typed};
 use isopod_site::calls::{Call, Survey};
-use isopod_site::document;
 use isopod_site::record::{Access, Backups};
+use isopod_site::{document, note};
 
 use crate::server::{self, Site};
 use crate::{Action, say};
@@ -43,18 +43,18 @@ const RETENTION_FLAGS: &[Flag] = &[
 ];
 
 const AGE_FLAGS: &[Flag] = &[
-    typed(
+    text(
         "max-age",
         ' ',
-        "duration",
         "Age at which the last backup is late; 0 for never, or auto to follow the schedule (at first: auto)",
-    ),
-    typed(
+    )
+    .named("duration"),
+    text(
         "max-node-age",
         ' ',
-        "duration",
         "Greatest age of the backup that covers another node's claims, or auto (at first: auto)",
-    ),
+    )
+    .named("duration"),
 ];
 
 const EXCLUSION_FLAGS: &[Flag] = &[
@@ -73,7 +73,7 @@ pub(crate) static SET: Action = Action {
     names: &["backups set"],
     usage: "[OPTIONS] [REPOSITORY]",
     summary: "Set up the site's backups, or change them",
-    details: "REPOSITORY is a folder of the server, sftp:[USER@]HOST:PATH, s3:HOST/BUCKET[/PREFIX] or rest:URL. It is created if it is new, and tested from every server. Settings that are not given stay as they are, also those of a hand-written backup.yaml. A first set-up with --password-file gets no default retention.",
+    details: "REPOSITORY is a folder of the server, sftp:[USER@]HOST:PATH, s3:HOST/BUCKET[/PREFIX] or rest:URL. It is created if it is new, and tested from every server. Settings that are not given stay as they are. A first set-up takes them from that server's hand-written backup.yaml, and with --password-file gets no default retention.",
     examples: &[
         (
             "backups set -H ssh://me@a --recovery-file ~/a.recovery sftp:nas:/backups",
@@ -120,6 +120,10 @@ fn set(site: &Site, flags: &Parsed) -> Result<()> {
     let mut backups = stored.clone().or(manual_backups).unwrap_or_else(first);
     if stored.is_none() {
         backups.chosen_ages = manual_ages;
+    } else {
+        for (key, age) in manual_ages.iter().filter(|(key, _)| !flags.given(key)) {
+            note(format!("warning: the site's {key} replaces the {age} in this server's file"));
+        }
     }
     edit_access(&mut backups.access, flags)?;
     edit_policy(&mut backups, flags)?;
@@ -136,9 +140,18 @@ fn set(site: &Site, flags: &Parsed) -> Result<()> {
 
     let summary = format!("Backups go to {} {}", backups.access.location()?, backups.times());
     let base = stored.map(|it| it.revision);
+    let chosen_ages = backups.chosen_ages.clone();
     let mut failures: Vec<String> = site.call(Call::SetBackups { base, backups })?;
     if let Some(file) = file {
         file.commit()?;
+    }
+
+    // An earlier server drops the chosen ages without an error.
+    if !chosen_ages.is_empty() {
+        let Survey { record, .. } = site.call(Call::Survey)?;
+        if record.backups.is_none_or(|it| it.chosen_ages != chosen_ages) {
+            failures.push("the server cannot keep age limits: run `isopod site upgrade`".into());
+        }
     }
 
     if flags.given("remote") {

@@ -67,16 +67,12 @@ pub(crate) fn manual_ages(directory: &Path) -> Result<Keys> {
         return Ok(Keys::new());
     }
     let mut keys = read_keys(&path)?;
-    keys.retain(|key, _| is_age_limit(key));
+    keys.retain(|key, _| crate::ages::is_limit(key));
     Ok(keys)
 }
 
 fn is_written_by_site(path: &Path) -> Result<bool> {
     Ok(read_text(path)?.is_some_and(|text| text.starts_with(HEADER)))
-}
-
-fn is_age_limit(key: &str) -> bool {
-    matches!(key, "max-age" | "max-node-age")
 }
 
 fn is_retention(key: &str) -> bool {
@@ -160,7 +156,7 @@ pub(crate) fn adopt(directory: &Path) -> Result<Option<Backups>> {
     };
 
     variables.retain(|name, _| is_credential(name));
-    keys.retain(|key, _| is_retention(key) || is_age_limit(key));
+    keys.retain(|key, _| is_retention(key) || crate::ages::is_limit(key));
     // A missing password stays empty here. `Access::location` refuses it before any use.
     let access = Access { repository, password: password.unwrap_or_default(), variables };
     Ok(Some(Backups { options: keys, ..Backups::new(access) }))

@@ -10,6 +10,7 @@
 
 #[doc(hidden)]
 pub mod agent;
+mod ages;
 mod alerts;
 mod backup_files;
 #[doc(hidden)]

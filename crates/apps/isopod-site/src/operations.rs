@@ -12,15 +12,12 @@ use crate::cluster::Cluster;
 use crate::record::{Backups, Record};
 use crate::repository::{self, Need};
 use crate::{
-    CONFIG_DIRECTORY, backup_files, block_on, engine, host_name, launcher, note, report, schedule,
+    CONFIG_DIRECTORY, ages, backup_files, block_on, engine, host_name, launcher, note, report,
     store,
 };
 
 /// The time for another server to start its agent and to test the repository.
 const SERVERS_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// The pause between backups for which the defaults of `backup.yaml` are meant.
-const DEFAULT_PAUSE_HOURS: i64 = 24;
 
 const CONFLICT: &str = "someone else has just changed the backups; try again";
 
@@ -47,8 +44,10 @@ pub(crate) fn uses_ingress() -> Result<bool> {
 /// Tests and stores the settings of backups, unless they have changed since the revision `base`.
 /// Returns the failures that came after they were stored.
 pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<Vec<String>> {
-    derive_age_limits(&mut backups)?;
-    backups.options.extend(backups.chosen_ages.clone());
+    let Survey { record, manual_backups, manual_ages, .. } = survey()?;
+    let rival = crate::agent::rival_note();
+    let chosen_before = record.backups.as_ref().map_or(&manual_ages, |it| &it.chosen_ages);
+    ages::settle(&mut backups, chosen_before, rival.as_deref())?.into_iter().for_each(note);
     if backups.verifies && Cluster::of_this_machine()?.is_some() {
         note(
             "warning: verification runs a copy of each application with production's secrets. On a cluster, the copy can reach programs that listen on its node",
@@ -56,7 +55,6 @@ pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<
     }
 
     // A repository that was there before must not be replaced by an empty one on the wrong disk.
-    let Survey { record, manual_backups, .. } = survey()?;
     let stored_revision = record.backups.as_ref().map(|it| it.revision.clone());
     let earlier = record.backups.or(manual_backups);
     let is_known = earlier.is_some_and(|it| it.access.repository == backups.access.repository);
@@ -77,27 +75,10 @@ pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<
 
     // The settings are stored, so the client must keep their recovery file whatever fails now.
     let failures = launcher::await_agent().and_then(|()| await_servers(&revision));
-    if let Some(text) = crate::agent::rival_note() {
+    if let Some(text) = rival {
         note(text);
     }
     Ok(failures.unwrap_or_else(|error| vec![format!("{error:#}")]))
-}
-
-/// Sets the ages from which a backup counts as late, from the schedule.
-fn derive_age_limits(backups: &mut Backups) -> Result<()> {
-    let timetable = backups.timetable()?;
-    // A systemd timer or `backup --every` has a schedule of its own, which the present ages fit.
-    if crate::agent::rival_note().is_some() {
-        return Ok(());
-    }
-
-    let pause_hours = timetable
-        .map_or(DEFAULT_PAUSE_HOURS, |it| schedule::longest_pause_hours(&it, crate::now_s()));
-    // One missed run is not late yet, and another node's backup may be that of the last run.
-    for (key, hours) in [("max-age", 2 * pause_hours), ("max-node-age", pause_hours + 2)] {
-        backups.options.insert(key.to_owned(), format!("{hours}h").into());
-    }
-    Ok(())
 }
 
 /// Waits for the other servers' tests of a revision, and returns their failures.

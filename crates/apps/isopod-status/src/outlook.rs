@@ -181,7 +181,7 @@ fn backup_report(bytes: &[u8], is_alive: impl Fn(u32) -> bool) -> anyhow::Result
         max_age_s > 0 && age.is_ok_and(|age| age.as_secs() > max_age_s)
     };
     if let Some(run) = record.last_success.as_ref().filter(is_late) {
-        let advice = "check its schedule, or raise max-age, in `site backups set` or backup.yaml";
+        let advice = "check its schedule, or raise max-age where you have set the schedule";
         let line = format!("the last complete backup was {}: {advice}", when(run));
         faults.push(Fault::new(LATE_BACKUP, line));
     }
