@@ -10,7 +10,7 @@ use isopod_client::ServiceManager;
 
 use crate::files::ignore_missing;
 use crate::phase::Step;
-use crate::units;
+use crate::{say, units};
 
 const PROGRAM: &str = "/usr/bin/isopod";
 const TOOLBOX: &str = "/usr/bin/isobox";
@@ -38,10 +38,14 @@ pub(crate) fn survey() -> Result<Option<Step>> {
         }
         // No package has it, or the host has no dpkg.
         Ok([]) | Err(_) => {}
-        Ok(_other_package) => return Ok(None),
+        Ok(_other_package) => {
+            say_it_stays("dpkg");
+            return Ok(None);
+        }
     }
 
-    if is_in_foreign_package() {
+    if let Some(manager) = foreign_manager() {
+        say_it_stays(manager);
         return Ok(None);
     }
 
@@ -62,14 +66,19 @@ pub(crate) fn survey() -> Result<Option<Step>> {
     Ok(Some(Step::new(description, move || remove_files(&paths))))
 }
 
-/// Reports whether a package manager other than dpkg has installed the program. isopod publishes no
-/// such package, so its removal is left to that manager.
-fn is_in_foreign_package() -> bool {
-    OWNER_QUERIES.iter().any(|(manager, arguments)| {
+/// Returns the package manager that has installed the program, unless that is dpkg.
+fn foreign_manager() -> Option<&'static str> {
+    let owner = OWNER_QUERIES.iter().find(|(manager, arguments)| {
         let query = Command::new(manager).args(*arguments).arg(PROGRAM).output();
         // A manager that cannot start is not installed, and owns nothing.
         query.is_ok_and(|output| output.status.success())
-    })
+    });
+    owner.map(|(manager, _)| *manager)
+}
+
+/// Says that the program stays, since its package is not one that isopod publishes.
+fn say_it_stays(manager: &str) {
+    say(format_args!("{PROGRAM} stays: remove its package with {manager} afterwards."));
 }
 
 /// Returns the files that `--install` and `cluster add` put on a machine. They write no manifest.

@@ -164,12 +164,16 @@ upgrade() {
     fails 'no upgrade to take back' at a site upgrade --rollback
     fails 'at least 5s' at a site upgrade --timeout 1s
 
-    # A program that belongs to an RPM package stays.
+    # A program that belongs to another manager's package stays.
+    for query in 'rpm --query --file' 'pacman --query --owns'; do
+        manager=${query%% *}
+        printf '#!/bin/sh\n[ "$*" = "%s /usr/bin/isopod" ]\n' "${query#* }" >manager
+        on a install manager "/usr/bin/$manager"
+        says "remove its package with $manager" at a uninstall --dry-run
+        if grep 'delete /usr/bin/isopod' output; then return 1; fi
+        on a ln -sf false "/usr/bin/$manager"
+    done
     says 'delete /usr/bin/isopod' at a uninstall --dry-run
-    on a ln -sf true /usr/bin/rpm
-    plan=$(at a uninstall --dry-run)
-    [[ $plan != *'delete /usr/bin/isopod'* ]]
-    on a rm /usr/bin/rpm
 
     at a uninstall --yes
     is_left() { on a sh -c 'ls /usr/bin /usr/lib/systemd/system | grep -E "^iso(pod|box)"'; }
