@@ -16,7 +16,7 @@ use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{Application as Record, Lookup, Source};
 use isopod_command::Parsed;
 use isopod_compose::{Condition, Project, ordered};
-use isopod_compose_executor::containers;
+use isopod_compose_executor::{containers, mark_copies};
 use isopod_docker_types::{ContainerSummary, MountPoint};
 use isopod_kube_client::Query;
 use isopod_kube_compose::{Application, Target};
@@ -41,6 +41,8 @@ use crate::wait_timeout;
 pub(super) struct Planner<'a> {
     flags: &'a Parsed,
     project: &'a Project,
+    /// The project as `up` sends it over SSH: with copies in place of its files.
+    sent_project: Option<Project>,
     source: &'a Source,
     /// The engine's record of the project.
     record: Option<Record>,
@@ -88,12 +90,20 @@ impl<'a> Planner<'a> {
             Lookup::Known(record) => Some(*record),
             Lookup::Unknown | Lookup::Unsupported => None,
         };
+        let current = record.as_ref().and_then(Record::current_release);
+        let mut sent_project = None;
+        if current.is_some_and(|release| !release.copies.is_empty()) {
+            let marked = sent_project.insert(project.clone());
+            mark_copies(&engine.client, marked, &project.directory).await?;
+        }
+
         Ok(Self {
             node: node.context("the machine's Node is gone")?,
             deployed: Deployed::read(&connection.client, &query).await?,
             containers: containers(&engine.client, &project.name).await?,
             flags,
             project,
+            sent_project,
             source,
             record,
             connection,

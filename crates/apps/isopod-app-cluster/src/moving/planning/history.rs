@@ -155,9 +155,12 @@ impl Planner<'_> {
 
     /// Reports whether the checkout gives a service the definition that it has in a release.
     fn defines_as_in(&self, release: &Release, service: &str) -> bool {
-        let Some(definition) = self.project.service(service) else { return false };
-        let hash = ServiceModel::of(self.project, definition).config_hash;
-        release.services.get(service).is_some_and(|it| it.config_hash == hash)
+        let Some(released) = release.services.get(service) else { return false };
+        // One release may have services from SSH and services from a checkout on the server.
+        std::iter::once(self.project).chain(&self.sent_project).any(|project| {
+            let model = project.service(service).map(|it| ServiceModel::of(project, it));
+            model.is_some_and(|it| it.config_hash == released.config_hash)
+        })
     }
 
     /// Stores the earlier releases on the cluster. The move's own release follows them, in place of
