@@ -49,10 +49,10 @@ impl Inventory {
         let inventory = &application.inventory;
         let directory = Some(inventory.directory.as_path()).filter(|it| it.is_absolute());
 
-        if inventory.is_remote {
-            // Its containers' labels name the client's files, which nobody expects on this machine.
-            self.missing_files.retain(|_, owner| owner.as_deref() != project);
-        } else {
+        // A container's labels name the files of the release that made it, which may have come from a
+        // laptop. Only the record knows the files that belong on this machine.
+        self.missing_files.retain(|_, owner| owner.as_deref() != project);
+        if !inventory.is_remote {
             inventory.files.iter().for_each(|file| self.add_project_file(file, project));
             if let Some(directory) = directory {
                 self.add_environment_files(directory, project);
@@ -185,4 +185,22 @@ fn checkout_of<'a>(source: &Path, application: &'a Application) -> Option<&'a Pa
     let mut locations = application.inventory.data.iter();
     let (relative, location) = locations.find(|(_, location)| source.starts_with(location))?;
     location.ancestors().nth(relative.components().count())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_files_of_the_record_can_be_missing() {
+        let root = tempfile::tempdir().unwrap();
+        let [on_laptop, on_server] = ["laptop.yaml", "ci.yaml"].map(|name| root.path().join(name));
+        let mut application = Application::new("shop");
+        application.inventory.files.extend([on_server.clone()]);
+
+        let mut inventory = Inventory::default();
+        inventory.add_project_file(&on_laptop, Some("shop"));
+        inventory.add_application(&application, root.path());
+        assert_eq!(Vec::from_iter(inventory.missing_files.into_keys()), [on_server]);
+    }
 }
