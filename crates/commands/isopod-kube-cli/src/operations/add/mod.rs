@@ -135,6 +135,8 @@ struct Node {
     name: String,
     ready: bool,
     address: String,
+    #[serde(default)]
+    version: String,
 }
 
 async fn add(flags: &Parsed) -> Result<()> {
@@ -161,8 +163,12 @@ async fn add(flags: &Parsed) -> Result<()> {
     let doctor = first.configuration.cluster_command("doctor");
     let doctor = first.shell.run(&format!("{doctor} >&2")).await;
     doctor.context("the machines have joined, but their network has the faults above")?;
-    let count = status(first).await.nodes.len();
+    let nodes = status(first).await.nodes;
+    let count = nodes.len();
     say(&format!("The cluster has {count} nodes."))?;
+    if let Some(warning) = mixed_versions(&nodes) {
+        say(&warning)?;
+    }
     let is_new_cluster = members.is_empty();
     if is_new_cluster {
         say("`isopod move --to cluster` brings a project there.")?;
@@ -171,6 +177,20 @@ async fn add(flags: &Parsed) -> Result<()> {
         say("Two servers stop when either fails: add a third.")?;
     }
     Ok(())
+}
+
+/// Returns a warning if the nodes' versions differ. A new machine gets this program, which may be
+/// older or newer than the cluster's.
+fn mixed_versions(nodes: &[Node]) -> Option<String> {
+    let first = nodes.first()?;
+    if nodes.iter().all(|node| node.version == first.version) {
+        return None;
+    }
+    let versions = Vec::from_iter(nodes.iter().map(|it| format!("{} has {}", it.name, it.version)));
+    Some(format!(
+        "Warning: the versions differ: {}. Run `isopod site upgrade` with the newest isopod.",
+        versions.join(", ")
+    ))
 }
 
 pub(super) fn remote(url: &str) -> Result<Shell> {
@@ -510,6 +530,19 @@ mod tests {
             assert_eq!(refusal.is_some(), !expected.is_empty(), "{refusal:?}");
             assert!(refusal.unwrap_or_default().contains(expected), "{expected}");
         }
+    }
+
+    #[test]
+    fn different_versions_are_named() {
+        let node = |name: &str, version: &str| Node {
+            name: name.to_owned(),
+            ready: true,
+            address: String::new(),
+            version: version.to_owned(),
+        };
+        assert_eq!(mixed_versions(&[node("a", "0.3.0"), node("b", "0.3.0")]), None);
+        let warning = mixed_versions(&[node("a", "0.3.1"), node("b", "0.3.0")]).unwrap();
+        assert!(warning.contains("a has 0.3.1, b has 0.3.0"), "{warning}");
     }
 
     #[test]
