@@ -70,6 +70,22 @@ fn it_writes_only_when_told_and_keeps_the_layout() {
 }
 
 #[test]
+fn a_project_in_a_subdirectory_is_pointed_out() {
+    let top = tempfile::tempdir().unwrap();
+    let below = top.path().join("docker");
+    fs::create_dir(top.path().join(".git")).unwrap();
+    fs::create_dir(&below).unwrap();
+    fs::write(below.join("compose.yaml"), "services:\n  web:\n    image: app\n").unwrap();
+
+    let (passes, shown) = run(top.path(), "init");
+    assert!(!passes && shown.contains("run this in docker,"), "{shown}");
+    assert!(run(&below, "init").1.contains("`name` is that of a subdirectory"));
+
+    fs::create_dir(below.join(".git")).unwrap();
+    assert!(!run(&below, "init").1.contains("subdirectory"));
+}
+
+#[test]
 fn a_dockerfile_gets_a_compose_file() {
     let directory = tempfile::tempdir().unwrap();
     assert!(!run(directory.path(), "init --write").0);

@@ -65,9 +65,7 @@ fn run(flags: &Parsed) -> Result<i32> {
     }
     let dockerfile = match before {
         Some(_) => String::new(),
-        None => read(&directory.join("Dockerfile"))?.context(
-            "found no compose file and no Dockerfile: run this in the project's directory",
-        )?,
+        None => read(&directory.join("Dockerfile"))?.with_context(|| no_project(directory))?,
     };
 
     let text = before.as_deref().unwrap_or(NEW_FILE);
@@ -109,6 +107,25 @@ fn run(flags: &Parsed) -> Result<i32> {
 fn find_compose_file(directory: &Path) -> PathBuf {
     let mut paths = FILE_NAMES.iter().map(|name| directory.join(name));
     paths.find(|path| path.exists()).unwrap_or_else(|| directory.join("compose.yaml"))
+}
+
+/// Returns the error for a directory without a project. It names a subdirectory that has one.
+fn no_project(directory: &Path) -> String {
+    // A directory that cannot be listed costs only the hint.
+    let entries = std::fs::read_dir(directory.join(".")).into_iter().flatten().flatten();
+    let children = entries.map(|entry| directory.join(entry.file_name()));
+    let advice = match children.filter(|child| find_compose_file(child).exists()).min() {
+        Some(child) => format!("run this in {}, which has a compose file", child.display()),
+        None => "run this in the project's directory".to_owned(),
+    };
+    format!("found no compose file and no Dockerfile: {advice}")
+}
+
+/// Reports whether a file is in a subdirectory of a Git repository, such as `docker`.
+fn is_below_repository(file: &Path) -> bool {
+    let Ok(file) = std::path::absolute(file) else { return false };
+    let depth = file.ancestors().skip(1).position(|directory| directory.join(".git").exists());
+    depth.is_some_and(|depth| depth > 0)
 }
 
 /// Returns a note for each override file, such as `compose.override.yaml`, in a directory.
@@ -163,6 +180,13 @@ fn pin_name(path: &Path, text: &mut String, notes: &mut Vec<String>) -> Result<(
         Some(edited) => {
             show(&format!("{}: {reason}", path.display()), &edited.difference)?;
             *text = edited.text;
+            if is_below_repository(path) {
+                notes.push(
+                    "`name` is that of a subdirectory: if it says little, change it before the first \
+                     deployment, since another name is another application"
+                        .to_owned(),
+                );
+            }
         }
         None => notes.push(format!("give the project a `name` by hand: {reason}")),
     }
