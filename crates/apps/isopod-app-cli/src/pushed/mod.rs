@@ -254,7 +254,8 @@ async fn enter(
     // Without this check, the search for a compose file would go on above the tree.
     ensure!(
         has_compose_file(tree, deployment) || tree.join("Dockerfile").is_file(),
-        "there is no compose file or Dockerfile at the top of the project"
+        "there is no compose file or Dockerfile at the top of the project: name the file with \
+         `-f PATH`, after `isopod up`, or after `isopod deploy init` for Git's pushes"
     );
 
     if deployment.preview.is_some() || is_limited() {
