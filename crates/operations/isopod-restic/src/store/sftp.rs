@@ -111,7 +111,7 @@ impl Sftp {
             let session = RawSftpSession::new_with_config(tokio::io::join(output, input), config);
             let abilities = tokio::select! {
                 abilities = Abilities::negotiate(&session) => abilities.map_err(convert)?,
-                status = server.wait() => return Err(ended(status?)),
+                status = server.wait() => return Err(ended_at_login(status?)),
             };
             io::Result::Ok((session, abilities, server))
         })?;
@@ -354,4 +354,12 @@ fn convert(error: SftpError) -> io::Error {
 
 fn ended(status: std::process::ExitStatus) -> io::Error {
     io::Error::other(format!("ssh ended with {status}"))
+}
+
+fn ended_at_login(status: std::process::ExitStatus) -> io::Error {
+    io::Error::other(format!(
+        "{}; the account that backs up, on a server root, needs an SSH key that the host accepts, \
+         and the host's key in its known_hosts",
+        ended(status)
+    ))
 }
