@@ -1,13 +1,15 @@
 //! The engine of the node that gets the built images: this machine's, or that of an SSH host.
 
 use std::ffi::OsString;
-use std::process::Command;
+use std::io::Write;
+use std::process::{Command, Stdio};
 
 use anyhow::Result;
 use isopod_app_service::logins;
 use isopod_client::api::apps::{Logins, Lookup, Place};
 use isopod_client::{Client, Endpoint, PLAIN_PORT, image_path};
 use isopod_command::Parsed;
+use isopod_command::output::{sanitize, stderr};
 use serde_json::Value;
 
 use crate::Address;
@@ -73,8 +75,12 @@ impl Engine {
                 )),
             }
         }
-        let platform = platform.map(|it| format!("--platform={it}"));
-        self.run(["pull", "--quiet"].into_iter().chain(platform.as_deref()).chain(["--", image]))
+        writeln!(stderr(), "Pulling {}", sanitize(image))?;
+        let mut command = self.command()?;
+        command.args(["pull", "--quiet"]).args(platform.map(|it| format!("--platform={it}")));
+        // It would print the image's name again, and nothing else.
+        command.args(["--", image]).stdout(Stdio::null());
+        succeeds(command)
     }
 
     /// Reports whether there may be an engine, even one that does not answer now. A crashed engine
@@ -118,6 +124,11 @@ impl Engine {
     pub(super) fn run(&self, words: impl IntoIterator<Item = impl Into<OsString>>) -> Result<bool> {
         let mut command = self.command()?;
         command.args(words.into_iter().map(Into::into));
-        Ok(command.env_remove("DOCKER_HOST").env_remove("DOCKER_CONTEXT").status()?.success())
+        succeeds(command)
     }
+}
+
+/// Runs a command of [`Engine::command`], whose engine no variable may override.
+fn succeeds(mut command: Command) -> Result<bool> {
+    Ok(command.env_remove("DOCKER_HOST").env_remove("DOCKER_CONTEXT").status()?.success())
 }

@@ -152,7 +152,10 @@ fn backup_report(bytes: &[u8], is_alive: impl Fn(u32) -> bool) -> anyhow::Result
     let record = BackupRecord::deserialize(&details)?;
     anyhow::ensure!(record.version <= BACKUP_FORMAT, "it was written by a newer isopod");
 
-    let when = |run: &Run| Timestamp::parse(&run.time).map_or_else(|_| run.time.clone(), ago);
+    let when = |run: &Run| match Timestamp::parse(&run.time) {
+        Ok(time) => ago(time).to_lowercase(),
+        Err(_) => run.time.clone(),
+    };
     let mut summary = match &record.last_success {
         Some(run) => format!("last success {}, to {}", when(run), record.repository),
         None => "no success yet".to_owned(),
