@@ -12,7 +12,7 @@ use isopod_app_service::{
 };
 use isopod_client::api::optional;
 use isopod_compose::Condition;
-use isopod_compose_executor::{self as executor, Model, Object, Status, last_output, route_fault};
+use isopod_compose_executor::{self as executor, Model, Object, Status, output_of, route_fault};
 use isopod_transaction::baseline::RuntimeLimits;
 use isopod_transaction::plan::EarlierJournal;
 use isopod_transaction::verdict::{Check, Instance, Observation, State};
@@ -188,11 +188,7 @@ impl Runtime for EngineSite<'_> {
     }
 
     async fn explain(&self, _service: &str, instance: &Instance) -> String {
-        // Without the log, the cause is still worth reporting.
-        match last_output(self.worker.engine.client, &instance.id).await {
-            Ok(output) if !output.is_empty() => format!(". Its last output:\n{output}"),
-            _ => String::new(),
-        }
+        output_of(self.worker.engine.client, &instance.id).await
     }
 
     fn is_verified(&self) -> bool {

@@ -174,7 +174,7 @@ async fn start_successor(
     };
     let Some(fault) = fault else { return Ok(()) };
 
-    let output = output_of(executor, successor).await;
+    let output = output_of(executor.client, successor).await;
     Err(Error::Failed(format!("the new container {fault}; the old one keeps running{output}")))
 }
 
@@ -413,10 +413,17 @@ pub(crate) async fn drain_surplus(executor: &Executor<'_>, name: &str) -> Result
 }
 
 /// Returns the end of a container's log as the last part of an error message, if it can be read.
-pub(crate) async fn output_of(executor: &Executor<'_>, id: &str) -> String {
-    match last_output(executor.client, id).await {
-        Ok(text) if !text.is_empty() => format!(". Its last output:\n{text}"),
-        _ => String::new(),
+pub async fn output_of(client: &Client, id: &str) -> String {
+    // Without the log, the error is still worth reporting.
+    last_output(client, id).await.map(|text| quote_output(&text)).unwrap_or_default()
+}
+
+fn quote_output(text: &str) -> String {
+    match text.lines().count() {
+        0 => String::new(),
+        1..LOG_LINES => format!(". Its last output:\n{text}"),
+        // The requests of a health check can push the cause out of these lines.
+        _ => format!(". Its last output:\n[`isopod compose logs --history` has the rest]\n{text}"),
     }
 }
 
@@ -436,6 +443,13 @@ mod tests {
     use isopod_client::{ApiError, ClientError};
 
     use super::*;
+
+    #[test]
+    fn a_log_that_may_be_cut_names_the_whole() {
+        assert_eq!(quote_output(""), "");
+        assert_eq!(quote_output("a\nb"), ". Its last output:\na\nb");
+        assert!(quote_output(&"GET /\n".repeat(LOG_LINES)).contains("logs --history"));
+    }
 
     #[test]
     fn only_an_answer_of_the_engine_rules_out_the_switch() {

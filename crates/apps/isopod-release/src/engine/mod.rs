@@ -13,7 +13,7 @@ use isopod_app::ServiceSummary;
 use isopod_client::{Client, ClientError};
 use isopod_compose::{Plan, Project, Service, Step, UpOptions, ordered};
 use isopod_compose_executor::{
-    self as executor, Executor, Labeled, Model, containers, last_output, plan_up,
+    self as executor, Executor, Labeled, Model, containers, output_of, plan_up,
 };
 
 pub(crate) use self::survey::{Survey, describes};
@@ -100,12 +100,8 @@ impl<'a> Engine<'a> {
 
         // The executor's message names the container at fault. This only picks the log to show.
         let named = containers.iter().find(|name| text.contains(&format!("container {name} ")));
-        // Without the log, the cause is still worth reporting.
-        if let Some(name) = named.or(containers.first())
-            && let Ok(output) = last_output(self.client, name).await
-            && !output.is_empty()
-        {
-            text += &format!(". Its last output:\n{output}");
+        if let Some(name) = named.or(containers.first()) {
+            text += &output_of(self.client, name).await;
         }
         text
     }
