@@ -282,10 +282,11 @@ fn is_container_exit(problem: &Problem) -> bool {
     problem.problem.starts_with("container ") && problem.problem.contains(" with code ")
 }
 
-/// Returns whether a problem only says that a container is in its first minute, and has not passed
-/// its startup probe yet. Like [`is_container_exit`], this relies on the wording.
-fn is_container_start(problem: &Problem) -> bool {
-    problem.problem.starts_with("container ") && problem.problem.ends_with(" is still starting")
+/// Returns whether a problem only says that a pod or a container is in its first minute, and is not
+/// ready yet. Like [`is_container_exit`], this relies on the wording.
+fn is_start(problem: &Problem) -> bool {
+    let Some(subject) = problem.problem.strip_suffix(" is still starting") else { return false };
+    subject == "the pod" || subject.starts_with("container ")
 }
 
 /// Returns a fault for each application whose last release has failed, or whose record is unreadable.
@@ -324,7 +325,7 @@ fn workload_faults(survey: &isopod_diagnosis::Report, flag: &str) -> Vec<Fault> 
             let cause = isopod_command::output::ellipsis(&problem.problem, PROBLEM_CHARACTERS_MAX);
             let line = format!("{subject}: {cause}: isopod explain{flag} -n {namespace} {subject}");
             let is_own = |it: &&Problem| it.namespace == *namespace && it.subject == *subject;
-            let is_starting = survey.problems.iter().filter(is_own).all(is_container_start);
+            let is_starting = survey.problems.iter().filter(is_own).all(is_start);
             faults
                 .push(Fault { is_starting, ..Fault::new(format!("{namespace}/{subject}"), line) });
         }
@@ -360,6 +361,7 @@ mod tests {
         for (subject, problem) in [
             ("pod/fetch-image-rgbkt", "the pod is not ready"),
             ("deployment/web", "container web is still starting"),
+            ("deployment/web", "the pod is still starting"),
             ("deployment/db", "container db is still starting"),
             ("deployment/db", "the pod's node is not ready"),
         ] {

@@ -14,8 +14,8 @@ const STABLE_AFTER_S: i64 = 60;
 const LOOP_RESTARTS: i64 = 2;
 /// The time that a probe's Event may take to arrive.
 const EVENT_DELAY_S: i64 = 10;
-/// For this long, a startup probe's failures are taken for the program's start.
-const START_S: i64 = 60;
+/// For this long, a pod or a container that is not ready is taken to be starting.
+pub(crate) const START_S: i64 = 60;
 
 /// A container with its pod.
 #[derive(Clone, Copy)]

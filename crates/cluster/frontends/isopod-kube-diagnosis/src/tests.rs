@@ -171,6 +171,25 @@ fn a_failing_startup_probe_is_a_start_for_the_first_minute() {
 }
 
 #[test]
+fn a_pod_without_containers_is_a_start_for_the_first_minute() {
+    let problems = |now: &str| {
+        let mut shop = Shop::new();
+        let pod = shop.get("Pod/web");
+        pod["metadata"]["creationTimestamp"] = LONG_AGO.into();
+        pod["spec"]["nodeName"] = "a".into();
+        pod["status"] = json!({"phase": "Pending"});
+        let pod = pod.clone();
+        let status = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+        shop.objects.push(json!({"kind": "Node", "metadata": {"name": "a"}, "status": status}));
+        // A snapshot takes the time from its last Event.
+        shop.event("Pod/db", "Unhealthy", "Readiness probe failed", now);
+        format!("{:?}", crate::Snapshot(shop.objects).diagnose(&pod))
+    };
+    assert!(problems("2026-01-01T00:00:10Z").contains("the pod is still starting"));
+    assert!(problems("2026-01-01T00:01:10Z").contains("the pod is not ready"));
+}
+
+#[test]
 fn the_placeholder_port_of_a_virtual_ip_is_no_problem() {
     let mut shop = Shop::new();
     let spec = json!({"selector": {"app": "db"}, "clusterIP": "10.43.0.8", "ports": [{"port": 9}]});
