@@ -366,7 +366,9 @@ async fn follow(
         };
         // Some log drivers cannot be read back.
         let printed = match prefix {
-            Some(prefix) => logs::print(session, &container.id, &options, prefix).await.is_ok(),
+            Some(prefix) => {
+                logs::print(session, &container.id, &options, prefix, stderr()).await.is_ok()
+            }
             None => false,
         };
         let log_end = Timestamp::now();

@@ -14,7 +14,7 @@ use isopod_compose::Project;
 use isopod_compose_executor::{Labeled, containers, label_filter};
 use isopod_docker_cli::args::{Flag, Parsed, boolean, text, typed};
 use isopod_docker_cli::commands::{Command, Operands};
-use isopod_docker_cli::output::{Out, stderr, stdout};
+use isopod_docker_cli::output::{Out, stdout};
 use isopod_docker_cli::session::{Session, answered};
 use isopod_docker_cli::system::timestamp_query;
 use isopod_docker_types::ContainerSummary;
@@ -205,7 +205,8 @@ async fn show(
     options: LogOptions,
     prefix: String,
 ) -> Result<Option<String>> {
-    match print(&session, &container.id, &options, &prefix).await {
+    // `docker compose logs` prints both streams on standard output, so that `| grep` sees all.
+    match print(&session, &container.id, &options, &prefix, stdout()).await {
         // The log driver cannot be read back.
         Err(error) if answered(&error, 501) => warn(format!("{}: {error}", container.name())),
         Err(error) if answered(&error, 404) => {}
@@ -265,8 +266,7 @@ async fn print_stored(
     let width = lines.iter().map(|line| line.container.len()).max();
     let width = width.filter(|_| !flags.on("no-log-prefix"));
     for line in lines {
-        let mut out = if line.is_stderr { stderr() } else { stdout() };
-        out.write_all(&line.render(width, options.timestamps)).context("write the log")?;
+        stdout().write_all(&line.render(width, options.timestamps)).context("write the log")?;
     }
     Ok(())
 }
@@ -302,15 +302,16 @@ pub(super) fn prefix(container: &ContainerSummary, width: usize, flags: &Parsed)
     }
 }
 
-/// Prints a container's log, line by line.
+/// Prints a container's log, line by line. The lines of its standard error go to `errors`.
 pub(super) async fn print(
     session: &Session,
     id: &str,
     options: &LogOptions,
     prefix: &str,
+    errors: Out,
 ) -> Result<()> {
     let mut output = session.client.containers().logs(id, options).await?;
-    let mut streams = [stdout(), stderr()].map(|out| Lines { out, prefix, pending: Vec::new() });
+    let mut streams = [stdout(), errors].map(|out| Lines { out, prefix, pending: Vec::new() });
     while let Some((stream, bytes)) = output.next().await? {
         streams[usize::from(stream == OutputStream::Stderr)].push(&bytes)?;
     }
