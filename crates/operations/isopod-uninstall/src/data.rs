@@ -69,8 +69,16 @@ const DATA_ROOT: [&str; 28] = [
     "engine-id",
     ENGINE_LOCK,
 ];
-const CLUSTER: [&str; 7] =
-    ["agent", "kubeconfig", "node-password", "server", "server.log", "storage", "upgrade"];
+const CLUSTER: [&str; 8] = [
+    "agent",
+    "kubeconfig",
+    "node-password",
+    "pushes",
+    "server",
+    "server.log",
+    "storage",
+    "upgrade",
+];
 /// The backup's settings and password stay: without them the backups cannot be read.
 const SETTINGS: [&str; 11] = [
     "acme-ca.crt",
@@ -162,10 +170,19 @@ impl Folder {
         for entry in entries(&self.root) {
             match mount_points.iter().find(|point| point.starts_with(&entry)) {
                 Some(point) => say(format_args!("kept {}: it is mounted", point.display())),
+                None if is_backup_setting(&entry) => {
+                    say(format_args!("kept {}: it has the backups' settings", entry.display()));
+                }
                 None => say(format_args!("kept {}", entry.display())),
             }
         }
     }
+}
+
+/// Returns whether a file has the repository's address, its password, or other settings of backups.
+fn is_backup_setting(entry: &Path) -> bool {
+    let name = entry.file_name().unwrap_or_default().to_string_lossy();
+    name.starts_with("backup.") || ["site.json", "site-own-backup.yaml"].contains(&&*name)
 }
 
 /// Returns whether an entry exists. One that cannot be examined is left alone, with a warning.

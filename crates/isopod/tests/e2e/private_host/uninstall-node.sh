@@ -74,6 +74,8 @@ wait "$server"
 isopod status >said || :
 grep -qF 'default/web' said
 
+# The server's state of pushes and the node's archived logs, which this story has not made.
+mkdir -p /var/lib/isopod/cluster/pushes /var/lib/kubelet/log-archive-v1
 echo y | isopod uninstall --purge
 has_state state.before
 is '' find /var/lib /var/log -mindepth 1
