@@ -81,9 +81,22 @@ impl File {
             if let Some(front) = front.filter(|it| it.service == *name) {
                 own.route(front);
             }
+            for database in self.unawaited_databases(service) {
+                own.note(&format!(
+                    "make it wait for {database}: `depends_on: {{{database}: {{condition: service_healthy}}}}`"
+                ));
+            }
             own.note_pitfalls();
         }
         advice
+    }
+
+    /// Returns the databases that a service depends on by a plain list, which waits for no health check.
+    fn unawaited_databases<'a>(&self, service: &'a Service) -> Vec<&'a str> {
+        let listed = service.depends_on.as_array().into_iter().flatten().filter_map(Value::as_str);
+        let is_database =
+            |name: &&str| self.services.get(*name).is_some_and(|it| it.database().is_some());
+        listed.filter(is_database).collect()
     }
 
     /// Reports whether another service waits for the service `name` to exit.
@@ -433,6 +446,19 @@ mod tests {
                 let is_noted = advice.notes.iter().any(|it| it.contains(subject));
                 assert_eq!(is_noted, noted.contains(subject), "{subject} for {service}");
             }
+        }
+    }
+
+    #[test]
+    fn a_plain_dependency_on_a_database_gets_a_note() {
+        for (dependency, expected) in
+            [("[db]", true), ("[other]", false), ("{db: {condition: service_healthy}}", false)]
+        {
+            let text = format!(
+                "services: {{db: {{image: 'postgres:17'}}, other: {{}}, web: {{depends_on: {dependency}}}}}"
+            );
+            let notes = advise_with_front(&text).notes;
+            assert_eq!(notes.iter().any(|it| it.contains("wait for")), expected, "{dependency}");
         }
     }
 
