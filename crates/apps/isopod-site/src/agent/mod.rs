@@ -214,8 +214,11 @@ impl Agent {
             .iter()
             .map(|(step, line)| Problem::new(format!("{step:?}").to_lowercase(), line));
         let repository = self.runner.test().and_then(|test| test.failure.as_ref());
-        let repository = repository
-            .map(|why| Problem::new("repository", format!("no backup can be made: {why}")));
+        let repository = repository.map(|why| {
+            let line =
+                format!("no backup can be made: {why}; `isopod site backups set` tests it again");
+            Problem::new("repository", line)
+        });
         failures.chain(repository).chain(self.undelivered.iter().cloned()).collect()
     }
 
