@@ -12,7 +12,7 @@ use crate::report::RepositoryTest;
 use crate::repository::{self, Need};
 use crate::schedule::{Progress, Start};
 
-const RETEST_PAUSE: Duration = Duration::from_secs(5 * 60);
+pub(super) const RETEST_PAUSE: Duration = Duration::from_secs(5 * 60);
 
 #[derive(Default)]
 pub(super) struct Runner {

@@ -215,8 +215,8 @@ impl Agent {
             .map(|(step, line)| Problem::new(format!("{step:?}").to_lowercase(), line));
         let repository = self.runner.test().and_then(|test| test.failure.as_ref());
         let repository = repository.map(|why| {
-            let line =
-                format!("no backup can be made: {why}; `isopod site backups set` tests it again");
+            let minutes = backups::RETEST_PAUSE.as_secs() / 60;
+            let line = format!("no backup can be made: {why} (tested every {minutes} minutes)");
             Problem::new("repository", line)
         });
         failures.chain(repository).chain(self.undelivered.iter().cloned()).collect()

@@ -358,8 +358,8 @@ fn ended(status: std::process::ExitStatus) -> io::Error {
 
 fn ended_at_login(status: std::process::ExitStatus) -> io::Error {
     io::Error::other(format!(
-        "{}; the account that backs up, on a server root, needs an SSH key that the host accepts, \
-         and the host's key in its known_hosts",
+        "{}; if the host is up, check that it accepts this account's SSH key (root's, on a \
+         server), and is in its known_hosts",
         ended(status)
     ))
 }
