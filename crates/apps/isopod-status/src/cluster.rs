@@ -285,8 +285,9 @@ fn is_container_exit(problem: &Problem) -> bool {
 /// Returns whether a problem only says that a pod or a container is in its first minute, and is not
 /// ready yet. Like [`is_container_exit`], this relies on the wording.
 fn is_start(problem: &Problem) -> bool {
-    let Some(subject) = problem.problem.strip_suffix(" is still starting") else { return false };
-    subject == "the pod" || subject.starts_with("container ")
+    let text = &problem.problem;
+    let is_container = text.starts_with("container ") && text.ends_with(" is still starting");
+    is_container || text.starts_with("the pod is still starting: ")
 }
 
 /// Returns a fault for each application whose last release has failed, or whose record is unreadable.
@@ -361,7 +362,7 @@ mod tests {
         for (subject, problem) in [
             ("pod/fetch-image-rgbkt", "the pod is not ready"),
             ("deployment/web", "container web is still starting"),
-            ("deployment/web", "the pod is still starting"),
+            ("deployment/web", "the pod is still starting: its node has not started it yet"),
             ("deployment/db", "container db is still starting"),
             ("deployment/db", "the pod's node is not ready"),
         ] {

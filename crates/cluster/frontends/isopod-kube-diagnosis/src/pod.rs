@@ -66,21 +66,21 @@ impl Cluster {
         let warning = self.last_event(object, |event| event.kind == "Warning");
         let condition = object.condition("Ready").map(|ready| ready.message.as_str());
         let unplaced = pod.spec.node_name.is_empty().then_some("no scheduler has placed it");
-        let describe = self.kubectl(object, &format!("describe {}", object.label()));
-        let advice = format!("Read its Events with {describe}.");
-
-        // Its node needs a moment for the image, the volumes and the network.
-        let is_new = self.now_s - object.metadata.creation_timestamp.0 < START_S;
-        if is_new && warning.is_none() && unplaced.is_none() {
-            return object.problem("the pod is still starting", advice);
-        }
 
         // Quote the most specific evidence that there is.
         let cause = (warning.map(|event| event.message.as_str()))
             .or(condition.filter(|message| !message.is_empty()))
             .or(unplaced)
             .unwrap_or("its node has not started it yet");
-        object.problem(format!("the pod is not ready: {cause}"), advice)
+
+        // Its node needs a moment for the image, the volumes and the network.
+        let is_new = self.now_s - object.metadata.creation_timestamp.0 < START_S;
+        let is_starting = is_new && warning.is_none() && unplaced.is_none();
+        let state = if is_starting { "is still starting" } else { "is not ready" };
+
+        let describe = self.kubectl(object, &format!("describe {}", object.label()));
+        let advice = format!("Read its Events with {describe}.");
+        object.problem(format!("the pod {state}: {cause}"), advice)
     }
 
     fn claims_of<'a>(&'a self, pod: Typed<'a, Pod>) -> impl Iterator<Item = &'a Object> {

@@ -185,7 +185,7 @@ fn a_pod_without_containers_is_a_start_for_the_first_minute() {
         shop.event("Pod/db", "Unhealthy", "Readiness probe failed", now);
         format!("{:?}", crate::Snapshot(shop.objects).diagnose(&pod))
     };
-    assert!(problems("2026-01-01T00:00:10Z").contains("the pod is still starting"));
+    assert!(problems("2026-01-01T00:00:10Z").contains("the pod is still starting: its node"));
     assert!(problems("2026-01-01T00:01:10Z").contains("the pod is not ready"));
 }
 
