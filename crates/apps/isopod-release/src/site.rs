@@ -188,7 +188,8 @@ impl Runtime for EngineSite<'_> {
     }
 
     async fn explain(&self, _service: &str, instance: &Instance) -> String {
-        output_of(self.worker.engine.client, &instance.id).await
+        let engine = &self.worker.engine;
+        output_of(engine.client, &instance.id, Some(engine.name)).await
     }
 
     fn is_verified(&self) -> bool {

@@ -93,4 +93,4 @@ pub use rollout::is_standby;
 pub use supervision::{Supervision, awaited_kind};
 pub use watch::Watcher;
 #[doc(hidden)]
-pub use {probe::route_fault, rollout::last_output, rollout::output_of, wait::last_check};
+pub use {probe::route_fault, rollout::output_of, wait::last_check};

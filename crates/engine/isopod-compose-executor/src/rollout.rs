@@ -174,7 +174,8 @@ async fn start_successor(
     };
     let Some(fault) = fault else { return Ok(()) };
 
-    let output = output_of(executor.client, successor).await;
+    let application = executor.supervision.is_on_server.then_some(executor.project.name.as_str());
+    let output = output_of(executor.client, successor, application).await;
     Err(Error::Failed(format!("the new container {fault}; the old one keeps running{output}")))
 }
 
@@ -413,22 +414,28 @@ pub(crate) async fn drain_surplus(executor: &Executor<'_>, name: &str) -> Result
 }
 
 /// Returns the end of a container's log as the last part of an error message, if it can be read.
-pub async fn output_of(client: &Client, id: &str) -> String {
+///
+/// `application` is the container's project, if the engine keeps the logs of its removed containers.
+pub async fn output_of(client: &Client, id: &str, application: Option<&str>) -> String {
     // Without the log, the error is still worth reporting.
-    last_output(client, id).await.map(|text| quote_output(&text)).unwrap_or_default()
+    let text = last_output(client, id).await.unwrap_or_default();
+    quote_output(&text, application)
 }
 
-fn quote_output(text: &str) -> String {
-    match text.lines().count() {
-        0 => String::new(),
-        1..LOG_LINES => format!(". Its last output:\n{text}"),
-        // The requests of a health check can push the cause out of these lines.
-        _ => format!(". Its last output:\n[`isopod compose logs --history` has the rest]\n{text}"),
+fn quote_output(text: &str, application: Option<&str>) -> String {
+    if text.is_empty() {
+        return String::new();
     }
+    // The requests of a health check can push the cause out of these lines.
+    let may_be_cut = text.lines().count() >= LOG_LINES;
+    let hint = application
+        .filter(|_| may_be_cut)
+        .map(|name| format!("[`isopod compose logs -p {name} --history` has the rest]\n"));
+    format!(". Its last output:\n{}{text}", hint.unwrap_or_default())
 }
 
 /// Returns the last lines of a container's log.
-pub async fn last_output(client: &Client, id: &str) -> Result<String> {
+async fn last_output(client: &Client, id: &str) -> Result<String> {
     let options = LogOptions { tail: LOG_LINES.to_string(), ..LogOptions::default() };
     let mut log = client.containers().logs(id, &options).await?;
     let mut bytes = Vec::new();
@@ -446,9 +453,12 @@ mod tests {
 
     #[test]
     fn a_log_that_may_be_cut_names_the_whole() {
-        assert_eq!(quote_output(""), "");
-        assert_eq!(quote_output("a\nb"), ". Its last output:\na\nb");
-        assert!(quote_output(&"GET /\n".repeat(LOG_LINES)).contains("logs --history"));
+        assert_eq!(quote_output("", Some("shop")), "");
+        assert_eq!(quote_output("a\nb", Some("shop")), ". Its last output:\na\nb");
+
+        let long = "GET /\n".repeat(LOG_LINES);
+        assert!(quote_output(&long, Some("shop")).contains("logs -p shop --history"));
+        assert!(!quote_output(&long, None).contains("--history"));
     }
 
     #[test]

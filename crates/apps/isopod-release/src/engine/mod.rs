@@ -101,7 +101,7 @@ impl<'a> Engine<'a> {
         // The executor's message names the container at fault. This only picks the log to show.
         let named = containers.iter().find(|name| text.contains(&format!("container {name} ")));
         if let Some(name) = named.or(containers.first()) {
-            text += &output_of(self.client, name).await;
+            text += &output_of(self.client, name, Some(self.name)).await;
         }
         text
     }
