@@ -63,6 +63,7 @@ impl Engine {
 
     /// Pulls an image with the application's login, or else the user's. Returns whether that has worked.
     pub(super) async fn pull(&self, image: &str, platform: Option<&str>) -> Result<bool> {
+        writeln!(stderr(), "Pulling {}", sanitize(image))?;
         if let Some(name) = &self.application
             && self.is_there()
         {
@@ -75,7 +76,6 @@ impl Engine {
                 )),
             }
         }
-        writeln!(stderr(), "Pulling {}", sanitize(image))?;
         let mut command = self.command()?;
         command.args(["pull", "--quiet"]).args(platform.map(|it| format!("--platform={it}")));
         // It would print the image's name again, and nothing else.

@@ -93,8 +93,14 @@ impl<'a> Planner<'a> {
         let current = record.as_ref().and_then(Record::current_release);
         let mut sent_project = None;
         if current.is_some_and(|release| !release.copies.is_empty()) {
-            let marked = sent_project.insert(project.clone());
-            mark_copies(&engine.client, marked, &project.directory).await?;
+            let mut marked = project.clone();
+            match mark_copies(&engine.client, &mut marked, &project.directory).await {
+                Ok(_warnings) => sent_project = Some(marked),
+                Err(error) => compose::warn(format!(
+                    "cannot compare the checkout with the release that runs: {}",
+                    isopod_base::chain(&error)
+                )),
+            }
         }
 
         Ok(Self {
