@@ -135,6 +135,9 @@ struct Node {
     name: String,
     ready: bool,
     address: String,
+    /// Empty unless isopod runs the node.
+    #[serde(default)]
+    role: String,
     #[serde(default)]
     version: String,
 }
@@ -182,6 +185,8 @@ async fn add(flags: &Parsed) -> Result<()> {
 /// Returns a warning if the nodes' versions differ. A new machine gets this program, which may be
 /// older or newer than the cluster's.
 fn mixed_versions(nodes: &[Node]) -> Option<String> {
+    // A kubelet counts its versions differently, and no upgrade of isopod changes it.
+    let nodes = Vec::from_iter(nodes.iter().filter(|node| !node.role.is_empty()));
     let first = nodes.first()?;
     if nodes.iter().all(|node| node.version == first.version) {
         return None;
@@ -538,9 +543,11 @@ mod tests {
             name: name.to_owned(),
             ready: true,
             address: String::new(),
+            role: "server".to_owned(),
             version: version.to_owned(),
         };
-        assert_eq!(mixed_versions(&[node("a", "0.3.0"), node("b", "0.3.0")]), None);
+        let kubelet = Node { role: String::new(), ..node("k", "v1.37.0") };
+        assert_eq!(mixed_versions(&[node("a", "0.3.0"), node("b", "0.3.0"), kubelet]), None);
         let warning = mixed_versions(&[node("a", "0.3.1"), node("b", "0.3.0")]).unwrap();
         assert!(warning.contains("a has 0.3.1, b has 0.3.0"), "{warning}");
     }
