@@ -1,5 +1,6 @@
 //! `isopod site backups` and `isopod site recover`: the commands that have a recovery file.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -8,6 +9,7 @@ use isopod_command::{Flag, Operands, Parsed, boolean, list, text, typed};
 use isopod_site::calls::{Call, Survey};
 use isopod_site::record::{Access, Backups};
 use isopod_site::{document, note};
+use serde_json::Value;
 
 use crate::server::{self, Site};
 use crate::{Action, say};
@@ -122,7 +124,9 @@ fn set(site: &Site, flags: &Parsed) -> Result<()> {
         backups.chosen_ages = manual_ages;
     } else {
         for (key, age) in manual_ages.iter().filter(|(key, _)| !flags.given(key)) {
-            note(format!("warning: the site's {key} replaces the {age} in this server's file"));
+            if backups.options.get(key).is_some_and(|shared| shared != age) {
+                note(format!("warning: the site's {key} replaces the {age} in this server's file"));
+            }
         }
     }
     edit_access(&mut backups.access, flags)?;
@@ -146,12 +150,10 @@ fn set(site: &Site, flags: &Parsed) -> Result<()> {
         file.commit()?;
     }
 
-    // An earlier server drops the chosen ages without an error.
-    if !chosen_ages.is_empty() {
-        let Survey { record, .. } = site.call(Call::Survey)?;
-        if record.backups.is_none_or(|it| it.chosen_ages != chosen_ages) {
-            failures.push("the server cannot keep age limits: run `isopod site upgrade`".into());
-        }
+    if !chosen_ages.is_empty()
+        && let Err(error) = check_ages(site, &chosen_ages)
+    {
+        failures.push(format!("{error:#}"));
     }
 
     if flags.given("remote") {
@@ -163,6 +165,16 @@ fn set(site: &Site, flags: &Parsed) -> Result<()> {
 
     ensure!(failures.is_empty(), "the settings are stored, but:\n  {}", failures.join("\n  "));
     say(summary)
+}
+
+/// Fails unless the server has stored these age limits. An earlier one drops them without an error.
+fn check_ages(site: &Site, chosen: &BTreeMap<String, Value>) -> Result<()> {
+    let Survey { record, .. } = site.call(Call::Survey).context("cannot check the age limits")?;
+    ensure!(
+        record.backups.is_some_and(|it| it.chosen_ages == *chosen),
+        "the server cannot keep age limits: run `isopod site upgrade`"
+    );
+    Ok(())
 }
 
 /// Gives a first set-up the default retention, unless it has a hand-written one. With `--password-file`

@@ -67,7 +67,7 @@ pub(crate) fn manual_ages(directory: &Path) -> Result<Keys> {
         return Ok(Keys::new());
     }
     let mut keys = read_keys(&path)?;
-    keys.retain(|key, _| crate::ages::is_limit(key));
+    keys.retain(|key, age| crate::ages::is_limit(key) && !age.is_null());
     Ok(keys)
 }
 
