@@ -182,7 +182,9 @@ impl Folder {
 /// Returns whether a file has the repository's address, its password, or other settings of backups.
 fn is_backup_setting(entry: &Path) -> bool {
     let name = entry.file_name().unwrap_or_default().to_string_lossy();
-    name.starts_with("backup.") || ["site.json", "site-own-backup.yaml"].contains(&&*name)
+    let beginnings =
+        ["backup.env", "backup.password", "backup.yaml", "site.json", "site-own-backup"];
+    beginnings.iter().any(|beginning| name.starts_with(beginning))
 }
 
 /// Returns whether an entry exists. One that cannot be examined is left alone, with a warning.
