@@ -113,7 +113,10 @@ fn find_compose_file(directory: &Path) -> PathBuf {
 fn no_project(directory: &Path) -> String {
     // A directory that cannot be listed costs only the hint.
     let entries = std::fs::read_dir(directory.join(".")).into_iter().flatten().flatten();
-    let children = entries.map(|entry| directory.join(entry.file_name()));
+    // A hidden directory, such as `.devcontainer`, has the compose file of a tool.
+    let names = entries.map(|entry| entry.file_name());
+    let visible = names.filter(|name| !name.as_encoded_bytes().starts_with(b"."));
+    let children = visible.map(|name| directory.join(name));
     let advice = match children.filter(|child| find_compose_file(child).exists()).min() {
         Some(child) => format!("run this in {}, which has a compose file", child.display()),
         None => "run this in the project's directory".to_owned(),
