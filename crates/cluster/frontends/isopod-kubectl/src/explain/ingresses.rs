@@ -12,7 +12,9 @@ use isopod_certificates::Description;
 use isopod_diagnosis::{Certificate, Report};
 use isopod_kube_client::{Key, Object, Query, Resource};
 use isopod_kube_diagnosis::{Cluster, IngressFault};
-use isopod_kube_ingress::{Routes, TraefikMiddleware, referenced_secrets, secret_text};
+use isopod_kube_ingress::{
+    Routes, TraefikMiddleware, automatic_hosts, referenced_secrets, secret_text,
+};
 use isopod_kube_types::core::{Secret, Service};
 use isopod_kube_types::discovery::EndpointSlice;
 use isopod_kube_types::networking::Ingress;
@@ -26,6 +28,8 @@ pub(super) const KINDS: [Resource; 3] =
     [Resource::INGRESSES, Resource::INGRESS_CLASSES, Resource::SERVICES];
 const MIDDLEWARES: Resource =
     Resource::fixed("traefik.io/v1alpha1", "Middleware", "middlewares", true);
+/// The namespace in which the cluster keeps the certificates that it orders itself.
+const AUTOMATIC_CERTIFICATES: &str = "isopod-certificates";
 const CLASS: &str = "traefik";
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 /// Traefik's chart puts this label on its IngressClass. The built-in class has none.
@@ -116,6 +120,8 @@ pub(super) async fn judge(
         report.skip("the Secrets and Middlewares of Ingresses, which you may not read");
     }
 
+    add_automatic_certificates(session, &served, report).await;
+
     for problem in routes.problems {
         // An object that cannot be read must not be called missing.
         if is_complete || problem.reason == "UnsupportedAnnotation" {
@@ -128,6 +134,41 @@ pub(super) async fn judge(
             });
         }
     }
+}
+
+/// Adds the certificates that the cluster has ordered for Ingresses, so that a renewal that keeps
+/// failing is noticed before they expire.
+async fn add_automatic_certificates(
+    session: &Session,
+    served: &[Arc<Ingress>],
+    report: &mut Report,
+) {
+    let hosts = BTreeSet::from_iter(served.iter().flat_map(|ingress| automatic_hosts(ingress)));
+    if hosts.is_empty() {
+        return;
+    }
+    let query = Query::in_namespace(AUTOMATIC_CERTIFICATES);
+    let Ok(secrets) = session.client.list(&Resource::SECRETS, &query).await else {
+        report.skip("the automatic certificates, which cannot be read");
+        return;
+    };
+    let stored = Vec::from_iter(secrets.iter().filter_map(|secret| certificate(&typed(secret))));
+    report.certificates.extend(in_use(&stored, &hosts));
+}
+
+/// Returns the certificate that lasts longest for each host. The others are left from earlier hosts
+/// or settings, and are not renewed.
+fn in_use(stored: &[Certificate], hosts: &BTreeSet<String>) -> Vec<Certificate> {
+    let mut by_source = BTreeMap::new();
+    for host in hosts {
+        let wildcard = host.split_once('.').map(|(_, zone)| format!("*.{zone}"));
+        let is_valid = |name: &String| name == host || Some(name) == wildcard.as_ref();
+        let valid = stored.iter().filter(|it| it.domains.iter().any(is_valid));
+        if let Some(best) = valid.max_by_key(|it| &it.not_after) {
+            by_source.insert(&best.source, best.clone());
+        }
+    }
+    by_source.into_values().collect()
 }
 
 fn typed<T: Json + Default>(json: &Value) -> Arc<T> {
@@ -148,4 +189,22 @@ fn certificate(secret: &Secret) -> Option<Certificate> {
         not_after: Some(description.not_after.rfc3339()),
         error: None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_that_nobody_renews_is_left_out() {
+        let stored = [("a.shop.test", "2026"), ("*.shop.test", "2027"), ("gone.test", "2025")];
+        let stored = stored.map(|(name, year)| Certificate {
+            source: name.to_owned(),
+            domains: vec![name.to_owned()],
+            not_after: Some(format!("{year}-01-01T00:00:00Z")),
+            ..Certificate::default()
+        });
+        let hosts = ["a.shop.test", "b.shop.test", "new.test"].map(str::to_owned).into();
+        assert_eq!(in_use(&stored, &hosts), [stored[1].clone()]);
+    }
 }
