@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
+use isopod_client::api::ProxySettings;
 use isopod_client::api::optional;
 use isopod_command::output::{sanitize, short_id};
 use isopod_compose::Project;
@@ -156,10 +157,8 @@ impl Planner<'_> {
         let planned: BTreeSet<_> = application.services.iter().flat_map(domains_of).collect();
         proposal.losses.add_routes(&engine_proxy::routes(engine, name).await?, &planned);
         proposal.losses.add_engine_peers(engine, name, &self.containers).await?;
-        let metrics_address = engine.proxy().status().await?.settings.metrics_address;
-        if let Some(address) = metrics_address.filter(|it| !it.is_empty() && !planned.is_empty()) {
-            let advice = "for the cluster's proxy, set ingress-metrics-address in each server.yaml";
-            proposal.rows.insert(format!("leave\tthe metrics at {}\t{advice}", sanitize(&address)));
+        if !planned.is_empty() {
+            proposal.rows.extend(monitoring_rows(&engine.proxy().status().await?.settings));
         }
 
         proposal.logins =
@@ -204,6 +203,21 @@ impl Planner<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns a row for each way of watching the engine's proxy that the cluster's proxy does not inherit.
+fn monitoring_rows(settings: &ProxySettings) -> Vec<String> {
+    let row = |subject: &str, key: &str| {
+        format!("leave\t{subject}\tfor the cluster's proxy, set {key} in each server.yaml")
+    };
+    let mut rows = Vec::new();
+    if let Some(address) = settings.metrics_address.as_ref().filter(|it| !it.is_empty()) {
+        rows.push(row(&format!("the metrics at {}", sanitize(address)), "ingress-metrics-address"));
+    }
+    if settings.access_log == Some(true) {
+        rows.push(row("the access log", "ingress-access-log"));
+    }
+    rows
 }
 
 /// Returns the host and path of each of a service's domains.

@@ -193,6 +193,11 @@ async fn logs(flags: &Parsed) -> Result<()> {
             }
         }
         if !flags.on("follow") {
+            let is_empty = pages.values().all(|page| page.lines.is_empty());
+            if is_empty && !is_json && tail > 0 {
+                let hint = "Others are logged only with ingress-access-log in server.yaml";
+                writeln!(stderr(), "No failed request is logged. {hint}.")?;
+            }
             return Ok(());
         }
 
