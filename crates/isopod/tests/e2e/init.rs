@@ -82,6 +82,9 @@ fn a_project_in_a_subdirectory_is_pointed_out() {
     assert!(!passes && shown.contains("run this in docker,"), "{shown}");
     assert!(run(&below, "init").1.contains("`name` is that of a subdirectory"));
 
+    fs::write(top.path().join("docker-compose.postgres.yml"), "").unwrap();
+    assert!(run(top.path(), "init").1.contains("docker-compose.postgres.yml, to compose.yaml"));
+
     fs::create_dir(below.join(".git")).unwrap();
     assert!(!run(&below, "init").1.contains("subdirectory"));
 }

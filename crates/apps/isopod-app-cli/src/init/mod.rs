@@ -109,19 +109,28 @@ fn find_compose_file(directory: &Path) -> PathBuf {
     paths.find(|path| path.exists()).unwrap_or_else(|| directory.join("compose.yaml"))
 }
 
-/// Returns the error for a directory without a project. It names a subdirectory that has one.
+/// Returns the error for a directory without a project. It names a file or a subdirectory that may be meant.
 fn no_project(directory: &Path) -> String {
     // A directory that cannot be listed costs only the hint.
     let entries = std::fs::read_dir(directory.join(".")).into_iter().flatten().flatten();
+    let mut names =
+        Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()));
     // A hidden directory, such as `.devcontainer`, has the compose file of a tool.
-    let names = entries.map(|entry| entry.file_name());
-    let visible = names.filter(|name| !name.as_encoded_bytes().starts_with(b"."));
-    let children = visible.map(|name| directory.join(name));
-    let advice = match children.filter(|child| find_compose_file(child).exists()).min() {
-        Some(child) => format!("run this in {}, which has a compose file", child.display()),
-        None => "run this in the project's directory".to_owned(),
+    names.retain(|name| !name.starts_with('.'));
+    names.sort();
+
+    let is_variant = |name: &&String| {
+        name.contains("compose") && [".yml", ".yaml"].iter().any(|end| name.ends_with(end))
     };
-    format!("found no compose file and no Dockerfile: {advice}")
+    let has_project = |name: &&String| find_compose_file(&directory.join(name)).exists();
+    let advice = if let Some(name) = names.iter().find(is_variant) {
+        format!("rename the file that you want, such as {name}, to compose.yaml")
+    } else if let Some(name) = names.iter().find(has_project) {
+        format!("run this in {}, which has a compose file", directory.join(name).display())
+    } else {
+        "run this in the project's directory".to_owned()
+    };
+    format!("found no compose.yaml, docker-compose.yml or Dockerfile: {advice}")
 }
 
 /// Reports whether a file is in a subdirectory of a Git repository, such as `docker`.
@@ -265,7 +274,8 @@ fn choose_front(flags: &Parsed, file: &File, dockerfile: &str) -> Result<Option<
         file.services.get(&service).with_context(|| format!("there is no service {service:?}"))?;
     let guess =
         known.guess_port().or_else(|| exposed_port(dockerfile)).map(|port| port.to_string());
-    let port = required(flags, "port", guess, "On which port does its container speak HTTP?")?;
+    let question = format!("On which port does the container of {service} speak HTTP?");
+    let port = required(flags, "port", guess, &question)?;
     let number = port.parse().ok().filter(|port| *port != 0);
     let port = number.with_context(|| format!("invalid port {port:?}: expected 1 to 65535"))?;
     Ok(Some(Front { service, domain: domain.to_lowercase(), port }))
