@@ -308,7 +308,7 @@ pub(crate) fn survey(installation: &Installation, to_delete: bool) -> Result<Vec
     if let Some(directory) = installation.settings_directory.as_deref().map(resolve) {
         folders.push(Folder::new(
             &directory,
-            "settings",
+            "settings, except those of backups",
             Kind::Own,
             join_all(&directory, &SETTINGS),
         ));
