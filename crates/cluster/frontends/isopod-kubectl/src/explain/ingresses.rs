@@ -6,11 +6,12 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use anyhow::Result;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use isopod_certificates::Description;
 use isopod_diagnosis::{Certificate, Report};
-use isopod_kube_client::{Key, Object, Query, Resource};
+use isopod_kube_client::{Error, Key, Object, Query, Resource};
 use isopod_kube_diagnosis::{Cluster, IngressFault};
 use isopod_kube_ingress::{
     Routes, TraefikMiddleware, automatic_hosts, referenced_secrets, secret_text,
@@ -30,6 +31,8 @@ const MIDDLEWARES: Resource =
     Resource::fixed("traefik.io/v1alpha1", "Middleware", "middlewares", true);
 /// The namespace in which the cluster keeps the certificates that it orders itself.
 const AUTOMATIC_CERTIFICATES: &str = "isopod-certificates";
+/// The annotation of a Secret there that names the host for which the proxy serves it.
+const HOST_ANNOTATION: &str = "proxy.isopod.io/host";
 const CLASS: &str = "traefik";
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 /// Traefik's chart puts this label on its IngressClass. The built-in class has none.
@@ -120,8 +123,6 @@ pub(super) async fn judge(
         report.skip("the Secrets and Middlewares of Ingresses, which you may not read");
     }
 
-    add_automatic_certificates(session, &served, report).await;
-
     for problem in routes.problems {
         // An object that cannot be read must not be called missing.
         if is_complete || problem.reason == "UnsupportedAnnotation" {
@@ -136,39 +137,40 @@ pub(super) async fn judge(
     }
 }
 
-/// Adds the certificates that the cluster has ordered for Ingresses, so that a renewal that keeps
-/// failing is noticed before they expire.
-async fn add_automatic_certificates(
+/// Reports the certificates that the cluster has ordered for the Ingresses of one namespace or of all,
+/// so that a renewal that keeps failing is noticed before they expire.
+pub(super) async fn automatic_certificates(
     session: &Session,
-    served: &[Arc<Ingress>],
-    report: &mut Report,
-) {
-    let hosts = BTreeSet::from_iter(served.iter().flat_map(|ingress| automatic_hosts(ingress)));
-    if hosts.is_empty() {
-        return;
-    }
-    let query = Query::in_namespace(AUTOMATIC_CERTIFICATES);
-    let Ok(secrets) = session.client.list(&Resource::SECRETS, &query).await else {
-        report.skip("the automatic certificates, which cannot be read");
-        return;
-    };
-    let stored = Vec::from_iter(secrets.iter().filter_map(|secret| certificate(&typed(secret))));
-    report.certificates.extend(in_use(&stored, &hosts));
-}
-
-/// Returns the certificate that lasts longest for each host. The others are left from earlier hosts
-/// or settings, and are not renewed.
-fn in_use(stored: &[Certificate], hosts: &BTreeSet<String>) -> Vec<Certificate> {
-    let mut by_source = BTreeMap::new();
-    for host in hosts {
-        let wildcard = host.split_once('.').map(|(_, zone)| format!("*.{zone}"));
-        let is_valid = |name: &String| name == host || Some(name) == wildcard.as_ref();
-        let valid = stored.iter().filter(|it| it.domains.iter().any(is_valid));
-        if let Some(best) = valid.max_by_key(|it| &it.not_after) {
-            by_source.insert(&best.source, best.clone());
+    namespace: Option<&str>,
+) -> Result<Report> {
+    let list = async {
+        let query = namespace.map_or_else(Query::default, Query::in_namespace);
+        let ingresses = session.client.list(&Resource::INGRESSES, &query).await?;
+        let hosts = ingresses.iter().flat_map(|ingress| automatic_hosts(&typed(ingress)));
+        let hosts = BTreeSet::from_iter(hosts);
+        if hosts.is_empty() {
+            return Ok(Vec::new());
         }
+
+        let query = Query::in_namespace(AUTOMATIC_CERTIFICATES);
+        let secrets = session.client.list(&Resource::SECRETS, &query).await?;
+        // The Secret of a host that is gone stays, and is not renewed.
+        let is_served = |secret: &&Value| {
+            secret.annotation(HOST_ANNOTATION).is_some_and(|it| hosts.contains(it))
+        };
+        let served = secrets.iter().filter(is_served);
+        Ok::<_, Error>(Vec::from_iter(served.filter_map(|secret| certificate(&typed(secret)))))
+    };
+
+    let mut report = Report::default();
+    match list.await {
+        Err(error) if error.code() == 403 => {
+            report.skip("the automatic certificates, which you may not read");
+        }
+        // Any other failure must not pass for the end of a certificate's problem.
+        listed => report.certificates = listed?,
     }
-    by_source.into_values().collect()
+    Ok(report)
 }
 
 fn typed<T: Json + Default>(json: &Value) -> Arc<T> {
@@ -189,22 +191,4 @@ fn certificate(secret: &Secret) -> Option<Certificate> {
         not_after: Some(description.not_after.rfc3339()),
         error: None,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_certificate_that_nobody_renews_is_left_out() {
-        let stored = [("a.shop.test", "2026"), ("*.shop.test", "2027"), ("gone.test", "2025")];
-        let stored = stored.map(|(name, year)| Certificate {
-            source: name.to_owned(),
-            domains: vec![name.to_owned()],
-            not_after: Some(format!("{year}-01-01T00:00:00Z")),
-            ..Certificate::default()
-        });
-        let hosts = ["a.shop.test", "b.shop.test", "new.test"].map(str::to_owned).into();
-        assert_eq!(in_use(&stored, &hosts), [stored[1].clone()]);
-    }
 }

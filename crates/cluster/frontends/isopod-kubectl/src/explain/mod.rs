@@ -139,7 +139,9 @@ async fn survey(session: &Session, coverage: Coverage) -> Result<Report> {
     let namespace = session.flags.get("namespace");
     let (mut cluster, mut gaps) = load(session, namespace).await?;
     cluster.is_brief = coverage == Coverage::Availability;
-    if !cluster.is_brief {
+    if cluster.is_brief {
+        gaps.merge(ingresses::automatic_certificates(session, namespace).await?);
+    } else {
         cluster.survey(namespace, coverage);
         gaps.merge(evidence::gather(session, &mut cluster, evidence::Exec::Never).await);
     }
