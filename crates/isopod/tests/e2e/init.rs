@@ -75,6 +75,7 @@ fn a_project_in_a_subdirectory_is_pointed_out() {
     let below = top.path().join("docker");
     fs::create_dir(top.path().join(".git")).unwrap();
     fs::create_dir(&below).unwrap();
+    fs::write(top.path().join("compose.override.yaml"), "").unwrap();
     fs::write(top.path().join(".git/compose.yaml"), "").unwrap();
     fs::write(below.join("compose.yaml"), "services:\n  web:\n    image: app\n").unwrap();
 

@@ -120,11 +120,13 @@ fn no_project(directory: &Path) -> String {
     names.sort();
 
     let is_variant = |name: &&String| {
-        name.contains("compose") && [".yml", ".yaml"].iter().any(|end| name.ends_with(end))
+        let is_yaml = [".yml", ".yaml"].iter().any(|end| name.ends_with(end));
+        is_yaml && name.contains("compose") && !name.contains(".override.")
     };
     let has_project = |name: &&String| find_compose_file(&directory.join(name)).exists();
     let advice = if let Some(name) = names.iter().find(is_variant) {
-        format!("rename the file that you want, such as {name}, to compose.yaml")
+        let path = directory.join(name);
+        format!("rename the file that you want, such as {}, to compose.yaml", path.display())
     } else if let Some(name) = names.iter().find(has_project) {
         format!("run this in {}, which has a compose file", directory.join(name).display())
     } else {

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
-use isopod_client::api::ProxySettings;
-use isopod_client::api::optional;
+use isopod_client::api::{ProxySettings, optional};
 use isopod_command::output::{sanitize, short_id};
 use isopod_compose::Project;
 use isopod_compose_executor::{Labeled, jobs, label_filter};
