@@ -159,6 +159,25 @@ impl Service {
         check.contains("pg_isready") && !names_host
     }
 
+    /// Reports whether it has no `command`, or only flags for the image's server that leave its port alone.
+    fn runs_default_server(&self) -> bool {
+        let words: Vec<&str> = match self.others.get("command") {
+            None => return true,
+            Some(Value::String(line)) => line.split_whitespace().collect(),
+            Some(Value::Array(words)) => words.iter().filter_map(Value::as_str).collect(),
+            Some(_) => return false,
+        };
+        // The official images put their server before a command that begins with a flag.
+        let has_only_flags = words.first().is_some_and(|word| word.starts_with('-'));
+        let may_set_port = |word: &&str| {
+            word.starts_with("-p")
+                || word.starts_with("-P")
+                || word.contains("port")
+                || word.contains("file")
+        };
+        has_only_flags && !words.iter().any(may_set_port)
+    }
+
     /// Returns its image's name without the registry and the namespace.
     fn short_image(&self) -> &str {
         self.image.rsplit('/').next().unwrap_or_default()
@@ -223,7 +242,7 @@ impl ServiceAdvice<'_> {
 
         // Other vendors' images, and servers with their own command, may have other accounts and ports.
         let is_stock = service.image == service.short_image()
-            && !service.has("command")
+            && service.runs_default_server()
             && !service.has("extends");
         let is_stock_postgres = is_stock && database == "postgres";
         if is_stock_postgres {
@@ -432,6 +451,8 @@ mod tests {
         for (service, added, noted) in [
             ("{image: 'postgres:17'}", "healthcheck labels", ""),
             ("{image: 'postgres:17', labels: [a=b]}", "healthcheck", "backup-command"),
+            ("{image: 'postgres:17', command: [-c, work_mem=32MB]}", "healthcheck labels", ""),
+            ("{image: 'postgres:17', command: -c port=5433}", "", "TCP backup-command"),
             ("{image: 'mariadb:11'}", "healthcheck", "backup-command"),
             ("{image: 'mariadb:11', labels: [isopod.io/backup-command=x]}", "healthcheck", ""),
             ("{image: 'vendor/mariadb:11'}", "", "TCP backup-command"),
