@@ -10,7 +10,7 @@ use isopod_app_cluster::{
 };
 use isopod_app_service::Provenance;
 use isopod_client::api::RemoveOptions;
-use isopod_client::api::apps::{Application, FORWARD_LABEL, Place};
+use isopod_client::api::apps::{Application, FORWARD_LABEL, Place, parent_of};
 use isopod_client::api::optional;
 use isopod_client::{Endpoint, PLAIN_PORT};
 use isopod_compose::Project;
@@ -151,6 +151,25 @@ pub(super) async fn find_loaded(
     project: &Project,
 ) -> Result<Option<ClusterProject>> {
     place::find(session, flags, &whole(project), Effect::Starts).await
+}
+
+/// Gives this machine's engine the present variables of an application that is on the cluster. The
+/// engine has only a copy, which a change through another server does not reach.
+pub(super) async fn refresh_variables(session: &Session, flags: &Parsed, name: &str) -> Result<()> {
+    // `--cluster` fails without a running server, which a first deployment has yet to start.
+    let unflagged = Parsed::default();
+    let is_specific = flags.off("cluster") || flags.given("namespace");
+    let own_flags = if is_specific { flags } else { &unflagged };
+
+    // A preview has its application's variables for previews, also before its first deployment.
+    let parent = parent_of(name).filter(|_| !flags.off("cluster")).map(|it| (it, &unflagged));
+    for (name, flags) in parent.into_iter().chain([(name, own_flags)]) {
+        let existing = whole(&named(name.to_owned()));
+        if let Some(found) = place::find(session, flags, &existing, Effect::None).await? {
+            found.deployed.variables().await?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns a project on the cluster, if `error` says that it has a name and no file.

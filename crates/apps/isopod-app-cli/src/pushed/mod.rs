@@ -259,6 +259,8 @@ async fn enter(
     );
 
     if deployment.preview.is_some() || is_limited() {
+        // The checks must see the values that the release will get.
+        Box::pin(cluster::refresh_variables(session, &flags, &source.name)).await?;
         confine(session, deployment, tree, words, flags).await
     } else {
         Ok(flags)
