@@ -45,7 +45,12 @@ struct Draft {
 pub async fn deploy(request: &UpRequest) -> Result<()> {
     if request.is_dry_run {
         // A dry run prints its objects, so it gets no stored variables.
-        let loaded = ProjectFiles::read(&request.lookup, None).load(StoredVariables::new())?;
+        let loaded = ProjectFiles::read(&request.lookup, None).load(StoredVariables::new());
+        let loaded = loaded.inspect_err(|error| {
+            if may_need_variable(error) {
+                warn("--dry-run reads no stored variables: set the required ones in your shell");
+            }
+        })?;
         let Loaded { mut project, named, .. } = announce(loaded);
         inputs::narrow(&mut project, &named, &request.scale)?;
         return dry_run(request, project).await;
