@@ -43,6 +43,17 @@ fn scripts_triggers_and_queries() {
 }
 
 #[test]
+fn either_flag_turns_commit_hooks_off() {
+    Fixture::new().check(
+        r#"package a 1 usr/a; package b 1 usr/b; package c 1 usr/c; mkdir -p root/etc/apk/commit_hooks.d
+        printf '#!/bin/sh\necho "$1" >>stages\n' >root/etc/apk/commit_hooks.d/note; chmod +x root/etc/apk/commit_hooks.d/note
+        apk add -q --no-scripts a; apk add -q --no-commit-hooks b; apk add -q c; cat root/stages"#,
+        "pre-commit
+        post-commit",
+    );
+}
+
+#[test]
 fn a_bad_package_changes_nothing() {
     Fixture::new().check(
         r#"package good 1 usr/good; package bad 1 usr/bad -c none -I depends:good; cp repo/bad-1.apk original
