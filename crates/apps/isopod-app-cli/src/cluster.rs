@@ -3,6 +3,7 @@
 pub(super) mod place;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
 use isopod_app_cluster::{
@@ -89,7 +90,14 @@ pub(super) async fn locate(
     flags: &Parsed,
     operands: &[String],
 ) -> Result<Location> {
-    let existing = Existing::find_on(session, flags, operands).await?;
+    let existing = Existing::find_on(session, flags, operands).await.inspect_err(|error| {
+        // The server may store it. The loader gives this cause only as text.
+        let lacks_variable = format!("{error:#}").contains("required variable");
+        let is_for_this_machine = is_local(session) && !flags.on("cluster");
+        if lacks_variable && is_for_this_machine && Path::new(SERVERS_FILE).is_file() {
+            warn(format!("this command is for this machine: {}", servers_advice()));
+        }
+    })?;
     if let Some(found) = place::find(session, flags, &existing, Effect::None).await? {
         found.check_services()?;
         return Ok(Location::Cluster(found));
@@ -102,19 +110,23 @@ pub(super) async fn locate(
 
 /// Warns if this machine has nothing of a project that names its servers, as `compose` ignores them.
 async fn mention_servers(session: &Session, project: &Project) {
-    let is_local = matches!(session.client.endpoint, Endpoint::Unix(_));
-    if !is_local || !project.directory.join(SERVERS_FILE).is_file() {
+    if !is_local(session) || !project.directory.join(SERVERS_FILE).is_file() {
         return;
     }
 
     // The command itself reports an engine that does not answer.
     let name = &project.name;
     if all_containers(&session.client, name).await.is_ok_and(|all| all.is_empty()) {
-        warn(format!(
-            "{name} has no container on this machine: for the server in {SERVERS_FILE}, add \
-             --host ssh://USER@HOST"
-        ));
+        warn(format!("{name} has no container on this machine: {}", servers_advice()));
     }
+}
+
+fn is_local(session: &Session) -> bool {
+    matches!(session.client.endpoint, Endpoint::Unix(_))
+}
+
+fn servers_advice() -> String {
+    format!("for the server in {SERVERS_FILE}, add --host ssh://USER@HOST")
 }
 
 /// Loads a project for a command that only the engine has, and fails if it runs on the cluster.

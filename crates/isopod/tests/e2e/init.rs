@@ -1,6 +1,7 @@
 //! `isopod init`, on files.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -67,6 +68,9 @@ fn it_writes_only_when_told_and_keeps_the_layout() {
     assert_eq!(read("compose.yaml").unwrap(), side('+', '-'));
     assert_eq!(read(".isopod-servers").unwrap(), "ssh://me@a\n");
     assert!(run(here, "init --write").1.contains("nothing to write"));
+
+    fs::write(here.join("compose.yaml"), "services: {web: {image: '${STORED:?}'}}").unwrap();
+    assert!(run(here, "compose ps --host unix:///none").1.contains("add --host ssh://"));
 }
 
 #[test]
@@ -84,10 +88,36 @@ fn a_project_in_a_subdirectory_is_pointed_out() {
     assert!(run(&below, "init").1.contains("`name` is that of a subdirectory"));
 
     fs::write(top.path().join("docker-compose.postgres.yml"), "").unwrap();
-    assert!(run(top.path(), "init").1.contains("docker-compose.postgres.yml, to compose.yaml"));
+    assert!(run(top.path(), "init").1.contains("init -f docker-compose.postgres.yml"));
 
     fs::create_dir(below.join(".git")).unwrap();
     assert!(!run(&below, "init").1.contains("subdirectory"));
+}
+
+#[test]
+fn files_of_other_names_become_one_project() {
+    let directory = tempfile::tempdir().unwrap();
+    let here = directory.path();
+    let app = "name: shop\nservices:\n  web: # front\n    image: app\n    restart: always\n";
+    let db = "services:\n  web:\n    volumes: [./a:/a]\n  queue:\n    image: queue\n";
+    fs::write(here.join("app.yml"), app).unwrap();
+    fs::write(here.join("db.yml"), db).unwrap();
+    let (passes, expected) = run(here, "compose -f app.yml -f db.yml config");
+    assert!(passes, "{expected}");
+
+    assert!(!run(here, "init -f app.yml -f missing.yml --write").0);
+    assert!(run(here, "init -f app.yml -f db.yml").1.contains("+  queue:"));
+    fs::write(here.join(".env"), "export COMPOSE_FILE=app.yml\n").unwrap();
+    assert!(run(here, "init -f app.yml --write").1.contains("COMPOSE_FILE would hide"));
+    fs::remove_file(here.join(".env")).unwrap();
+    assert!(!here.join("compose.yaml").exists());
+
+    fs::set_permissions(here.join("db.yml"), fs::Permissions::from_mode(0o600)).unwrap();
+    assert!(run(here, "init -f app.yml -f db.yml --write").0);
+    assert_eq!(here.join("compose.yaml").metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    assert_eq!(run(here, "compose config").1, expected);
+    assert!(fs::read_to_string(here.join("compose.yaml")).unwrap().starts_with(app));
+    assert!(run(here, "init -f app.yml --write").1.contains("commands read compose.yaml"));
 }
 
 #[test]

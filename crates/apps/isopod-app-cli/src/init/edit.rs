@@ -27,7 +27,7 @@ impl Edit {
     /// Returns `None` if the layout of `text`, which is valid YAML, does not allow the edit, or if
     /// the field to add exists.
     pub(super) fn apply(&self, text: &str) -> Option<Edited> {
-        let ending = if text.contains("\r\n") { "\r\n" } else { "\n" };
+        let ending = line_ending(text);
         let mut lines = Vec::from_iter(text.split_inclusive('\n').map(str::to_owned));
         let services = find_entry(&lines, 0..lines.len(), "services")?;
         let service = find_entry(&lines, services.start + 1..services.end, &self.service)?;
@@ -73,7 +73,7 @@ impl Edit {
 
 /// Adds the top-level `name` before `services`. Returns `None` if the layout does not allow that.
 pub(super) fn add_name(text: &str, name: &str) -> Option<Edited> {
-    let ending = if text.contains("\r\n") { "\r\n" } else { "\n" };
+    let ending = line_ending(text);
     let body = text.trim_start_matches('\u{feff}');
     let byte_order_mark = &text[..text.len() - body.len()];
     let mut lines = Vec::from_iter(body.split_inclusive('\n').map(str::to_owned));
@@ -90,7 +90,11 @@ pub(super) fn add_name(text: &str, name: &str) -> Option<Edited> {
 }
 
 /// Returns the lines of one entry of the block mapping that fills `within`.
-fn find_entry(lines: &[String], within: Range<usize>, key: &str) -> Option<Range<usize>> {
+pub(super) fn find_entry(
+    lines: &[String],
+    within: Range<usize>,
+    key: &str,
+) -> Option<Range<usize>> {
     let mut content =
         within.filter_map(|index| Some((index, indentation(&lines[index])?))).peekable();
     let (_, depth) = *content.peek()?;
@@ -106,8 +110,12 @@ fn find_entry(lines: &[String], within: Range<usize>, key: &str) -> Option<Range
     Some(start..inner.last().map_or(start, |(index, _)| index) + 1)
 }
 
+pub(super) fn line_ending(text: &str) -> &'static str {
+    if text.contains("\r\n") { "\r\n" } else { "\n" }
+}
+
 /// Returns `None` for a blank line or a comment.
-fn indentation(line: &str) -> Option<usize> {
+pub(super) fn indentation(line: &str) -> Option<usize> {
     let content = line.trim_start();
     (!content.is_empty() && !content.starts_with('#')).then(|| line.len() - content.len())
 }

@@ -1,9 +1,13 @@
 //! `isopod init`: shows the changes that make a project ready for a server, and writes them when told.
 
+mod draft;
 mod edit;
+mod merge;
 mod rules;
 
+use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -11,20 +15,20 @@ use isopod_client::Endpoint;
 use isopod_command::output::sanitize;
 use isopod_compose::{FILE_NAMES, normalize_name};
 use isopod_compose_executor::{ProjectLookup, find_project};
-use isopod_docker_cli::args::{Flag, Parsed, boolean, text};
+use isopod_docker_cli::args::{Flag, Parsed, boolean, list, text};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{stderr, stdout};
 use isopod_docker_cli::terminal::stdin_is_terminal;
 
+use self::draft::Draft;
 use self::edit::{Edit, add_name};
 use self::rules::{Advice, File, Front, only};
 
 pub(crate) const SERVERS_FILE: &str = ".isopod-servers";
-/// The compose file of a directory that has only a Dockerfile.
-const NEW_FILE: &str = "services:\n  web:\n    build: .\n";
 
 static FLAGS: &[Flag] = &[
     text("domain", ' ', "Domain at which visitors reach the application"),
+    list("file", 'f', "Compose file of another name (repeatable; they become one)"),
     text("port", ' ', "Port on which that service's container speaks HTTP"),
     text("server", ' ', "Server to deploy to, as ssh://USER@HOST"),
     text("service", ' ', "Service that gets the domain"),
@@ -40,6 +44,7 @@ pub(super) static INIT: Command = Command {
               leave open, and whether to write. Comments and layout stay as they are.",
     examples: &[
         ("init", "Answer a few questions, and see the changes"),
+        ("init -f app.yaml -f db.yaml", "Make one compose.yaml of these files"),
         (
             "init --domain shop.example.com --server ssh://me@a --write",
             "Make them without a question",
@@ -52,35 +57,23 @@ pub(super) static INIT: Command = Command {
 };
 
 fn run(flags: &Parsed) -> Result<i32> {
-    let directory = Path::new(flags.operands.first().map_or("", String::as_str));
-    let path = find_compose_file(directory);
-    let before = read(&path)?;
-    ensure!(
-        std::env::var_os("COMPOSE_FILE").is_none(),
-        "$COMPOSE_FILE is set, and this command reads only {}",
-        path.display()
-    );
-    if before.is_none() {
-        check_no_outer_project(&path)?;
-    }
-    let dockerfile = match before {
-        Some(_) => String::new(),
-        None => read(&directory.join("Dockerfile"))?.with_context(|| no_project(directory))?,
-    };
+    let draft = Draft::new(flags)?;
+    let directory = draft.directory().to_owned();
+    let Draft { path, before, text, dockerfile, steps, absorbed } = draft;
 
-    let text = before.as_deref().unwrap_or(NEW_FILE);
-    let file: File = isopod_yaml::from_str(text).with_context(|| path.display().to_string())?;
+    let file: File = isopod_yaml::from_str(&text).with_context(|| path.display().to_string())?;
     let front = choose_front(flags, &file, &dockerfile)?;
     let servers_path = directory.join(SERVERS_FILE);
     let server = choose_server(flags, &servers_path)?;
 
-    if before.is_none() {
-        show(&format!("{}: build the Dockerfile", path.display()), &added(NEW_FILE))?;
-    }
+    steps.iter().try_for_each(|(heading, lines)| show(heading, lines))?;
     let Advice { edits, mut notes } = file.advise(front.as_ref());
-    let (mut after, refused) = apply(&path, text, edits)?;
+    let (mut after, refused) = apply(&path, &text, edits)?;
     if file.name.is_none() {
         pin_name(&path, &mut after, &mut notes)?;
+    }
+    for file in &absorbed {
+        notes.push(format!("delete {} once {} has it", file.display(), path.display()));
     }
     let mut files = Vec::new();
     if before.as_ref() != Some(&after) {
@@ -93,46 +86,12 @@ fn run(flags: &Parsed) -> Result<i32> {
     }
 
     notes.extend(refused.iter().map(describe));
-    notes.extend(override_notes(directory));
+    notes.extend(override_notes(&directory, &absorbed));
     if !notes.is_empty() {
         show("Left to you", &notes)?;
     }
-    conclude(flags, &files)?;
+    conclude(flags, &files, new_file_mode(&absorbed)?)?;
     Ok(i32::from(!refused.is_empty()))
-}
-
-/// Returns the path of a directory's compose file, or else the path for a new one.
-///
-/// If the directory cannot be searched, reading the returned path reports that.
-fn find_compose_file(directory: &Path) -> PathBuf {
-    let mut paths = FILE_NAMES.iter().map(|name| directory.join(name));
-    paths.find(|path| path.exists()).unwrap_or_else(|| directory.join("compose.yaml"))
-}
-
-/// Returns the error for a directory without a project. It names a file or a subdirectory that may be meant.
-fn no_project(directory: &Path) -> String {
-    // A directory that cannot be listed costs only the hint.
-    let entries = std::fs::read_dir(directory.join(".")).into_iter().flatten().flatten();
-    let mut names =
-        Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()));
-    // A hidden directory, such as `.devcontainer`, has the compose file of a tool.
-    names.retain(|name| !name.starts_with('.'));
-    names.sort();
-
-    let is_variant = |name: &&String| {
-        let is_yaml = [".yml", ".yaml"].iter().any(|end| name.ends_with(end));
-        is_yaml && name.contains("compose") && !name.contains(".override.")
-    };
-    let has_project = |name: &&String| find_compose_file(&directory.join(name)).exists();
-    let advice = if let Some(name) = names.iter().find(is_variant) {
-        let path = directory.join(name);
-        format!("rename the file that you want, such as {}, to compose.yaml", path.display())
-    } else if let Some(name) = names.iter().find(has_project) {
-        format!("run this in {}, which has a compose file", directory.join(name).display())
-    } else {
-        "run this in the project's directory".to_owned()
-    };
-    format!("found no compose.yaml, docker-compose.yml or Dockerfile: {advice}")
 }
 
 /// Reports whether a file is in a subdirectory of a Git repository, such as `docker`.
@@ -142,27 +101,14 @@ fn is_below_repository(file: &Path) -> bool {
     depth.is_some_and(|depth| depth > 0)
 }
 
-/// Returns a note for each override file, such as `compose.override.yaml`, in a directory.
-fn override_notes(directory: &Path) -> Vec<String> {
+/// Returns a note for each override file, such as `compose.override.yaml`, that the draft leaves out.
+fn override_notes(directory: &Path, absorbed: &[PathBuf]) -> Vec<String> {
     // Each name ends in `.yaml` or `.yml`, and `.override` goes before that.
     let names = FILE_NAMES.iter().map(|name| name.replace(".y", ".override.y"));
     // A file that cannot be examined costs only its note.
-    let present = names.filter(|name| directory.join(name).exists());
+    let is_absorbed = |name: &str| absorbed.iter().any(|file| file.ends_with(name));
+    let present = names.filter(|name| directory.join(name).exists() && !is_absorbed(name));
     present.map(|name| format!("{name} is deployed too, and was not examined")).collect()
-}
-
-/// Fails if a new compose file would hide the one that `up` finds in a parent directory.
-fn check_no_outer_project(new: &Path) -> Result<()> {
-    for parent in std::path::absolute(new)?.ancestors().skip(2) {
-        // A file that this account cannot reach does not count, since `up` cannot load it either.
-        let has_project = FILE_NAMES.iter().any(|name| parent.join(name).is_file());
-        ensure!(
-            !has_project,
-            "this is part of the project in {}: run the command there",
-            parent.display()
-        );
-    }
-    Ok(())
 }
 
 /// Prints each edit, and returns the new text with the edits that its layout does not allow.
@@ -228,8 +174,19 @@ fn describe(Edit { service, field, value, reason }: &Edit) -> String {
     }
 }
 
+/// Returns the mode of new files before the umask. A copy must not disclose a private file's passwords.
+fn new_file_mode(absorbed: &[PathBuf]) -> Result<u32> {
+    let mut mode = 0o666;
+    for file in absorbed {
+        let metadata =
+            file.metadata().with_context(|| format!("cannot examine {}", file.display()))?;
+        mode &= metadata.mode() | 0o600;
+    }
+    Ok(mode)
+}
+
 /// Writes the files, if `--write` or the user's answer allows it.
-fn conclude(flags: &Parsed, files: &[(PathBuf, String)]) -> Result<()> {
+fn conclude(flags: &Parsed, files: &[(PathBuf, String)], new_mode: u32) -> Result<()> {
     if files.is_empty() {
         return Ok(writeln!(stderr(), "There is nothing to write.")?);
     }
@@ -239,7 +196,7 @@ fn conclude(flags: &Parsed, files: &[(PathBuf, String)]) -> Result<()> {
     }
 
     for (path, text) in files {
-        write(path, text).with_context(|| format!("cannot write {}", path.display()))?;
+        write(path, text, new_mode).with_context(|| format!("cannot write {}", path.display()))?;
         writeln!(stderr(), "Wrote {}.", path.display())?;
     }
     Ok(writeln!(
@@ -362,12 +319,11 @@ fn read(path: &Path) -> Result<Option<String>> {
 }
 
 /// Replaces a file in one step, so that a full disk leaves the old one. A link to it stays a link.
-fn write(path: &Path, text: &str) -> std::io::Result<()> {
-    use std::os::unix::fs::{MetadataExt, fchown};
-
+fn write(path: &Path, text: &str, new_mode: u32) -> std::io::Result<()> {
     // If the path only seems to be missing, `create_new` fails and overwrites nothing.
     if !path.exists() {
-        return std::fs::File::create_new(path)?.write_all(text.as_bytes());
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(new_mode).open(path)?;
+        return file.write_all(text.as_bytes());
     }
     let path = path.canonicalize()?;
     let old = path.metadata()?;

@@ -213,7 +213,7 @@ impl ServiceAdvice<'_> {
             || service.ports.is_some()
             || service.expose.is_some()
             || service.health_check().is_some();
-        let keeps_data = service.database().is_some() && !service.has("command");
+        let keeps_data = service.database().is_some() && service.runs_default_server();
         let is_server = listens || keeps_data;
         // An extended service, which is not read here, may have a policy already.
         if is_server && !service.has("extends") {
@@ -467,6 +467,15 @@ mod tests {
                 let is_noted = advice.notes.iter().any(|it| it.contains(subject));
                 assert_eq!(is_noted, noted.contains(subject), "{subject} for {service}");
             }
+        }
+    }
+
+    #[test]
+    fn a_database_restarts_unless_its_command_may_end() {
+        for (command, expected) in [("[-c, work_mem=32MB]", true), ("pg_dump", false)] {
+            let text = format!("services:\n  db: {{image: 'postgres:17', command: {command}}}\n");
+            let edits = advise_with_front(&text).edits;
+            assert_eq!(edits.iter().any(|it| it.field == "restart"), expected, "{command}");
         }
     }
 
