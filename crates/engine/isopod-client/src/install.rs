@@ -2,13 +2,15 @@
 //!
 //! The files go where the Debian package puts them, so a later package replaces them.
 
+mod program;
+
 use std::io;
-use std::path::Path;
 use std::sync::LazyLock;
 
 use isopod_tar::{Entry, Format, Kind, Writer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
+use self::program::{COMPANIONS, Program};
 use crate::{Endpoint, ServiceManager, Transport};
 
 const ANSWER_MAX_BYTES: u64 = 64 << 10;
@@ -20,6 +22,7 @@ static PROBE: LazyLock<String> = LazyLock::new(|| {
     format!(
         r#"echo "isopod-probe machine $(uname -m)"
 for program in isopod docker; do command -v $program >/dev/null && echo "isopod-probe $program"; done
+command -v isopod >/dev/null && echo "isopod-probe $(isopod --version 2>/dev/null)"
 [ "$(id -u)" = 0 ] || sudo -n true 2>/dev/null && echo "isopod-probe root"
 {has_service_manager} && echo "isopod-probe service-manager"; exit 0"#
     )
@@ -62,9 +65,6 @@ const TEXTS: [(&str, &str); 7] = [
     ("postinst", packaged!("deb/postinst")),
 ];
 
-/// The programs that are installed too, if they lie beside this one.
-const COMPANIONS: [&str; 1] = ["isobox"];
-
 /// The facts about a machine that decide about an installation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -73,7 +73,9 @@ pub struct Machine {
     pub architecture: String,
     /// Whether `isopod` is on its `PATH`.
     pub has_isopod: bool,
-    /// Whether `docker` is.
+    /// The version of that program, if it runs.
+    pub version: Option<String>,
+    /// Whether `docker` is on its `PATH`.
     pub has_docker: bool,
     /// Whether a service manager runs it: systemd, or the init of the container host OS.
     pub has_systemd: bool,
@@ -117,6 +119,20 @@ pub async fn install(endpoint: &Endpoint, machine: &Machine) -> Result<(), Insta
     unpack(endpoint, machine, INSTALL).await
 }
 
+/// Like [`install`], but with the programs of the machine `source`, which must have the same
+/// architecture. They pass through this process, since the two may have no login for each other.
+#[doc(hidden)]
+pub async fn install_copy(source: &Endpoint, endpoint: &Endpoint) -> Result<(), InstallError> {
+    let failed = |error| InstallError::Io { endpoint: source.clone(), source: error };
+    let mut programs = Vec::new();
+    for name in COMPANIONS {
+        programs.extend(Program::download(source, name).await.map_err(failed)?);
+    }
+    let main = Program::download(source, "isopod").await.map_err(failed)?;
+    programs.push(main.ok_or_else(|| InstallError::Script(source.clone()))?);
+    send_and_run(endpoint, programs, INSTALL).await
+}
+
 /// Copies this isopod to a new directory of a machine, for an upgrade, and returns the program's
 /// path there. Staging directories older than a day, left by interrupted upgrades, are removed.
 pub async fn stage(endpoint: &Endpoint, machine: &Machine) -> Result<String, InstallError> {
@@ -139,9 +155,19 @@ async fn unpack(endpoint: &Endpoint, machine: &Machine, script: &str) -> Result<
         return Err(InstallError::NotRoot);
     }
 
+    let programs = Program::own().await;
+    let failed = |source| InstallError::Io { endpoint: endpoint.clone(), source };
+    send_and_run(endpoint, programs.map_err(failed)?, script).await
+}
+
+async fn send_and_run(
+    endpoint: &Endpoint,
+    programs: Vec<Program>,
+    script: &str,
+) -> Result<(), InstallError> {
     let failed = |source| InstallError::Io { endpoint: endpoint.clone(), source };
     let mut stream = endpoint.run_over_ssh(UNPACK).map_err(failed)?;
-    send_archive(&mut stream, script).await.map_err(failed)?;
+    send_archive(&mut stream, programs, script).await.map_err(failed)?;
     let answer = read_answer(stream).await.map_err(failed)?;
     if !answer.lines().any(|line| line == "isopod-installed") {
         return Err(InstallError::Script(endpoint.clone()));
@@ -151,7 +177,9 @@ async fn unpack(endpoint: &Endpoint, machine: &Machine, script: &str) -> Result<
 
 fn parse(answer: &str) -> Option<Machine> {
     let facts = Vec::from_iter(answer.lines().filter_map(|it| it.strip_prefix("isopod-probe ")));
+    let version = facts.iter().find_map(|fact| fact.strip_prefix("isopod version "));
     Some(Machine {
+        version: version.and_then(|rest| rest.split(',').next()).map(str::to_owned),
         architecture: facts.iter().find_map(|fact| fact.strip_prefix("machine "))?.to_owned(),
         has_isopod: facts.contains(&"isopod"),
         has_docker: facts.contains(&"docker"),
@@ -166,15 +194,14 @@ async fn read_answer(stream: Box<dyn Transport>) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-async fn send_archive(stream: &mut Box<dyn Transport>, script: &str) -> io::Result<()> {
-    let own = std::env::current_exe()?;
-    let companions = COMPANIONS.map(|name| (name, own.with_file_name(name)));
-    // Companions are optional: isopod is installed without one that cannot be found.
-    let present = companions.into_iter().filter(|(_, path)| path.is_file());
-    for (name, path) in present.chain([("isopod", Path::new("/proc/self/exe").to_owned())]) {
-        let file = tokio::fs::File::open(path).await?;
-        let size = file.metadata().await?.len();
-        send_entry(stream, &format!("bin/{name}"), size, file).await?;
+async fn send_archive(
+    stream: &mut Box<dyn Transport>,
+    mut programs: Vec<Program>,
+    script: &str,
+) -> io::Result<()> {
+    // All stay open to the end: with OpenSSH's ControlMaster, later downloads use the first one's connection.
+    for Program { name, size, content } in &mut programs {
+        send_entry(stream, &format!("bin/{name}"), *size, content).await?;
     }
     // The script comes last, so an archive that is cut short installs nothing.
     for (name, text) in TEXTS.into_iter().chain([("install", script)]) {
@@ -200,7 +227,15 @@ async fn send_entry(
     stream.write_all(&header.into_inner()).await?;
 
     let padding = tokio::io::repeat(0).take(size.next_multiple_of(BLOCK_BYTES) - size);
-    tokio::io::copy(&mut content.take(size).chain(padding), stream).await.map(drop)
+    let sent = tokio::io::copy(&mut content.take(size).chain(padding), stream).await?;
+    // The next entry would fill the gap, and a damaged program be installed.
+    if sent < size.next_multiple_of(BLOCK_BYTES) {
+        return Err(io::Error::new(
+            io::ErrorKind::UnexpectedEof,
+            format!("the source of {name} has ended early"),
+        ));
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -216,6 +251,9 @@ mod tests {
         assert_eq!(machine.architecture, std::env::consts::ARCH);
         assert_eq!(machine.has_systemd, ServiceManager::detect().is_some());
         assert_eq!(parse("Permission denied"), None);
+
+        let answer = "isopod-probe machine x\nisopod-probe isopod version 0.3.0+1, commit abc\n";
+        assert_eq!(parse(answer).and_then(|it| it.version).as_deref(), Some("0.3.0+1"));
     }
 
     #[test]
@@ -226,6 +264,14 @@ mod tests {
             assert!(TEXTS.iter().any(|(installed, _)| *installed == name), "{name}");
         }
         Ok(())
+    }
+
+    #[tokio::test]
+    async fn a_program_that_ends_early_fails_the_archive() {
+        let (near, _far) = tokio::io::duplex(4096);
+        let mut stream: Box<dyn Transport> = Box::new(near);
+        assert!(send_entry(&mut stream, "whole", 3, &b"abc"[..]).await.is_ok());
+        assert!(send_entry(&mut stream, "short", 4, &b"abc"[..]).await.is_err());
     }
 
     #[test]

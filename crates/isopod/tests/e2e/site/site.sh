@@ -132,6 +132,16 @@ remove_isopod() {
         mount -t tmpfs -o mode=755 tmpfs "$HOSTS_DIR/bin"' "$HOSTS_DIR/$1-usr"
 }
 
+# make_other_version: makes other/isopod, whose version has another century.
+make_other_version() {
+    local version
+    version=$("$ISOPOD_BIN" --version | sed 's/.*version \([^,]*\),.*/\1/')
+    mkdir other
+    LC_ALL=C sed "s/$version/${version/+20/+19}/g" "$ISOPOD_BIN" >other/isopod
+    chmod +x other/isopod
+    says +19 other/isopod --version
+}
+
 # upgrade_and_return HOST...: upgrades and rolls back. The next release is this binary with a line appended.
 upgrade_and_return() {
     mkdir next
@@ -185,7 +195,11 @@ cluster() {
     on a isopod import - demo <rootfs.tar
     at a site backups set "$PWD/repository" --recovery-file recovery
     at a site alerts add hook "http://$laptop:8000/hook" --hold 20s
-    at a cluster add ssh://me@b ssh://me@c
+    # A new machine gets the first server's program, whatever the laptop has.
+    remove_isopod c
+    make_other_version
+    on laptop other/isopod cluster add --host ssh://me@a ssh://me@b ssh://me@c
+    on c cmp "$ISOPOD_BIN" /usr/bin/isopod
     await says 'c: no problem' at b status
     at c backup
     routes=$(at b cluster proxy ls)

@@ -5,6 +5,7 @@
 
 mod addresses;
 pub(super) mod configuration;
+mod installation;
 pub(super) mod shell;
 
 use std::net::IpAddr;
@@ -14,9 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::times::Timestamp;
 use isopod_client::api::ProxySettings;
-use isopod_client::{
-    Client, ClientError, Endpoint, PLAIN_PORT, ServiceManager, install, nobody_listens,
-};
+use isopod_client::{Client, ClientError, Endpoint, PLAIN_PORT, ServiceManager, nobody_listens};
 use isopod_command::{Operands, Parsed, text, typed};
 use serde::Deserialize;
 use serde_json::json;
@@ -81,7 +80,7 @@ pub(super) static COMMAND: Action = Action {
     names: &["add"],
     usage: "[OPTIONS] ssh://USER@HOST...",
     summary: "Join machines to a cluster as servers, and start the cluster if none runs",
-    details: "It installs this isopod where there is none, enables isopod-server.service, gives \
+    details: "It installs the first one's isopod where there is none, enables isopod-server.service, gives \
         every server the first one's certificate authority, and tests the network between all. \
         The accounts must be root, or may run sudo without a password. It can be run again.",
     examples: &[("add --host ssh://root@a ssh://root@b ssh://root@c", "Make a cluster of three")],
@@ -147,9 +146,10 @@ async fn add(flags: &Parsed) -> Result<()> {
     let first = flags.get("host").map_or(Ok(Shell::Local), remote)?;
     let others = Result::<Vec<_>>::from_iter(flags.operands.iter().map(|url| remote(url)))?;
 
+    let shells = Vec::from_iter([first].into_iter().chain(others));
+    installation::install_where_missing(&shells).await?;
     let mut machines = Vec::new();
-    for shell in [first].into_iter().chain(others) {
-        install_if_missing(&shell).await?;
+    for shell in shells {
         machines.push(survey(shell).await?);
     }
     check(&machines)?;
@@ -182,8 +182,7 @@ async fn add(flags: &Parsed) -> Result<()> {
     Ok(())
 }
 
-/// Returns a warning if the nodes' versions differ. A new machine gets this program, which may be
-/// older or newer than the cluster's.
+/// Returns a warning if the nodes' versions differ, as when a machine had its own isopod.
 fn mixed_versions(nodes: &[Node]) -> Option<String> {
     // A kubelet counts its versions differently, and no upgrade of isopod changes it.
     let nodes = Vec::from_iter(nodes.iter().filter(|node| !node.role.is_empty()));
@@ -201,17 +200,6 @@ fn mixed_versions(nodes: &[Node]) -> Option<String> {
 pub(super) fn remote(url: &str) -> Result<Shell> {
     ensure!(url.starts_with("ssh://"), "expected ssh://USER@HOST, not {url:?}");
     Ok(Shell::Remote(Endpoint::parse(url, PLAIN_PORT)?))
-}
-
-async fn install_if_missing(shell: &Shell) -> Result<()> {
-    let Shell::Remote(endpoint) = shell else { return Ok(()) };
-    let machine = install::probe(endpoint).await?;
-    ensure!(machine.can_be_root, "{shell}: log in as root, or as a user who may run `sudo -n`");
-    if !machine.has_isopod {
-        say(&format!("Installing isopod on {shell}"))?;
-        install::install(endpoint, &machine).await?;
-    }
-    Ok(())
 }
 
 async fn survey(shell: Shell) -> Result<Machine> {
