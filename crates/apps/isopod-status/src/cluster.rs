@@ -1,5 +1,6 @@
 //! The cluster's part of `status` and `explain`.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -229,11 +230,25 @@ fn examine_workloads(server: &Process, faults: &mut Vec<Fault>) -> Result<Vec<Ce
     }
     faults.extend(workload_faults(&survey, &advised_flag(&kubeconfig(server))));
 
-    let Overview { records, jobs, gaps, .. } = overview?;
+    let Overview { records, jobs, gaps, failed_orders, .. } = overview?;
     faults.extend(crate::jobs::missed_on_cluster(&jobs));
     faults.extend(failed_releases(records));
     ensure!(gaps.is_empty(), "{}", gaps.join("; "));
-    Ok(survey.certificates)
+    Ok(with_failures(survey.certificates, &failed_orders))
+}
+
+/// Gives each certificate the failure of its last order. One whose first order is still under way is
+/// left out, since that is no fault.
+fn with_failures(
+    mut certificates: Vec<Certificate>,
+    failed_orders: &BTreeMap<String, String>,
+) -> Vec<Certificate> {
+    for certificate in &mut certificates {
+        let mut failures = certificate.domains.iter().filter_map(|it| failed_orders.get(it));
+        certificate.error = failures.next().cloned();
+    }
+    certificates.retain(|it| it.not_after.is_some() || it.error.is_some());
+    certificates
 }
 
 /// Returns the line about servers, nodes and pods. `status` is the output of `cluster status`.

@@ -1,5 +1,6 @@
 //! All applications of a cluster, judged as a release would, for `isopod status`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -7,6 +8,7 @@ use futures_util::{StreamExt, stream};
 use isopod_app_service as service;
 use isopod_client::api::apps::{Application, Place};
 use isopod_compose::jobs::JobHistory;
+use isopod_kube_addons::orders::Orders;
 use isopod_kube_client::Client;
 use isopod_kube_workload::object_name;
 use tokio::time::{Instant, timeout_at};
@@ -32,6 +34,8 @@ pub struct Overview {
     pub verdicts: Vec<WorkloadVerdict>,
     /// The reasons why applications could not be judged.
     pub gaps: Vec<String>,
+    /// The reason why the last order of a certificate has failed, by host.
+    pub failed_orders: BTreeMap<String, String>,
 }
 
 /// The judgement of one service.
@@ -52,6 +56,9 @@ impl Overview {
         let client = Client::new(&address.load_config()?, MANAGER)?;
         let records = history::all_records(&client).await?;
         let jobs = jobs::of_all_projects(&client).await?;
+        let orders =
+            Orders::read(&client).await.context("cannot read the orders of certificates")?;
+        let failed_orders = orders.map(Orders::into_failures).unwrap_or_default();
 
         let deadline = Instant::now() + TIMEOUT;
         let judge_in_time = async |record: &Application| {
@@ -69,7 +76,7 @@ impl Overview {
                 Err(error) => gaps.push(format!("{error:#}")),
             }
         }
-        Ok(Self { records, jobs, verdicts, gaps })
+        Ok(Self { records, jobs, verdicts, gaps, failed_orders })
     }
 }
 

@@ -72,15 +72,8 @@ pub(super) async fn judge(
     let mut fetched = Fetched::default();
     fetched.services.extend(of_kind("Service").map(|service| (service.key(), typed(service))));
 
-    let is_built_in = |class: &Value| class.name() == CLASS && class.label(CHART_LABEL).is_none();
-    let has_controller = of_kind("IngressClass").any(is_built_in);
-    let is_served = |ingress: &&Arc<Ingress>| {
-        let class = ingress.spec.ingress_class_name.as_deref();
-        has_controller
-            && class.or(ingress.annotation(CLASS_ANNOTATION)).is_none_or(|name| name == CLASS)
-    };
     let ingresses: Vec<Arc<Ingress>> = of_kind("Ingress").map(typed).collect();
-    let served = Vec::from_iter(ingresses.iter().filter(is_served).cloned());
+    let served = served_ingresses(&ingresses, of_kind("IngressClass"));
     let keys = served.iter().map(|ingress| ingress.key());
     cluster.built_in_ingresses.extend(keys.map(|key| (key.namespace, key.name)));
 
@@ -137,8 +130,23 @@ pub(super) async fn judge(
     }
 }
 
-/// Reports the certificates that the cluster has ordered for the Ingresses of one namespace or of all,
-/// so that a renewal that keeps failing is noticed before they expire.
+/// Returns the Ingresses that the built-in controller serves.
+fn served_ingresses<'a>(
+    ingresses: &[Arc<Ingress>],
+    mut classes: impl Iterator<Item = &'a Value>,
+) -> Vec<Arc<Ingress>> {
+    let has_controller =
+        classes.any(|class| class.name() == CLASS && class.label(CHART_LABEL).is_none());
+    let is_served = |ingress: &&Arc<Ingress>| {
+        let class = ingress.spec.ingress_class_name.as_deref();
+        has_controller
+            && class.or(ingress.annotation(CLASS_ANNOTATION)).is_none_or(|name| name == CLASS)
+    };
+    ingresses.iter().filter(is_served).cloned().collect()
+}
+
+/// Reports the automatic certificate of each served host in one namespace or in all, so that an order
+/// that keeps failing is noticed. A host that has none yet gets one without dates.
 pub(super) async fn automatic_certificates(
     session: &Session,
     namespace: Option<&str>,
@@ -146,20 +154,27 @@ pub(super) async fn automatic_certificates(
     let list = async {
         let query = namespace.map_or_else(Query::default, Query::in_namespace);
         let ingresses = session.client.list(&Resource::INGRESSES, &query).await?;
-        let hosts = ingresses.iter().flat_map(|ingress| automatic_hosts(&typed(ingress)));
-        let hosts = BTreeSet::from_iter(hosts);
+        let ingresses = Vec::from_iter(ingresses.iter().map(typed));
+        let classes = session.client.list(&Resource::INGRESS_CLASSES, &Query::default()).await?;
+
+        // The Secret of any other host stays, and is not renewed.
+        let served = served_ingresses(&ingresses, classes.iter());
+        let hosts = BTreeSet::from_iter(served.iter().flat_map(|it| automatic_hosts(it)));
         if hosts.is_empty() {
             return Ok(Vec::new());
         }
 
         let query = Query::in_namespace(AUTOMATIC_CERTIFICATES);
         let secrets = session.client.list(&Resource::SECRETS, &query).await?;
-        // The Secret of a host that is gone stays, and is not renewed.
-        let is_served = |secret: &&Value| {
-            secret.annotation(HOST_ANNOTATION).is_some_and(|it| hosts.contains(it))
+        let of_host = |host: String| {
+            let secret = secrets.iter().find(|it| it.annotation(HOST_ANNOTATION) == Some(&host));
+            secret.and_then(|secret| certificate(&typed(secret))).unwrap_or_else(|| Certificate {
+                source: "automatic".to_owned(),
+                domains: vec![host],
+                ..Certificate::default()
+            })
         };
-        let served = secrets.iter().filter(is_served);
-        Ok::<_, Error>(Vec::from_iter(served.filter_map(|secret| certificate(&typed(secret)))))
+        Ok::<_, Error>(Vec::from_iter(hosts.into_iter().map(of_host)))
     };
 
     let mut report = Report::default();

@@ -100,6 +100,12 @@ impl Orders {
     pub fn failure(&self, host: &str) -> Option<&str> {
         self.failures.get(host).map(String::as_str)
     }
+
+    /// Returns [`Self::failure`] for each host that has one.
+    #[doc(hidden)]
+    pub fn into_failures(self) -> BTreeMap<String, String> {
+        self.failures
+    }
 }
 
 impl Renewal {
