@@ -13,7 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 use isopod_app_source::{
     Account, AuthorizedKeys, LimitedKey, PublicKey, Repository, Sources, check_name,
 };
-use isopod_client::api::apps::parent_of;
+use isopod_client::api::apps::{AUTHOR_VARIABLE, parent_of};
 use isopod_command::output::print_json;
 use isopod_compose::{FILE_NAMES, split_command};
 use isopod_docker_cli::args::{self, Flag, Parsed, spell, text};
@@ -190,8 +190,22 @@ fn shell(names: &[String]) -> Result<i32> {
             command
         }
     };
-    let status = command.env(LIMITED, "1").status().context("run the command")?;
+    command.env(LIMITED, "1").env(AUTHOR_VARIABLE, describe_key(names));
+    let status = command.status().context("run the command")?;
     Ok(status.code().unwrap_or(1))
+}
+
+/// Returns the name under which a key's releases are listed. sshd does not say which key has logged
+/// in, so it is known only if no other has the same applications.
+fn describe_key(applications: &[String]) -> String {
+    // A file that cannot be read costs only the name.
+    let file = Account::own().and_then(|account| AuthorizedKeys::read(&account));
+    let mut keys = file.map(|file| file.limited()).unwrap_or_default();
+    keys.retain(|it| it.applications == applications);
+    match &keys[..] {
+        [only] if !only.key.comment().is_empty() => format!("key {}", sanitize(only.key.comment())),
+        _ => "a limited key".to_owned(),
+    }
 }
 
 /// Waits until no other limited key of this account changes an application.

@@ -233,6 +233,10 @@ impl Apps<'_> {
     }
 }
 
+/// The variable with which a limited key's shell names the author of its commands.
+#[doc(hidden)]
+pub const AUTHOR_VARIABLE: &str = "ISOPOD_AUTHOR";
+
 /// Returns a request of this machine's user. `command` is the one that the user typed.
 #[must_use]
 pub fn request(command: &str, operation: Operation) -> Request {
@@ -240,7 +244,12 @@ pub fn request(command: &str, operation: Operation) -> Request {
     let user = ["SUDO_USER", "USER", "LOGNAME"].into_iter().find_map(variable);
     let user = user.unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw()));
     let system = rustix::system::uname();
-    let name = format!("{user}@{}", system.nodename().to_string_lossy());
+    let account = format!("{user}@{}", system.nodename().to_string_lossy());
+    // The name ends in the machine's either way, which tells others where a release was built.
+    let name = match variable(AUTHOR_VARIABLE) {
+        Some(author) => format!("{author} as {account}"),
+        None => account,
+    };
 
     let author = Author { name, command: command.to_owned(), time: String::new() };
     Request { id: isopod_base::id::full(), author, operation }

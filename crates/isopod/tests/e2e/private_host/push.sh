@@ -85,6 +85,7 @@ echo 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
 export LIMITED=1
 tar -cz --exclude .git . | server up -p shop -
 is three visit shop.test page
+server releases -p shop | grep '\*.* key ci as '
 fails 'only deploys shop' ssh server sh
 fails 'only deploys shop' server up -p other -
 fails 'only deploys shop' git push server:other main
