@@ -3,12 +3,12 @@
 use std::io::Write;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use isopod_app_service::logins;
 use isopod_client::api::apps::{Source, StoredVariables};
 use isopod_command::output::stdout;
 use isopod_compose::Project;
-use isopod_compose_executor::ProjectFiles;
+use isopod_compose_executor::{ProjectFiles, stored_variables};
 use isopod_kube_client::Query;
 use isopod_kube_compose::{Application, Target, convert};
 use isopod_kube_workload::object_name;
@@ -44,14 +44,7 @@ struct Draft {
 /// Deploys a compose project, and returns when its release has ended.
 pub async fn deploy(request: &UpRequest) -> Result<()> {
     if request.is_dry_run {
-        // A dry run prints its objects, so it gets no stored variables.
-        let loaded = ProjectFiles::read(&request.lookup, None).load(StoredVariables::new());
-        let loaded = loaded.inspect_err(|error| {
-            if may_need_variable(error) {
-                warn("--dry-run reads no stored variables: set the required ones in your shell");
-            }
-        })?;
-        let Loaded { mut project, named, .. } = announce(loaded);
+        let Loaded { mut project, named, .. } = load_for_dry_run(request).await?;
         inputs::narrow(&mut project, &named, &request.scale)?;
         return dry_run(request, project).await;
     }
@@ -270,6 +263,55 @@ fn check_before_start(request: &UpRequest, files: &ProjectFiles, query: &Query) 
 /// server, after which the project is loaded again and the same fault is reported.
 fn may_need_variable(error: &(dyn std::error::Error + 'static)) -> bool {
     isopod_base::chain(error).to_string().contains("variable")
+}
+
+/// Loads a project whose objects are to be printed, and so must have no stored value.
+async fn load_for_dry_run(request: &UpRequest) -> Result<Loaded> {
+    let files = ProjectFiles::read(&request.lookup, None);
+    let lacks_variable = match files.without_variables() {
+        Ok(found) => lacks_content(&found.project),
+        Err(error) => may_need_variable(error),
+    };
+    let Some(name) = files.name().filter(|_| lacks_variable) else {
+        return Ok(announce(files.load(StoredVariables::new())?));
+    };
+
+    let stored = tokio::time::timeout(DRY_RUN_PATIENCE, read_variables(request, name)).await;
+    let mut stored = stored.context("no answer in time").flatten().unwrap_or_else(|error| {
+        warn(format!("cannot read the stored variables: {error:#}"));
+        StoredVariables::new()
+    });
+    // The shell can give a real value where a placeholder is invalid, as for a port.
+    stored.retain(|name, _| std::env::var_os(name).is_none());
+    for (name, variable) in &mut stored {
+        variable.value = format!("<stored {name}>");
+    }
+    if !stored.is_empty() {
+        warn("the manifests have <stored NAME> in place of each stored variable");
+    }
+    Ok(announce(files.load(stored)?))
+}
+
+/// Reports whether a secret or a config comes from a variable that is not set.
+fn lacks_content(project: &Project) -> bool {
+    let all = project.secrets.values().chain(project.configs.values());
+    let mut names = all.filter_map(|node| node.get("environment")?.as_str());
+    names.any(|name| !project.environment.contains_key(name))
+}
+
+/// Returns the variables that a running cluster and its engine store for a project, and changes nothing.
+async fn read_variables(request: &UpRequest, project: &str) -> Result<StoredVariables> {
+    let connection = server::connect(&request.address, Policy::Running).await?;
+    let namespace = request.address.query(project).namespace;
+    let store = variables::Store::new(&connection.client, project, &namespace);
+    let mut stored = store.read().await?.effective();
+
+    // Before the first deployment, only the engine has them.
+    let engine = Engine::of(&request.address)?;
+    if engine.is_there() {
+        stored.extend(stored_variables(&engine.client, project).await?);
+    }
+    Ok(stored)
 }
 
 /// Prints the manifests. They are those for a remote cluster unless this machine is a node.
