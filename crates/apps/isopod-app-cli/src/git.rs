@@ -160,7 +160,8 @@ impl Checkout {
         let flags = self.point_at(files, up::UP.flags, flags)?;
         let flags = up::as_deployment(&flags)?;
         let commit = read_commit(&self.home.join("repository.git"), commit)?;
-        up::deploy(session.clone(), flags, up::Mode::Release, Some(files), Some(&commit)).await
+        let sent = up::Sent { tree: files, commit: Some(&commit), checked_variables: None };
+        up::deploy(session.clone(), flags, up::Mode::Release, Some(sent)).await
     }
 
     /// Returns a command's flags as they are for the files of the last deployment.

@@ -6,8 +6,9 @@ use std::path::Path;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, bail};
-use isopod_app_service::{Provenance, logins};
-use isopod_client::api::apps::{Commit, Operation, Options, Origin};
+use isopod_app_cluster::UpRequest;
+use isopod_app_service::{Provenance, ensure_same_variables, logins};
+use isopod_client::api::apps::{Commit, Operation, Options, Origin, StoredVariables};
 use isopod_compose::{MAX_SCALE, Plan, Project, Service, UpOptions, ordered};
 use isopod_compose_executor::{
     Executor, ImageAction, ProjectFiles, Watcher, create_early, ensure_images, plan_images,
@@ -152,7 +153,7 @@ pub(super) static CREATE: Command = Command {
     examples: &[("compose create", "Create all containers of a project")],
     flags: &[CREATE_FLAGS, IMAGE_FLAGS, ORPHANS, TIMEOUT, PROJECT, DRY_RUN, CLUSTER],
     operands: Operands::AtLeast(0),
-    run: |session, flags| Box::pin(run(session, flags, Mode::Create, None, Provenance::Checkout)),
+    run: |session, flags| Box::pin(run(session, flags, Mode::Create, None)),
     ..Command::DEFAULT
 };
 
@@ -230,29 +231,44 @@ async fn up(session: Rc<Session>, flags: Parsed, mode: Mode) -> Result<i32> {
     }
     // Docker has no --host after the command, so no script expects that form to stay attached.
     if flags.given("host") && session.client.endpoint.is_ssh() {
-        return deploy(session, as_deployment(&flags)?, Mode::Release, None, None).await;
+        return deploy(session, as_deployment(&flags)?, Mode::Release, None).await;
     }
-    deploy(session, flags, mode, None, None).await
+    deploy(session, flags, mode, None).await
 }
 
-/// Brings a project up on the engine or the cluster. `checkout` is the top of its Git repository.
+/// A project that was pushed or fetched, and is in no checkout of the user's.
+#[derive(Clone, Copy)]
+pub(super) struct Sent<'a> {
+    /// The top of its files.
+    pub(super) tree: &'a Path,
+    pub(super) commit: Option<&'a Commit>,
+    /// The variables with which a limited key's project was checked. With others it might do what
+    /// the key may not.
+    pub(super) checked_variables: Option<&'a StoredVariables>,
+}
+
+fn provenance(sent: Option<Sent<'_>>) -> Provenance {
+    sent.map_or(Provenance::Checkout, |sent| Provenance::Sent(sent.commit.cloned()))
+}
+
+/// Brings a project up on the engine or the cluster.
 pub(super) async fn deploy(
     session: Rc<Session>,
     flags: Parsed,
     mode: Mode,
-    checkout: Option<&Path>,
-    commit: Option<&Commit>,
+    sent: Option<Sent<'_>>,
 ) -> Result<i32> {
-    let provenance = match checkout {
-        Some(_) => Provenance::Sent(commit.cloned()),
-        None => Provenance::Checkout,
-    };
-    if cluster::is_requested(&flags)? {
-        cluster::refuse_others(&flags, UP.flags, isopod_app_cluster::UP.flags)?;
-        let address = cluster::address(&session, &flags)?;
-        return cluster::run(isopod_app_cluster::up(&address, &flags, provenance)).await;
+    if !cluster::is_requested(&flags)? {
+        return run(session, flags, mode, sent).await;
     }
-    run(session, flags, mode, checkout, provenance).await
+
+    cluster::refuse_others(&flags, UP.flags, isopod_app_cluster::UP.flags)?;
+    let address = cluster::address(&session, &flags)?;
+    let Some(checked) = sent.and_then(|it| it.checked_variables) else {
+        return cluster::run(isopod_app_cluster::up(&address, &flags, provenance(sent))).await;
+    };
+    let request = UpRequest::new(address, &flags, provenance(sent))?.checked_with(Some(checked));
+    cluster::run(isopod_app_cluster::deploy(&request)).await
 }
 
 /// Adds `--build` and `--wait` to the flags of `up`, unless others contradict them.
@@ -289,9 +305,12 @@ async fn run(
     session: Rc<Session>,
     flags: Parsed,
     mode: Mode,
-    checkout: Option<&Path>,
-    provenance: Provenance,
+    sent: Option<Sent<'_>>,
 ) -> Result<i32> {
+    let checkout = sent.map(|it| it.tree);
+    let checked = sent.and_then(|it| it.checked_variables);
+    let provenance = provenance(sent);
+
     let files = ProjectFiles::read(&lookup(&flags, &flags.operands), None);
     let name = files.name().map(str::to_owned);
     let read = files.load_on(&session.client).await;
@@ -305,7 +324,10 @@ async fn run(
         let followed =
             cluster::follow_up(&session, &flags, &named(name), is_create, &provenance).await;
         match followed {
-            Ok(Some(request)) => return cluster::run(isopod_app_cluster::deploy(&request)).await,
+            Ok(Some(request)) => {
+                return cluster::run(isopod_app_cluster::deploy(&request.checked_with(checked)))
+                    .await;
+            }
             // A fault of the files is the better message.
             Err(error) if read.is_ok() => return Err(error),
             Ok(None) | Err(_) => {}
@@ -313,6 +335,9 @@ async fn run(
     }
 
     let read = read?;
+    if let Some(checked) = checked {
+        ensure_same_variables(&read.found.project.name, checked, &read.source.stored)?;
+    }
     if flags.on("existing") {
         application::check_deployed(&session, &read.found.project.name).await?;
     }

@@ -184,18 +184,22 @@ async fn check_variables<S: Store>(
 ) -> Result<(), S::Error> {
     for source in deployments.iter().filter_map(|deployment| deployment.source.as_ref()) {
         let present = effective_variables(store).await?;
-        if !has_same_values(&source.stored, &present) {
-            return Err(Error::VariablesChanged(application.name.clone()).into());
-        }
+        ensure_same_variables(&application.name, &source.stored, &present)?;
     }
     Ok(())
 }
 
-/// Compares names, revisions and values. An earlier isopod drops `is_password`, so that is left out.
-fn has_same_values(one: &StoredVariables, other: &StoredVariables) -> bool {
+/// Fails unless two readings of an application's variables have the same names, revisions and values.
+/// An earlier isopod drops `is_password`, so that is left out.
+#[doc(hidden)]
+pub fn ensure_same_variables(
+    application: &str,
+    one: &StoredVariables,
+    other: &StoredVariables,
+) -> Result<(), Error> {
     let one = one.iter().map(|(name, it)| (name, &it.revision, &it.value));
     let other = other.iter().map(|(name, it)| (name, &it.revision, &it.value));
-    one.eq(other)
+    if one.eq(other) { Ok(()) } else { Err(Error::VariablesChanged(application.to_owned())) }
 }
 
 /// Fills in the policy and the source ID of each service.

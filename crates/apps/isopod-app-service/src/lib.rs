@@ -48,7 +48,7 @@ mod variables;
 mod verify;
 
 #[doc(hidden)]
-pub use begin::{Deployment, Proposal, Requester, assess, begin, describe};
+pub use begin::{Deployment, Proposal, Requester, assess, begin, describe, ensure_same_variables};
 #[doc(hidden)]
 pub use commit::{COMMIT_QUERY, Provenance, parse_commit};
 #[doc(hidden)]

@@ -18,9 +18,9 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
 use isopod_app_source::{Deployment, Source, Sources, Version};
-use isopod_client::api::apps::{Application, Place};
+use isopod_client::api::apps::{Application, Place, StoredVariables};
 use isopod_compose::FILE_NAMES;
-use isopod_compose_executor::{Error, ProjectLookup, find_project, find_project_on};
+use isopod_compose_executor::{Error, ProjectFiles, ProjectLookup, find_project};
 use isopod_docker_cli::args::{Parsed, reparse, spell};
 use isopod_docker_cli::session::Session;
 use isopod_docker_cli::terminal::stdin_is_terminal;
@@ -216,7 +216,7 @@ pub(super) async fn running_version(
     let Some(deployment) = running else { return Ok(None) };
 
     let (tree, _) = lay_out(session, &source, &deployment).await?;
-    let flags = enter(session, &source, &deployment, &tree).await?;
+    let Entered { flags, .. } = enter(session, &source, &deployment, &tree).await?;
     Ok(Some(RunningVersion { flags, tree, _source: source }))
 }
 
@@ -226,19 +226,28 @@ async fn release(
     deployment: &Deployment,
     tree: &Path,
 ) -> Result<i32> {
-    let flags = enter(session, source, deployment, tree).await?;
+    let Entered { flags, checked_variables } = enter(session, source, deployment, tree).await?;
     let flags = up::as_deployment(&flags)?;
     let commit = deployment.commit.as_ref();
-    up::deploy(session.clone(), flags, up::Mode::Release, Some(tree), commit).await
+    let sent = up::Sent { tree, commit, checked_variables: checked_variables.as_ref() };
+    up::deploy(session.clone(), flags, up::Mode::Release, Some(sent)).await
 }
 
-/// Changes to the tree and checks its project. Returns the flags of `up` that load it.
+/// A project that may be deployed.
+struct Entered {
+    /// The flags of `up` that load it.
+    flags: Parsed,
+    /// The variables with which it was checked, if it is a limited key's.
+    checked_variables: Option<StoredVariables>,
+}
+
+/// Changes to the tree and checks its project.
 async fn enter(
     session: &Session,
     source: &Source,
     deployment: &Deployment,
     tree: &Path,
-) -> Result<Parsed> {
+) -> Result<Entered> {
     // `${PWD}` and relative paths must mean the same for a push, `up -` and `env set`.
     std::env::set_current_dir(tree).with_context(|| format!("enter {}", tree.display()))?;
 
@@ -263,40 +272,41 @@ async fn enter(
         Box::pin(cluster::refresh_variables(session, &flags, &source.name)).await?;
         confine(session, deployment, tree, words, flags).await
     } else {
-        Ok(flags)
+        Ok(Entered { flags, checked_variables: None })
     }
 }
 
-/// Checks the project of a preview or a limited key. Returns the flags of `up` that load it: `flags`,
-/// which were parsed from `words`, but for a preview with the preview's compose files.
+/// Checks the project of a preview or a limited key. `flags` were parsed from `words`, and a preview
+/// gets its own compose files in place of those that they name.
 async fn confine(
     session: &Session,
     deployment: &Deployment,
     tree: &Path,
     mut words: Vec<String>,
     mut flags: Parsed,
-) -> Result<Parsed> {
+) -> Result<Entered> {
     // The preview's file quotes variables, so it is beside the tree, out of every build context.
     let root = if deployment.preview.is_some() { tree.parent().unwrap_or(tree) } else { tree };
     let load = async |flags: &Parsed| {
-        let lookup = lookup(flags, &flags.operands);
-        anyhow::Ok(find_project_on(&session.client, &lookup, Some(root)).await?.0.project)
+        let files = ProjectFiles::read(&lookup(flags, &flags.operands), Some(root));
+        files.load_on(&session.client).await
     };
-    let mut project = load(&flags).await?;
+    let mut loaded = load(&flags).await?;
     if let Some(branch) = &deployment.preview {
-        let files = preview::compose_files(&project, branch, root)?;
+        let files = preview::compose_files(&loaded.found.project, branch, root)?;
         words.retain(|word| flag_of(word) != "--file");
         words.extend(files.iter().map(|file| format!("--file={}", file.display())));
         flags = flags_for(tree, &words)?;
-        project = load(&flags).await?;
+        loaded = load(&flags).await?;
     }
 
+    let project = loaded.found.project;
     confinement::check_data(session, &project, tree).await?;
     if is_limited() {
         let data = data::admit(session, &project, tree).await?;
         confinement::check_privileges(&project, tree, &data)?;
     }
-    Ok(flags)
+    Ok(Entered { flags, checked_variables: is_limited().then_some(loaded.source.stored) })
 }
 
 fn flags_for(tree: &Path, words: &[String]) -> Result<Parsed> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use isopod_app_service::Provenance;
+use isopod_client::api::apps::StoredVariables;
 use isopod_command::Parsed;
 use isopod_compose_executor::ProjectLookup;
 use isopod_kube_client::Query;
@@ -32,6 +33,7 @@ pub struct UpRequest {
     pub(super) registry: Option<String>,
     pub(super) progress: Option<String>,
     pub(super) is_build_quiet: bool,
+    pub(super) checked_variables: Option<StoredVariables>,
 }
 
 /// The settings of the claims that a project does not have yet.
@@ -63,7 +65,15 @@ impl UpRequest {
             registry: flags.get("registry").map(str::to_owned),
             progress: flags.get("progress").map(str::to_owned),
             is_build_quiet: flags.on("quiet-build"),
+            checked_variables: None,
         })
+    }
+
+    /// Makes the deployment fail if its variables are no longer those with which it was checked.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn checked_with(self, variables: Option<&StoredVariables>) -> Self {
+        Self { checked_variables: variables.cloned(), ..self }
     }
 }
 

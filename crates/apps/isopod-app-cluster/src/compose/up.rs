@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use isopod_app_service::logins;
+use isopod_app_service::{ensure_same_variables, logins};
 use isopod_client::api::apps::{Source, StoredVariables};
 use isopod_command::output::stdout;
 use isopod_compose::Project;
@@ -229,6 +229,9 @@ async fn connect_and_load(request: &UpRequest) -> Result<(Connection, Loaded)> {
     let peer = variables::Peer::find(&request.address, &connection)?;
     let store = variables::Store::new(&connection.client, &name, &query.namespace);
     let stored = store.synchronize(peer.as_ref()).await?.effective();
+    if let Some(checked) = &request.checked_variables {
+        ensure_same_variables(&name, checked, &stored)?;
+    }
     Ok((connection, announce(files.load(stored)?)))
 }
 
