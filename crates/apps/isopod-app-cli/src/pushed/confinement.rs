@@ -37,6 +37,9 @@ const RESERVED_ROUTE_KEYS: [&str; 3] = ["acme_", "certificate", "forward_auth"];
 /// The field in which isopod names the volume that stands for a file.
 const COPY_FIELD: &str = "x-isopod-copy";
 
+/// The host's files that many published compose files mount, and that tell only its time zone.
+const TIME_ZONE_FILES: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
+
 const FOREIGN: &str =
     "it is not the project's own, and a preview or a limited key may use no other";
 const PRIVILEGED: &str = "a limited key may not use it";
@@ -84,7 +87,7 @@ fn check_names(project: &Project, tree: &Path) -> Result<()> {
     for service in services(project) {
         let is_foreign = |mount: &&Node| match text(mount, "type") {
             _ if mount.get(COPY_FIELD).is_some() => true,
-            "bind" => !is_inside(text(mount, "source"), tree),
+            "bind" => !is_inside(text(mount, "source"), tree) && !reads_time_zone(mount),
             kind => !["volume", "tmpfs"].contains(&kind),
         };
         if let Some(mount) = service.items("volumes").iter().find(is_foreign) {
@@ -162,10 +165,19 @@ fn check_service(
     service.at("build").map_or(Ok(()), |build| check_build(project, service, build, tree))
 }
 
-/// Allows only bind mounts of `data`, and read-only copies of the project's files.
+/// Reports whether a mount only reads the host's time zone.
+fn reads_time_zone(mount: &Node) -> bool {
+    let is_read_only = mount.get("read_only").and_then(Node::as_bool) == Some(true);
+    // Other options, such as `selinux`, act on the host's file.
+    let is_plain = entries(mount.get("bind")).iter().all(|(name, _)| name == "create_host_path");
+    TIME_ZONE_FILES.contains(&text(mount, "source")) && is_read_only && is_plain
+}
+
+/// Allows only bind mounts of `data` and of the time zone, and read-only copies of the project's files.
 fn check_mounts(project: &Project, service: &Service, data: &[PathBuf]) -> Result<()> {
     let is_data = |mount: &Node| data.iter().any(|it| it == Path::new(text(mount, "source")));
-    let mounts = || service.items("volumes").iter().filter(|mount| !is_data(mount));
+    let mounts =
+        || service.items("volumes").iter().filter(|it| !is_data(it) && !reads_time_zone(it));
 
     // A container could otherwise put a link into the tree, which the next push would follow.
     let is_written = |mount: &&Node| {
@@ -331,6 +343,10 @@ mod tests {
             ("volumes: ['data:/d', './site:/s:ro'], ports: ['80:80']", "volumes: {data: {}}", ""),
             ("build: ., image: shop-web, x-isopod: {domain: a.test}", "", ""),
             ("volumes: ['/etc:/d:ro']", "", FOREIGN),
+            ("volumes: ['/etc/localtime:/etc/localtime:ro', '/etc/timezone:/t:ro']", "", ""),
+            ("volumes: ['/etc/localtime:/d']", "", FOREIGN),
+            ("volumes: ['/etc/localtime:/d:ro,Z']", "", FOREIGN),
+            ("volumes: ['/etc/localtime/../shadow:/d:ro']", "", FOREIGN),
             ("volumes: ['./link/new:/d:ro']", "", FOREIGN),
             ("volumes: ['../x:/d:ro']", "", FOREIGN),
             ("volumes: ['data:/d']", "volumes: {data: {name: bank_data}}", FOREIGN),
