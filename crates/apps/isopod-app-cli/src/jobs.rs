@@ -120,7 +120,7 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     }
     ensure!(
         run.outcome != Outcome::Failed,
-        "{service} has failed: {}: see `isopod compose logs -p {project} {service}`",
+        "{service} has failed: {}: see `isopod compose -p {project} logs {service}`",
         sanitize(&run.message)
     );
     Ok(0)

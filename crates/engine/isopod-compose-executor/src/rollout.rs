@@ -430,7 +430,7 @@ fn quote_output(text: &str, application: Option<&str>) -> String {
     let may_be_cut = text.lines().count() >= LOG_LINES;
     let hint = application
         .filter(|_| may_be_cut)
-        .map(|name| format!("[`isopod compose logs -p {name} --history` has the rest]\n"));
+        .map(|name| format!("[`isopod compose -p {name} logs --history` has the rest]\n"));
     format!(". Its last output:\n{}{text}", hint.unwrap_or_default())
 }
 

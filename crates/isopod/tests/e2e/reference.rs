@@ -3,6 +3,7 @@
 //!
 //! Prose is written by hand. Only the lines between a page's two markers are generated.
 
+mod advice;
 mod commands;
 mod metrics;
 mod ports;
