@@ -183,6 +183,14 @@ impl Service {
         self.image.rsplit('/').next().unwrap_or_default()
     }
 
+    /// Reports whether its image is one of Docker Hub's official ones, by any spelling of that name.
+    fn has_official_image(&self) -> bool {
+        let prefix = self.image.strip_suffix(self.short_image()).unwrap_or_default();
+        let registries = ["docker.io/", "index.docker.io/"];
+        let namespace = registries.iter().find_map(|it| prefix.strip_prefix(it)).unwrap_or(prefix);
+        ["", "library/"].contains(&namespace)
+    }
+
     /// Returns the entry of [`DATABASES`] that the service runs as a server.
     fn database(&self) -> Option<&str> {
         // With its own entrypoint it is a client, such as a job that makes a dump.
@@ -241,7 +249,7 @@ impl ServiceAdvice<'_> {
         }
 
         // Other vendors' images, and servers with their own command, may have other accounts and ports.
-        let is_stock = service.image == service.short_image()
+        let is_stock = service.has_official_image()
             && service.runs_default_server()
             && !service.has("extends");
         let is_stock_postgres = is_stock && database == "postgres";
@@ -312,6 +320,11 @@ impl ServiceAdvice<'_> {
                 "release without a failed request",
             );
             self.note_if_lacking("deploy", "start-first");
+        } else if service.has("volumes") {
+            self.note(
+                "releases interrupt it: `start-first` avoids that only if two containers may share \
+                 its volumes",
+            );
         } else {
             self.note("releases interrupt it, unless it has a health check and `start-first`");
         }
@@ -453,6 +466,8 @@ mod tests {
             ("{image: 'postgres:17', labels: [a=b]}", "healthcheck", "backup-command"),
             ("{image: 'postgres:17', command: [-c, work_mem=32MB]}", "healthcheck labels", ""),
             ("{image: 'postgres:17', command: -c port=5433}", "", "TCP backup-command"),
+            ("{image: 'docker.io/library/postgres:17'}", "healthcheck labels", ""),
+            ("{image: 'docker.io/vendor/postgres:17'}", "", "TCP backup-command"),
             ("{image: 'mariadb:11'}", "healthcheck", "backup-command"),
             ("{image: 'mariadb:11', labels: [isopod.io/backup-command=x]}", "healthcheck", ""),
             ("{image: 'vendor/mariadb:11'}", "", "TCP backup-command"),
