@@ -232,6 +232,11 @@ fn rows(session: &Session, containers: &[ContainerSummary], ports: Ports) -> Str
     align(&text)
 }
 
+/// The usual ports of FTP, SSH, SMTP, DNS, IMAP, MQTT, MySQL, PostgreSQL, AMQP, Redis and MongoDB.
+/// Any other is taken for a web server's.
+const OTHER_PROTOCOLS: [u16; 14] =
+    [21, 22, 25, 465, 587, 53, 143, 993, 1883, 3306, 5432, 5672, 6379, 27017];
+
 /// Returns the address of a published port of a machine.
 fn url(port: &Port, machine: &str) -> String {
     let address = match port.ip.as_str() {
@@ -241,8 +246,23 @@ fn url(port: &Port, machine: &str) -> String {
     let host = if address.contains(':') { format!("[{address}]") } else { address.to_owned() };
     let scheme = match (port.kind.as_str(), port.private_port) {
         ("tcp", 443 | 8443) => "https",
-        ("tcp", _) => "http",
+        ("tcp", number) if !OTHER_PROTOCOLS.contains(&number) => "http",
         (kind, _) => kind,
     };
     format!("{scheme}://{host}:{}", port.public_port)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_gets_the_scheme_that_it_probably_speaks() {
+        for (kind, private_port, scheme) in
+            [("tcp", 3000, "http"), ("tcp", 443, "https"), ("tcp", 22, "tcp"), ("udp", 80, "udp")]
+        {
+            let port = Port { kind: kind.into(), private_port, public_port: 1, ..Port::default() };
+            assert_eq!(url(&port, "a"), format!("{scheme}://a:1"));
+        }
+    }
 }
