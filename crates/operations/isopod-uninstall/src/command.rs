@@ -1,5 +1,6 @@
 //! The command's flags, its confirmation prompt, and the order of the phases.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, Read, Write};
 use std::path::{Path, PathBuf};
 
@@ -73,6 +74,8 @@ fn run(flags: &Parsed) -> Result<()> {
 
     let purge = flags.on("purge");
     let folders = data::survey(&installation, purge)?;
+    // A purge deletes the records that name them.
+    let mounted = data::mounted_directories(&installation);
     let removes_program = installation.is_system() && !flags.on("keep-program");
     let program = if removes_program { package::survey()? } else { None };
     // Nothing could stop the users' rootless containers once the program is gone.
@@ -83,6 +86,7 @@ fn run(flags: &Parsed) -> Result<()> {
     steps.extend(users.iter().chain(&program).map(ToString::to_string));
     if flags.on("dry-run") {
         print_plan(&steps, &folders, purge);
+        print_bind_mounts(&folders, &mounted);
         return Ok(());
     }
     let deletes_data = purge && !folders.is_empty();
@@ -102,6 +106,7 @@ fn run(flags: &Parsed) -> Result<()> {
     if !purge {
         print_data("The data was kept. `uninstall --purge` or rm -r deletes it:", &folders);
     }
+    print_bind_mounts(&folders, &mounted);
     print_remarks(&installation, with_users, program.is_some());
     Ok(())
 }
@@ -159,6 +164,17 @@ fn print_data(heading: &str, folders: &[Folder]) {
     for folder in folders {
         let size = human_size(folder.size_bytes());
         say(format_args!("  {size:>9}  {}: {}", folder.root.display(), folder.content));
+    }
+}
+
+/// Names the data that no purge deletes, for somebody who gives the machine away.
+fn print_bind_mounts(folders: &[Folder], mounted: &BTreeSet<PathBuf>) {
+    for directory in mounted {
+        say(format_args!("An application's data in {} stays.", directory.display()));
+    }
+    // Only the cluster's servers know the paths of its projects.
+    if folders.iter().any(Folder::is_cluster) {
+        say("The directories that pods have mounted from this machine stay.");
     }
 }
 

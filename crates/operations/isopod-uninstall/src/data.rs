@@ -3,6 +3,7 @@
 //! A directory that the user has chosen may hold other things, so only the entries that isopod
 //! creates are deleted, by name. The entry that marks a directory as isopod's goes last.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::FileTypeExt;
@@ -10,6 +11,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use isopod_client::api::apps::Application;
 
 use crate::cluster::{Cluster, PURGE_MARK};
 use crate::files::{self, entries, resolve};
@@ -118,6 +120,10 @@ impl Folder {
     fn new(root: &Path, content: impl Into<String>, kind: Kind, mut entries: Vec<PathBuf>) -> Self {
         entries.retain(|entry| is_present(entry));
         Self { root: root.to_owned(), content: content.into(), entries, kind }
+    }
+
+    pub(crate) fn is_cluster(&self) -> bool {
+        self.kind == Kind::Cluster
     }
 
     pub(crate) fn size_bytes(&self) -> u64 {
@@ -308,7 +314,7 @@ pub(crate) fn survey(installation: &Installation, to_delete: bool) -> Result<Vec
     if let Some(directory) = installation.settings_directory.as_deref().map(resolve) {
         folders.push(Folder::new(
             &directory,
-            "settings, except those of backups",
+            "settings (those of backups always stay)",
             Kind::Own,
             join_all(&directory, &SETTINGS),
         ));
@@ -316,6 +322,19 @@ pub(crate) fn survey(installation: &Installation, to_delete: bool) -> Result<Vec
 
     folders.retain(|folder| !folder.entries.is_empty());
     Ok(folders)
+}
+
+/// Returns the directories, such as `./data`, in which the engine's applications have their data.
+/// They are the user's, and are only named.
+pub(crate) fn mounted_directories(installation: &Installation) -> BTreeSet<PathBuf> {
+    // A record that cannot be read costs only its names.
+    let read = |directory: PathBuf| {
+        let text = fs::read(directory.join("record.json")).ok()?;
+        serde_json::from_slice::<Application>(&text).ok()
+    };
+    let records = entries(&installation.data_root.join("apps")).into_iter().filter_map(read);
+    let paths = records.flat_map(|record| record.inventory.data_paths().into_values());
+    paths.filter(|path| is_present(path)).collect()
 }
 
 /// Returns the pods' logs and directories, unless they are inside the cluster's data directory.

@@ -83,4 +83,5 @@ if [ "$RUNTIME" = cluster ]; then
 fi
 
 # This also removes the cgroups of the pods.
-isopod uninstall --purge --yes
+isopod uninstall --purge --yes >said
+[ "$RUNTIME" = cluster ] || grep "An application's data in /.*/data stays" said
