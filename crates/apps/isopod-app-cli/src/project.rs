@@ -203,11 +203,15 @@ pub(super) async fn prepare(
     }
     if (is_remote || rule == DataRule::Application) && data::has_relative_data(&project) {
         source.data = place_data(session, &mut project, is_remote).await?;
+        // On a server, the paths of a laptop's checkout or of pushed files mean nothing to anybody.
+        if !is_remote && checkout.is_none() {
+            mention_distant_data(&project, &source.data);
+        }
     }
     Ok(Loaded { project, services, files, source })
 }
 
-/// Leads a project's relative paths to its application's data, and says so where that is elsewhere.
+/// Leads a project's relative paths to its application's data.
 async fn place_data(
     session: &Session,
     project: &mut Project,
@@ -221,9 +225,12 @@ async fn place_data(
         false => data::Checkout::Local { is_running: record.current.is_some() },
     };
 
-    let locations = data::place_data(project, &record.inventory.data_paths(), checkout)?;
-    // On a server, the paths of a laptop's checkout mean nothing to anybody.
-    for (relative, location) in locations.iter().filter(|_| !is_remote) {
+    Ok(data::place_data(project, &record.inventory.data_paths(), checkout)?)
+}
+
+/// Warns of each relative path that does not lead into this checkout.
+fn mention_distant_data(project: &Project, locations: &DataPaths) {
+    for (relative, location) in locations {
         if *location != project.directory.join(relative) {
             warn(format!(
                 "./{} is {}, where the application has its data",
@@ -232,7 +239,6 @@ async fn place_data(
             ));
         }
     }
-    Ok(locations)
 }
 
 /// Loads a project for a command that does not need the environment files of its services.

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_move::transfer::plan::HOSTNAME_LABEL;
+use isopod_app_service::is_data_path;
 use isopod_client::api::apps::DataPaths;
 use isopod_compose::{Node, Project};
 use isopod_compose_executor::data::{self, Checkout};
@@ -105,9 +106,13 @@ async fn release_first_machine(
     let is_local = target.local_node.is_some();
     if is_use_known && is_obsolete(&name, nodes, controllers, is_local) {
         target.data_node = None;
-        if has_binds {
+        // The project's own paths have moved with its data, and every node has a time zone.
+        let is_elsewhere =
+            |path: &Path| !path.starts_with(&project.directory) && is_data_path(path);
+        for bind in data::binds(project).iter().filter(|bind| is_elsewhere(&bind.source)) {
             warn(format!(
-                "{name} is drained or gone, so the project's bind mounts are no longer its paths"
+                "{name} is drained or gone, so {} no longer means the path on that machine",
+                bind.source.display()
             ));
         }
     }
