@@ -24,9 +24,7 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for judging the applications, each of whose sites may take 8 s to fail.
 const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(30);
 const PROBLEM_CHARACTERS_MAX: usize = 200;
-/// The start of the subject of a pod through which isopod makes a node fetch an image. Such a pod
-/// is never meant to be ready. `isopod-kube-operations` names and labels it in `probe.rs`.
-const IMAGE_PROBE_PREFIX: &str = "pod/fetch-image-";
+/// Leaves out the pods through which isopod makes a node fetch an image. They are never ready.
 const WITHOUT_IMAGE_PROBES: &str = "--selector=!isopod.io/image-probe";
 
 /// The pods that are ready, and all that should be.
@@ -337,7 +335,7 @@ fn workload_faults(survey: &isopod_diagnosis::Report, flag: &str) -> Vec<Fault> 
     // A node's problem has no namespace, and `cluster status` has reported it.
     for problem in survey.problems.iter().filter(|problem| !problem.namespace.is_empty()) {
         let (namespace, subject) = (&problem.namespace, &problem.subject);
-        if !subject.starts_with(IMAGE_PROBE_PREFIX) && seen.insert((namespace, subject)) {
+        if seen.insert((namespace, subject)) {
             let cause = isopod_command::output::ellipsis(&problem.problem, PROBLEM_CHARACTERS_MAX);
             let line = format!("{subject}: {cause}: isopod explain{flag} -n {namespace} {subject}");
             let is_own = |it: &&Problem| it.namespace == *namespace && it.subject == *subject;
@@ -372,10 +370,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn image_probes_are_no_faults_and_a_start_hides_none() {
+    fn a_start_hides_no_fault() {
         let mut survey = isopod_diagnosis::Report::default();
         for (subject, problem) in [
-            ("pod/fetch-image-rgbkt", "the pod is not ready"),
             ("deployment/web", "container web is still starting"),
             ("deployment/web", "the pod is still starting: its node has not started it yet"),
             ("deployment/db", "container db is still starting"),

@@ -13,6 +13,9 @@ use serde_json::Value;
 use crate::model::{Event, Object, Pod, Typed};
 use crate::{IngressFault, VariableSource};
 
+/// The label of the pods through which isopod makes a node fetch an image. They are never ready.
+const IMAGE_PROBE_LABEL: &str = "isopod.io/image-probe";
+
 /// The namespaces from which a kind is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reach {
@@ -182,6 +185,7 @@ impl Cluster {
         let is_thorough = coverage == Coverage::Everything;
         match object.kind.as_str() {
             _ if object.is_terminating() => is_thorough && self.is_stuck(object),
+            "Pod" if object.metadata.labels.contains_key(IMAGE_PROBE_LABEL) => false,
             "Pod" => is_thorough || object.pod().is_some_and(|pod| !pod.has_ended()),
             "Job" => is_thorough || !object.is("Failed"),
             "Service" => is_thorough || object.service().is_some_and(|it| self.is_stray(it)),

@@ -17,6 +17,16 @@ struct Shop {
     faults: Vec<IngressFault>,
 }
 
+#[test]
+fn a_pod_that_only_fetches_an_image_is_no_problem() {
+    for (label, is_problem) in [("app", true), ("isopod.io/image-probe", false)] {
+        let pod = json!({"metadata": {"labels": {label: ""}}, "status": {"phase": "Failed"}});
+        let mut shop = Shop::new();
+        shop.objects.push(object("Pod", "fetch", pod));
+        assert_eq!(!shop.survey().problems.is_empty(), is_problem, "{label}");
+    }
+}
+
 fn object(kind: &str, name: &str, mut rest: Value) -> Value {
     rest["kind"] = kind.into();
     rest["metadata"]["name"] = name.into();
