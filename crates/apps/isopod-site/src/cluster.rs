@@ -75,7 +75,8 @@ impl Cluster {
     /// Returns whether a node has joined less than `age_max` ago.
     pub(crate) fn is_new_node(&self, name: &str, age_max: Duration) -> Result<bool> {
         let key = Key::new("", name);
-        let Some(node) = self.run(self.client.find(&Resource::NODES, &key))? else {
+        let Some(node) = self.fetch(async || self.client.find(&Resource::NODES, &key).await)?
+        else {
             return Ok(false);
         };
         let Some(created) = node["metadata"]["creationTimestamp"].as_str() else {
@@ -91,13 +92,14 @@ impl Cluster {
 
     fn nodes(&self, labels: String) -> Result<Vec<String>> {
         let query = Query { labels, ..Query::default() };
-        let nodes = self.run(self.client.list(&Resource::NODES, &query))?;
+        let nodes = self.fetch(async || self.client.list(&Resource::NODES, &query).await)?;
         nodes.into_iter().map(|node| Ok(Node::from_json(&node)?.name().to_owned())).collect()
     }
 
     pub(crate) fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<Stored<T>>> {
         let key = Key::new(NAMESPACE, name);
-        let Some(object) = self.run(self.client.find(&Resource::SECRETS, &key))? else {
+        let Some(object) = self.fetch(async || self.client.find(&Resource::SECRETS, &key).await)?
+        else {
             return Ok(None);
         };
 
@@ -122,6 +124,17 @@ impl Cluster {
         };
         stored.revision = Some(Secret::from_json(&written)?.metadata.resource_version);
         Ok(())
+    }
+
+    /// Runs a read, and repeats it once if its connection fails. The runtime rests between requests,
+    /// so only the next request finds out that the connection has ended, or that it must fail over.
+    fn fetch<T>(&self, request: impl AsyncFn() -> Result<T, Error>) -> Result<T> {
+        self.run(async {
+            match request().await {
+                Err(Error::Transport { .. }) => request().await,
+                answer => answer,
+            }
+        })
     }
 
     fn run<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T> {
