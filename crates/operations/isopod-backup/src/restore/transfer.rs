@@ -9,7 +9,7 @@ use isopod_restic::{Error, Stage};
 
 use super::Session;
 use super::files::refuse_if_in_use;
-use crate::manifest::Data;
+use crate::manifest::{Data, Owner};
 use crate::mounts;
 use crate::output::{note, say, warn, with_progress};
 
@@ -102,7 +102,11 @@ impl<'a> Staged<'a> {
             let keeps_previous =
                 (is_flawed && occupied.contains(target)) || self.filled.contains(target);
 
-            note(format!("Restoring {name}"));
+            // The name of a directory is its path, where a copy must not seem to go.
+            let is_elsewhere = matches!(data.owner, Owner::Host { .. }) && *target != data.path;
+            let place =
+                if is_elsewhere { format!(" to {}", target.display()) } else { String::new() };
+            note(format!("Restoring {name}{place}"));
             let previous = stage.install(keeps_previous).with_context(|| name.clone())?;
             let Some(previous) = previous else { continue };
             if keeps_previous {
