@@ -19,24 +19,28 @@ use isopod_testkit::{Limited, isopod, peer, skip, temp_dir};
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 const NAT_SCRIPT: &str = "crates/isopod/tests/e2e/wireguard.sh";
 /// What the cases read from the repository.
-const SOURCES: [&str; 5] = [
+const SOURCES: [&str; 6] = [
     "crates/testkit/isopod-cluster-suite",
     "crates/operations/isopod-backup/testdata",
+    "crates/shared/isopod-proxy/tests/load.py",
     "examples",
     "scripts",
     NAT_SCRIPT,
 ];
 /// The variables that name the folders with earlier releases, for the cases in `upgrade.txt`.
 const RELEASES: [&str; 2] = ["ISOPOD_RELEASED", "ISOPOD_RELEASED_APPS"];
-const PACKAGES: [&str; 15] = [
+const PACKAGES: [&str; 18] = [
     "bind9-dnsutils",
     "curl",
     "docker-registry",
     "e2fsprogs",
+    "git",
     "jq",
     "nftables",
     "openssh-client",
     "openssl",
+    "pebble",
+    "postgresql",
     "skopeo",
     "socat",
     "strace",
@@ -111,9 +115,11 @@ fn run_cases(test: &str, tier: Tier, prefix: &str, mut cases: Vec<Case>) -> Resu
         Tier::Long => LONG_CASE_SECONDS,
     };
     let releases = RELEASES.map(|variable| format!("{variable}=/srv/{variable}")).join(" ");
+    // Shifting a program's clock needs its symbols, which the release build lacks.
+    let variables = format!("{releases} ISOPOD_BIN=/srv/isopod ISOPOD_TEST_CLOCKS=0");
     let mut failed = Vec::new();
     for name in names {
-        let script = format!("{releases} ISOPOD_BIN=/srv/isopod /srv/suite --exact {name}");
+        let script = format!("{variables} /srv/suite --exact {name}");
         match machine.run_within(seconds, "root", &script) {
             Ok(output) if output.ends_with("1 passed, 0 failed") => continue,
             Ok(output) => writeln!(std::io::stderr(), "{output}")?,
@@ -161,7 +167,7 @@ fn boot(test: &str) -> Result<Option<Debian>> {
         "mkdir -p '{0}'
          mount --bind /srv/repository '{0}'
          ln -s /srv/docker /usr/local/bin/
-         systemctl disable --now docker-registry
+         systemctl disable --now docker-registry postgresql
          ufw allow 22/tcp
          ufw --force enable
          aa-enabled
