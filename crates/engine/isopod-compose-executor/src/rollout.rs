@@ -457,7 +457,7 @@ mod tests {
         assert_eq!(quote_output("a\nb", Some("shop")), ". Its last output:\na\nb");
 
         let long = "GET /\n".repeat(LOG_LINES);
-        assert!(quote_output(&long, Some("shop")).contains("logs -p shop --history"));
+        assert!(quote_output(&long, Some("shop")).contains("compose -p shop logs --history"));
         assert!(!quote_output(&long, None).contains("--history"));
     }
 
