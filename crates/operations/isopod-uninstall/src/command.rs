@@ -75,7 +75,7 @@ fn run(flags: &Parsed) -> Result<()> {
     let purge = flags.on("purge");
     let folders = data::survey(&installation, purge)?;
     // A purge deletes the records that name them.
-    let mounted = data::mounted_directories(&installation);
+    let mounted = data::mounted_directories(&installation, &folders);
     let removes_program = installation.is_system() && !flags.on("keep-program");
     let program = if removes_program { package::survey()? } else { None };
     // Nothing could stop the users' rootless containers once the program is gone.

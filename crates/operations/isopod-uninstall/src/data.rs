@@ -324,17 +324,27 @@ pub(crate) fn survey(installation: &Installation, to_delete: bool) -> Result<Vec
     Ok(folders)
 }
 
-/// Returns the directories, such as `./data`, in which the engine's applications have their data.
-/// They are the user's, and are only named.
-pub(crate) fn mounted_directories(installation: &Installation) -> BTreeSet<PathBuf> {
+/// Returns the directories outside `folders` that the engine's applications mount for writing. They
+/// are the user's, and are only named.
+pub(crate) fn mounted_directories(
+    installation: &Installation,
+    folders: &[Folder],
+) -> BTreeSet<PathBuf> {
     // A record that cannot be read costs only its names.
     let read = |directory: PathBuf| {
         let text = fs::read(directory.join("record.json")).ok()?;
         serde_json::from_slice::<Application>(&text).ok()
     };
-    let records = entries(&installation.data_root.join("apps")).into_iter().filter_map(read);
-    let paths = records.flat_map(|record| record.inventory.data_paths().into_values());
-    paths.filter(|path| is_present(path)).collect()
+    let mut paths = BTreeSet::new();
+    for record in entries(&installation.data_root.join("apps")).into_iter().filter_map(read) {
+        paths.extend(record.inventory.data_paths().into_values());
+        let written = record.inventory.binds.into_iter().filter(|bind| bind.is_writable);
+        paths.extend(written.map(|bind| bind.source));
+    }
+
+    let own = Vec::from_iter(folders.iter().flat_map(|folder| &folder.entries));
+    paths.retain(|path| path.is_dir() && !own.iter().any(|entry| resolve(path).starts_with(entry)));
+    paths
 }
 
 /// Returns the pods' logs and directories, unless they are inside the cluster's data directory.
