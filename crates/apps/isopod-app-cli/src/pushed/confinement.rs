@@ -91,7 +91,8 @@ fn check_names(project: &Project, tree: &Path) -> Result<()> {
             kind => !["volume", "tmpfs"].contains(&kind),
         };
         if let Some(mount) = service.items("volumes").iter().find(is_foreign) {
-            return refuse_field(service, "volumes", mount, FOREIGN);
+            let reason = format!("{}: {FOREIGN}", text(mount, "source"));
+            return refuse_field(service, "volumes", mount, &reason);
         }
         let has_container = |it: &&Node| it.as_str().is_some_and(|it| it.starts_with("container:"));
         if let Some(entry) = service.items("volumes_from").iter().find(has_container) {
@@ -170,7 +171,9 @@ fn reads_time_zone(mount: &Node) -> bool {
     let is_read_only = mount.get("read_only").and_then(Node::as_bool) == Some(true);
     // Other options, such as `selinux`, act on the host's file.
     let is_plain = entries(mount.get("bind")).iter().all(|(name, _)| name == "create_host_path");
-    TIME_ZONE_FILES.contains(&text(mount, "source")) && is_read_only && is_plain
+    // In place of a missing file, the engine would create a directory on the host.
+    let source = text(mount, "source");
+    TIME_ZONE_FILES.contains(&source) && Path::new(source).exists() && is_read_only && is_plain
 }
 
 /// Allows only bind mounts of `data` and of the time zone, and read-only copies of the project's files.
@@ -338,12 +341,14 @@ mod tests {
         let tree = directory.path().canonicalize().unwrap();
         std::os::unix::fs::symlink("/etc", tree.join("link")).unwrap();
         std::fs::write(tree.join("site"), "page").unwrap();
+        let unless_present = |path| if Path::new(path).exists() { "" } else { FOREIGN };
 
         for (fields, top, expected) in [
             ("volumes: ['data:/d', './site:/s:ro'], ports: ['80:80']", "volumes: {data: {}}", ""),
             ("build: ., image: shop-web, x-isopod: {domain: a.test}", "", ""),
             ("volumes: ['/etc:/d:ro']", "", FOREIGN),
-            ("volumes: ['/etc/localtime:/etc/localtime:ro', '/etc/timezone:/t:ro']", "", ""),
+            ("volumes: ['/etc/localtime:/t:ro']", "", unless_present("/etc/localtime")),
+            ("volumes: ['/etc/timezone:/t:ro']", "", unless_present("/etc/timezone")),
             ("volumes: ['/etc/localtime:/d']", "", FOREIGN),
             ("volumes: ['/etc/localtime:/d:ro,Z']", "", FOREIGN),
             ("volumes: ['/etc/localtime/../shadow:/d:ro']", "", FOREIGN),
