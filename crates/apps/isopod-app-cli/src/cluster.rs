@@ -168,9 +168,13 @@ pub(super) async fn find_loaded(
 /// Gives this machine's engine the present variables of an application that is on the cluster. The
 /// engine has only a copy, which a change through another server does not reach.
 pub(super) async fn refresh_variables(session: &Session, flags: &Parsed, name: &str) -> Result<()> {
-    // `--cluster` fails without a running server, which a first deployment has yet to start.
+    // Only `--cluster` finds a project that has no services. It fails without a running server, which
+    // a first deployment has yet to start. A release refuses variables that this has missed.
+    let existing = whole(&named(name.to_owned()));
+    let is_cluster_up =
+        flags.on("cluster") && place::find(session, flags, &existing, Effect::None).await.is_ok();
+    let is_specific = is_cluster_up || flags.off("cluster") || flags.given("namespace");
     let unflagged = Parsed::default();
-    let is_specific = flags.off("cluster") || flags.given("namespace");
     let own_flags = if is_specific { flags } else { &unflagged };
 
     // A preview has its application's variables for previews, also before its first deployment.
