@@ -235,13 +235,16 @@ fn examine_workloads(server: &Process, faults: &mut Vec<Fault>) -> Result<Vec<Ce
     Ok(with_failures(survey.certificates, &failed_orders))
 }
 
-/// Gives each certificate the failure of its last order. One whose first order is still under way is
+/// Gives each automatic certificate the failure of its last order. One whose first order is still under way is
 /// left out, since that is no fault.
 fn with_failures(
     mut certificates: Vec<Certificate>,
     failed_orders: &BTreeMap<String, String>,
 ) -> Vec<Certificate> {
-    for certificate in &mut certificates {
+    // The user's own certificate may list a domain that an automatic one serves.
+    let is_automatic =
+        |it: &Certificate| it.not_after.is_none() || it.source.ends_with(" in isopod-certificates");
+    for certificate in certificates.iter_mut().filter(|it| is_automatic(it)) {
         let mut failures = certificate.domains.iter().filter_map(|it| failed_orders.get(it));
         certificate.error = failures.next().cloned();
     }
@@ -385,6 +388,26 @@ mod tests {
         let faults = workload_faults(&survey, "");
         let found = Vec::from_iter(faults.iter().map(|it| (it.key.as_str(), it.is_starting)));
         assert_eq!(found, [("a/deployment/web", true), ("a/deployment/db", false)]);
+    }
+
+    #[test]
+    fn a_failed_order_concerns_only_automatic_certificates() {
+        let failed = BTreeMap::from([("a.test".to_owned(), "refused".to_owned())]);
+        for (source, domain, is_issued, expected) in [
+            ("automatic", "a.test", false, &[true][..]),
+            ("automatic", "b.test", false, &[]),
+            ("secret/host.a.test in isopod-certificates", "a.test", true, &[true]),
+            ("secret/own in shop", "a.test", true, &[false]),
+        ] {
+            let certificate = Certificate {
+                source: source.into(),
+                domains: vec![domain.into()],
+                not_after: is_issued.then(String::new),
+                ..Certificate::default()
+            };
+            let listed = with_failures(vec![certificate], &failed);
+            assert_eq!(Vec::from_iter(listed.iter().map(|it| it.error.is_some())), expected);
+        }
     }
 
     #[test]
