@@ -9,7 +9,7 @@ mod guard;
 pub(crate) mod notice;
 pub(crate) mod relocation;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -109,10 +109,11 @@ async fn release_first_machine(
         // The project's own paths have moved with its data, and every node has a time zone.
         let is_elsewhere =
             |path: &Path| !path.starts_with(&project.directory) && is_data_path(path);
-        for bind in data::binds(project).iter().filter(|bind| is_elsewhere(&bind.source)) {
+        let sources = BTreeSet::from_iter(data::binds(project).into_iter().map(|bind| bind.source));
+        for source in sources.iter().filter(|source| is_elsewhere(source)) {
             warn(format!(
                 "{name} is drained or gone, so {} no longer means the path on that machine",
-                bind.source.display()
+                source.display()
             ));
         }
     }
