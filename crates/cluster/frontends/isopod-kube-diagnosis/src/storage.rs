@@ -27,8 +27,12 @@ impl Cluster {
 
     pub(crate) fn unbound(&self, claim: Typed<'_, Claim>) -> Option<Problem> {
         let phase = Some(&claim.status.phase).filter(|phase| *phase != "Bound")?;
-        let event = self.last_event(claim.object, |_| true).map(|event| event.message.clone());
-        let cause = self.missing_class(claim).or(event);
+        let event = self.last_event(claim.object, |_| true);
+        if phase == "Lost" && event.is_some_and(|event| event.reason == "ClaimLost") {
+            return Some(missing_volume(claim));
+        }
+
+        let cause = self.missing_class(claim).or(event.map(|event| event.message.clone()));
         let cause = cause.as_deref().unwrap_or("no volume has been found");
         let listing = self.kubectl(claim.object, "get storageclass,pv");
         Some(claim.object.problem(
@@ -96,4 +100,15 @@ impl Cluster {
         }
         mount
     }
+}
+
+/// Reports a claim whose PersistentVolume is gone. Its Event says that the data is lost, which may
+/// be untrue: a drain removes the object, and leaves the files.
+fn missing_volume(claim: Typed<'_, Claim>) -> Problem {
+    claim.object.problem(
+        format!("the claim's PersistentVolume {} is missing", claim.spec.volume_name),
+        "If `isopod cluster drain` or `replace` is running, wait: it brings the volume back. \
+         Otherwise create the PersistentVolume again, or restore a backup. Do not delete the claim: \
+         a new one is empty.",
+    )
 }

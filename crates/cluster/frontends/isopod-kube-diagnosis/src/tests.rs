@@ -617,3 +617,17 @@ fn a_pod_that_waits_for_its_volume_is_not_called_unschedulable() {
         );
     }
 }
+
+#[test]
+fn a_claim_without_its_volume_object_is_not_said_to_have_lost_its_data() {
+    for (reason, expected) in [
+        ("ClaimLost", "the claim's PersistentVolume v is missing"),
+        ("ClaimMisbound", "the claim is Lost: the Event's text"),
+    ] {
+        let fields = json!({"spec": {"volumeName": "v"}, "status": {"phase": "Lost"}});
+        let claim = object("PersistentVolumeClaim", "c", fields);
+        let mut shop = Shop::new();
+        shop.event("PersistentVolumeClaim/c", reason, "the Event's text", JUST_NOW);
+        assert_eq!(Snapshot(shop.objects).diagnose(&claim)[0].problem, expected);
+    }
+}
