@@ -37,10 +37,11 @@ impl Edit {
             Some(value) => {
                 let depth = lines[body].iter().find_map(|line| indentation(line))?;
                 let line = format!("{:depth$}{}: {value}", "", self.field);
-                if !lines[service.end - 1].ends_with('\n') {
-                    lines[service.end - 1] += ending;
+                let place = skip_own_comments(&lines, service.end, depth);
+                if !lines[place - 1].ends_with('\n') {
+                    lines[place - 1] += ending;
                 }
-                lines.insert(service.end, format!("{line}{ending}"));
+                lines.insert(place, format!("{line}{ending}"));
                 vec![format!("+{line}")]
             }
             None => {
@@ -110,6 +111,29 @@ pub(super) fn find_entry(
     Some(start..inner.last().map_or(start, |(index, _)| index) + 1)
 }
 
+/// Returns the place for a new entry of a mapping whose keys are at `depth`, and that ends at `end`.
+///
+/// The comments that follow may be lines of the last entry, which the user is meant to uncomment.
+pub(super) fn skip_own_comments(lines: &[String], end: usize, depth: usize) -> usize {
+    let is_own_comment = |line: &str| {
+        let Some(comment) = line.trim_start().strip_prefix('#') else { return false };
+        let margin = line.len() - line.trim_start().len();
+        let text = comment.strip_prefix(' ').unwrap_or(comment);
+        let depth_if_uncommented = margin + text.len() - text.trim_start().len();
+        depth_if_uncommented >= depth
+    };
+
+    let mut place = end;
+    for (index, line) in lines.iter().enumerate().skip(end) {
+        if is_own_comment(line) {
+            place = index + 1;
+        } else if !line.trim().is_empty() {
+            break;
+        }
+    }
+    place
+}
+
 pub(super) fn line_ending(text: &str) -> &'static str {
     if text.contains("\r\n") { "\r\n" } else { "\n" }
 }
@@ -137,6 +161,9 @@ mod tests {
             "\u{feff}services:\r\n  \"web\":\r\n    image: a\r\n    init: true\r\n",
             "x-a: &a {image: a}\nservices:\n  web:\n    <<: *a\n    init: true\nvolumes:\n  web:\n",
             "services:\n  db:\n    depends_on:\n      web:\n  web:\n    command: |\n      a\n    init: true\n",
+            "services:\n  web:\n    command: |\n      a\n      # part of the script\n    init: true\n",
+            "services:\n  web:\n    dns:\n      - a\n\n      # Or:\n      # - b\n    init: true\n\n  # db:\n  #   image: b\n",
+            "services:\n  web:\n    dns:\n      - a\n#      - b\n    init: true\n# The end\n",
         ] {
             let before =
                 String::from_iter(expected.split_inclusive('\n').filter(|it| !it.contains("init")));
@@ -158,7 +185,6 @@ mod tests {
         for text in [
             "services:\n  web: &web\n    image: a\n  worker:\n    <<: *web\n",
             "services:\n  web: {image: a}\n",
-            "services:\n  web:\n    command: |\n      a\n      # part of the script\n",
         ] {
             assert_eq!(edit(text, "init", Some("true")), None, "{text}");
         }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Map, Value};
 
-use super::edit::{Edited, find_entry, indentation, line_ending};
+use super::edit::{Edited, find_entry, indentation, line_ending, skip_own_comments};
 
 /// The fields with rules of their own. Compose appends to most of them, even in the form of a scalar
 /// or a mapping, and drops the options of `logging` with its driver.
@@ -110,7 +110,8 @@ fn copy_entry(source: &[String], lines: &mut Vec<String>, path: &[String]) -> Op
     let copied = source[entry.start - comment_lines..entry.end].iter();
     let copied = Vec::from_iter(copied.map(|line| shift(line, old_depth, new_depth)));
 
-    let place = find_entry(lines, body.clone(), key).unwrap_or(body.end..body.end);
+    let end = skip_own_comments(lines, body.end, new_depth);
+    let place = find_entry(lines, body, key).unwrap_or(end..end);
     let removed = lines.splice(place, copied.clone()).map(|line| format!("-{line}"));
     Some(removed.chain(copied.iter().map(|line| format!("+{line}"))).collect())
 }
@@ -149,6 +150,13 @@ mod tests {
         let windows = |text: &str| text.replace('\n', "\r\n");
         assert_eq!(merge(&windows(BASE), other).unwrap().text, windows(expected));
         assert_eq!(merge(BASE, &format!("\u{feff}{}", windows(other))).unwrap().text, expected);
+    }
+
+    #[test]
+    fn a_new_entry_follows_the_commented_lines_of_the_last() {
+        let base = "web:\n  dns:\n    - a\n    # - b\n";
+        let merged = merge(base, "web:\n  init: true\n").unwrap();
+        assert_eq!(merged.text, format!("{base}  init: true\n"));
     }
 
     #[test]
