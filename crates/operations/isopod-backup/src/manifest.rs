@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use isopod_app_cluster::backups::SavedRecord;
 use isopod_docker_types::{ContainerInspect, NetworkInspect, Socket, Volume};
 use isopod_restic::Reader;
 use serde::{Deserialize, Serialize};
@@ -302,6 +303,20 @@ impl Manifest {
         let records =
             self.data_roots.first().map(|root| root.join(isopod_client::api::apps::DIRECTORY));
         records.is_some_and(|records| data.path.parent() == Some(&records))
+    }
+
+    /// Reads the record that the saved engine had of a project.
+    pub(crate) fn engine_record(&self, reader: &Reader<'_>, project: &str) -> Result<SavedRecord> {
+        let Some(root) = self.data_roots.first() else { return Ok(SavedRecord::default()) };
+        let directory = host_path(&root.join(isopod_client::api::apps::DIRECTORY).join(project));
+        SavedRecord::of_engine(|name| {
+            let path = directory.join(name);
+            match reader.entry(&path) {
+                Ok(_) => Ok(Some(reader.read(&path)?)),
+                Err(isopod_restic::Error::NotInSnapshot(_)) => Ok(None),
+                Err(error) => Err(error.into()),
+            }
+        })
     }
 
     fn parse(json: &[u8]) -> Result<Self> {

@@ -14,20 +14,13 @@ use super::Session;
 use super::selection::Selection;
 use crate::cluster::{ADMIN_KUBECONFIG, Cluster};
 use crate::engine::Engine;
-use crate::manifest::{Outcome, Owner, host_path};
+use crate::manifest::{Outcome, Owner};
 use crate::output::{note, warn};
 
 impl Session<'_> {
     /// Reads the record that the saved engine had of a project.
     pub(super) fn engine_record(&self, project: &str) -> Result<SavedRecord> {
-        let Some(root) = self.manifest.data_roots.first() else {
-            return Ok(SavedRecord::default());
-        };
-        let directory = host_path(&root.join(apps::DIRECTORY).join(project));
-        SavedRecord::of_engine(|name| {
-            let path = directory.join(name);
-            Ok(self.has_saved(&path)?.then(|| self.reader.read(&path)).transpose()?)
-        })
+        self.manifest.engine_record(self.reader, project)
     }
 
     /// Returns whether none of the data of an engine's project was left out.
