@@ -15,8 +15,9 @@ use serde::Serialize;
 use crate::catalog::{self, Backup};
 use crate::commands::wants_json;
 use crate::engine::PROJECT_LABEL;
-use crate::manifest::{Data, Manifest, Outcome, host_path};
+use crate::manifest::{Data, Dump, Manifest, Outcome, host_path};
 use crate::output::{confirm, note, say, warn};
+use crate::save::is_same_service;
 use crate::series::{Choice, Site};
 use crate::settings::Settings;
 use crate::{links, mounts, rootless};
@@ -159,7 +160,7 @@ pub(crate) fn dump(flags: &Parsed) -> Result<()> {
     with_backup(flags, flags.operands.get(1).map(String::as_str), |reader, backup| {
         let Manifest { dumps, last_copies, .. } = Manifest::read(reader)?;
         let wanted = flags.operands[0].as_str();
-        let dump = dumps.iter().find(|dump| dump.name == wanted).with_context(|| {
+        let dump = find_dump(&dumps, wanted)?.with_context(|| {
             let names = Vec::from_iter(dumps.iter().map(|dump| dump.name.as_str())).join(", ");
             format!("backup {} has no dump of {wanted}; it has: [{names}]", backup.short_id())
         })?;
@@ -169,6 +170,21 @@ pub(crate) fn dump(flags: &Parsed) -> Result<()> {
         larger.for_each(|copy| warn(copy.advice()));
         print(reader, &dump.saved_path())
     })
+}
+
+/// Returns the dump of a container or a pod, or else that of `PROJECT/SERVICE`.
+fn find_dump<'a>(dumps: &'a [Dump], wanted: &str) -> Result<Option<&'a Dump>> {
+    if let Some(dump) = dumps.iter().find(|dump| dump.name == wanted) {
+        return Ok(Some(dump));
+    }
+
+    let service = format!("service/{wanted}");
+    let is_wanted =
+        |dump: &&Dump| dump.service.as_deref().is_some_and(|own| is_same_service(own, &service));
+    let found = Vec::from_iter(dumps.iter().filter(is_wanted));
+    let names = Vec::from_iter(found.iter().map(|dump| dump.name.as_str())).join(", ");
+    ensure!(found.len() < 2, "{wanted} has several dumps; name one of {names}");
+    Ok(found.first().copied())
 }
 
 /// Opens the backup `id`, or else the newest, and runs `work` under a lock of the repository.

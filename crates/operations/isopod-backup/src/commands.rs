@@ -180,7 +180,7 @@ static PRUNE: Action = Action {
 
 static DUMP: Action = Action {
     names: &["dump"],
-    usage: "[OPTIONS] CONTAINER|NAMESPACE/POD [BACKUP]",
+    usage: "[OPTIONS] PROJECT/SERVICE|CONTAINER|NAMESPACE/POD [BACKUP]",
     summary: "Print the saved output of a backup command",
     examples: &[("dump shop-db-1 | isopod exec -i shop-db-1 psql", "Load a database's dump")],
     flags: &[REPOSITORY_FLAGS, &[FROM_HOST]],

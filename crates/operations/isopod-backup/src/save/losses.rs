@@ -127,7 +127,7 @@ fn dump_size(manifest: &Manifest, label: &str, service: Option<&str>) -> Option<
 
 /// Compares two values of [`Dump::service`]. A service stays the same when its project moves between
 /// an engine and a cluster.
-fn is_same_service(one: &str, other: &str) -> bool {
+pub(crate) fn is_same_service(one: &str, other: &str) -> bool {
     one == other
         || deployment_of(one).as_deref() == Some(other)
         || deployment_of(other).as_deref() == Some(one)

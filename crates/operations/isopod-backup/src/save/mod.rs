@@ -31,6 +31,7 @@ use isopod_restic::{Access, Error, Reader, Repository, Retention, Snapshot};
 pub(crate) use self::cluster::command_container;
 use self::inventory::Inventory;
 use self::losses::Previous;
+pub(crate) use self::losses::is_same_service;
 pub(crate) use self::pod_binds::DeclaredBind;
 pub(crate) use self::remotes::JointBackup;
 use self::remotes::{Join, Joint};

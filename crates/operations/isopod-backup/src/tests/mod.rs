@@ -232,6 +232,7 @@ fn a_project_comes_back_on_another_machine() -> std::io::Result<()> {
     old.ok("backup", "");
     assert!(old.status()["lastSuccess"]["id"].is_string());
     assert_eq!(old.ok("backup dump shop-db-1", ""), "1\n");
+    assert_eq!(old.ok("backup dump shop/db", ""), "1\n");
     drop(old);
     fs::remove_dir_all(world.path("shop"))?;
 

@@ -325,7 +325,8 @@ pub(super) fn note_dumps(
 
 pub(super) fn note_dump(dump: &Dump, backup: &str, outline: &mut Outline) {
     let command = format!("isopod backup dump {} {backup:.8}", dump.name);
-    outline.step("note", format!("{} is not loaded; `{command}` prints it", dump.label()));
+    let text = format!("only files are restored, and not {}; `{command}` prints it", dump.label());
+    outline.step("note", text);
 }
 
 #[cfg(test)]
