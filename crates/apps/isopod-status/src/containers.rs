@@ -108,7 +108,9 @@ impl Evidence {
 
             let mut own = Vec::new();
             if self.is_degraded(members) {
-                own.push(Fault::new(*name, format!("{line}: {explain}")));
+                // If all of them run, the count alone would read like good news.
+                let remark = if running == members.len() { ", but not all healthy" } else { "" };
+                own.push(Fault::new(*name, format!("{line}{remark}: {explain}")));
             }
             own.extend(self.application_faults(name, &explain));
             own.extend(crate::jobs::faults(&self.jobs, name, program));
