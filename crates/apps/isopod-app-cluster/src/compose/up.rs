@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use isopod_app_service::{ensure_same_variables, logins};
+use isopod_app_service::{Provenance, ensure_same_variables, logins};
 use isopod_client::api::apps::{Source, StoredVariables};
 use isopod_command::output::stdout;
 use isopod_compose::Project;
@@ -90,6 +90,8 @@ async fn build_and_convert(
     let query = request.address.query(&project.name);
     let mut target = request.new_volumes.target(&query);
     target.local_node = connection.local_node();
+    target.has_sent_files =
+        connection.host.is_some() || matches!(request.provenance, Provenance::Sent(_));
     target.data_node = data_node(client, &project.name, &query).await?;
 
     let deployed = volumes::Deployed::read(client, &query).await?;

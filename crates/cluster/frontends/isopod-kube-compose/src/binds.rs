@@ -185,11 +185,14 @@ impl Converter<'_> {
         let is_content = |it: &Entry| is_read_only || !PLACEHOLDERS.contains(&it.path.as_str());
         match entries {
             Ok(entries) if entries.iter().any(is_content) => {
-                let text = match mount.read_only {
-                    true => "becomes a copy, which only the next `up` updates",
-                    false => "becomes a read-only copy, because the nodes lack these files",
-                };
-                self.warn(field, text);
+                if !mount.read_only {
+                    self.warn(
+                        field,
+                        "becomes a read-only copy, because the nodes lack these files",
+                    );
+                } else if !self.target.has_sent_files {
+                    self.warn(field, "becomes a copy, which only the next `up` updates");
+                }
                 Ok(self.copy(&entries))
             }
             // An error does not matter here, since the pod mounts the path itself.

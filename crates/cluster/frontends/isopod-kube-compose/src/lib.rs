@@ -97,6 +97,9 @@ pub struct Target {
     /// The source of the files that services mount.
     #[doc(hidden)]
     pub files: Files,
+    /// Whether those files were sent from another machine, so that nobody edits them in place.
+    #[doc(hidden)]
+    pub has_sent_files: bool,
 }
 
 impl Target {

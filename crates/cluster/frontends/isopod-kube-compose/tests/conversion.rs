@@ -555,6 +555,17 @@ fn a_directory_above_a_claim_does_not_start_empty() {
 }
 
 #[test]
+fn the_copy_of_a_sent_directory_needs_no_warning() -> Result<()> {
+    let text = "services: {a: {image: i, restart: always, volumes: ['./certs:/c:ro']}}";
+    for has_sent_files in [false, true] {
+        let application = converted(text, |target| target.has_sent_files = has_sent_files)?;
+        let warns = application.warnings.iter().any(|it| it.message.contains("becomes a copy"));
+        assert_eq!(warns, !has_sent_files);
+    }
+    Ok(())
+}
+
+#[test]
 fn the_reader_of_an_empty_directory_gets_its_writers_volume() -> Result<()> {
     assert!(!outcome("volumes: ['./kept:/a', './kept:/b:ro']", None)?.contains("becomes a copy"));
     Ok(())
