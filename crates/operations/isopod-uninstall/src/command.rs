@@ -104,7 +104,8 @@ fn run(flags: &Parsed) -> Result<()> {
         say("Nothing of isopod is left to stop or to undo.");
     }
     if !purge {
-        print_data("The data was kept. `uninstall --purge` or rm -r deletes it:", &folders);
+        let remedy = if program.is_some() { "rm -r" } else { "`uninstall --purge` or rm -r" };
+        print_data(&format!("The data was kept. {remedy} deletes it:"), &folders);
     }
     print_bind_mounts(&folders, &mounted);
     print_remarks(&installation, with_users, program.is_some());

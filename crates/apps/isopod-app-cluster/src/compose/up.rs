@@ -194,8 +194,12 @@ async fn submit(
     certificates::await_orders(client, &change.application, &retries).await;
 
     let addresses = rollout::addresses(client, &change.application, query).await?;
-    let place = format!("in the namespace {} of {}", query.namespace, connection.address());
-    write!(stdout(), "\nRunning {place}\n{addresses}")?;
+    let cluster = match request.provenance {
+        // The address would be the server's loopback, which means nothing to the sender.
+        Provenance::Sent(_) => "the cluster".to_owned(),
+        Provenance::Checkout => connection.address(),
+    };
+    write!(stdout(), "\nRunning in the namespace {} of {cluster}\n{addresses}", query.namespace)?;
     warn_about_machine(request, connection).await;
     placement::report(client, query).await
 }

@@ -78,7 +78,9 @@ pub(super) struct LeftBehind(pub(super) BTreeMap<u64, String>);
 
 impl LeftBehind {
     pub(super) fn rows(&self) -> impl Iterator<Item = String> {
-        self.0.iter().map(|(number, why)| format!("leave\trelease {number}\t{}", sanitize(why)))
+        self.0.iter().map(|(number, why)| {
+            format!("leave\trelease {number}\tno rollback will reach it: {}", sanitize(why))
+        })
     }
 
     /// Fails for a release that could not be copied, unless the user has agreed to its loss.

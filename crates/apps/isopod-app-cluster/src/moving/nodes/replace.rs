@@ -87,7 +87,7 @@ pub async fn run(client: &Client, request: &Request, choice: BackupChoice<'_>) -
     transfer.submit(client, last.as_ref()).await?;
     finish_transfer(client, &transfer).await?;
     for ChosenBackup { name, origin, .. } in &chosen {
-        say(&format!("{name} has its data from {origin}."))?;
+        say(&format!("{name} has its data from {origin}. Any later writes are lost."))?;
     }
     advice.iter().try_for_each(|line| say(line))?;
 
