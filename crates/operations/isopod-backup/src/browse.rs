@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::units::human_size;
-use isopod_client::api::apps::Place;
 use isopod_command::Parsed;
 use isopod_command::output::{align, local_time, print_json, sanitize, stdout};
 use isopod_restic::{Difference, Entry, Reader};
@@ -14,13 +13,12 @@ use serde::Serialize;
 
 use crate::catalog::{self, Backup};
 use crate::commands::wants_json;
-use crate::engine::PROJECT_LABEL;
 use crate::manifest::{Data, Dump, Manifest, Outcome, host_path};
 use crate::output::{confirm, note, say, warn};
 use crate::save::is_same_service;
 use crate::series::{Choice, Site};
 use crate::settings::Settings;
-use crate::{links, mounts, rootless};
+use crate::{left_behind, links, mounts, rootless};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -74,7 +72,7 @@ pub(crate) fn files(flags: &Parsed) -> Result<()> {
 
 fn list(reader: &Reader<'_>, name: &str, is_recursive: bool) -> Result<Vec<Row>> {
     let top = reader.entry(&locate(reader, name)?)?;
-    warn_if_left_behind(reader, name);
+    left_behind::warn_of(reader, name);
     if !is_directory(&top) {
         return Ok(vec![Row::new(name.to_owned(), &top)]);
     }
@@ -103,7 +101,7 @@ pub(crate) fn extract(flags: &Parsed) -> Result<()> {
 
     with_backup(flags, flags.get("backup"), |reader, _| {
         let path = locate(reader, name)?;
-        warn_if_left_behind(reader, name);
+        left_behind::warn_of(reader, name);
         if destination == "-" {
             return print(reader, &path);
         }
@@ -230,33 +228,6 @@ fn locate(reader: &Reader<'_>, name: &str) -> Result<PathBuf> {
     manifest?.data.iter().find_map(inside).with_context(|| {
         format!("the backup has no {name}; `isopod backup files` lists what it has")
     })
-}
-
-/// Warns if a name leads into a volume whose project had moved away. It has the data of that day.
-fn warn_if_left_behind(reader: &Reader<'_>, name: &str) {
-    let Some(rest) = name.strip_prefix("volume/") else { return };
-    let volume = rest.split_once('/').map_or(rest, |(volume, _)| volume);
-
-    let present_data = match place_of_volume(reader, volume) {
-        Ok(Place::Engine) => return,
-        Ok(Place::Cluster { namespace }) => format!("below claim/{namespace}/"),
-        Ok(Place::Elsewhere { host }) => format!("in the backups of {host}"),
-        // A damaged record must not keep the user from the volume's files.
-        Err(error) => return warn(format!("cannot tell if volume/{volume} was in use: {error:#}")),
-    };
-    warn(format!(
-        "volume/{volume} is an old copy, since its project has moved; later data is {present_data}"
-    ));
-}
-
-/// Returns where the project of an engine's volume was running at the time of the backup.
-fn place_of_volume(reader: &Reader<'_>, name: &str) -> Result<Place> {
-    let manifest = Manifest::read(reader)?;
-    let volume = manifest.volumes.iter().find(|volume| volume.name == name);
-    match volume.and_then(|volume| volume.labels.get(PROJECT_LABEL)) {
-        Some(project) => Ok(manifest.engine_record(reader, project)?.application.place),
-        None => Ok(Place::Engine),
-    }
 }
 
 fn is_directory(entry: &Entry) -> bool {

@@ -14,6 +14,7 @@ mod engine;
 mod hooks;
 mod host_image;
 mod lease;
+mod left_behind;
 mod links;
 mod maintain;
 mod manifest;

@@ -311,11 +311,7 @@ impl Manifest {
         let directory = host_path(&root.join(isopod_client::api::apps::DIRECTORY).join(project));
         SavedRecord::of_engine(|name| {
             let path = directory.join(name);
-            match reader.entry(&path) {
-                Ok(_) => Ok(Some(reader.read(&path)?)),
-                Err(isopod_restic::Error::NotInSnapshot(_)) => Ok(None),
-                Err(error) => Err(error.into()),
-            }
+            Ok(has_saved(reader, &path)?.then(|| reader.read(&path)).transpose()?)
         })
     }
 
@@ -387,6 +383,14 @@ impl LastCopy {
         };
         let id = backup.get(..8).unwrap_or(backup);
         format!("{name} {event}; its last copy is kept until you run `isopod backup prune {id}`")
+    }
+}
+
+pub(crate) fn has_saved(reader: &Reader<'_>, path: &Path) -> Result<bool> {
+    match reader.entry(path) {
+        Ok(_) => Ok(true),
+        Err(isopod_restic::Error::NotInSnapshot(_)) => Ok(false),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -287,7 +287,7 @@ restore() {
     patiently on a sh -c '! isopod ps | grep -E "starting|unhealthy"'
     follow 'restore/The whole project/2'
     laptop grep -x first /run/1.txt
-    laptop isopod backup dump --host "$(login a)" shop-db-1 "$backup" | grep 'dump complete'
+    laptop isopod backup dump --host "$(login a)" shop/db "$backup" | grep 'dump complete'
     laptop curl -fsS "https://$domain/uploads/1.txt" | grep -x first
     nothing_is_lost
 }

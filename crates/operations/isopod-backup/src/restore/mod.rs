@@ -41,6 +41,7 @@ use serde::{Deserialize, Serialize};
 
 use self::copy::Renaming;
 pub(crate) use self::objects::engine_names;
+pub(crate) use self::objects::saved as saved_objects;
 use self::plan::{Outline, Plan};
 use self::selection::Selection;
 use crate::catalog::Backup;

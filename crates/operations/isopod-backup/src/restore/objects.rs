@@ -44,7 +44,7 @@ struct List {
 }
 
 /// Returns a namespace's objects as they were saved.
-pub(super) fn saved(reader: &Reader<'_>, namespace: &str) -> Result<Vec<Value>> {
+pub(crate) fn saved(reader: &Reader<'_>, namespace: &str) -> Result<Vec<Value>> {
     let list: List = serde_json::from_slice(&reader.read(&namespace_path(namespace))?)?;
     Ok(list.items)
 }

@@ -3,8 +3,6 @@
 //! This is needed when a restore replaces the data but keeps the present release. The change is made
 //! like an `env set`, which takes the application's lock, so the caller must not hold that lock.
 
-use std::path::Path;
-
 use anyhow::{Context, Result};
 use isopod_app_cluster::backups::SavedRecord;
 use isopod_app_cluster::{Address, Deployed, Reach};
@@ -33,14 +31,6 @@ impl Session<'_> {
             _ => volumes.contains(&data.name()),
         });
         own.all(|data| data.outcome == Outcome::Saved)
-    }
-
-    pub(super) fn has_saved(&self, path: &Path) -> Result<bool> {
-        match self.reader.entry(path) {
-            Ok(_) => Ok(true),
-            Err(isopod_restic::Error::NotInSnapshot(_)) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
     }
 }
 

@@ -27,6 +27,12 @@ pub use to_engine::{EngineDraft, Location};
 
 const LOGINS_TYPE: &str = "kubernetes.io/dockerconfigjson";
 
+/// Reports whether an object is a claim whose project has its present data on an engine.
+#[must_use]
+pub fn is_left_behind(object: &Value) -> bool {
+    object.annotation(crate::moving::MOVED_TO_ENGINE).is_some()
+}
+
 /// An application that has a record on the cluster.
 pub struct Listed {
     /// The project's name.

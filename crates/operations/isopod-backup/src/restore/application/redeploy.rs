@@ -415,7 +415,7 @@ impl Stage {
         let saved_path = saved_path_of(session.manifest, project, file);
 
         // A file that is not saved, or is too large, must exist on this machine.
-        if session.has_saved(&saved_path)?
+        if crate::manifest::has_saved(session.reader, &saved_path)?
             && session.reader.disk_bytes(&saved_path)? <= MAX_COPIED_BYTES
         {
             let target = backups::staged_path(&self.0, &file.source);
