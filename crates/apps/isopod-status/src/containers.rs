@@ -109,7 +109,7 @@ impl Evidence {
             let mut own = Vec::new();
             if self.is_degraded(members) {
                 // If all of them run, the count alone would read like good news.
-                let remark = if running == members.len() { ", but not all healthy" } else { "" };
+                let remark = if running == members.len() { ", but with a fault" } else { "" };
                 own.push(Fault::new(*name, format!("{line}{remark}: {explain}")));
             }
             own.extend(self.application_faults(name, &explain));

@@ -339,6 +339,7 @@ async fn dry_run(request: &UpRequest, mut project: Project) -> Result<()> {
     images::read_configs(&Engine::of(&request.address)?, project, &mut target).await;
     if let Some((connection, data_node, deployed)) = found {
         target.local_node = connection.local_node();
+        target.has_sent_files = connection.host.is_some();
         target.data_node = data_node;
         deployed.describe(&mut target);
         let paths =

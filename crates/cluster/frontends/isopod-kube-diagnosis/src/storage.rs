@@ -28,7 +28,7 @@ impl Cluster {
     pub(crate) fn unbound(&self, claim: Typed<'_, Claim>) -> Option<Problem> {
         let phase = Some(&claim.status.phase).filter(|phase| *phase != "Bound")?;
         let event = self.last_event(claim.object, |_| true);
-        if phase == "Lost" && event.is_some_and(|event| event.reason == "ClaimLost") {
+        if phase == "Lost" && event.is_none_or(|event| event.reason != "ClaimMisbound") {
             return Some(missing_volume(claim));
         }
 

@@ -629,5 +629,7 @@ fn a_claim_without_its_volume_object_is_not_said_to_have_lost_its_data() {
         let mut shop = Shop::new();
         shop.event("PersistentVolumeClaim/c", reason, "the Event's text", JUST_NOW);
         assert_eq!(Snapshot(shop.objects).diagnose(&claim)[0].problem, expected);
+        // Events expire.
+        assert!(Snapshot(Vec::new()).diagnose(&claim)[0].problem.ends_with("v is missing"));
     }
 }

@@ -322,7 +322,10 @@ async fn advice_on_secrets(client: &Client, chosen: &[ChosenBackup]) -> BTreeSet
 async fn resume(client: &Client, request: &Request, transfer: &Transfer) -> Result<()> {
     finish_transfer(client, transfer).await?;
     for volume in &transfer.volumes {
-        let origin = volume.backup.as_ref().map(|id| format!("has its data from backup {id:.8}"));
+        let origin = volume
+            .backup
+            .as_ref()
+            .map(|id| format!("has its data from backup {id:.8}. Any later writes are lost"));
         say(&format!("{} {}.", volume.claim(), origin.as_deref().unwrap_or("is empty")))?;
     }
     await_users(client, request, transfer).await?;

@@ -49,6 +49,7 @@ impl Planner<'_> {
 
         let mut target = compose::NewVolumes::from_flags(self.flags).target(&self.query);
         target.local_node = self.connection.local_node();
+        target.has_sent_files = self.connection.host.is_some();
         target.data_node.clone_from(&self.connection.node);
         self.deployed.describe(&mut target);
         let client = &self.connection.client;
