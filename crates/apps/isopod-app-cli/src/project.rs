@@ -51,7 +51,7 @@ pub fn rewrite(words: &[String]) -> Vec<String> {
     let mut rest = words[1..].iter();
     while let Some(word) = rest.next() {
         let attached = word.split_at_checked(2).filter(|(flag, value)| {
-            matches!(*flag, "-f" | "-p") && !value.is_empty() && !value.starts_with('=')
+            matches!(*flag, "-f" | "-H" | "-p") && !value.is_empty() && !value.starts_with('=')
         });
         let (name, inline) = match attached.or_else(|| word.split_once('=')) {
             Some((name, value)) => (name, Some(value.to_owned())),
@@ -59,6 +59,7 @@ pub fn rewrite(words: &[String]) -> Vec<String> {
         };
         let long = match name {
             "-f" | "--file" => "file",
+            "-H" | "--host" => "host",
             "-p" | "--project-name" => "project-name",
             "--project-directory" => "project-directory",
             "--profile" => "profile",
@@ -72,7 +73,8 @@ pub fn rewrite(words: &[String]) -> Vec<String> {
             }
             _ => {
                 if matches!(name, "ls" | "version") {
-                    flags.clear();
+                    // These two are about no project, but must not go to the wrong machine.
+                    flags.retain(|flag| flag.starts_with("--host="));
                 }
                 let mut out = vec![words[0].clone(), word.clone()];
                 out.append(&mut flags);
@@ -400,6 +402,8 @@ mod tests {
             ("compose --profile=dev up", "compose up --profile=dev"),
             ("compose --ansi never --dry-run up", "compose up --dry-run"),
             ("compose -pshop -f=a ps", "compose ps --project-name=shop --file=a"),
+            ("compose --host ssh://a -p x logs", "compose logs --host=ssh://a --project-name=x"),
+            ("compose -Hssh://a -p x ls", "compose ls --host=ssh://a"),
             ("compose -f", "compose -f"),
             ("ps -a", "ps -a"),
         ] {

@@ -428,9 +428,11 @@ fn quote_output(text: &str, application: Option<&str>) -> String {
     }
     // The requests of a health check can push the cause out of these lines.
     let may_be_cut = text.lines().count() >= LOG_LINES;
-    let hint = application
-        .filter(|_| may_be_cut)
-        .map(|name| format!("[`isopod compose -p {name} logs --history` has the rest]\n"));
+    let hint = application.filter(|_| may_be_cut).map(|name| {
+        format!(
+            "[`isopod compose -p {name} logs --history` has the rest; for a server, add --host]\n"
+        )
+    });
     format!(". Its last output:\n{}{text}", hint.unwrap_or_default())
 }
 
