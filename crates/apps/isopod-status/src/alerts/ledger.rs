@@ -84,7 +84,10 @@ impl Ledger {
             let new = Entry { first_seen_s: now_s, ..Entry::default() };
             let entry =
                 self.faults.entry(part.clone()).or_default().entry(key.clone()).or_insert(new);
-            entry.message.clone_from(message);
+            // The end of a problem must be recognizable by the words of its beginning.
+            if !entry.is_announced {
+                entry.message.clone_from(message);
+            }
             entry.gone_since_s = None;
         }
 
@@ -236,6 +239,21 @@ mod tests {
         ] {
             assert_eq!(play(rounds), expected, "{rounds}");
         }
+    }
+
+    #[test]
+    fn a_problem_is_resolved_in_the_words_that_announced_it() {
+        let mut ledger = Ledger::default();
+        let mut lines = Vec::new();
+        for text in [Some("first"), Some("second"), None] {
+            let faults = Vec::from_iter(text.map(|text| Fault::new("web", text.to_owned())));
+            let reports = [Report::running("containers", String::new(), faults, Value::Null)];
+            for alert in ledger.observe(&reports, 0, 0) {
+                lines.push(alert.line("a"));
+                ledger.confirm(&alert);
+            }
+        }
+        assert_eq!(lines, ["Problem on a: containers: first", "Resolved on a: containers: first"]);
     }
 
     #[test]
