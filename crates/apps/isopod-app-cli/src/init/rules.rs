@@ -17,6 +17,9 @@ const POSTGRES_DUMP: &str =
 /// MariaDB's temporary server has no TCP port either. `ping` succeeds even if the server refuses the login.
 const MARIADB_CHECK: &str =
     r#"{test: "mariadb-admin -h 127.0.0.1 ping", interval: 5s, start_period: 2m}"#;
+/// The same holds for MySQL.
+const MYSQL_CHECK: &str =
+    r#"{test: "mysqladmin -h 127.0.0.1 ping", interval: 5s, start_period: 2m}"#;
 const DUMP_LABEL: &str = "isopod.io/backup-command";
 
 /// A compose file as it is written, before interpolation.
@@ -260,6 +263,7 @@ impl ServiceAdvice<'_> {
         let check = match database {
             "postgres" if is_stock => Some(POSTGRES_CHECK),
             "mariadb" if is_stock => Some(MARIADB_CHECK),
+            "mysql" if is_stock => Some(MYSQL_CHECK),
             _ => None,
         };
         match check {
@@ -470,6 +474,7 @@ mod tests {
             ("{image: 'docker.io/vendor/postgres:17'}", "", "TCP backup-command"),
             ("{image: 'mariadb:11'}", "healthcheck", "backup-command"),
             ("{image: 'mariadb:11', labels: [isopod.io/backup-command=x]}", "healthcheck", ""),
+            ("{image: 'mysql:8.4'}", "healthcheck", "backup-command"),
             ("{image: 'vendor/mariadb:11'}", "", "TCP backup-command"),
             ("{image: 'redis:8'}", "", "TCP"),
         ] {
