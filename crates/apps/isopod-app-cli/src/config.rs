@@ -56,6 +56,7 @@ static LIST_FLAGS: &[Flag] = &[
     boolean("all", 'a', "Show stopped projects too"),
     typed("filter", ' ', "filter", "Filter the list: name=TEXT"),
     text("format", ' ', "Output format: table or json"),
+    text("host", 'H', "Engine to connect to, such as ssh://USER@HOST"),
     text("output", 'o', "Same as --format"),
     boolean("quiet", 'q', "Print names only"),
 ];

@@ -73,7 +73,7 @@ pub fn rewrite(words: &[String]) -> Vec<String> {
             }
             _ => {
                 if matches!(name, "ls" | "version") {
-                    // These two are about no project, but must not go to the wrong machine.
+                    // These two are about no project. Without its host, `ls` would list another machine.
                     flags.retain(|flag| flag.starts_with("--host="));
                 }
                 let mut out = vec![words[0].clone(), word.clone()];

@@ -312,6 +312,7 @@ mod tests {
             "isopod up -p shop --host ssh://bank -",
             "isopod up -p shop --env-file /etc/shadow -",
             "isopod -H ssh://bank up -p shop -",
+            "isopod compose -H ssh://bank -p shop ps",
             "isopod up -p shop -; sh",
             "isopod rollback -p shop --data",
             "isopod releases -p shop https://bank.test/a.git",
