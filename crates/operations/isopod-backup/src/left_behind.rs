@@ -56,5 +56,5 @@ fn successor_of_claim(reader: &Reader<'_>, namespace: &str, name: &str) -> Resul
 
     let objects = saved_objects(reader, namespace)?;
     let has_moved = objects.iter().any(|object| object.name() == name && is_left_behind(object));
-    Ok(has_moved.then(|| "below volume/".to_owned()))
+    Ok(has_moved.then(|| "in the engine's volumes or directories".to_owned()))
 }

@@ -69,6 +69,11 @@ impl UpRequest {
         })
     }
 
+    /// Reports whether the project's files come from another machine than the server.
+    pub(super) fn has_sent_files(&self) -> Result<bool> {
+        Ok(self.address.ssh_host()?.is_some() || matches!(self.provenance, Provenance::Sent(_)))
+    }
+
     /// Makes the deployment fail if its variables are no longer those with which it was checked.
     #[doc(hidden)]
     #[must_use]

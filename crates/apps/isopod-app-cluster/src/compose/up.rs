@@ -90,8 +90,7 @@ async fn build_and_convert(
     let query = request.address.query(&project.name);
     let mut target = request.new_volumes.target(&query);
     target.local_node = connection.local_node();
-    target.has_sent_files =
-        connection.host.is_some() || matches!(request.provenance, Provenance::Sent(_));
+    target.has_sent_files = request.has_sent_files()?;
     target.data_node = data_node(client, &project.name, &query).await?;
 
     let deployed = volumes::Deployed::read(client, &query).await?;
@@ -328,6 +327,7 @@ async fn dry_run(request: &UpRequest, mut project: Project) -> Result<()> {
     let project = &mut project;
     let query = request.address.query(&project.name);
     let mut target = request.new_volumes.target(&query);
+    target.has_sent_files = request.has_sent_files()?;
     // A cluster that is down, or that the user may not read, counts as a remote one.
     let look = async {
         let connection = server::connect(&request.address, Policy::Running).await.ok()?;
@@ -339,7 +339,6 @@ async fn dry_run(request: &UpRequest, mut project: Project) -> Result<()> {
     images::read_configs(&Engine::of(&request.address)?, project, &mut target).await;
     if let Some((connection, data_node, deployed)) = found {
         target.local_node = connection.local_node();
-        target.has_sent_files = connection.host.is_some();
         target.data_node = data_node;
         deployed.describe(&mut target);
         let paths =

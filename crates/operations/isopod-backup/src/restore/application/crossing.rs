@@ -326,7 +326,7 @@ pub(super) fn note_dumps(
 pub(super) fn note_dump(dump: &Dump, backup: &str, outline: &mut Outline) {
     let command = format!("isopod backup dump {} {backup:.8}", dump.name);
     let text = format!(
-        "{} is needed only if its volume was excluded; `{command}` prints it",
+        "{} is needed only if the backup lacks its service's files; `{command}` prints it",
         dump.label()
     );
     outline.step("note", text);
