@@ -238,6 +238,8 @@ start_service() {
     setsid sh "$0" on "$1" sh "$2" </dev/null >>"$host/console" 2>&1 &
 }
 
+# On a bridge, the priority `filter` is -200. With br_netfilter loaded, Linux 6.1 passes IP packets
+# around a chain whose priority is 0.
 partition() {
     ports=
     for name; do
@@ -247,7 +249,7 @@ partition() {
     nft -f - <<END
 table bridge partitions {
     chain forward {
-        type filter hook forward priority 0
+        type filter hook forward priority filter
         iifname {$ports} oifname != {$ports} drop
         iifname != {$ports} oifname {$ports} drop
     }

@@ -176,7 +176,7 @@ vm() {
 # drop MATCH...: drops the packets between machines that match an nftables expression, until `hosts heal`.
 drop() {
     {
-        echo 'table bridge partitions { chain forward { type filter hook forward priority 0'
+        echo 'table bridge partitions { chain forward { type filter hook forward priority filter'
         printf '%s drop\n' "$@"
         echo '}; }'
     } | nft -f -
