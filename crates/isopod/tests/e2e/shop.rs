@@ -2,10 +2,10 @@
 
 pub(super) mod long {
     use std::path::{Path, PathBuf};
-    use std::process::Command;
+    use std::process::{Command, Stdio};
 
     use isopod_testkit::vm::Debian;
-    use isopod_testkit::{Limited, is_root, peer, skip};
+    use isopod_testkit::{Limited, ProcessGuard, is_root, peer, skip};
 
     use super::super::users::text;
 
@@ -148,9 +148,13 @@ pub(super) mod long {
         command
     }
 
+    /// Runs a script that must succeed. Its output bypasses the harness, so that the log shows the
+    /// progress, and keeps the seed and the last step if the test is killed.
     fn finish(command: &mut Command) {
-        let output = Limited::seconds(7200).output(command).expect("the script ends");
-        assert!(output.status.success(), "{}", text(&output));
+        command.stdin(Stdio::null()).stdout(std::io::stderr());
+        let mut script = ProcessGuard::spawn(command).expect("the script starts");
+        let status = Limited::seconds(7200).wait(&mut script).expect("the script ends");
+        assert!(status.success(), "the script has failed: {status}");
     }
 
     /// Returns an archive of Debian with the shop's packages, which is built once.

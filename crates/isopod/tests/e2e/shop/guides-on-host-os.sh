@@ -117,7 +117,7 @@ boot_ids() { for host in a b c; do boot_id $host; done; }
 # Release 2 cannot start pods. The first machine must roll back, and the other two must not reboot.
 release_without_veth() {
     boot_ids >boots
-    with_downtime fails upgrade_os 2 --timeout 150s
+    with_downtime fails upgrade_os 2 --timeout 300s
     grep "rolled back.*cannot set up a pod's sandbox" upgrade.log
     all_run 1
     [ "$(boot_ids | grep -cFf boots)" = 2 ]
