@@ -15,6 +15,7 @@ use isopod_client::api::LogOptions;
 use isopod_client::query;
 use isopod_command::output::stdout;
 use isopod_compose_executor::Labeled;
+use isopod_diagnosis::{EXCERPT_SOURCE_LINES, Excerpt};
 use isopod_docker_types::ContainerSummary;
 use isopod_kube_client::{Client, Key, Object, Query, Resource};
 use isopod_kube_workload::{label_value, object_name};
@@ -25,6 +26,8 @@ use super::compose::warn;
 
 /// The longest line that is held back until it is whole.
 const LINE_MAX: usize = 64 << 10;
+/// The limit for the lines that an excerpt is taken from. The server cuts their end, so it is generous.
+const EXCERPT_SOURCE_BYTES: usize = 4 << 20;
 /// The interval at which `--follow` looks for pods that have started.
 const NEW_POD_POLL: Duration = Duration::from_secs(1);
 const NODE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -215,10 +218,12 @@ async fn print_one(
 
 /// Returns the end of a pod's log, unless it is empty or cannot be read.
 pub(super) async fn last_lines(client: &Client, pod: &Key) -> Option<String> {
-    let path = format!("{}/log?tailLines=30&limitBytes={LINE_MAX}", Resource::PODS.path(pod));
+    let range = format!("tailLines={EXCERPT_SOURCE_LINES}&limitBytes={EXCERPT_SOURCE_BYTES}");
+    let path = format!("{}/log?{range}", Resource::PODS.path(pod));
     let response = client.request(Method::GET, &path, HeaderMap::new(), Bytes::new()).await.ok()?;
     let bytes = response.into_body().bytes().await.ok()?;
-    (!bytes.is_empty()).then(|| String::from_utf8_lossy(&bytes).into_owned())
+    let excerpt = Excerpt::of(&String::from_utf8_lossy(&bytes));
+    (!excerpt.text.is_empty()).then_some(excerpt.text)
 }
 
 /// Splits the time off a line. The later parts of a long line have none.

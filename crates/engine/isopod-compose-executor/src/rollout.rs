@@ -13,6 +13,7 @@ use isopod_client::api::apps::ServiceKind;
 use isopod_client::api::{LogOptions, RemoveOptions, optional};
 use isopod_client::{Client, Payload, segment};
 use isopod_compose::{Condition, Node, Service, service_of};
+use isopod_diagnosis::{EXCERPT_SOURCE_LINES, Excerpt};
 use isopod_docker_types::{ContainerInspect, DeviceMapping, Filters, NetworkInspect, PortMap};
 use serde::Serialize;
 use tokio::sync::Semaphore;
@@ -34,8 +35,6 @@ const SHARE_VOLUMES: &str = "deploy.update_config.x-share-volumes";
 const MONITOR: Duration = Duration::from_secs(5);
 /// The default of `stop_grace_period`.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The lines of a failed successor's output that its error repeats.
-const LOG_LINES: usize = 20;
 const DISCARD: RemoveOptions = RemoveOptions { force: true, volumes: false };
 
 /// The body of `POST /containers/{name}/take-over`.
@@ -422,13 +421,13 @@ pub async fn output_of(client: &Client, id: &str, application: Option<&str>) -> 
     quote_output(&text, application)
 }
 
-fn quote_output(text: &str, application: Option<&str>) -> String {
+fn quote_output(log: &str, application: Option<&str>) -> String {
+    let Excerpt { text, is_cut, .. } = Excerpt::of(log);
     if text.is_empty() {
         return String::new();
     }
     // The requests of a health check can push the cause out of these lines.
-    let may_be_cut = text.lines().count() >= LOG_LINES;
-    let hint = application.filter(|_| may_be_cut).map(|name| {
+    let hint = application.filter(|_| is_cut).map(|name| {
         format!(
             "[`isopod compose -p {name} logs --history` has the rest; for a server, add --host]\n"
         )
@@ -438,13 +437,13 @@ fn quote_output(text: &str, application: Option<&str>) -> String {
 
 /// Returns the last lines of a container's log.
 async fn last_output(client: &Client, id: &str) -> Result<String> {
-    let options = LogOptions { tail: LOG_LINES.to_string(), ..LogOptions::default() };
+    let options = LogOptions { tail: EXCERPT_SOURCE_LINES.to_string(), ..LogOptions::default() };
     let mut log = client.containers().logs(id, &options).await?;
     let mut bytes = Vec::new();
     while let Some((_, chunk)) = log.next().await? {
         bytes.extend_from_slice(&chunk);
     }
-    Ok(String::from_utf8_lossy(&bytes).trim_end().to_owned())
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 #[cfg(test)]
@@ -454,11 +453,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_that_may_be_cut_names_the_whole() {
+    fn a_log_that_is_cut_names_the_whole() {
         assert_eq!(quote_output("", Some("shop")), "");
         assert_eq!(quote_output("a\nb", Some("shop")), ". Its last output:\na\nb");
 
-        let long = "GET /\n".repeat(LOG_LINES);
+        let long = "GET /\n".repeat(EXCERPT_SOURCE_LINES);
         assert!(quote_output(&long, Some("shop")).contains("compose -p shop logs --history"));
         assert!(!quote_output(&long, None).contains("--history"));
     }

@@ -9,6 +9,7 @@
 //! assert_eq!(isopod_diagnosis::closest(&name, ["cache", "database"]), Some("database"));
 //! ```
 
+mod excerpt;
 mod observation;
 mod programs;
 mod references;
@@ -20,6 +21,7 @@ mod symptoms;
 
 #[doc(hidden)]
 pub use {
+    excerpt::{EXCERPT_SOURCE_LINES, Excerpt},
     observation::{
         LOG_LINES, Observation, Processes, is_empty_directory, last_lines, listens_only_locally,
         log_lines, peers_of,
