@@ -4,6 +4,8 @@
 pub const EXCERPT_SOURCE_LINES: usize = 500;
 /// The greatest number of lines in an excerpt.
 const LINES_MAX: usize = 20;
+/// Bounds the message, and still holds most records of a log in JSON.
+const LINE_CHARACTERS_MAX: usize = 3000;
 /// The first frames of a trace say where the error was raised.
 const KEPT_FRAMES: usize = 3;
 
@@ -14,7 +16,7 @@ const KEPT_FRAMES: usize = 3;
 pub struct Excerpt {
     /// The lines, without a final line break.
     pub text: String,
-    /// Whether lines of the log are missing.
+    /// Whether a part of the log is missing.
     pub is_cut: bool,
 }
 
@@ -23,18 +25,19 @@ impl Excerpt {
     #[must_use]
     pub fn of(log: &str) -> Self {
         let lines = Vec::from_iter(log.trim_end().lines());
+        let shorten = |line: &&str| String::from_iter(line.chars().take(LINE_CHARACTERS_MAX));
         let mut shown: Vec<String> = Vec::new();
         for run in lines.chunk_by(|line, next| is_frame(line) && is_frame(next)) {
             // The note takes a line too, so it does not replace a single frame.
             let kept = if run.len() > KEPT_FRAMES + 1 { KEPT_FRAMES } else { run.len() };
-            shown.extend(run[..kept].iter().map(|line| (*line).to_owned()));
+            shown.extend(run[..kept].iter().map(shorten));
             if kept < run.len() {
                 shown.push(format!("[{} more stack frames]", run.len() - kept));
             }
         }
 
         let last = &shown[shown.len().saturating_sub(LINES_MAX)..];
-        Self { text: last.join("\n"), is_cut: last.len() < lines.len() }
+        Self { text: last.join("\n"), is_cut: last != lines }
     }
 }
 
@@ -53,8 +56,10 @@ fn is_frame(line: &str) -> bool {
     }
 
     // Ruby: `/app/config.ru:4:in 'block in <main>'`
-    let place = line.split_once(":in ").and_then(|(place, _)| place.rsplit_once(':'));
-    place.is_some_and(|(_, number)| is_number(number))
+    let Some((place, method)) = line.split_once(":in ") else { return false };
+    // The line with the cause begins like a frame, and has the message after the method.
+    let has_message = method.contains("': ");
+    !has_message && place.rsplit_once(':').is_some_and(|(_, number)| is_number(number))
 }
 
 fn is_number(text: &str) -> bool {
@@ -80,6 +85,20 @@ mod tests {
             assert!(text.ends_with(" more stack frames]\nExiting"), "{text}");
             assert!(is_cut);
         }
+    }
+
+    #[test]
+    fn a_ruby_cause_below_frames_is_quoted() {
+        let cause = "a.rb:1:in 'connect': refused (Errno::ECONNREFUSED)";
+        let log = format!("{}{cause}\n", "\tfrom a.rb:4:in 'Shop::Db#open'\n".repeat(9));
+        let Excerpt { text, .. } = Excerpt::of(&log);
+        assert!(text.ends_with(&format!("[6 more stack frames]\n{cause}")), "{text}");
+    }
+
+    #[test]
+    fn a_long_line_is_cut() {
+        let Excerpt { text, is_cut } = Excerpt::of(&"é".repeat(100_000));
+        assert_eq!((text.chars().count(), is_cut), (3000, true));
     }
 
     #[test]
