@@ -46,9 +46,9 @@ run_step() {
     case $1 in release/* | demo/* | soak/*) use_release_build ;; esac
 
     case $1 in
-    build/de186f59) build_unoptimised de186f59 "${ISOPOD_RELEASED:?scripts/test --long sets it}" ;;
-    build/c87baaba) build_optimised c87baaba "${ISOPOD_RELEASED_APPS:?scripts/test --long sets it}" ;;
-    build/1b831ed8) build_optimised 1b831ed8 "${ISOPOD_LAST_RELEASE:?scripts/test --long sets it}" ;;
+    build/de186f59) build_old_release de186f59 "${ISOPOD_RELEASED:?scripts/test --long sets it}" ;;
+    build/c87baaba) build_old_release c87baaba "${ISOPOD_RELEASED_APPS:?scripts/test --long sets it}" ;;
+    build/1b831ed8) build_old_release 1b831ed8 "${ISOPOD_LAST_RELEASE:?scripts/test --long sets it}" ;;
     # A step of its own, so that no test's time limit applies. Cargo would also rebuild everything
     # under a test's environment variables.
     build/arm64) scripts/package --arch arm64 --fast "$target/arm64" ;;
@@ -87,26 +87,9 @@ use_release_build() {
     export ISOPOD_BIN="$isopod" ISOBOX_BIN="${isopod%/*}/isobox" ISOPOD_INIT_BIN="${isopod%/*}/isopod-init"
 }
 
-# build_unoptimised COMMIT DIRECTORY: makes the programs and the package of a release.
-build_unoptimised() (
-    [ ! -d "$2" ] || exit 0
-    tree=$2-sources
-    mkdir -p "$tree/out"
-    git archive "$1" | tar -C "$tree" -x || exit
-    cd "$tree" || exit
-    export CARGO_TARGET_DIR="$tree/target" CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_STRIP=true CARGO_INCREMENTAL=0
-    # As in the shipped program. One assertion fails on any field that a later release has stored.
-    export CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false
-    cargo build --locked --package isopod --package isobox || exit
-    cp target/*/debug/isopod target/*/debug/isobox out/ || exit
-    scripts/package --fast --format deb --binaries out out || exit
-    mv out "$2"
-    rm -rf "$tree"
-)
-
-# build_optimised COMMIT DIRECTORY: the same with that release's own release build. Unoptimised, it is
-# too slow to run the shop under emulation.
-build_optimised() (
+# build_old_release COMMIT DIRECTORY: makes the programs and the package of a release, with its own
+# release build. Unoptimised, it is too slow under emulation to run the shop or to keep a leader.
+build_old_release() (
     [ ! -d "$2" ] || exit 0
     tree=$2-sources
     mkdir -p "$tree"
