@@ -51,7 +51,7 @@ run_step() {
     build/1b831ed8) build_old_release 1b831ed8 "${ISOPOD_LAST_RELEASE:?scripts/test --long sets it}" ;;
     # A step of its own, so that no test's time limit applies. Cargo would also rebuild everything
     # under a test's environment variables.
-    build/arm64) scripts/package --arch arm64 --fast "$target/arm64" ;;
+    build/arm64) build_arm64 ;;
     build/release) build_release ;;
     api/semver) compare_api "$released" ;;
     release/size) [ "$(wc -c <"$isopod")" -le $max_bytes ] || fail "$isopod has more than $max_bytes bytes" ;;
@@ -101,6 +101,25 @@ build_old_release() (
     mv out "$2"
     rm -rf "$tree"
 )
+
+# build_arm64: cross-builds the programs and the packages. It may use another compiler, so it has a
+# target folder of its own.
+build_arm64() (
+    use_rust_for aarch64-unknown-linux-gnu
+    CARGO_TARGET_DIR=$target/arm64 scripts/package --arch arm64 --fast "$target/arm64/packages"
+)
+
+# use_rust_for TRIPLE: puts conda-forge's Rust on PATH, if the machine's cannot get that standard library.
+use_rust_for() {
+    prefix=$target/cross-rust
+    [ ! -d "$(rustc --print target-libdir --target "$1")" ] || return 0
+    if [ ! -d "$prefix/lib/rustlib/$1" ]; then
+        ! rustup target add "$1" || return 0
+        command -v micromamba >/dev/null || fail "this Rust has no standard library for $1: install it, or micromamba"
+        micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge rust "rust-std-$1"
+    fi
+    export PATH="$prefix/bin:$PATH"
+}
 
 # document_api NAME: reads a tar archive of sources, and writes rustdoc's JSON to $api/NAME.
 # cargo-semver-checks would do that itself, but with a cold build of its own for every crate.
