@@ -49,6 +49,10 @@ const PACKAGES: [&str; 18] = [
     "wget",
     "wireguard-tools",
 ];
+/// The machine has neither the originals nor QEMU, and its kernel is Linux 6.1.
+const UNMET_NEEDS: [&str; 4] = ["peers", "standalone", "drbd", "linux-6.3"];
+/// Where the cases in the machine note their skips.
+const SKIPS: &str = "/tmp/skips";
 /// More than a case gives itself, so that it can say where it hangs.
 const CASE_SECONDS: u64 = 2000;
 const LONG_CASE_SECONDS: u64 = 7400;
@@ -62,9 +66,9 @@ enum Tier {
 }
 
 impl Tier {
-    /// Returns `None` for a case that needs the originals or QEMU, which the machine does not have.
+    /// Returns `None` for a case that the machine cannot run.
     fn of(case: &Case) -> Option<Self> {
-        if case.has_need("peers") || case.has_need("standalone") || case.has_need("drbd") {
+        if UNMET_NEEDS.iter().any(|need| case.has_need(need)) {
             return None;
         }
         Some(if case.has_need("long") { Self::Long } else { Self::Default })
@@ -117,9 +121,10 @@ fn run_cases(test: &str, tier: Tier, prefix: &str, mut cases: Vec<Case>) -> Resu
     let releases = RELEASES.map(|variable| format!("{variable}=/srv/{variable}")).join(" ");
     // Shifting a program's clock needs its symbols, which the release build lacks.
     let variables = format!("{releases} ISOPOD_BIN=/srv/isopod ISOPOD_TEST_CLOCKS=0");
+    machine.run("root", &format!("touch {SKIPS}"))?;
     let mut failed = Vec::new();
     for name in names {
-        let script = format!("{variables} /srv/suite --exact {name}");
+        let script = format!("{variables} ISOPOD_TEST_SKIPS={SKIPS} /srv/suite --exact {name}");
         match machine.run_within(seconds, "root", &script) {
             Ok(output) if output.ends_with("1 passed, 0 failed") => continue,
             Ok(output) => writeln!(std::io::stderr(), "{output}")?,
@@ -128,6 +133,10 @@ fn run_cases(test: &str, tier: Tier, prefix: &str, mut cases: Vec<Case>) -> Resu
         failed.push(name);
     }
     ensure!(failed.is_empty(), "failed on Debian: {}", failed.join(" "));
+
+    // The harness counts a case that skips as passed.
+    let skips = machine.run("root", &format!("cat {SKIPS}"))?;
+    ensure!(skips.is_empty(), "skipped on Debian:\n{skips}");
     Ok(())
 }
 
