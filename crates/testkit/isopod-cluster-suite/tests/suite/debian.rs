@@ -58,72 +58,60 @@ const CASE_SECONDS: u64 = 2000;
 const LONG_CASE_SECONDS: u64 = 7400;
 const NAT_SECONDS: u64 = 5400;
 
-/// The cases that one test runs.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Tier {
-    Default,
-    Long,
-}
-
-impl Tier {
-    /// Returns `None` for a case that the machine cannot run.
-    fn of(case: &Case) -> Option<Self> {
-        if UNMET_NEEDS.iter().any(|need| case.has_need(need)) {
-            return None;
-        }
-        Some(if case.has_need("long") { Self::Long } else { Self::Default })
-    }
-}
-
 pub(crate) fn tests() -> Result<Vec<Test>> {
+    let on_one_node = runnable(isopod_cluster_suite::cases()?);
+    let (long_on_hosts, default_on_hosts): (Vec<Case>, Vec<Case>) =
+        runnable(hosts::cases()?).into_iter().partition(|case| case.has_need("long"));
+
     let mut tests = vec![
-        Test::new("long::debian::one_node", |test| run_on_one_node(test, Tier::Default)),
-        Test::new("long::debian::one_node_long", |test| run_on_one_node(test, Tier::Long)),
-        Test::new("long::debian::hosts", |test| {
-            run_cases(test, Tier::Default, "hosts::", hosts::cases()?)
-        }),
+        Test::new("long::debian::hosts", move |test| run_cases(test, "hosts::", &default_on_hosts)),
         Test::new("long::debian::agents_behind_nat", run_behind_nat),
     ];
-
-    // Together, the long cases on simulated hosts would take longer than the runner allows a test.
-    let mut long = hosts::cases()?;
-    long.retain(|case| Tier::of(case) == Some(Tier::Long));
-    for file in BTreeSet::from_iter(long.iter().map(file_of)) {
-        let cases = Vec::from_iter(long.iter().filter(|case| file_of(case) == file).cloned());
-        tests.push(Test::new(format!("long::debian::hosts_long::{file}"), move |test| {
-            run_cases(test, Tier::Long, "hosts::", cases.clone())
-        }));
-    }
+    tests.extend(test_each_file("one_node", "", &on_one_node));
+    tests.extend(test_each_file("hosts_long", "hosts::", &long_on_hosts));
     Ok(tests)
+}
+
+fn runnable(mut cases: Vec<Case>) -> Vec<Case> {
+    cases.retain(|case| !UNMET_NEEDS.iter().any(|need| case.has_need(need)));
+    cases
+}
+
+/// Returns a test for each file of cases. A single one would take longer than the runner allows, and
+/// one failure would cost a rerun of all cases.
+fn test_each_file(group: &str, prefix: &'static str, cases: &[Case]) -> Vec<Test> {
+    let files = BTreeSet::from_iter(cases.iter().map(file_of));
+    let test_of = |file: &str| {
+        let cases = Vec::from_iter(cases.iter().filter(|case| file_of(case) == file).cloned());
+        Test::new(format!("long::debian::{group}::{file}"), move |test| {
+            run_cases(test, prefix, &cases)
+        })
+    };
+    files.into_iter().map(test_of).collect()
 }
 
 fn file_of(case: &Case) -> &str {
     case.name.split_once('/').map_or(&case.name, |(file, _)| file)
 }
 
-fn run_on_one_node(test: &str, tier: Tier) -> Result<()> {
-    run_cases(test, tier, "", isopod_cluster_suite::cases()?)
-}
-
-/// Runs one tier of `cases`, whose tests' names begin with `prefix`.
-fn run_cases(test: &str, tier: Tier, prefix: &str, mut cases: Vec<Case>) -> Result<()> {
+/// Runs `cases`, whose tests' names begin with `prefix`.
+fn run_cases(test: &str, prefix: &str, cases: &[Case]) -> Result<()> {
     let Some(machine) = boot(test)? else { return Ok(()) };
-    cases.retain(|case| Tier::of(case) == Some(tier));
-    let mut names = Vec::from_iter(cases.iter().map(|it| format!("{prefix}{}", it.test_name())));
-    if let Ok(only) = std::env::var("ISOPOD_TEST_ONLY") {
-        names.retain(|name| only.split(' ').any(|part| name.contains(part)));
-    }
+    // An empty part selects every case.
+    let only = std::env::var("ISOPOD_TEST_ONLY").unwrap_or_default();
 
-    let seconds = match tier {
-        Tier::Default => CASE_SECONDS,
-        Tier::Long => LONG_CASE_SECONDS,
-    };
     let releases = RELEASES.map(|variable| format!("{variable}=/srv/{variable}")).join(" ");
     // Shifting a program's clock needs its symbols, which the release build lacks.
     let variables = format!("{releases} ISOPOD_BIN=/srv/isopod ISOPOD_TEST_CLOCKS=0");
     machine.run("root", &format!("touch {SKIPS}"))?;
     let mut failed = Vec::new();
-    for name in names {
+    for case in cases {
+        let name = format!("{prefix}{}", case.test_name());
+        if !only.split(' ').any(|part| name.contains(part)) {
+            continue;
+        }
+
+        let seconds = if case.has_need("long") { LONG_CASE_SECONDS } else { CASE_SECONDS };
         let script = format!("{variables} ISOPOD_TEST_SKIPS={SKIPS} /srv/suite --exact {name}");
         match machine.run_within(seconds, "root", &script) {
             Ok(output) if output.ends_with("1 passed, 0 failed") => continue,
