@@ -1,7 +1,7 @@
 version: "3.8"
 x-server: &server
   image: bb
-  healthcheck: {test: wget -qO- 127.0.0.1/version, interval: 500ms, timeout: 10s, retries: 20}
+  healthcheck: {test: wget -qO- 127.0.0.1/version, interval: "${PROBE_INTERVAL:-500ms}", timeout: 10s, retries: 20}
   command:
     - sh
     - -ec
