@@ -88,7 +88,7 @@ use_release_build() {
 }
 
 # build_old_release COMMIT DIRECTORY: makes the programs and the package of a release, with its own
-# release build. Unoptimised, it is too slow under emulation to run the shop or to keep a leader.
+# release build. Unoptimised, it is too slow to run the shop under emulation.
 build_old_release() (
     [ ! -d "$2" ] || exit 0
     tree=$2-sources
