@@ -29,6 +29,8 @@ const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Selection {
     pub(crate) tail_lines: Option<u64>,
+    /// Whether it also wants the lines that are written later.
+    pub(crate) follow: bool,
     pub(crate) limit_bytes: Option<u64>,
     pub(crate) since: Option<Timestamp>,
     pub(crate) timestamps: bool,
@@ -44,6 +46,8 @@ pub(crate) struct Reader {
     /// A line that the runtime has not finished writing.
     line: Vec<u8>,
     is_mid_line: bool,
+    /// The most lines that may still be read. The log can grow after the start of its tail is found.
+    lines_left: Option<u64>,
 }
 
 impl Reader {
@@ -54,7 +58,8 @@ impl Reader {
             file.seek(SeekFrom::Start(start)).await?;
         }
         let file = BufReader::with_capacity(CHUNK_BYTES, file);
-        Ok(Self { path, file, selection, line: Vec::new(), is_mid_line: false })
+        let lines_left = selection.tail_lines.filter(|_| !selection.follow);
+        Ok(Self { path, file, selection, line: Vec::new(), is_mid_line: false, lines_left })
     }
 
     /// Sends the output to the end of the log, and then for as long as `follows` is true.
@@ -90,13 +95,14 @@ impl Reader {
     /// Returns more output, or nothing at the end of the file.
     async fn next_chunk(&mut self) -> io::Result<Vec<u8>> {
         let mut chunk = Vec::new();
-        while chunk.len() < CHUNK_BYTES {
+        while chunk.len() < CHUNK_BYTES && self.lines_left != Some(0) {
             self.file.read_until(b'\n', &mut self.line).await?;
             if !self.line.ends_with(b"\n") {
                 break;
             }
             self.decode_line(&mut chunk);
             self.line.clear();
+            self.lines_left = self.lines_left.map(|left| left - 1);
         }
         if let Some(left) = &mut self.selection.limit_bytes {
             chunk.truncate(usize::try_from(*left).unwrap_or(usize::MAX));
@@ -267,6 +273,26 @@ mod tests {
                 expected,
                 "{selection:?}"
             );
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_follower_gets_more_lines_than_its_tail_has() {
+        for (lines, follow, expected) in [
+            (0, false, ""),
+            (1, false, "a b\n"),
+            (0, true, "unfinished\nlater\n"),
+            (1, true, "a b\nunfinished\nlater\n"),
+        ] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, LOG).unwrap();
+            let selection = Selection { tail_lines: Some(lines), follow, ..Selection::default() };
+            let mut reader = Reader::open(file.path().into(), selection).await.unwrap();
+
+            std::fs::write(&file, format!("{LOG}ed\n2030-01-01T00:00:07Z stdout F later\n"))
+                .unwrap();
+            let output = reader.next_chunk().await.unwrap();
+            assert_eq!(String::from_utf8(output).unwrap(), expected, "{lines} lines, {follow}");
         }
     }
 }

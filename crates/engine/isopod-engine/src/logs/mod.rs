@@ -169,7 +169,9 @@ async fn send_lines(
     portion: Portion,
     sender: &mpsc::Sender<Result<LogLine>>,
 ) -> io::Result<bool> {
-    loop {
+    // The log can grow after the start of its tail was found. Only a follower wants those lines.
+    let most_lines = options.tail.filter(|_| !options.follow).unwrap_or(usize::MAX);
+    for _ in 0..most_lines {
         if let Portion::First(limit) = portion
             && reader.is_present()
             && reader.position >= limit
@@ -193,6 +195,7 @@ async fn send_lines(
             return Ok(false);
         }
     }
+    Ok(false)
 }
 
 fn watch(path: &Path) -> io::Result<AsyncFd<OwnedFd>> {
@@ -209,4 +212,34 @@ fn watch(path: &Path) -> io::Result<AsyncFd<OwnedFd>> {
 fn drain(watch: &AsyncFd<OwnedFd>) {
     let mut buffer = [0u8; 4096];
     while rustix::io::read(watch.get_ref(), &mut buffer).is_ok_and(|read| read > 0) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_follower_gets_more_lines_than_its_tail_has() {
+        let line = |text| format!("2030-01-01T00:00:01Z stdout F {text}\n");
+        for (tail, follow, expected) in
+            [(0, false, ""), (1, false, "b\n"), (0, true, "c\n"), (1, true, "b\nc\n")]
+        {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, ["a", "b"].map(line).concat()).unwrap();
+            let opened = Reader::open_at(file.path(), LogFormat::Cri, Some(tail));
+            let mut reader = opened.unwrap().unwrap();
+            std::fs::write(&file, ["a", "b", "c"].map(line).concat()).unwrap();
+
+            let options =
+                ReadLogs { stdout: true, tail: Some(tail), follow, ..ReadLogs::default() };
+            let (sender, mut lines) = mpsc::channel(3);
+            send_lines(&mut reader, &options, Portion::All, &sender).await.unwrap();
+
+            let mut output = Vec::new();
+            while let Ok(line) = lines.try_recv() {
+                output.extend(line.unwrap().data);
+            }
+            assert_eq!(String::from_utf8(output).unwrap(), expected, "{tail} lines, {follow}");
+        }
+    }
 }

@@ -38,6 +38,7 @@ pub(super) async fn serve(
     parameters: &Parameters,
 ) -> Result<Response, Refusal> {
     let selection = selection(parameters).map_err(Refusal::bad_request)?;
+    let follow = selection.follow;
     let container =
         choose(&worker, name, parameters.flag("previous")).map_err(Refusal::bad_request)?;
     let path = worker.log_directory.join(log_path(name, container.attempt));
@@ -46,7 +47,6 @@ pub(super) async fn serve(
         Reader::open(path, selection).await.map_err(unreadable).map_err(Refusal::bad_request)?;
 
     let (sender, mut receiver) = mpsc::channel(1);
-    let follow = parameters.flag("follow");
     tokio::spawn(async move {
         let runs = || {
             worker
@@ -79,6 +79,7 @@ fn selection(parameters: &Parameters) -> Result<Selection, Error> {
     };
     Ok(Selection {
         tail_lines: number("tailLines")?,
+        follow: parameters.flag("follow"),
         limit_bytes: number("limitBytes")?,
         since: number("sinceSeconds")?.map(ago).or(time),
         timestamps: parameters.flag("timestamps"),
