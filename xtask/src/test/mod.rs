@@ -273,7 +273,7 @@ fn print_totals(workspace: &Workspace<'_>, totals: &Totals, build: Duration, tes
     ));
 }
 
-/// Builds every target of the crates. For an area or a change, also builds the programs that tests run.
+/// Builds every target of the crates. Unless `-p` has named them, also builds the programs that tests run.
 fn compile(workspace: &Workspace<'_>, scope: &Scope<'_>, crates: &[&str]) -> Result<Build> {
     let Workspace { root, graph, .. } = workspace;
     // Refuses an unknown crate before cargo starts.
@@ -284,7 +284,7 @@ fn compile(workspace: &Workspace<'_>, scope: &Scope<'_>, crates: &[&str]) -> Res
     // Not `--all-targets`: it compiles a library again as a benchmark, even with `test = false`.
     let mut arguments = vec!["--lib", "--bins", "--tests", "--examples"];
     arguments.extend(crates.iter().flat_map(|name| ["-p", name]));
-    if matches!(scope, Scope::Changed { .. }) {
+    if matches!(scope, Scope::Workspace | Scope::Changed { .. }) {
         // Built in the same call of cargo, the programs get the features that they have in a full
         // run, and so share its artifacts.
         let programs = environment::PROGRAMS.into_iter().map(|(_, name)| name);

@@ -150,6 +150,16 @@ impl<'a> Options<'a> {
         };
         self.filters.is_empty() || self.filters.iter().any(is_named)
     }
+
+    /// Returns whether a test of a crate can pass `--filter`. A test's id is `CRATE/TARGET/NAME`, so
+    /// only a filter with both slashes tells the crate.
+    pub(super) fn may_match_crate(&self, name: &str) -> bool {
+        let may_match = |filter: &&str| match Vec::from_iter(filter.split('/'))[..] {
+            [end_of_crate, _target, _start_of_name] => name.ends_with(end_of_crate),
+            _ => true,
+        };
+        self.filters.is_empty() || self.filters.iter().any(may_match)
+    }
 }
 
 fn parse_budget(text: &str) -> Result<Duration> {
@@ -183,6 +193,21 @@ mod tests {
         );
         assert_eq!(scope(&["--changed", "-p", "a"]), None);
         assert_eq!(scope(&["--dry-run"]), None);
+    }
+
+    #[test]
+    fn a_filter_rules_out_a_crate_only_if_it_matches_none_of_its_tests() {
+        let id = "kube-cli/server/s3::prunes";
+        for start in 0..id.len() {
+            for end in start..=id.len() {
+                let options = Options::parse(&["--filter", &id[start..end]]).expect("valid");
+                assert!(options.may_match_crate("kube-cli"), "{}", &id[start..end]);
+            }
+        }
+
+        let options = Options::parse(&["--filter", "a/b/c", "--filter", "cli/server/"]).unwrap();
+        let crates = ["a", "ab", "kube-cli", "cli-base"].map(|name| options.may_match_crate(name));
+        assert_eq!(crates, [true, false, true, false]);
     }
 
     #[test]

@@ -24,6 +24,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::options::{Options, Scope};
 use super::plan::Tier;
+use super::selection::crate_of;
 use super::times::Times;
 use super::{Workspace, compile, environment, list_tests, print_summary, print_totals, scheduler};
 use crate::print;
@@ -173,7 +174,7 @@ pub(super) fn run(
 }
 
 /// Returns the entries that can run: the tests, if the options ask for any, and then all steps.
-/// Listing the tests builds the workspace and updates the ledger's list of them.
+/// Listing the tests builds their crates and updates the ledger's list of them.
 fn list_candidates(
     recorder: &Recorder<'_>,
     options: &Options<'_>,
@@ -183,8 +184,10 @@ fn list_candidates(
     let workspace = recorder.workspace;
     let mut candidates = Vec::new();
     if options.parts.iter().any(|part| matches!(part, Part::Tests | Part::Peers)) {
-        candidates = build_tests(workspace, logs)?;
-        relist_tests(recorder, &candidates)?;
+        let mut crates = workspace.crates();
+        crates.retain(|name| options.may_match_crate(name));
+        candidates = build_tests(workspace, &crates, logs)?;
+        relist_tests(recorder, &crates, &candidates)?;
     }
 
     candidates.extend(steps.iter().map(|step| Candidate {
@@ -195,16 +198,15 @@ fn list_candidates(
     Ok(candidates)
 }
 
-/// Builds the workspace, and returns its long and peer tests.
-fn build_tests(workspace: &Workspace<'_>, logs: &Path) -> Result<Vec<Candidate>> {
-    let crates = workspace.crates();
-    let mut build = compile(workspace, &Scope::Workspace, &crates)?;
+/// Builds the crates and the programs, and returns the crates' long and peer tests.
+fn build_tests(workspace: &Workspace<'_>, crates: &[&str], logs: &Path) -> Result<Vec<Candidate>> {
+    let mut build = compile(workspace, &Scope::Workspace, crates)?;
     build.pin_tests()?;
     let variables = environment::prepare(&build, &Scope::Workspace, &logs.join("bin"))?;
     let times = Times::read(&workspace.times_file());
 
     let mut candidates = Vec::new();
-    for mut job in list_tests(workspace, &build, &crates)? {
+    for mut job in list_tests(workspace, &build, crates)? {
         let part = match job.tier {
             Tier::Default => continue,
             Tier::Long => Part::Tests,
@@ -220,12 +222,18 @@ fn build_tests(workspace: &Workspace<'_>, logs: &Path) -> Result<Vec<Candidate>>
     Ok(candidates)
 }
 
-/// Makes `tests` the ledger's only tests, and records that the list is up to date.
-fn relist_tests(recorder: &Recorder<'_>, tests: &[Candidate]) -> Result<()> {
+/// Makes `tests` the ledger's only tests of these crates. If they are all crates, also records that the
+/// list is up to date.
+fn relist_tests(recorder: &Recorder<'_>, crates: &[&str], tests: &[Candidate]) -> Result<()> {
     let workspace = recorder.workspace;
     let listed = Vec::from_iter(tests.iter().map(|test| (test.job.id.as_str(), test.part)));
-    Ledger::update(workspace.root, |ledger| ledger.relist(|id| !is_step(workspace, id), &listed))?;
-    recorder.record(TEST_LIST, Verdict::Passed, Duration::ZERO)
+    let is_of_crates = |id: &str| crates.contains(&crate_of(id));
+    Ledger::update(workspace.root, |ledger| ledger.relist(is_of_crates, &listed))?;
+
+    if crates == workspace.crates() {
+        recorder.record(TEST_LIST, Verdict::Passed, Duration::ZERO)?;
+    }
+    Ok(())
 }
 
 /// Makes `steps` and [`TEST_LIST`] the ledger's only entries that are not tests.
@@ -237,7 +245,7 @@ fn relist_steps(ledger: &mut Ledger, workspace: &Workspace<'_>, steps: &[Step]) 
 
 /// A test's id begins with its crate, and a step's does not.
 fn is_step(workspace: &Workspace<'_>, id: &str) -> bool {
-    !workspace.graph.has(id.split('/').next().unwrap_or(id))
+    !workspace.graph.has(crate_of(id))
 }
 
 /// Fails if an `after` line of the test plan names a step that does not exist.

@@ -77,6 +77,11 @@ fn check(repository: &Repository, waivers: &[&str]) -> Result<String> {
 
 /// Records that a build has found these long tests.
 fn list(repository: &Repository, ids: &[&str]) {
+    list_crates(repository, &workspace(repository).crates(), ids);
+}
+
+/// The same for a build of these crates alone.
+fn list_crates(repository: &Repository, crates: &[&str], ids: &[&str]) {
     let workspace = workspace(repository);
     let sources = Sources::read(&workspace).expect("sources");
     let recorder = Recorder {
@@ -95,7 +100,7 @@ fn list(repository: &Repository, ids: &[&str]) {
             estimate: TEST_ESTIMATE,
         }
     };
-    relist_tests(&recorder, &Vec::from_iter(ids.iter().map(candidate))).expect("writes");
+    relist_tests(&recorder, crates, &Vec::from_iter(ids.iter().map(candidate))).expect("writes");
 }
 
 #[test]
@@ -269,4 +274,20 @@ fn a_release_needs_a_pass_or_a_reason_for_every_entry() {
     // A step that is not in the file yet counts too.
     repository.write("scripts/steps.txt", &format!("{STEPS}demos 1 demo/new\n"));
     assert!(refusal(&["base/*=slow"]).contains("--waive 'demo/new=REASON'"));
+}
+
+#[test]
+fn a_build_of_some_crates_keeps_the_other_tests_and_does_not_vouch_for_the_list() {
+    let repository = repository();
+    run_steps(&repository, "");
+    list(&repository, &["base/long/long::old", "store/store/long::kept"]);
+
+    repository.write("crates/foundation/base/tests/long.rs", "");
+    list_crates(&repository, &["base"], &["base/long/long::new"]);
+
+    let refusal = check(&repository, &[]).unwrap_err().to_string();
+    assert!(refusal.contains("--waive 'list/tests=REASON'"), "{refusal}");
+    let ledger = Ledger::read(&repository.root).expect("a ledger");
+    let tests = Vec::from_iter(ledger.entries.keys().filter(|id| id.contains("long::")));
+    assert_eq!(tests, ["base/long/long::new", "store/store/long::kept"]);
 }

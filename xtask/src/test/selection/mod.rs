@@ -206,7 +206,8 @@ impl<'a> Selection<'a> {
     }
 }
 
-fn crate_of(pattern: &str) -> &str {
+/// Returns the crate with which a test's id or a pattern of ids begins.
+pub(super) fn crate_of(pattern: &str) -> &str {
     pattern.split('/').next().unwrap_or(pattern)
 }
 
