@@ -285,7 +285,7 @@ fn a_build_of_some_crates_keeps_the_other_tests_and_does_not_vouch_for_the_list(
     repository.write("crates/foundation/base/tests/long.rs", "");
     list_crates(&repository, &["base"], &["base/long/long::new"]);
 
-    let refusal = check(&repository, &[]).unwrap_err().to_string();
+    let refusal = check(&repository, &["*long::*=slow"]).unwrap_err().to_string();
     assert!(refusal.contains("--waive 'list/tests=REASON'"), "{refusal}");
     let ledger = Ledger::read(&repository.root).expect("a ledger");
     let tests = Vec::from_iter(ledger.entries.keys().filter(|id| id.contains("long::")));
