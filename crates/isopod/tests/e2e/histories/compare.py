@@ -162,10 +162,10 @@ class Site:
         self.directory = WORK / host / f"h{seed}"
         (self.directory / "accidents").mkdir(parents=True)
 
-    def command(self, ours, theirs, check=False):
+    def command(self, ours, theirs):
         """Runs isopod with the arguments `ours`, or the command `theirs`, whichever suits the host."""
         words = ["isopod", *ours] if self.host == "ours" else theirs
-        return run("on", self.host, *words, directory=self.directory, check=check)
+        return run("on", self.host, *words, directory=self.directory, check=False)
 
     def strike(self, name, fault, last_version):
         """Gives a service a fault that affects all its versions up to `last_version`."""
@@ -209,8 +209,15 @@ class Site:
                 time.sleep(2)
             results.append(Result(done.returncode == 0, done.stdout, version))
 
-        self.command(["down", "--volumes"], ["docker-compose", "down", "--volumes"], check=True)
+        self.remove()
         return results
+
+    def remove(self):
+        done = self.command(["down", "--volumes"], ["docker-compose", "down", "--volumes"])
+        # dockerd sometimes keeps the endpoint of a container that it has removed, and so the network.
+        is_peers_leak = self.host == "theirs" and "has active endpoints" in done.stdout
+        if done.returncode != 0 and not is_peers_leak:
+            raise RuntimeError(f"down has failed on {self.host}: {done.stdout}")
 
 
 def violation(number, step, ours, theirs):
