@@ -149,10 +149,14 @@ fn run_crates(
         jobs.iter_mut().for_each(|job| environment::use_release_build(job, workspace));
     }
 
-    // The jobs of a group run one after another and so take longest: they start first. The other
-    // jobs start with the slowest, so that no processor idles at the end.
+    // A change most likely breaks its own tests, so those start first. Next come the jobs of groups,
+    // which run one after another and so take longest. The other jobs start with the slowest, so
+    // that no processor idles at the end.
     let times = Times::read(&workspace.times_file());
-    jobs.sort_by_key(|job| Reverse((job.group.is_some(), times.elapsed(&job.id), job.weight)));
+    jobs.sort_by_cached_key(|job| {
+        let is_direct = selection.is_some_and(|selection| selection.is_direct(&job.id));
+        Reverse((is_direct, job.group.is_some(), times.elapsed(&job.id), job.weight))
+    });
 
     print(&format!("Running {} tests and checks\n", jobs.len()));
     let mut outcomes = scheduler(options, &logs).run(jobs, &mut record)?;

@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use super::inputs::{Inputs, Snapshot, Unit, git};
+use super::plan::matches;
 use crate::graph::Graph;
 
 /// The files that differ between two states of the repository.
@@ -94,6 +95,15 @@ impl<'a> Selection<'a> {
     pub(super) fn includes(&self, id: &str) -> bool {
         let dependencies = self.inputs.of(id);
         dependencies.is_undeclared || self.units.keys().any(|unit| dependencies.includes(unit))
+    }
+
+    /// Returns whether a test belongs to a crate whose code changed, or reads a changed file itself.
+    pub(super) fn is_direct(&self, id: &str) -> bool {
+        self.units.keys().any(|unit| match unit {
+            Unit::Everything => false,
+            Unit::Code(name) => name == crate_of(id),
+            Unit::Tests(pattern) => matches(pattern, id),
+        })
     }
 
     /// Returns the crates that may have a selected test. The names of a crate's tests are not known

@@ -45,6 +45,24 @@ fn selected(repository: &Repository, base: Option<&str>) -> String {
 }
 
 #[test]
+fn only_the_tests_of_the_changed_crate_or_file_are_direct() {
+    for (path, expected) in [
+        ("crates/foundation/base/src/new.rs", "base"),
+        ("crates/store/store/src/new.rs", "watch lease"),
+        ("crates/store/store/tests/cases/watch.txt", "watch"),
+        ("unknown", ""),
+    ] {
+        let repository = Repository::new();
+        repository.write(path, "");
+        let direct = with_selection(&repository, None, |selection| {
+            let tests = TESTS.into_iter().filter(|(_, id)| selection.is_direct(id));
+            Vec::from_iter(tests.map(|(name, _)| name)).join(" ")
+        });
+        assert_eq!(direct.expect("a selection"), expected, "{path}");
+    }
+}
+
+#[test]
 fn a_file_reaches_the_tests_that_depend_on_it() {
     let repository = Repository::new();
     let includes = "include_str!(\"../../../../packaging/unit\");\n\
