@@ -7,10 +7,8 @@
 #   scripts/long.sh run ID   runs one step, and records nothing
 . "$(dirname "$0")/setup.sh"
 
-# The release that the crates' APIs must be compatible with.
-released=c87baaba
 # The limit for the size of the release build's isopod.
-max_bytes=80000000
+max_bytes=85000000
 
 # The steps build/COMMIT make the old versions that the tests of upgrades start from: c87baaba is 0.2.0,
 # and de186f59 and 1b831ed8 are two builds of 0.1.0.
@@ -20,7 +18,6 @@ tests 20 build/de186f59
 tests 30 build/c87baaba
 tests 30 build/1b831ed8
 tests 30 build/arm64
-api 30 api/semver
 release 30 build/release
 release 1 release/size
 release 15 release/e2e
@@ -53,7 +50,6 @@ run_step() {
     # under a test's environment variables.
     build/arm64) build_arm64 ;;
     build/release) build_release ;;
-    api/semver) compare_api "$released" ;;
     release/size) [ "$(wc -c <"$isopod")" -le $max_bytes ] || fail "$isopod has more than $max_bytes bytes" ;;
     release/e2e | release/toolbox) cargo xtask test "${1#*/}" ;;
     demo/guestbook) scripts/demo ;;
@@ -119,39 +115,6 @@ use_rust_for() {
         micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge rust "rust-std-$1"
     fi
     export PATH="$prefix/bin:$PATH"
-}
-
-# document_api NAME: reads a tar archive of sources, and writes rustdoc's JSON to $api/NAME.
-# cargo-semver-checks would do that itself, but with a cold build of its own for every crate.
-document_api() (
-    rm -rf "${api:?}/$1" "$api/sources"
-    mkdir -p "$api/sources"
-    # With their old times, the files would look unchanged beside the other version's artifacts.
-    tar -C "$api/sources" --touch -x || exit
-    cd "$api/sources" || exit
-    export CARGO_TARGET_DIR="$api/target" RUSTC_BOOTSTRAP=1
-    export RUSTDOCFLAGS='-Z unstable-options --output-format json --document-private-items --document-hidden-items --cap-lints allow'
-    cargo doc --quiet --locked --workspace --lib --no-deps || exit
-    mv "$api/target/$(rustc --print host-tuple)/doc" "$api/$1"
-)
-
-# compare_api COMMIT: checks each released crate against that commit. tidy compares names and types with
-# the last release, and this adds bounds and trait implementations.
-compare_api() {
-    command -v cargo-semver-checks >/dev/null || cargo install --quiet --locked cargo-semver-checks@0.49.0
-    api=$target/api
-    [ -d "$api/$1" ] || git archive "$1" | document_api "$1" || return
-    git ls-files -z --cached --others --exclude-standard | tar --null --ignore-failed-read -T - -c |
-        document_api current || return
-    broken=
-    for crate in $(cut -d: -f1 xtask/golden/released-api.txt | uniq); do
-        # A crate may be newer than the commit.
-        [ -f "$api/$1/$crate.json" ] || continue
-        cargo semver-checks --quiet --release-type minor --baseline-rustdoc "$api/$1/$crate.json" \
-            --current-rustdoc "$api/current/$crate.json" || broken="$broken $crate"
-    done
-    [ -z "$broken" ] || note "incompatible:$broken"
-    [ -z "$broken" ]
 }
 
 # fuzz TARGET

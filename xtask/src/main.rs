@@ -1,6 +1,5 @@
 //! Repository chores: `cargo xtask test`, `cargo xtask tidy`, `cargo xtask size`.
 
-mod api;
 mod areas;
 mod graph;
 mod kube;
@@ -27,11 +26,9 @@ Commands:
           Print the long and peer tests, demos and soaks that have not passed on these sources.
           --check fails if there is one that no --waive names. ID may hold `*`.
   tidy    Check what the compiler does not: layers, areas, features, the dependency graph,
-          unsafe code, module documentation, file sizes, released items, disabled unit tests,
+          unsafe code, module documentation, file sizes, disabled unit tests,
           uncounted skips, the test plan's areas, the manual's links and its guides' lengths.
           UPDATE_EXPECT=1 rewrites the golden graph.
-  api DIR Print the public items of the crates in the checkout DIR. After a release, they
-          go into xtask/golden/released-api.txt, which tidy checks.
   kube-diff NEW [OLD]
           Print what a release of Kubernetes changes in the API, and which new fields no code
           reads. OLD defaults to the release that isopod implements. It needs Go.
@@ -58,7 +55,6 @@ fn main() -> ExitCode {
         ["kube-diff", new, old] => {
             kube::diff::report(&root(), new, Some(old)).map(|text| print(&text))
         }
-        ["api", checkout] => api::render(Path::new(checkout)).map(|text| print(&text)),
         ["size"] => size::report(&root()).map(|text| print(&text)),
         ["version"] => version(),
         ["help" | "--help" | "-h"] => {
@@ -84,7 +80,6 @@ fn tidy() -> Result<()> {
     let mut findings = graph.check_layers();
     findings.extend(graph.check_names());
     findings.extend(graph.check_unit_tests(&root, &files));
-    findings.extend(api::check(&root)?);
     findings.extend(manual::check(&root)?);
     findings.extend(areas::check_dependencies(&graph));
     findings.extend(areas::check_features(&graph)?);

@@ -44,15 +44,11 @@ mod watch;
 
 use isopod_docker_cli::commands::Command;
 
-#[doc(hidden)]
 pub use cluster::PART as CLUSTER_PART;
-#[doc(hidden)]
 pub use project::rewrite;
-#[doc(hidden)]
 pub use shorthand::run_or_find_service;
 
 /// The commands of this crate.
-#[doc(hidden)]
 pub const COMMANDS: &[&Command] = &[
     &init::INIT,
     &up::UP,
@@ -107,7 +103,6 @@ pub const COMMANDS: &[&Command] = &[
 ];
 
 /// Reports whether a command acts on a project, and so takes `--host` after its name.
-#[doc(hidden)]
 pub fn is_own(command: &Command) -> bool {
     COMMANDS.iter().any(|own| own.names == command.names)
 }

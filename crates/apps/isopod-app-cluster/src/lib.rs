@@ -20,7 +20,6 @@ mod images;
 mod jobs;
 mod lifecycle;
 mod logs;
-#[doc(hidden)]
 pub mod maintenance;
 mod manifests;
 mod moving;
@@ -39,46 +38,29 @@ use anyhow::{Context, Result};
 use isopod_command::{Command, Parsed};
 use isopod_kube_client::Client;
 
-#[doc(hidden)]
 pub use address::Address;
 use commands::FLAGS;
 pub use commands::names_manifests;
-#[doc(hidden)]
 pub use commands::{DOWN, UP, down, up};
-#[doc(hidden)]
 pub use compose::backups;
-#[doc(hidden)]
 pub use compose::copies::run_migrations;
-#[doc(hidden)]
 pub use compose::pushes::share_pushes;
-#[doc(hidden)]
 pub use compose::release::{Overview, Rollback, Server, WorkloadVerdict, run_releases};
-#[doc(hidden)]
 pub use compose::upkeep::run_upkeep;
-#[doc(hidden)]
 pub use compose::{UpRequest, deploy};
-#[doc(hidden)]
 pub use deployed::{Deployed, Reach, Survey};
-#[doc(hidden)]
 pub use exec::Exec;
-#[doc(hidden)]
 pub use firewall::BlockedIngress;
-#[doc(hidden)]
 pub use lifecycle::Selection;
-#[doc(hidden)]
 pub use logs::{LogRequest, print as print_logs};
-#[doc(hidden)]
 pub use moving::{MOVE, ask, nodes, run_moves};
-#[doc(hidden)]
 pub use one_off::{Overrides, run as run_one_off};
-#[doc(hidden)]
 pub use processes::COMMANDS as PROJECT_COMMANDS;
 use server::Policy;
 
 type Action = Command<(), Result<()>>;
 
 /// The exit code of a command that has printed its own message.
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 #[error("exit status {0}")]
 pub struct Exit(pub i32);
@@ -87,7 +69,6 @@ const MANAGER: &str = "isopod-up";
 const DEFAULT_WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Connects to the cluster of the machine that `--host` names.
-#[doc(hidden)]
 pub async fn connect_by_host(flags: &Parsed) -> Result<Client> {
     Ok(server::connect(&Address::from_flags(flags)?, Policy::Running).await?.client)
 }
@@ -113,7 +94,6 @@ fn wait_timeout(flags: &Parsed) -> Duration {
 }
 
 /// Reads `--wait-timeout`.
-#[doc(hidden)]
 pub fn given_wait_timeout(flags: &Parsed) -> Option<Duration> {
     // Zero is Compose's default, and means that no time is given.
     let seconds = flags.int("wait-timeout").filter(|seconds| *seconds > 0)?;

@@ -14,17 +14,11 @@
 //! assert_eq!(Phase::Stopping.after_failure(Kind::Replace), None);
 //! ```
 
-#[doc(hidden)]
 pub mod mirror;
-#[doc(hidden)]
 pub mod mover;
-#[doc(hidden)]
 pub mod pair;
 mod phase;
-#[doc(hidden)]
 pub mod transfer;
-#[doc(hidden)]
 pub mod verdict;
 
-#[doc(hidden)]
 pub use phase::{Kind, Phase};

@@ -191,7 +191,6 @@ async fn check_variables<S: Store>(
 
 /// Fails unless two readings of an application's variables have the same names, revisions and values.
 /// An earlier isopod drops `is_password`, so that is left out.
-#[doc(hidden)]
 pub fn ensure_same_variables(
     application: &str,
     one: &StoredVariables,

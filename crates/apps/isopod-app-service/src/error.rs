@@ -2,7 +2,6 @@
 
 /// A refusal.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum Error {
     #[error("the stored variables of {0} have changed since this command read them: run it again")]

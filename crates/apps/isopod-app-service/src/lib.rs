@@ -29,13 +29,11 @@ mod begin;
 mod commit;
 mod conclude;
 mod conclusion;
-#[doc(hidden)]
 pub mod data;
 mod error;
 mod faults;
 mod finish;
 mod images;
-#[doc(hidden)]
 pub mod logins;
 mod mounts;
 mod policy;
@@ -47,31 +45,17 @@ mod site;
 mod variables;
 mod verify;
 
-#[doc(hidden)]
 pub use begin::{Deployment, Proposal, Requester, assess, begin, describe, ensure_same_variables};
-#[doc(hidden)]
 pub use commit::{COMMIT_QUERY, Provenance, parse_commit};
-#[doc(hidden)]
 pub use conclude::{CANCELED, conclude, without_checks};
-#[doc(hidden)]
 pub use conclusion::{Conclusion, open_release, recorded_cancellation, recorded_result};
-#[doc(hidden)]
 pub use error::Error;
-#[doc(hidden)]
 pub use faults::faults;
-#[doc(hidden)]
 pub use finish::{finish, recover};
-#[doc(hidden)]
 pub use images::can_keep_image;
-#[doc(hidden)]
 pub use mounts::{Mount, check_mounts, is_data_path};
-#[doc(hidden)]
 pub use review::review;
-#[doc(hidden)]
 pub use revision::Revision;
-#[doc(hidden)]
 pub use rollback::{RollbackPlan, RollbackRequest, kept_equivalent, plan_rollback};
-#[doc(hidden)]
 pub use site::{Event, Guidance, Probe, Runtime, StepResult, Store};
-#[doc(hidden)]
 pub use variables::{StandIn, plan_variables, settle_variables};

@@ -34,7 +34,6 @@ const HARMLESS_FIELDS: [&str; 15] = [
 const HARMLESS_SECRET_FIELDS: [&str; 2] = ["content", "x-isopod-revision"];
 
 /// One source of the current release, loaded with its own variables and with the new ones.
-#[non_exhaustive]
 pub struct Revision {
     /// The source, with the new variables.
     pub source: Source,

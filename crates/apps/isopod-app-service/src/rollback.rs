@@ -28,7 +28,6 @@ pub struct RollbackRequest<'a> {
 }
 
 /// A rollback, as far as it is the same on every runtime.
-#[non_exhaustive]
 pub struct RollbackPlan<'a> {
     /// The release to return to.
     pub target: &'a Release,

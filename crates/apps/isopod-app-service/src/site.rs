@@ -161,7 +161,6 @@ pub type StepResult = Result<(), String>;
 
 /// This crate's instructions to a runtime that applies a release, or returns from one.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Guidance {
     /// Whether an earlier attempt was interrupted.
     pub is_resumed: bool,

@@ -21,7 +21,6 @@ mod tree;
 use isopod_app::PREVIEW_INFIX;
 use isopod_compose::normalize_name;
 
-#[doc(hidden)]
 pub use {
     access::Access,
     account::Account,
@@ -34,7 +33,6 @@ pub use {
 };
 
 /// Fails unless a name can be an application's. Those of previews are reserved.
-#[doc(hidden)]
 pub fn check_name(name: &str) -> anyhow::Result<()> {
     anyhow::ensure!(
         !name.is_empty() && normalize_name(name) == name && !name.contains(PREVIEW_INFIX),

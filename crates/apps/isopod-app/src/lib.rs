@@ -19,32 +19,23 @@ mod record;
 mod source;
 mod stamp;
 mod variables;
-#[doc(hidden)]
 pub mod verdict;
 
-#[doc(hidden)]
 pub use journal::{
     Action, Baseline, Phase, Plan, Scrutiny, ServiceBaseline, ServicePlan, Transaction,
 };
-#[doc(hidden)]
 pub use operation::{
     Message, Operation, Options, PROTOCOL, REVIEW_TIMES, Request, ServiceInfo, Submission,
     VariableUpdate,
 };
-#[doc(hidden)]
 pub use output::{Outputs, Transcript};
-#[doc(hidden)]
 pub use policy::{OnFailure, Patience, Policy, ServiceKind};
-#[doc(hidden)]
 pub use record::{
     Application, Author, Bind, Commit, DIRECTORY, FORWARD_LABEL, Inventory, MOVE_FILE, Origin,
     Outcome, Place, RECORD_FILE, Release, ReleaseBackup, Reverted, ServiceSummary, VERSION, Volume,
 };
-#[doc(hidden)]
 pub use source::{DataPaths, Source};
-#[doc(hidden)]
 pub use stamp::BuildStamp;
-#[doc(hidden)]
 pub use variables::{
     Logins, PENDING_FILE, PREVIEW_INFIX, PendingVariables, StoredVariables, VARIABLES_FILE,
     Variable, VariableChanges, Variables, conceal_values, parent_of,

@@ -54,7 +54,6 @@ impl Log {
 
 /// A stored line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Line<'a> {
     /// The service, or on a cluster the name of its objects.
     pub service: &'a str,
@@ -70,7 +69,6 @@ pub struct Line<'a> {
 
 /// Text that is no stored log of this version.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct UnknownFormat;
 
 impl fmt::Display for UnknownFormat {

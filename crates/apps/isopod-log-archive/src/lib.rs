@@ -13,7 +13,5 @@
 mod archive;
 mod format;
 
-#[doc(hidden)]
 pub use archive::Archive;
-#[doc(hidden)]
 pub use format::{Line, Log, Selection, UnknownFormat, parse};

@@ -20,9 +20,6 @@ mod site;
 mod store;
 mod worker;
 
-#[doc(hidden)]
 pub use archive::{Archive, ArchiveError};
-#[doc(hidden)]
 pub use backup_age::backup_warning;
-#[doc(hidden)]
 pub use worker::main as worker_main;

@@ -20,7 +20,6 @@ use anyhow::Result;
 use isopod_command::output::{sanitize, stderr, stdout};
 use isopod_command::{Command, Group, Program, Request};
 
-#[doc(hidden)]
 pub use forward::forward;
 use server::Site;
 

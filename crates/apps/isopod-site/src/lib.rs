@@ -8,21 +8,16 @@
 //! assert!(record.backups.is_none());
 //! ```
 
-#[doc(hidden)]
 pub mod agent;
 mod ages;
 mod alerts;
 mod backup_files;
-#[doc(hidden)]
 pub mod calls;
-#[doc(hidden)]
 pub mod channel;
 mod cluster;
-#[doc(hidden)]
 pub mod document;
 mod launcher;
 mod operations;
-#[doc(hidden)]
 pub mod record;
 mod recovery;
 mod remotes;
@@ -31,20 +26,15 @@ mod repository;
 mod schedule;
 mod smtp;
 mod store;
-#[doc(hidden)]
 pub mod upgrade;
 
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-#[doc(hidden)]
 pub use launcher::launch_agent;
-#[doc(hidden)]
 pub use report::status_part;
-#[doc(hidden)]
 pub use repository::adopt_credentials;
-#[doc(hidden)]
 pub use smtp::fuzz as fuzz_smtp;
 
 const CONFIG_DIRECTORY: &str = "/etc/isopod";
@@ -52,14 +42,12 @@ const STATE_DIRECTORY: &str = "/var/lib/isopod/site";
 const RUN_DIRECTORY: &str = "/run/isopod/site";
 
 /// Prints a step.
-#[doc(hidden)]
 pub fn note(line: impl AsRef<str>) {
     // A client that has gone must not end an operation halfway.
     writeln!(std::io::stderr(), "{}", isopod_command::output::sanitize(line.as_ref())).ok();
 }
 
 /// Runs asynchronous work from a thread that has no runtime.
-#[doc(hidden)]
 pub fn block_on<T, E>(work: impl Future<Output = Result<T, E>>) -> anyhow::Result<T>
 where
     E: Into<anyhow::Error>,

@@ -19,7 +19,6 @@ mod explain;
 mod jobs;
 mod log_level;
 mod missing;
-#[doc(hidden)]
 pub mod monitor;
 mod outlook;
 mod parts;
@@ -56,7 +55,6 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
 }
 
 /// Like [`main`], with the source of the part `site`.
-#[doc(hidden)]
 pub fn main_with_site(arguments: Vec<OsString>, site: monitor::SiteProbe) -> i32 {
     let commands = [&status::COMMAND, &explain::COMMAND, &log_level::COMMAND];
     let program = Program {

@@ -213,7 +213,6 @@ pub fn added_since(from: &Release, to: &Release) -> BTreeSet<String> {
 }
 
 /// Returns the warning for a rollback to release `number` that changes the secrets of some services.
-#[doc(hidden)]
 pub fn old_secrets_warning(number: u64, services: &[&str]) -> String {
     format!(
         "release {number} brings back earlier secrets of {}. A database refuses its earlier \

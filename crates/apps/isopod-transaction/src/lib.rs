@@ -12,16 +12,10 @@
 //! assert_eq!(application.transaction.map(|open| open.phase), Some(Phase::Apply));
 //! ```
 
-#[doc(hidden)]
 pub mod baseline;
-#[doc(hidden)]
 pub mod history;
-#[doc(hidden)]
 pub mod machine;
-#[doc(hidden)]
 pub mod plan;
 
-#[doc(hidden)]
 pub use isopod_app::verdict;
-#[doc(hidden)]
 pub use machine::summary;

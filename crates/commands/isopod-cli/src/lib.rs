@@ -115,7 +115,6 @@ pub fn main_with_extension(
 
 /// Gives a command that arrives over SSH the system's engine. Returns `false` after reporting
 /// a failure.
-#[doc(hidden)]
 #[must_use]
 pub fn enter_account(args: &[OsString]) -> bool {
     let Err(error) = isopod_cli_extension::account::enter(args) else { return true };

@@ -80,7 +80,6 @@ impl Vagrantfile {
 
     /// Like [`Vagrantfile::call_back`], for a machine with `name`, `id`, `state`, `provider_name`
     /// and `ssh_info`.
-    #[doc(hidden)]
     pub fn call_back_with(&self, block: u64, machine: &Value) -> Result<(), Error> {
         self.call("Vagrant.call_back", json!([block, machine])).map(drop)
     }

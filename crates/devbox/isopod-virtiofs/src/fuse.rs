@@ -57,7 +57,6 @@ pub struct Owner {
 
 /// The owner and the permissions that the guest sees.
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct MountOptions {
     /// The owner of all files.
     pub owner: Owner,

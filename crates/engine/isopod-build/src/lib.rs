@@ -36,7 +36,6 @@ mod request;
 mod step;
 
 pub use border::{BorderError, Exit, Fetched, MountSource, Mounted, Sandbox, Sandboxes, Unpack};
-#[doc(hidden)]
 pub use cache::ReleaseError;
 pub use cache::{Cache, CacheEntry, CacheError, CacheUsage, PruneCache, Pruned};
 pub use cancel::Cancel;
@@ -48,7 +47,6 @@ pub use execute::{
 pub use export::{CacheExport, Export, OptionError, Origin, Provenance, Sbom, boolean_option};
 pub use git::{Fetch, GitError, Repository};
 pub use lint::{Finding, LintInput, LintReport, Rule, lint};
-#[doc(hidden)]
 pub use plan::is_dockerfile_frontend;
 pub use plan::{
     BaseImage, Bases, CopyStep, Input, Op, Plan, PlanError, PlanStage, Planned, RunStep, Step,

@@ -48,7 +48,6 @@ pub struct Request {
 
 impl Request {
     /// Returns the host name of `RUN`'s containers, if the build chooses one.
-    #[doc(hidden)]
     #[must_use]
     pub fn sandbox_hostname(&self) -> Option<&str> {
         self.argument("BUILDKIT_SANDBOX_HOSTNAME")

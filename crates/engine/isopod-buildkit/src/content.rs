@@ -15,7 +15,6 @@ use tonic::{Code, Status};
 const PIECE_BYTES: u64 = 1 << 20;
 
 /// A store of blobs in a directory of the client.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct ContentStore {
     caller: Caller,
@@ -24,7 +23,6 @@ pub struct ContentStore {
 
 impl Session {
     /// Returns the store that the client calls `local:DIRECTORY`, `oci:NAME` or `export`.
-    #[doc(hidden)]
     pub fn content_store(&self, id: &str) -> Result<ContentStore, SessionError> {
         if !self.offers("/containerd.services.content.v1.Content/Read") {
             return Err(SessionError::Unsupported("a content store"));

@@ -98,13 +98,11 @@ impl Files {
     }
 
     /// Returns the files that [`Self::next`] has yet to give.
-    #[doc(hidden)]
     pub fn listed(&self) -> impl Iterator<Item = &File> {
         self.waiting.iter().map(|(_, file)| file)
     }
 
     /// Skips all files but those at these ascending positions. Call it before [`Self::next`].
-    #[doc(hidden)]
     pub fn keep_only(&mut self, positions: &[usize]) {
         self.waiting.retain(|(number, _)| positions.binary_search(&(*number as usize)).is_ok());
     }

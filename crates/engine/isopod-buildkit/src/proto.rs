@@ -8,7 +8,6 @@ mod packages {
 }
 
 pub use packages::common;
-#[doc(hidden)]
 pub use packages::containerd::services::content::v1 as content;
 pub use packages::moby::buildkit::secrets::v1 as secrets;
 pub use packages::moby::buildkit::v1 as control;

@@ -61,7 +61,6 @@ impl Session {
     }
 
     /// Returns the name that the client gives to all sessions of one directory.
-    #[doc(hidden)]
     pub fn shared_key(&self) -> &str {
         &self.shared_key
     }
@@ -157,7 +156,6 @@ impl Session {
     }
 
     /// Reports whether the client expects to approve each source of the build.
-    #[doc(hidden)]
     pub fn has_source_policy(&self) -> bool {
         self.methods.iter().any(|method| method.ends_with(".policyverifier/checkpolicy"))
     }

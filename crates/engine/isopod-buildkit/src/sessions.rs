@@ -81,7 +81,6 @@ impl Sessions {
 
 impl Place {
     /// Sets [`Session::shared_key`].
-    #[doc(hidden)]
     #[must_use]
     pub fn with_shared_key(mut self, key: String) -> Self {
         self.shared_key = key;

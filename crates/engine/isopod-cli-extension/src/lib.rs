@@ -15,9 +15,7 @@
 //! static EXTENSION: Extension = Extension { groups: &[], commands: &[&[&PING]] };
 //! ```
 
-#[doc(hidden)]
 pub mod account;
-#[doc(hidden)]
 pub mod engine;
 
 use std::pin::Pin;

@@ -80,7 +80,6 @@ impl Client {
     }
 
     /// Opens a connection to the engine, on which nothing has been sent.
-    #[doc(hidden)]
     pub async fn dial(&self) -> Result<Box<dyn Transport>> {
         match self.negotiate().await? {
             Some(Negotiated::Multiplexer(shared)) => {

@@ -68,21 +68,18 @@ impl Endpoint {
     }
 
     /// Returns the host of an `ssh://` URL.
-    #[doc(hidden)]
     pub fn ssh_host(&self) -> Option<&str> {
         Some(self.ssh_destination()?.host())
     }
 
     /// Runs a shell script without single quotes on the machine of an `ssh://` URL. Returns its
     /// standard input and output. The script is a constant, so its quotes are not checked here.
-    #[doc(hidden)]
     pub fn run_over_ssh(&self, script: &'static str) -> io::Result<Box<dyn Transport>> {
         let destination = self.ssh_destination().ok_or(io::ErrorKind::InvalidInput)?;
         Ok(Box::new(destination.connect(script)?))
     }
 
     /// Returns the `ssh` command, with further options, that runs a script without single quotes.
-    #[doc(hidden)]
     pub fn ssh_command(&self, options: &[&str], script: &str) -> io::Result<std::process::Command> {
         if script.contains('\'') {
             return Err(io::ErrorKind::InvalidInput.into());

@@ -67,7 +67,6 @@ const TEXTS: [(&str, &str); 7] = [
 
 /// The facts about a machine that decide about an installation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Machine {
     /// Its processor, as `uname -m` names it.
     pub architecture: String,
@@ -85,7 +84,6 @@ pub struct Machine {
 
 /// A failure to examine a machine, or to install on it.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum InstallError {
     /// The transfer failed.
     #[error("cannot reach {endpoint}")]
@@ -121,7 +119,6 @@ pub async fn install(endpoint: &Endpoint, machine: &Machine) -> Result<(), Insta
 
 /// Like [`install`], but with the programs of the machine `source`, which must have the same
 /// architecture. They pass through this process, since the two may have no login for each other.
-#[doc(hidden)]
 pub async fn install_copy(source: &Endpoint, endpoint: &Endpoint) -> Result<(), InstallError> {
     let failed = |error| InstallError::Io { endpoint: source.clone(), source: error };
     let mut programs = Vec::new();

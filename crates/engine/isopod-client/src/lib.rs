@@ -25,9 +25,7 @@ mod connection;
 mod endpoint;
 mod error;
 mod frames;
-#[doc(hidden)]
 pub mod install;
-#[doc(hidden)]
 pub mod multiplex;
 mod service_manager;
 mod ssh;
@@ -50,12 +48,10 @@ use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 pub use body::{JsonLines, Payload, next_piece};
-#[doc(hidden)]
 pub use endpoint::SYSTEM_SOCKET;
 pub use endpoint::{Endpoint, PLAIN_PORT, TLS_PORT};
 pub use error::{ApiError, ClientError, StartError};
 pub use frames::{FrameError, Frames};
-#[doc(hidden)]
 pub use service_manager::ServiceManager;
 pub use start::nobody_listens;
 pub use url::{filters, image_path, query, segment};
@@ -75,7 +71,6 @@ const RESEND_MAX: Duration = Duration::from_millis(500);
 pub type Hijacked = TokioIo<hyper::upgrade::Upgraded>;
 
 /// A byte stream to the engine.
-#[doc(hidden)]
 pub trait Transport: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Transport for T {}
@@ -112,7 +107,6 @@ impl Client {
     }
 
     /// Returns a client of the same engine, with connections of its own.
-    #[doc(hidden)]
     #[must_use]
     pub fn duplicate(&self) -> Self {
         let fresh = Self::new(self.endpoint.clone(), self.start, None);

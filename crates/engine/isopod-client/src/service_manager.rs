@@ -10,7 +10,6 @@ const HOST_OS_MARK: &str = "/run/isopod/units/docker.service.json";
 
 /// A process 1 that runs isopod's units, and that `systemctl` and `journalctl` talk to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ServiceManager {
     /// systemd.
     Systemd,

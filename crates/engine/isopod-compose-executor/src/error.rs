@@ -11,7 +11,6 @@ pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A project cannot be found or run.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// A request to the engine failed.
     #[error(transparent)]

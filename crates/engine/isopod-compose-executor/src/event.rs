@@ -30,7 +30,6 @@ pub enum Event<'a> {
 
 impl Event<'_> {
     /// Returns the event as docker compose prints it, with its line feed.
-    #[doc(hidden)]
     #[must_use]
     pub fn text(self) -> Vec<u8> {
         let line = match self {
@@ -67,7 +66,6 @@ pub enum Object {
 
 /// The status of an object. `Debug` gives the word that docker compose prints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Status {
     /// The image is being built.
     Building,

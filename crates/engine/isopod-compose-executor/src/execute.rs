@@ -43,7 +43,6 @@ pub struct Executor<'a> {
     /// The time after the start of a plan at which its waits fail.
     pub wait_timeout: Option<Duration>,
     /// The options of a server's release transaction.
-    #[doc(hidden)]
     pub supervision: Supervision,
 }
 

@@ -20,7 +20,6 @@ const LOGIN_HELPER: &str = r#"!f() { printf 'username=%s\npassword=%s\n' "$ISOPO
 
 /// A repository cannot be fetched or checked out.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum GitError {
     /// The URL is missing or malformed.
     #[error("the repository's URL is invalid: {0}")]
@@ -51,7 +50,6 @@ type Result<T> = std::result::Result<T, GitError>;
 
 /// A place in a repository, written `URL[#REFERENCE[:DIRECTORY]]` as in a build context.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct GitSource {
     /// The repository's address, as `git` takes it.
     pub url: String,

@@ -25,7 +25,6 @@
 mod archive;
 mod container;
 mod copies;
-#[doc(hidden)]
 pub mod data;
 mod devices;
 mod discover;
@@ -35,11 +34,9 @@ mod early;
 mod error;
 mod event;
 mod execute;
-#[doc(hidden)]
 pub mod git;
 mod hooks;
 mod images;
-#[doc(hidden)]
 pub mod jobs;
 mod model;
 mod mounts;
@@ -51,7 +48,6 @@ mod probe;
 mod release;
 mod request;
 mod rollout;
-#[doc(hidden)]
 pub mod routes;
 mod secrets;
 mod supervision;
@@ -59,38 +55,27 @@ mod wait;
 mod watch;
 
 pub use container::{ContainerSpec, container_spec, create_container, start_container};
-#[doc(hidden)]
 pub use copies::{mark_copies, remove_copies};
-#[doc(hidden)]
 pub use copies::{relay_copy, uncopied_files};
 pub use discover::{FoundProject, ProjectLookup, find_project};
-#[doc(hidden)]
 pub use discover::{
     LoadedProject, ProjectFiles, find_project_on, find_project_with_files, load_source,
     stored_variables,
 };
 pub use disk::{current_directory, read_env_files};
-#[doc(hidden)]
 pub use drift::changed_volumes;
-#[doc(hidden)]
 pub use early::{create_early, stop_dependents_first};
 pub use error::{BoxError, Error};
 pub use event::{Event, Object, Reporter, Status};
 pub use execute::Executor;
 pub use images::{ImageAction, ImageOptions, ImageSource, ensure_images, plan_images};
-#[doc(hidden)]
 pub use model::{Model, ServiceModel};
-#[doc(hidden)]
 pub use observe::ClusterListing;
 pub use observe::{Labeled, adopt, all_containers, containers, label_filter, observe};
 pub use planning::{plan_down, plan_up};
-#[doc(hidden)]
 pub use release::{Recorded, read_recorded};
 pub use release::{Rollback, find_rollback};
-#[doc(hidden)]
 pub use rollout::is_standby;
-#[doc(hidden)]
 pub use supervision::{Supervision, awaited_kind};
 pub use watch::Watcher;
-#[doc(hidden)]
 pub use {probe::route_fault, rollout::output_of, wait::last_check};

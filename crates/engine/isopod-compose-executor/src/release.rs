@@ -38,7 +38,6 @@ struct Release {
 
 /// The project as it was before its last change.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Rollback {
     /// The previous definitions of [`Self::services`], and the present ones of the others.
     pub project: Project,

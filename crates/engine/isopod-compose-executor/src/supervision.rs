@@ -128,7 +128,6 @@ impl Executor<'_> {
 
     /// Uploads a service's copies of files, and returns the ID of its image. Fails if the engine
     /// lacks that image.
-    #[doc(hidden)]
     pub async fn provide(&self, service: &Service) -> Result<String> {
         let reference = self.image_reference(service);
         let Some(image) = optional(self.client.images().inspect(&reference).await)? else {
@@ -145,7 +144,6 @@ impl Executor<'_> {
     ///
     /// That name is `SHORTID_NAME`. The old container still has the anonymous volumes, so it gets its
     /// name back, unless the new container has already run.
-    #[doc(hidden)]
     pub async fn undo_interrupted_replacements(&self) -> Result<()> {
         let calls = self.client.containers();
         let all = containers(self.client, &self.project.name).await?;

@@ -5,7 +5,6 @@ use crate::project::Project;
 
 impl Project {
     /// Returns whether the project asks for two copies of its data.
-    #[doc(hidden)]
     pub fn is_replicated(&self) -> Result<bool> {
         let settings = self.extensions.iter().find(|(name, _)| name == "x-isopod");
         let Some(node) = settings.and_then(|(_, node)| node.get("copies")) else {

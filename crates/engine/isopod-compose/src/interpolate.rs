@@ -60,7 +60,6 @@ pub(crate) fn value(
 
 /// A variable that a compose file refers to.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Variable {
     /// Whether it appears as `${NAME:?message}`.
     pub required: bool,

@@ -42,7 +42,6 @@ mod emit;
 mod env_file;
 mod error;
 mod interpolate;
-#[doc(hidden)]
 pub mod jobs;
 mod load;
 mod merge;
@@ -66,7 +65,6 @@ pub use load::{
 };
 pub use node::{Kind, Node, Place, Tag};
 pub use paths::{is_remote_context, join_path};
-#[doc(hidden)]
 pub use plan::SCALED_DOWN;
 pub use plan::{
     Drift, Observed, ObservedContainer, Plan, Step, UpOptions, build_order, config_hash,
@@ -74,8 +72,6 @@ pub use plan::{
     stop, up,
 };
 pub use project::{Condition, Dependency, Project, Service};
-#[doc(hidden)]
 pub use schema::field_paths;
-#[doc(hidden)]
 pub use shape::parse_duration;
 pub use yaml::{FILE_LIMIT_BYTES, parse as parse_yaml};

@@ -61,7 +61,6 @@ pub const FILE_NAMES: [&str; 4] =
 
 /// Stages of loading that a caller can leave out. The result can be shown, but not run.
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct Skip {
     /// Leaves the `env_file` of services unread.
     pub env_files: bool,

@@ -156,7 +156,6 @@ impl Node {
     }
 
     /// Replaces or adds a field of a map.
-    #[doc(hidden)]
     pub fn set(&mut self, name: &str, value: Node) {
         if let Kind::Map(entries) = &mut self.kind {
             match entries.iter_mut().find(|(key, _)| key == name) {
@@ -167,7 +166,6 @@ impl Node {
     }
 
     /// Takes a field out of a map.
-    #[doc(hidden)]
     pub fn remove(&mut self, name: &str) -> Option<Node> {
         let Kind::Map(entries) = &mut self.kind else { return None };
         let index = entries.iter().position(|(key, _)| key == name)?;
@@ -200,7 +198,6 @@ impl Node {
     }
 
     /// Calls `action` on each node at a dotted path, in which `*` matches any field or item.
-    #[doc(hidden)]
     pub fn visit(&mut self, path: &str, action: &mut dyn FnMut(&mut Node)) {
         if path.is_empty() {
             return action(self);

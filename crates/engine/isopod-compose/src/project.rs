@@ -97,7 +97,6 @@ impl Project {
     }
 
     /// Returns the references of the declared models, such as `ai/smollm2`.
-    #[doc(hidden)]
     pub fn model_references(&self) -> impl Iterator<Item = &str> {
         let models = self.models.iter().flat_map(Node::entries);
         models.filter_map(|(_, model)| model.get("model")?.as_str())
@@ -346,7 +345,6 @@ impl Service {
 impl Dependency {
     /// Reports whether there is at least one dependency, and none is required. The service that they
     /// point to may then fail.
-    #[doc(hidden)]
     pub fn are_optional(all: impl Iterator<Item = Self>) -> bool {
         let mut dependencies = all.peekable();
         dependencies.peek().is_some() && dependencies.all(|dependency| !dependency.required)

@@ -116,7 +116,6 @@ fn is_unresolved(node: &Node, shape: Shape, context: &Context) -> bool {
 }
 
 /// Parses Go's durations, which compose extends by days (`d`) and weeks (`w`).
-#[doc(hidden)]
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let (mut rest, mut days) = (text, Duration::ZERO);

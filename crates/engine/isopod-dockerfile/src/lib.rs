@@ -24,7 +24,6 @@ mod mount;
 mod parse;
 mod pattern;
 mod source;
-#[doc(hidden)]
 pub mod transfer;
 mod values;
 

@@ -32,7 +32,6 @@ use isopod_client::{Client, ClientError};
 use isopod_diagnosis::Problem;
 use serde_json::Value;
 
-#[doc(hidden)]
 pub use {
     errors::NO_INDEX,
     fetch::{examine, examine_behind, trace},

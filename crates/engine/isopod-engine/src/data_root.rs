@@ -61,7 +61,6 @@ pub fn check_data_root(root: &Path) -> Result<()> {
 
 /// Returns the other engine that has used `root`. Early versions of isopod accepted such a root,
 /// so one with a journal can still hold that engine's containers and volumes.
-#[doc(hidden)]
 #[must_use]
 pub fn foreign_engine(root: &Path) -> Option<&'static str> {
     FOREIGN_MARKERS.iter().find(|(_, path)| root.join(path).exists()).map(|(engine, _)| *engine)

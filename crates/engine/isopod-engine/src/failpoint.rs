@@ -38,7 +38,6 @@ pub(crate) fn reach(point: &'static str) {
 pub(crate) fn reach(_point: &'static str) {}
 
 /// The steps of recovery that `ISOPOD_FAIL_POINT` makes fail with an error.
-#[doc(hidden)]
 pub const ERROR_POINTS: &[&str] =
     &["recover.link", "recover.record", "supervisor.launch", "supervisor.subscribe"];
 

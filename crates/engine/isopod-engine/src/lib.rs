@@ -70,12 +70,10 @@ mod volumes;
 
 pub use access::{CreateSocket, Permission, Scope, Socket};
 pub use builds::{BuildImage, BuildOptions, BuildProgress, BuildStream, CacheBounds, Keychain};
-#[doc(hidden)]
 pub use builds::{ClientContexts, ContextTransfer};
 pub use config::{Config, Proxies};
 pub use data_root::{check_data_root, foreign_engine};
 pub use engine::Engine;
-#[doc(hidden)]
 pub use engine::OpenOptions;
 pub use error::{Error, ErrorKind, Result};
 pub use images::ImageFiles;
@@ -89,5 +87,4 @@ pub use spec::apparmor_profile;
 pub use streams::{Attached, InputSink, OutputStream};
 pub use tasks::ContainerWait;
 pub use times::parse as parse_time;
-#[doc(hidden)]
 pub use {isopod_oci::runtime::IdMapping, spec::IdMappings};

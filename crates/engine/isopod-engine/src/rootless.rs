@@ -36,7 +36,6 @@ pub fn enter(exec_root: &Path) -> Result<()> {
 
 /// Gives the caller root's rights over the files of the user's subordinate IDs. Unlike in
 /// [`enter`], every ID keeps its number. To be called before any thread exists.
-#[doc(hidden)]
 pub fn enter_with_host_ids() -> Result<()> {
     let (mut uids, mut gids) = subordinate::mappings()
         .map_err(|missing| Error::new(ErrorKind::Forbidden, missing.to_string()))?;

@@ -27,7 +27,6 @@ pub enum Severity {
 
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Finding {
     /// The subject: `firewall`, `dns` or `address pools`.
     pub check: &'static str,

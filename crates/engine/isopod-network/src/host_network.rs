@@ -179,7 +179,6 @@ impl HostNetwork {
     /// Leaves all firewall rules to the administrator, as dockerd's `--iptables=false` does. Nothing
     /// is masqueraded or isolated, and published ports are proxied, so that the host's input rules
     /// apply to them. It has no effect in rootless mode.
-    #[doc(hidden)]
     pub fn turn_rules_off(&mut self) {
         if self.home.is_none() {
             self.has_rules = false;
@@ -582,7 +581,6 @@ impl HostNetwork {
 
     /// Replaces the publications `from`, which must be all that one container has, with `to`.
     /// No connection is refused meanwhile, and established ones continue.
-    #[doc(hidden)]
     pub fn redirect(&self, from: &[Publication], to: &[Publication]) -> Result<()> {
         if from.is_empty() {
             return Ok(());

@@ -42,13 +42,11 @@ pub mod ports;
 mod proxy;
 mod redirect;
 mod sysctl;
-#[doc(hidden)]
 pub mod teardown;
 mod translation;
 mod watch;
 
 pub use addresses::Addresses;
-#[doc(hidden)]
 pub use detached::DetachedBridge;
 pub use diagnose::{Finding, Severity, diagnose};
 pub use error::{Error, Result};
@@ -62,7 +60,6 @@ pub use mac::{Mac, MacError};
 pub use namespace::{Namespace, Pool};
 pub use options::{BridgeOptions, EndpointOptions, MacvlanOptions};
 pub use ports::{ContainerPort, Ports, Protocol, Publication, PublishRequest};
-#[doc(hidden)]
 pub use translation::{TranslatedNetwork, Translation};
 pub use watch::Watch;
 

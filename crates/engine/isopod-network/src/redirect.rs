@@ -16,7 +16,6 @@ const DESTINATION_NAT: i32 = -100;
 impl Namespace {
     /// Sends new connections for each key of `redirects` to its value, in place of earlier rules.
     /// UDP flows to the addresses in `moved` follow at once.
-    #[doc(hidden)]
     pub fn redirect(
         &self,
         redirects: &BTreeMap<Ipv4Addr, Ipv4Addr>,

@@ -161,13 +161,11 @@ impl Pods {
     }
 
     /// Creates a sandbox with a swarm's further settings, and returns its id.
-    #[doc(hidden)]
     pub fn run_in_swarm(&self, config: SandboxConfig, swarm: SwarmOptions) -> Result<String> {
         self.run_mapped(config, swarm, None)
     }
 
     /// Creates a sandbox that has a user namespace if there are mappings, and returns its id.
-    #[doc(hidden)]
     pub fn run_mapped(
         &self,
         config: SandboxConfig,

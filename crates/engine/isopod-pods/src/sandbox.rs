@@ -118,20 +118,17 @@ pub struct Sandbox {
 
 impl Sandbox {
     /// Returns the mappings of its user namespace, if it has one.
-    #[doc(hidden)]
     pub fn id_mappings(&self) -> Option<&IdMappings> {
         self.id_mappings.as_ref()
     }
 
     /// Returns the ID of the container to which it lends its address now.
-    #[doc(hidden)]
     pub fn borrower(&self) -> Option<&str> {
         let loan = self.swarm.loan.as_ref().filter(|_| self.ready && self.cni.is_none())?;
         Some(&loan.container_id)
     }
 
     /// Returns the node's ports that lead to it.
-    #[doc(hidden)]
     pub fn publications(&self) -> &[Publication] {
         &self.published
     }

@@ -27,7 +27,6 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(12);
 const HEAD_START: Duration = Duration::from_millis(500);
 
 /// A sandbox's need for subnet addresses.
-#[doc(hidden)]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Claim {
     /// Its name in the table.

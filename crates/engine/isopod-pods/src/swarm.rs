@@ -23,7 +23,6 @@ const RTPROT_STATIC: u8 = 4;
 const RTN_UNICAST: u8 = 1;
 
 /// The settings of a swarm's sandbox beyond its [`crate::SandboxConfig`].
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SwarmOptions {
@@ -38,7 +37,6 @@ pub struct SwarmOptions {
 }
 
 /// The sources of a task's names.
-#[doc(hidden)]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EmbeddedDns {
     /// The address of cluster DNS.
@@ -50,7 +48,6 @@ pub struct EmbeddedDns {
 }
 
 /// The servers to which a task's resolver forwards.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Upstream {
     /// Those that the engine's containers use.
@@ -60,7 +57,6 @@ pub enum Upstream {
 }
 
 /// The loan of a pod's address to a container outside pods.
-#[doc(hidden)]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Loan {
     /// The container's full ID.
@@ -71,7 +67,6 @@ pub struct Loan {
 
 impl Sandbox {
     /// Describes its interface, unless it has the node's network.
-    #[doc(hidden)]
     pub fn link(&self) -> Option<OverlayLink> {
         let attachment = attachment(self, "eth0");
         let interface = ActiveEndpoint {

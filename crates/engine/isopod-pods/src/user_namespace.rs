@@ -21,7 +21,6 @@ const OLDEST_KERNEL: (u32, u32) = (6, 3);
 const PING_GROUPS: &str = "net/ipv4/ping_group_range";
 
 /// Fails unless this host can give pods user namespaces.
-#[doc(hidden)]
 pub fn check_user_namespaces() -> Result<()> {
     let release = rustix::system::uname().release().to_string_lossy().into_owned();
     let limit = fs::read_to_string("/proc/sys/user/max_user_namespaces").ok();

@@ -2,7 +2,6 @@
 
 /// The reason why bytes hold no integer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum InvalidVarint {
     /// The input ends inside the integer.
     #[error("unexpected EOF")]

@@ -39,7 +39,6 @@ pub fn line(program: &str) -> String {
 
 /// A version, ordered by its release and then by the time of its commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Version {
     /// The major, minor and patch numbers.
     pub release: [u64; 3],

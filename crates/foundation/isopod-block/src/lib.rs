@@ -5,7 +5,6 @@
 //! ```
 
 pub mod devices;
-#[doc(hidden)]
 pub mod fsck;
 mod identifiers;
 pub mod partitions;

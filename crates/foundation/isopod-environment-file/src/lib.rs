@@ -11,7 +11,6 @@
 use std::ops::Range;
 
 /// One line of a file, or the lines that an assignment spans.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Entry {
     /// The number of its first line, from 1.
@@ -24,7 +23,6 @@ pub struct Entry {
 }
 
 /// The meaning of an [`Entry`].
-#[doc(hidden)]
 #[derive(Debug, PartialEq, Eq)]
 pub enum Content {
     /// A comment or a blank line.
@@ -41,7 +39,6 @@ pub enum Content {
 }
 
 /// An assignment that is no text. The message leaves it out, because it may be a secret.
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 #[error("line {line}: the assignment is not valid UTF-8")]
 pub struct NotUtf8 {
@@ -52,7 +49,6 @@ pub struct NotUtf8 {
 ///
 /// # Errors
 /// An assignment is not UTF-8. As in systemd, any other line may have any encoding.
-#[doc(hidden)]
 pub fn parse(file: &[u8]) -> Result<Vec<Entry>, NotUtf8> {
     let mut input = Input { bytes: file, position: 0 };
     let mut entries = Vec::new();

@@ -13,7 +13,6 @@
 //! # Ok::<(), std::io::Error>(())
 //! ```
 
-#![doc(hidden)]
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,7 +24,6 @@ use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open}
 
 /// A TCP socket that listens, or a UDP socket that is bound and not connected.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ServerSocket {
     /// Its protocol.
     pub transport: Transport,
@@ -37,7 +35,6 @@ pub struct ServerSocket {
 
 /// The protocol of a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Transport {
     /// TCP.
     Tcp,

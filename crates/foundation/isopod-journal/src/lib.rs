@@ -104,7 +104,6 @@ impl Journal {
     }
 
     /// As [`Journal::scan`], for the values that `select` accepts. Commits wait while it runs.
-    #[doc(hidden)]
     #[must_use]
     pub fn scan_where(
         &self,

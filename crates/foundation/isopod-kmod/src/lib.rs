@@ -12,7 +12,6 @@ mod file;
 mod index;
 
 pub use depmod::IndexBuilder;
-#[doc(hidden)]
 pub use file::interpreter;
 pub use file::{modinfo, name, symbols};
 pub use index::{Index, matching_aliases, pattern_matches};

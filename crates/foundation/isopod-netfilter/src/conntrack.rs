@@ -52,7 +52,6 @@ pub fn delete_where(is_stale: &dyn Fn(&Flow) -> bool) -> Result<()> {
 }
 
 /// Deletes the flows that have had no reply and that `is_stale` selects.
-#[doc(hidden)]
 pub fn delete_unanswered_where(is_stale: &dyn Fn(&Flow) -> bool) -> Result<()> {
     let mut request = Writer::default();
     request.message(IPCTNL_MSG_CT_GET, netlink::DUMP, |w| {

@@ -203,7 +203,6 @@ impl Rule {
     }
 
     /// Runs an xtables target, as iptables-nft does. `info` is the structure of its revision.
-    #[doc(hidden)]
     pub fn xtables_target(self, name: &str, revision: u32, info: &[u8]) -> Self {
         self.expression("target", |w| {
             w.put_text(1, name);
@@ -478,7 +477,6 @@ impl Rule {
     }
 
     /// Changes one end's IPv4 address to that in the first register, and keeps its port if it can.
-    #[doc(hidden)]
     pub fn translate(self, direction: Direction) -> Self {
         self.nat(u32::from(direction == Direction::Destination), false, None)
     }

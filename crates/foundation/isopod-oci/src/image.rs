@@ -13,7 +13,6 @@ use crate::keys::Keys;
 use crate::{ParseError, null_is_default};
 
 /// The keys of manifests and indexes.
-#[doc(hidden)]
 pub const MANIFEST_KEYS: Keys = Keys {
     fields: "schemaVersion mediaType artifactType config layers manifests subject digest size \
         urls data platform architecture os os.version os.features variant",
@@ -21,7 +20,6 @@ pub const MANIFEST_KEYS: Keys = Keys {
 };
 
 /// The keys of image configurations.
-#[doc(hidden)]
 pub const CONFIG_KEYS: Keys = Keys {
     fields: "created author architecture os os.version os.features variant config rootfs history \
         comment User Env Entrypoint Cmd WorkingDir StopSignal StopTimeout ArgsEscaped \

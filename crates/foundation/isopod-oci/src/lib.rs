@@ -14,10 +14,8 @@
 //! # Ok::<(), isopod_oci::ParseError>(())
 //! ```
 
-#[doc(hidden)]
 pub mod defaults;
 pub mod image;
-#[doc(hidden)]
 pub mod keys;
 pub mod runtime;
 

@@ -2,7 +2,6 @@
 
 pub mod exit_info;
 pub mod mapping;
-#[doc(hidden)]
 pub mod mimalloc;
 pub mod mount_attr;
 

@@ -36,7 +36,6 @@ pub use settings::{
 
 /// Why certificates, keys or settings cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum TlsError {
     /// The file cannot be read.
     #[error("{}", path.display())]

@@ -133,7 +133,6 @@ pub fn server_with(
 
 /// Returns the verifier of client certificates that [`server_with`] uses, for a server that builds
 /// its own settings.
-#[doc(hidden)]
 pub fn client_verifier(
     clients: ClientAuthorities,
     policy: &Policy,

@@ -28,7 +28,6 @@ mod de;
 mod emit;
 mod error;
 mod json;
-#[doc(hidden)]
 pub mod lenient;
 mod mapping;
 mod node;

@@ -411,7 +411,6 @@ impl ImageError {
 }
 
 /// Returns whether an error or one of its causes says that a disk, or a quota on it, is full.
-#[doc(hidden)]
 #[must_use]
 pub fn is_disk_full(error: &(dyn std::error::Error + 'static)) -> bool {
     use std::io::ErrorKind::{QuotaExceeded, StorageFull};

@@ -38,7 +38,6 @@ pub mod tar;
 
 pub use content::{Blob, BlobInfo, ContentStore, Ingest, Sealed};
 pub use disk::Disk;
-#[doc(hidden)]
 pub use error::is_disk_full;
 pub use error::{ContentError, ImageError, LayerError, RecordError, SnapshotError};
 pub use image::{

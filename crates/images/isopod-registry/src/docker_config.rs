@@ -22,7 +22,6 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// Credentials could not be read or stored.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum DockerConfigError {
     /// The file cannot be read.
     #[error("read {}", path.display())]

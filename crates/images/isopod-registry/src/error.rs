@@ -11,7 +11,6 @@ use crate::answer::Answer;
 
 /// An operation on a registry failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The registry does not know the manifest.
     #[error("manifest for {reference} not found")]

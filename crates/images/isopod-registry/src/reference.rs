@@ -26,7 +26,6 @@ const MAX_TAG_BYTES: usize = 128;
 
 /// An error parsing an image reference. The words are docker's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ReferenceError {
     /// The text does not follow the grammar.
     #[error("invalid reference format")]

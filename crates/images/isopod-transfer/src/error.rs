@@ -7,7 +7,6 @@ use tokio::task::JoinError;
 
 /// A pull or a push failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The registry failed or refused.
     #[error(transparent)]

@@ -29,7 +29,6 @@ const EXTRACT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The outcome of a pull.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Pulled {
     /// The image as the store has it now.
     pub image: Image,

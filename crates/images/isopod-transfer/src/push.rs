@@ -17,7 +17,6 @@ const MAX_MANIFEST_BYTES: u64 = 4 << 20;
 
 /// The outcome of a push.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct PushedImage {
     /// The image as the store has it.
     pub image: Image,
@@ -59,7 +58,6 @@ impl Transfer {
     }
 
     /// Pushes the image with the canonical name `source` to `reference`.
-    #[doc(hidden)]
     pub async fn push_as(
         &self,
         images: &Images,

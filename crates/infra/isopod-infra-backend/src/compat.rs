@@ -39,7 +39,6 @@ pub trait Backend: Send + Sync {
     }
 
     /// Fails if a workspace has no state, but an earlier release has left one in another place.
-    #[doc(hidden)]
     fn check_not_misplaced(&self, _workspace: &str) -> Result<(), Failure> {
         Ok(())
     }

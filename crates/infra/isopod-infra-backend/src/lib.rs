@@ -29,7 +29,6 @@ mod oauth;
 mod pg;
 mod recovery;
 mod s3;
-#[doc(hidden)]
 pub mod schema;
 mod settings;
 mod storage;
@@ -46,7 +45,6 @@ pub use compat::{Backend, Failure};
 pub use encryption::Encryption;
 use error::BackendError;
 pub use journal::ApplyJournal;
-#[doc(hidden)]
 pub use pg::parse_untrusted as fuzz_postgres;
 use storage::Storage;
 pub use store::Store;

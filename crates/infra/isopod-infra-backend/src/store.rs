@@ -104,38 +104,32 @@ impl Store {
     }
 
     /// Identifies the backend and workspace that the state is read from.
-    #[doc(hidden)]
     pub fn fingerprint(&self) -> &str {
         &self.fingerprint
     }
 
     /// Reads the state from the default workspace of `source`, which is left unchanged.
-    #[doc(hidden)]
     pub fn read_from(&mut self, source: Box<dyn Backend>) {
         self.fingerprint = fingerprint(&*source, DEFAULT_WORKSPACE);
         self.source = Some(source);
     }
 
     /// Makes an apply write each result to the backend at once after `interrupted` is set.
-    #[doc(hidden)]
     pub fn save_promptly_after(&mut self, interrupted: &'static AtomicBool) {
         self.interrupted = Some(interrupted);
     }
 
     /// Makes an apply write its state to `path` if the backend does not take it.
-    #[doc(hidden)]
     pub fn fall_back_to(&mut self, path: PathBuf) {
         self.fallback = Some(path);
     }
 
     /// Tells whether the loaded state includes results that an earlier apply could not save.
-    #[doc(hidden)]
     pub fn has_recovered(&self) -> bool {
         self.has_recovered
     }
 
     /// Binds a journal of an earlier release to this backend, before the directory moves to another.
-    #[doc(hidden)]
     pub fn bind_journal(&self) -> Result<()> {
         self.journals
             .bind()

@@ -16,7 +16,6 @@ use crate::connection::{Connection, SSH_ARGUMENTS, WINRM_ARGUMENTS};
 use crate::{BuiltinError, ssh};
 
 /// The summary of the error for a connection that cannot be opened as it is written.
-#[doc(hidden)]
 pub const UNUSABLE_CONNECTION: &str = "Unusable connection";
 
 /// The number of lines of a failed command's output that its error repeats.
@@ -31,7 +30,6 @@ pub(crate) type Output<'a> = &'a (dyn Fn(&str) + Sync);
 pub struct BuiltinProvisioners;
 
 /// Like [`BuiltinProvisioners`], but they stop and fail as soon as the flag is set.
-#[doc(hidden)]
 pub struct InterruptibleProvisioners<'a>(pub &'a AtomicBool);
 
 impl Provisioners for BuiltinProvisioners {

@@ -241,7 +241,6 @@ impl Provider for TerraformProvider {
 }
 
 /// Writes a value in the language's syntax.
-#[doc(hidden)]
 pub fn literal(value: &Value) -> String {
     let text = |text: &str| quote(text).replace("${", "$${").replace("%{", "%%{");
     match (value.items(), value.attributes(), value.as_str()) {

@@ -163,7 +163,6 @@ impl Module {
 
     /// Returns the `provider_meta` blocks, each with its provider. Few modules have one, so the
     /// files that mention it are parsed again.
-    #[doc(hidden)]
     pub fn provider_meta(&self) -> Result<Vec<(ProviderSource, Block)>> {
         let mut found = Vec::new();
         for source in self.sources.iter().filter(|source| source.text.contains("provider_meta")) {

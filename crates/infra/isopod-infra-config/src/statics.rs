@@ -17,7 +17,6 @@ const MAX_DEPTH: usize = 100;
 static STARTING_DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
 
 /// Changes the working directory for `-chdir`, and remembers the one that the command started in.
-#[doc(hidden)]
 pub fn change_directory(directory: &Path) -> io::Result<()> {
     let current = std::env::current_dir()?;
     std::env::set_current_dir(directory)?;
@@ -26,7 +25,6 @@ pub fn change_directory(directory: &Path) -> io::Result<()> {
 }
 
 /// Returns the directory that the command started in, whatever `-chdir` says.
-#[doc(hidden)]
 pub fn starting_directory() -> Option<PathBuf> {
     STARTING_DIRECTORY.get().cloned().or_else(|| std::env::current_dir().ok())
 }

@@ -48,7 +48,6 @@ impl Credentials {
 
 impl CliConfig {
     /// Stores or removes the token of a host, and returns the name of the helper or file that has it.
-    #[doc(hidden)]
     pub fn store_token(&self, host: &str, token: Option<&str>) -> Result<String, InstallError> {
         let path = config_directory().join(STORE_FILE);
         let mut document = match std::fs::read(&path) {

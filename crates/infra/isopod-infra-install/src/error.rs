@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 /// The reason for which an installation or a login failed. Callers name the provider or module.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum InstallError {
     // The CLI configuration and credentials.

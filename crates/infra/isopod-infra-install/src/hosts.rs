@@ -6,7 +6,6 @@
 use isopod_infra_model::ProviderSource;
 
 /// Returns the provider of the same name in the other public registry.
-#[doc(hidden)]
 pub fn counterpart(source: &ProviderSource) -> Option<ProviderSource> {
     let [host, namespace, name] = source.parts();
     let other = match host {
@@ -18,7 +17,6 @@ pub fn counterpart(source: &ProviderSource) -> Option<ProviderSource> {
 }
 
 /// Returns the provider that manages an object which was stored with the provider `stored`.
-#[doc(hidden)]
 pub fn current_source(
     stored: &ProviderSource,
     is_required: impl Fn(&ProviderSource) -> bool,

@@ -44,13 +44,11 @@ impl Locked {
 
 impl LockFile {
     /// Returns the entry of a provider, or else that of its counterpart in the other public registry.
-    #[doc(hidden)]
     pub fn entry(&self, source: &ProviderSource) -> Option<&Locked> {
         self.providers.get(source).or_else(|| self.providers.get(&crate::counterpart(source)?))
     }
 
     /// Adds a provider's entry under the host that the entry names.
-    #[doc(hidden)]
     pub fn insert(&mut self, entry: Locked, source: &ProviderSource) {
         let other = crate::counterpart(source).filter(|other| other.parts()[0] == entry.host);
         self.providers.insert(other.unwrap_or_else(|| source.clone()), entry);

@@ -35,7 +35,6 @@ struct Token {
 
 /// Logs in to a host. `show` gets the address that the user must open in a browser.
 /// Returns `None` if the host offers no login, so that the user must supply a token.
-#[doc(hidden)]
 pub fn obtain_token(
     config: &CliConfig,
     host: &str,

@@ -182,7 +182,6 @@ impl CliConfig {
     }
 
     /// Makes a network mirror, or else each provider's own registry, the only source of providers.
-    #[doc(hidden)]
     pub fn use_only_network(&mut self, mirror: Option<&str>) {
         let origin = mirror.map_or(Origin::Registry, |url| {
             Origin::NetworkMirror(url.trim_end_matches('/').into())
@@ -191,7 +190,6 @@ impl CliConfig {
     }
 
     /// Returns the directory that stands in for a provider of either public registry.
-    #[doc(hidden)]
     pub fn dev_override(&self, source: &ProviderSource) -> Option<&PathBuf> {
         self.dev_overrides
             .get(source)

@@ -210,7 +210,6 @@ pub trait Providers: Sync {
     }
 
     /// Like [`Providers::stand_in`], for tests that tell the configurations of a provider apart.
-    #[doc(hidden)]
     fn stand_in_for(
         &self,
         provider: &crate::ProviderAddress,

@@ -35,7 +35,6 @@ impl Plugin {
     }
 
     /// Connects to a plugin that is already running, given the line that it prints when it starts.
-    #[doc(hidden)]
     pub fn attach(handshake: &str) -> Result<Self> {
         Self::load(Process::attach(handshake), &handshake, None)
     }
@@ -90,7 +89,6 @@ impl Plugin {
     }
 
     /// Returns the id of the plugin's process, unless somebody else has started it.
-    #[doc(hidden)]
     pub fn process_id(&self) -> Option<u32> {
         self.process.id()
     }

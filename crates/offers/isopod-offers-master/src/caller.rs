@@ -12,7 +12,6 @@ const TRUSTED_GROUP: &str = "system:offers:trusted";
 pub(crate) const NOBODY: u32 = 65_534;
 
 /// An account of the machine that a call comes from.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Account {
     /// The user ID.
@@ -66,7 +65,6 @@ impl User {
     }
 
     /// Returns whether this is a caller without credentials that runs, or is taken to run, as `nobody`.
-    #[doc(hidden)]
     pub fn is_anonymous(&self) -> bool {
         self.uid() == Some(NOBODY) && self.rights() != Rights::Full
     }

@@ -42,7 +42,6 @@ pub struct Runtime {
 }
 
 /// Further fields of [`RUNTIME_ANNOTATION`]. The nodes of older releases publish none.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeFeatures {

@@ -22,7 +22,6 @@ pub(crate) struct SandboxList {
 }
 
 /// The files of one container.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sandbox {
     /// The paths under which it is shown. The first is its own, and the others are aliases.

@@ -60,7 +60,6 @@ pub struct Options {
 
 /// The settings by which an operator opens the master to more callers, or tasks to their nodes.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct ExtraOptions {
     /// Whether the APIs are plain HTTP even off loopback.
     pub plain_http: bool,

@@ -67,7 +67,6 @@ pub enum Message {
 }
 
 /// The messages of an agent's operator API.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AgentMessage {
     /// From an operator.
@@ -100,7 +99,6 @@ impl AgentMessage {
 }
 
 /// Returns the fields of a message in the table, for tests of the types that mirror it.
-#[doc(hidden)]
 pub fn field_names(message: &str) -> impl Iterator<Item = &'static str> {
     schema::fields(message).iter().map(|field| field.name)
 }
@@ -148,13 +146,11 @@ impl Encoding {
     }
 
     /// The same as [`Self::decode`], for an agent's operator API.
-    #[doc(hidden)]
     pub fn decode_agent(self, message: AgentMessage, bytes: &[u8]) -> Result<Value, Error> {
         self.read(message.name(), bytes)
     }
 
     /// The same as [`Self::encode`], for an agent's operator API.
-    #[doc(hidden)]
     pub fn encode_agent(self, message: AgentMessage, value: &Value) -> Vec<u8> {
         self.write(message.name(), value)
     }

@@ -7,7 +7,6 @@ use rustic_core::RusticError;
 
 /// A failed operation on a repository.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The text names no repository.
     #[error("invalid repository {text:?}: {reason}")]

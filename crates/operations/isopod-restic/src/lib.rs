@@ -46,7 +46,6 @@ pub use maintenance::{Damage, DamagedSnapshot};
 pub use read::{Difference, Entry, Reader, Stage, keep_previous, remove_stage};
 pub use repository::{Listing, Repository, Retention, Snapshot};
 pub use store::Relay;
-#[doc(hidden)]
 pub use store::ssh_options;
 pub use write::{Content, Opener, Part, PauseEstimate, Report, Writer};
 

@@ -36,7 +36,6 @@ pub struct Repository {
 
 /// The snapshots of a repository.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Listing {
     /// The snapshots, the oldest first.
     pub snapshots: Vec<Snapshot>,
@@ -52,7 +51,6 @@ pub struct Snapshot(pub(crate) SnapshotFile);
 
 /// The snapshots to keep, as for `restic forget`. Without any count, all are kept.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Retention {
     /// The newest ones.
     pub last: Option<NonZeroU16>,

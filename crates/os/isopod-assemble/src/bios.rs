@@ -18,7 +18,6 @@ const GIB: u64 = 1024 * MIB;
 
 /// A format that boots with a BIOS. All but the ISO hold the same disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum BiosFormat {
     /// An ISO, which also boots from a USB stick.
     Iso,
@@ -80,7 +79,6 @@ impl BiosFormat {
     }
 
     /// Adds any disk in this format. Its size must suit the format.
-    #[doc(hidden)]
     pub fn write_disk(
         self,
         disk: &SparseImage,
@@ -130,7 +128,6 @@ fn iso(system: &System) -> Result<Vec<u8>, Error> {
 }
 
 /// Returns an ISO that boots the system's kernel with a BIOS, and the files of `esp` with UEFI.
-#[doc(hidden)]
 pub fn bios_iso(system: &System, initrd: &[u8], esp: &Tree) -> Result<Vec<u8>, Error> {
     let esp = image::fat(esp, "ESP", image::fat_size(esp))?.to_vec();
     let options = ["--format=i386-pc-eltorito", "--prefix=/"];
@@ -185,7 +182,6 @@ fn kernel_loader(
 }
 
 /// Returns one of GRUB's boot sectors, followed by a core image that has these modules.
-#[doc(hidden)]
 pub fn grub_loader(boot_sector: &str, options: &[&str], modules: &str) -> Result<Vec<u8>, Error> {
     let missing =
         |what: String| move |error| Error::Input(format!("cannot {what}: {error}; {HINT}"));

@@ -13,7 +13,6 @@ const MICROCODE: [(&str, &str); 2] = [
 
 /// The identity of a Debian package.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct DebianPackage {
     /// The field `Package`.
     pub name: String,
@@ -42,7 +41,6 @@ impl DebianPackage {
 
 impl System {
     /// Adds the CPU microcode of a package to the initramfs, and returns whether it has any.
-    #[doc(hidden)]
     pub fn add_microcode(&mut self, deb: &[u8]) -> Result<bool, Error> {
         let package = DebianPackage::files(deb)?;
         let mut early = Tree::default();
@@ -69,7 +67,6 @@ impl System {
     }
 
     /// Lists a package in the software bill of materials.
-    #[doc(hidden)]
     pub fn add_to_sbom(&mut self, name: &str, version: &str) -> Result<(), Error> {
         self.sbom = sbom::with_package(&self.sbom, name, version)?;
         Ok(())

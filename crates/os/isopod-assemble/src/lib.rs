@@ -29,12 +29,9 @@ mod sbom;
 mod system;
 
 pub use bios::BiosFormat;
-#[doc(hidden)]
 pub use bios::{bios_iso, grub_loader};
-#[doc(hidden)]
 pub use builtin::require_loader;
 pub use cache::{Cache, Image, canonical_name};
-#[doc(hidden)]
 pub use debian::DebianPackage;
 pub use error::Error;
 pub use formats::{Format, OutputOptions, RootFileSystem};

@@ -22,7 +22,6 @@ mod disk;
 mod erofs;
 mod error;
 mod fat;
-#[doc(hidden)]
 pub mod grub;
 mod iso;
 mod qcow2;
@@ -33,7 +32,6 @@ mod tree;
 mod uki;
 mod verity;
 
-#[doc(hidden)]
 pub use cloud::{vhd_footer, write_gce_tar, write_vmdk};
 pub use cpio::write_cpio;
 pub use disk::{Partition, Uuid, gpt_disk};

@@ -10,7 +10,6 @@ pub const BOOT_MIRROR_FILE: &str = "/etc/isopod/boot-mirror";
 /// The devices of a configuration that are made of other devices.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Volumes {
     /// `storage.raid`.
     pub raid: Vec<RaidArray>,
@@ -21,7 +20,6 @@ pub struct Volumes {
 /// A RAID array, which appears as `/dev/md/NAME`.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RaidArray {
     /// The name.
     pub name: String,
@@ -38,7 +36,6 @@ pub struct RaidArray {
 /// An encrypted volume, which appears as `/dev/mapper/NAME`.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct LuksVolume {
     /// The name.
     pub name: String,

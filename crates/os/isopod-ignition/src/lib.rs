@@ -21,13 +21,11 @@ mod passwd;
 mod root;
 mod units;
 
-#[doc(hidden)]
 pub use disks::find_device;
 pub use disks::partition_disks;
 pub use fetch::{Fetcher, render};
 pub use files::{Existing, desired_contents, write_files};
 pub use filesystems::{create_filesystems, mount_filesystems, unmount_filesystems};
-#[doc(hidden)]
 pub use metadata::{Cloud, METADATA_URL};
 pub use root::Root;
 pub use units::{read_units, unit_files};
@@ -75,7 +73,6 @@ pub fn check_support(config: &Config) -> Report {
 }
 
 /// Reports the URLs that cannot be fetched, as errors.
-#[doc(hidden)]
 pub fn check_sources(config: &Config) -> Report {
     let mut report = Report::default();
     let storage = &config.storage;

@@ -20,7 +20,6 @@ const NOT_FOUND: u16 = 404;
 
 /// A cloud that has a metadata service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Cloud {
     /// Amazon EC2.
     Aws,

@@ -13,22 +13,14 @@
 //! name servers to [`RESOLV_CONF`], which `/etc/resolv.conf` links to.
 
 mod control;
-#[doc(hidden)]
 pub mod extended;
-#[doc(hidden)]
 pub mod journal;
-#[doc(hidden)]
 pub mod network;
-#[doc(hidden)]
 pub mod nftables;
-#[doc(hidden)]
 pub mod pattern;
-#[doc(hidden)]
 pub mod socket;
-#[doc(hidden)]
 pub mod sudoers;
 mod unit;
-#[doc(hidden)]
 pub mod watchdog;
 
 pub use control::{Client, ControlError, Request, Response, State, UnitStatus};

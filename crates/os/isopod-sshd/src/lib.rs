@@ -24,10 +24,7 @@ mod session;
 mod sftp;
 
 pub use account::enter_session;
-#[doc(hidden)]
 pub use authorized_keys::check_key_options;
-#[doc(hidden)]
 pub use config::{Config, ConfigError};
 pub use server::Server;
-#[doc(hidden)]
 pub use server::ensure_host_key;

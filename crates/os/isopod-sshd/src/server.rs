@@ -52,7 +52,6 @@ impl Server {
     }
 
     /// Accepts connections on several listeners for ever.
-    #[doc(hidden)]
     pub async fn serve_all(self, config: Config, listeners: Vec<TcpListener>) -> io::Result<()> {
         for (file, warning) in &config.warnings {
             tracing::warn!("{file}: {warning}");

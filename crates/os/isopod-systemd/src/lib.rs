@@ -33,22 +33,15 @@ mod timer;
 mod values;
 
 pub use dependencies::translate;
-#[doc(hidden)]
 pub use dependencies::translate_extended;
 pub use directory::{Entry, UnitDirectory};
-#[doc(hidden)]
 pub use manager::Manager;
-#[doc(hidden)]
 pub use names::canonical_name;
 pub use names::{escape_path, split_instance};
-#[doc(hidden)]
 pub use network::{read_keyfile, read_network, read_networkd};
-#[doc(hidden)]
 pub use quadlet::service_of as quadlet_service;
 pub use syntax::{Assignment, SyntaxError, parse};
-#[doc(hidden)]
 pub use timer::{Observed, Timer};
-#[doc(hidden)]
 pub use values::time_span_ms;
 
 /// The file whose presence makes `ConditionFirstBoot=` true.

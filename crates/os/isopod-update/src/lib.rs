@@ -21,21 +21,16 @@ mod release;
 mod signature;
 mod slots;
 
-#[doc(hidden)]
 pub use bios::{BIOS_DIRECTORY, BIOS_MODULES};
-#[doc(hidden)]
 pub use data_mark::{erase_mark, is_marked_unformatted};
 pub use entry::{Entry, KernelArguments, Slot};
 pub use install::{DATA_PARTITION, INSTALLED_CONFIG, install};
-#[doc(hidden)]
 pub use install::{format_esp, install_mirror, partition_like};
-#[doc(hidden)]
 pub use mirror::{copy_bios_loader, copy_esp, copy_slots, mirror_id};
 pub use registry::{Remote, publish};
 pub use release::{Blob, Directory, Release, Source};
 pub use signature::{generate_key, sign, verify};
 pub use slots::Slots;
-#[doc(hidden)]
 pub use slots::read_entries;
 
 /// A failed operation on a release or a disk.

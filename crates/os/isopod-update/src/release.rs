@@ -160,7 +160,6 @@ pub struct Directory {
 
 impl Directory {
     /// Tests whether a file of this name is part of a release.
-    #[doc(hidden)]
     pub fn is_release_file(name: &str) -> bool {
         [DESCRIPTION, ROOT, VERITY, KERNEL, BOOT_LOADER, BIOS_LOADER].contains(&name)
     }

@@ -179,7 +179,6 @@ impl Slots {
     }
 
     /// Deletes the entry of a release that waits for its trial, so that it does not count as rejected.
-    #[doc(hidden)]
     pub fn discard_staged(&mut self) -> Result<()> {
         match self.passive() {
             Some(&Entry { tries_left: Some(1..), slot, .. }) => self.remove_entries(slot, None),

@@ -55,7 +55,6 @@ impl Manager {
 
     /// Returns a descriptor for edge-triggered epoll, which wakes when [`Self::oom_kills`] may have
     /// grown. Unlike [`Self::oom_events`], it takes none of a user's 128 inotify instances.
-    #[doc(hidden)]
     pub fn oom_signal(&self) -> Result<OwnedFd> {
         let group =
             self.group("memory").ok_or(Error::ControllerMissing { controller: "memory" })?;

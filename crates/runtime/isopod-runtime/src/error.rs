@@ -37,7 +37,6 @@ pub enum ErrorKind {
 ///
 /// The messages about a container's status are runc's, because callers match on them.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// No container of that id.
     #[error("container does not exist")]

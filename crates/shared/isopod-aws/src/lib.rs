@@ -12,7 +12,6 @@
 mod arguments;
 mod bucket;
 mod chain;
-#[doc(hidden)]
 pub mod http;
 mod metadata;
 mod profile;
@@ -29,9 +28,7 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 pub use self::arguments::Arguments;
-#[doc(hidden)]
 pub use self::arguments::{expand_home, read_text, variable};
-#[doc(hidden)]
 pub use self::bucket::Bucket;
 use self::chain::Source;
 use self::http::{Answer, Http};
@@ -77,7 +74,6 @@ struct Credentials {
 
 /// A request before it is signed. The query of its URL must be sorted and escaped.
 #[derive(Clone, Copy)]
-#[doc(hidden)]
 pub struct Call<'a> {
     pub service: &'a str,
     pub method: &'a str,
@@ -110,7 +106,6 @@ impl Aws {
     }
 
     /// Replaces the HTTP client, for a caller that has its own CAs, proxies or time limits.
-    #[doc(hidden)]
     pub fn with_http(mut self, http: Http) -> Self {
         self.services.http = http;
         self

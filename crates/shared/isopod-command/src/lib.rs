@@ -38,7 +38,6 @@ mod value;
 
 pub use command::{Command, Completer, Files, Group, Operands, Spec};
 pub use flag::{Flag, Kind, boolean, list, switch_on, text, typed};
-#[doc(hidden)]
 pub use isopod_base::version;
 pub use man::ManError;
 pub use parse::{Dialect, Parsed, Problem, Syntax, parse};

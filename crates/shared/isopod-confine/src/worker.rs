@@ -21,7 +21,6 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The place where a worker runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Launch {
     /// A confined process of this binary. These arguments must lead it to [`run_worker`].
     Process(&'static [&'static str]),

@@ -34,10 +34,8 @@ pub const POD_MTU_KEY: &str = "isopod-pod-mtu";
 pub const REQUIRE_CNI_KEY: &str = "isopod-require-cni";
 
 /// Binary request metadata of `PullImage` with the path of a `registries.yaml` to pull by.
-#[doc(hidden)]
 pub const REGISTRIES_FILE_KEY: &str = "isopod-registries-file-bin";
 
 /// Request metadata of `PullImage` that forbids the fallback from that file's mirrors to their
 /// registry. Its value does not matter.
-#[doc(hidden)]
 pub const NO_DEFAULT_ENDPOINT_KEY: &str = "isopod-no-default-endpoint";

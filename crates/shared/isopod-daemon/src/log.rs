@@ -3,7 +3,6 @@
 mod file;
 mod json;
 mod level;
-#[doc(hidden)]
 pub mod request;
 
 use std::fs::File;
@@ -13,7 +12,6 @@ use std::sync::Mutex;
 
 pub use file::Rotation;
 pub use level::Level;
-#[doc(hidden)]
 pub use level::{Levels, inherited_level, pass_level_to, watch_levels};
 pub use tracing::level_filters::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
@@ -66,7 +64,6 @@ pub fn to_stderr(level: LevelFilter, colour: bool) -> Level {
 }
 
 /// Logs text to an open file, for a process whose standard error is another's to read.
-#[doc(hidden)]
 pub fn to_file(level: LevelFilter, file: File) -> Level {
     install(level, Format::Text, false, vec![Box::new(file)])
 }

@@ -6,7 +6,6 @@ mod registry;
 use std::fmt::{Display, Write};
 use std::time::Duration;
 
-#[doc(hidden)]
 pub use registry::{Family, Registry};
 
 /// The media type of [`Text`].

@@ -12,7 +12,6 @@ const KEPT_FRAMES: usize = 3;
 /// The last lines of a log, with each stack trace cut to its first frames. Most languages print the
 /// cause above the trace, so that the plain end of the log would lack it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Excerpt {
     /// The lines, without a final line break.
     pub text: String,

@@ -19,7 +19,6 @@ mod startup;
 mod storage;
 mod symptoms;
 
-#[doc(hidden)]
 pub use {
     excerpt::{EXCERPT_SOURCE_LINES, Excerpt},
     observation::{

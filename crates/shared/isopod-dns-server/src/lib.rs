@@ -13,7 +13,6 @@ mod upstream;
 
 pub use message::{failure, reply_to, reverse_address};
 pub use server::{Action, Finish, Handler, Limits, Server};
-#[doc(hidden)]
 pub use upstream::OpenSocket;
 
 /// Size of the largest message.

@@ -47,13 +47,11 @@ pub trait Handler: Send + Sync + 'static {
     }
 
     /// Returns the client's reply, given that of [`Self::authority`].
-    #[doc(hidden)]
     fn relay(&self, _query: &[u8], reply: Vec<u8>) -> Vec<u8> {
         reply
     }
 
     /// Returns the source of sockets for the upstream servers, if it is not this process's network.
-    #[doc(hidden)]
     fn upstream_sockets(&self) -> Option<Arc<OpenSocket>> {
         None
     }

@@ -34,7 +34,6 @@ impl Client {
     }
 
     /// Like [`Client::new`], with other rules for verifying servers.
-    #[doc(hidden)]
     pub fn verifying(options: &Options, verification: Verification) -> Result<Self, Error> {
         let runtime =
             Builder::new_current_thread().enable_io().enable_time().build().map_err(|error| {

@@ -10,7 +10,6 @@ use crate::url::{Url, UrlError};
 
 /// A request failed. URLs in messages carry no query and no password.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The URL is malformed.
     #[error(transparent)]
@@ -100,7 +99,6 @@ pub struct ConfigError {
 
 /// Why a request got no answer.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum RequestError {
     /// The host's name has no address.
     #[error("dial tcp")]

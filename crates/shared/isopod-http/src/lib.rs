@@ -22,7 +22,6 @@ mod body;
 mod dial;
 mod dns;
 mod error;
-#[doc(hidden)]
 pub mod http1;
 pub mod listener;
 mod message;
@@ -30,7 +29,6 @@ mod options;
 mod pool;
 mod proxy;
 mod redirect;
-#[doc(hidden)]
 pub mod server;
 mod socks;
 mod source;

@@ -31,7 +31,6 @@ pub struct Trust {
 
 /// Rules for verifying every server of a client, as `RootCAs` and `ServerName` in Go's
 /// `tls.Config`.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 pub struct Verification {
     /// Trust only the CAs that the options name, and not the system's.

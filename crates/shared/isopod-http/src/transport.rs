@@ -44,7 +44,6 @@ impl Client {
     }
 
     /// Sets the rules for verifying servers. Call it before the first request.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_verification(mut self, verification: Verification) -> Self {
         self.tls.verification = verification;

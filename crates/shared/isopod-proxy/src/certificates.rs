@@ -19,7 +19,6 @@ const WARNING_S: i64 = 14 * 24 * 3600;
 
 /// The reason why a certificate cannot be served.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CertificateError {
     /// The chain is unreadable.
     #[error("it holds no PEM certificate")]
@@ -48,7 +47,6 @@ impl Certificate {
     }
 
     /// Fails unless it can be served, and is valid for each of its hosts.
-    #[doc(hidden)]
     pub fn check_hosts(&self) -> Result<(), CertificateError> {
         let names = self.check()?.names;
         let is_covered = |host: &&String| {
@@ -64,7 +62,6 @@ impl Certificate {
     }
 
     /// Returns `expires at TIME` or `expired at TIME`, if its end is near or past.
-    #[doc(hidden)]
     pub fn expiry_warning(&self, now_s: i64) -> Option<String> {
         let description = self.check().ok()?;
         let end_s = description.not_after.seconds();

@@ -17,7 +17,6 @@ const DEFAULT_HOLD: Duration = Duration::from_secs(30);
 
 /// Everything that a proxy serves.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Config {
     /// The routes. Among equally specific ones, the first wins.
     pub routes: Vec<Route>,
@@ -35,7 +34,6 @@ pub struct Config {
 
 /// A class of requests, and their way to a backend.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Route {
     /// The name in logs and metrics.
     pub name: String,
@@ -74,11 +72,9 @@ pub struct Route {
     pub requests_max: Option<usize>,
     /// The name that tells this route from the other routes of its service. Routes that differ
     /// only in their host share a rate limit.
-    #[doc(hidden)]
     #[serde(default)]
     pub part: String,
     /// The path that is probed during a deployment, to learn whether the route works.
-    #[doc(hidden)]
     #[serde(default)]
     pub health_path: HealthPath,
     /// The lowercase headers that the backend must not get, in any spelling.
@@ -119,7 +115,6 @@ impl Route {
     }
 
     /// Returns the request targets of the route's health probe, or `None` if the probe is off.
-    #[doc(hidden)]
     pub fn probe_targets(&self) -> Option<ProbeTargets> {
         let strips_prefix =
             self.middlewares.iter().any(|step| matches!(step, Middleware::StripPrefix(_)));
@@ -147,7 +142,6 @@ impl Route {
 
 /// A test of a request's path. The variants are in order of precedence among paths of one length.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum PathMatch {
     /// The whole path.
     Exact(String),
@@ -189,7 +183,6 @@ impl PathMatch {
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-#[non_exhaustive]
 pub enum Protocol {
     /// HTTP/1.1.
     #[default]
@@ -219,7 +212,6 @@ impl Protocol {
 /// A server certificate with its key. Besides `hosts`, it serves those of its subject names for
 /// which no other certificate is configured.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Certificate {
     /// The hosts that it was configured for. An empty one stands for any.
     pub hosts: Vec<String>,
@@ -248,7 +240,6 @@ impl fmt::Debug for Certificate {
 /// A pending ACME challenge. The proxy answers it both by HTTP-01 and by TLS-ALPN-01.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Challenge {
     /// The name whose control is to be proven.
     pub host: String,

@@ -18,7 +18,6 @@ const ATTEMPTS: usize = 3;
 /// A service that admits a request by answering with a status from 200 to 299. The visitor gets any
 /// other response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ForwardAuth {
     /// The service's name. The front end resolves it.
     pub service: String,

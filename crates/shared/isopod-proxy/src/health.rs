@@ -19,7 +19,6 @@ const ERROR_RATIO: u64 = 4;
 
 /// The reason why a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Fault {
     /// The route has no endpoint.
     NoBackend = 1,
@@ -45,7 +44,6 @@ pub enum Fault {
 
 /// A bound of the proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Limit {
     /// The connections of all clients.
     Connections,
@@ -57,7 +55,6 @@ pub enum Limit {
 
 /// A route's responses in the last five minutes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RouteHealth {
     /// The number of responses.
     pub requests: u64,
@@ -69,7 +66,6 @@ pub struct RouteHealth {
 
 /// The state of a whole proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Health {
     /// The routes, in the order of the configuration.
     pub routes: Vec<RouteHealth>,

@@ -7,7 +7,6 @@ use crate::{SettingError, path};
 
 /// The value of a route's `health_path`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum HealthPath {
     /// The route's own path.
     #[default]
@@ -20,7 +19,6 @@ pub enum HealthPath {
 
 /// The request targets of a route's probe, ready to be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ProbeTargets {
     /// The target for a request straight to the backend.
     pub backend: String,

@@ -25,7 +25,6 @@ mod certificates;
 mod clock;
 mod compress;
 mod config;
-#[doc(hidden)]
 pub mod differential;
 mod exchange;
 mod forward;
@@ -39,7 +38,6 @@ pub mod issuer;
 mod lenient;
 mod metrics;
 mod middleware;
-#[doc(hidden)]
 pub mod parent;
 mod password;
 mod path;
@@ -64,19 +62,14 @@ use isopod_base::lock;
 pub use certificates::CertificateError;
 pub use config::{Certificate, Challenge, Config, PathMatch, Protocol, Route};
 pub use forward_auth::ForwardAuth;
-#[doc(hidden)]
 pub use forward_auth::split_namespace;
-#[doc(hidden)]
 pub use health::{Fault, Health, Limit, RouteHealth};
-#[doc(hidden)]
 pub use health_path::{HealthPath, ProbeTargets};
 pub use isopod_confine::Launch;
 pub use middleware::Middleware;
 pub use password::User;
 pub use path::Pattern;
-#[doc(hidden)]
 pub use probe::{PROBE_TIMEOUT, Probe};
-#[doc(hidden)]
 pub use redirects::{Redirect, Redirects};
 pub use router::Router;
 pub use server::Proxy;

@@ -25,7 +25,6 @@ const MAINTENANCE_MESSAGE: &str = "This site is down for maintenance, and will b
 
 /// One step of a route.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Middleware {
     /// Answers 404, for a route whose guards were not understood. Without the route, a shorter
     /// path could lead its requests to the same backend.

@@ -155,7 +155,6 @@ impl Proxy {
     }
 
     /// Returns the recent fate of each route's requests.
-    #[doc(hidden)]
     pub fn health(&self) -> Health {
         let now_ms = now_ms();
         let is_recent = |limit: &Limit| self.metrics.limits.is_recent(*limit, now_ms);

@@ -32,7 +32,6 @@ const ROUTE_NUMBERS: usize = 3;
 
 /// The service on a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Port {
     /// Routes, without TLS.
     Http,
@@ -123,7 +122,6 @@ impl Supervisor {
     }
 
     /// Gives the worker its access log, unless it has this file already.
-    #[doc(hidden)]
     pub async fn share_access_log(&mut self, file: &File) -> io::Result<()> {
         let inode = Some(rustix::fs::fstat(file)?.st_ino);
         let running = self.running()?;
@@ -135,7 +133,6 @@ impl Supervisor {
     }
 
     /// Returns the recent health of the configured routes.
-    #[doc(hidden)]
     pub async fn health(&mut self) -> io::Result<Health> {
         let count = Limit::ALL.len() + ROUTE_NUMBERS * self.running()?.config.routes.len();
         let stream = self.ask(&Message::Health).await?;
@@ -156,7 +153,6 @@ impl Supervisor {
 
     /// Prepares a probe, and returns a future of its HTTP status or its fault. The worker sends the
     /// probe's request only when the future is first polled.
-    #[doc(hidden)]
     pub async fn probe(
         &mut self,
         probe: Probe,

@@ -45,7 +45,6 @@ pub struct Target {
 
 /// The settings that apply to a target and its bastion alike.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct ConnectOptions {
     /// The proxy through which the first server is reached.
     pub proxy: Option<Proxy>,

@@ -13,7 +13,6 @@ pub fn quote(text: &str) -> String {
 }
 
 /// Quotes a remote path. Commands start in the home directory, which `~` names.
-#[doc(hidden)]
 pub fn quote_path(path: &str) -> String {
     match path {
         "~" => quote("."),

@@ -10,7 +10,6 @@ const HEAD_BYTES_MAX: usize = 16 << 10;
 
 /// An HTTP proxy that allows `CONNECT`.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct Proxy {
     /// A host name or IP address.
     pub host: String,

@@ -21,7 +21,6 @@ const LATE_OUTPUT_BYTES: usize = 4 << 20;
 
 /// The terminal of a script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Terminal {
     /// The script's streams are pipes.
     None,

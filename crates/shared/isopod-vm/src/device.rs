@@ -33,7 +33,6 @@ pub enum DiskBus {
 
 /// A disk or CD. The firmware tries a machine's disks in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Disk {
     /// The image file.
     pub path: PathBuf,
@@ -122,7 +121,6 @@ pub enum Network {
 
 /// A network card. The one at index N has the QEMU id `netN`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Nic {
     /// The network.
     pub network: Network,

@@ -7,7 +7,6 @@ use crate::Architecture;
 
 /// A failure to start or control a virtual machine.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// QEMU is not on `PATH`.
     #[error("{} is not installed: install QEMU (Debian: {})", .0.program(), .0.debian_package())]

@@ -19,7 +19,6 @@ pub struct Kernel {
 
 /// A virtual machine. Start from [`Machine::new`] and set fields.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Machine {
     /// The guest's architecture.
     pub architecture: Architecture,

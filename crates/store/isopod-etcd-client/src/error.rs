@@ -6,7 +6,6 @@ use isopod_tls::TlsError;
 
 /// An error from a call or from connecting.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// No endpoint was given.
     #[error("no endpoint: expected at least one such as http://127.0.0.1:2379")]

@@ -8,7 +8,6 @@ use crate::bolt::BoltError;
 
 /// A snapshot file cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SnapshotError {
     /// The file cannot be read.
     #[error("cannot read {}", path.display())]

@@ -61,7 +61,6 @@ impl Timeline {
     }
 
     /// Returns the size of the versions that were superseded since the last moment.
-    #[doc(hidden)]
     pub fn undated_bytes(&self) -> u64 {
         let dated = self.moments.back().map_or(0, |moment| moment.superseded_bytes);
         self.superseded_bytes.saturating_sub(dated)

@@ -25,7 +25,6 @@ pub use tls::{PeerTls, TlsFiles, TlsOptions};
 
 /// An error communicating with a member.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum PeerError {
     /// The connection failed.
     #[error("connection")]
@@ -46,7 +45,6 @@ pub enum PeerError {
 
 /// A member's reason for refusing a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Refusal {
     /// It belongs to another cluster.
     OtherCluster,

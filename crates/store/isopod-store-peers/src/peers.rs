@@ -62,7 +62,6 @@ impl Peers {
     ///
     /// Use it only with verified certificates: the member's certificate must then name the new
     /// address.
-    #[doc(hidden)]
     pub fn follow_moves(&self) {
         lock(&self.inner.callers).get_or_insert_default();
     }

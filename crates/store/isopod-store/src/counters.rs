@@ -6,7 +6,6 @@ use isopod_mvcc::{OperationResponse, Outcome, Response};
 
 /// A member's counts at one moment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Counts {
     /// Put operations, in transactions too.
     pub puts: u64,

@@ -116,7 +116,6 @@ pub enum OpenError {
 /// The reason that the store refuses a request. What the state itself refuses is in
 /// [`isopod_mvcc::Outcome`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum StoreError {
     /// The state would refuse it; it was not proposed.
     #[error(transparent)]

@@ -227,13 +227,11 @@ impl Store {
     ///
     /// A date, which maps a time to a revision, is a synced write of its own. A program that never
     /// reads the history by time needs dates only as points at which to cut the history.
-    #[doc(hidden)]
     pub fn set_date_step(&self, bytes: u64) {
         self.inner.shared.date_step_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// Lowers the size of the entries that this member, as the leader, keeps for one that lags.
-    #[doc(hidden)]
     pub fn set_tail_limit(&self, bytes: u64) {
         self.inner.shared.tail_limit_bytes.store(bytes, Ordering::Relaxed);
     }

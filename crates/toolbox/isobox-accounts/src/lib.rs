@@ -43,7 +43,6 @@ pub static APPLETS: &[Applet] = &[
 ];
 
 /// Tests a password against a hash from `/etc/shadow`. A hash that cannot be checked matches none.
-#[doc(hidden)]
 #[must_use]
 pub fn password_matches(password: &[u8], hash: &str) -> bool {
     crypt::verify(password, hash).unwrap_or(false)

@@ -69,7 +69,6 @@ const OVERRIDES: [&str; 17] = [
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
     Tests,
-    Api,
     Release,
     Demos,
     Fuzz,
@@ -79,13 +78,11 @@ pub(super) enum Part {
 
 impl Part {
     /// The parts that need no peers.
-    pub(super) const LONG: [Self; 6] =
-        [Self::Tests, Self::Api, Self::Release, Self::Demos, Self::Fuzz, Self::Soaks];
+    pub(super) const LONG: [Self; 5] = [Self::Tests, Self::Release, Self::Demos, Self::Fuzz, Self::Soaks];
 
     fn name(self) -> &'static str {
         match self {
             Self::Tests => "tests",
-            Self::Api => "api",
             Self::Release => "release",
             Self::Demos => "demos",
             Self::Fuzz => "fuzz",

@@ -75,7 +75,6 @@ impl UpRequest {
     }
 
     /// Makes the deployment fail if its variables are no longer those with which it was checked.
-    #[doc(hidden)]
     #[must_use]
     pub fn checked_with(self, variables: Option<&StoredVariables>) -> Self {
         Self { checked_variables: variables.cloned(), ..self }

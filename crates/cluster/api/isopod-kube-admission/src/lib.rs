@@ -181,7 +181,6 @@ pub enum Refusal {
 
 impl Refusal {
     /// Returns the `reason` of the cause by which clients recognize this refusal, if it has one.
-    #[doc(hidden)]
     pub fn cause_type(&self) -> Option<&'static str> {
         match self {
             Self::Forbidden(cause) => resize::cause_type(cause),

@@ -95,7 +95,6 @@ impl Default for Config {
 
 /// The settings that came after [`Config`]. Most make a server stricter than Kubernetes' defaults.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Hardening {
     /// Whether a request without credentials gets 401, also for health and the version.
     pub refuses_anonymous: bool,

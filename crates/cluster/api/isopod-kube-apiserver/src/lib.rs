@@ -68,7 +68,6 @@ mod websocket;
 mod wiring;
 mod zpages;
 
-#[doc(hidden)]
 pub use access::{NODE_EPOCHS, NODE_PASSWORDS, SERVER_NODE_MARK};
 pub use audit::{Audit, AuditSink};
 pub use config::{Config, FrontProxy, Hardening, Oidc, ServiceRange};

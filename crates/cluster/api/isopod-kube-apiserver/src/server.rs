@@ -100,7 +100,6 @@ impl Server {
     /// Replaces [`Config::client_ca`], and [`Config::kubelet_ca`] if that was the same. The file of
     /// the listener's [`Tls`] must already hold `pem`. Clients that it no longer verifies are
     /// disconnected.
-    #[doc(hidden)]
     pub async fn replace_client_ca(&self, pem: &str) -> Result<()> {
         self.system_objects.client_ca.replace(pem);
         self.system_objects.publish_authentication().await
@@ -133,7 +132,6 @@ impl Server {
     }
 
     /// Returns the alternative name that new client certificates of a node need, if any.
-    #[doc(hidden)]
     pub fn node_certificate_mark(&self, node: &str) -> Option<String> {
         self.epochs.certificate_mark(node)
     }
@@ -142,7 +140,6 @@ impl Server {
     ///
     /// A node's epoch changes whenever its Node is deleted. `mark` is a result of
     /// [`Self::node_certificate_mark`].
-    #[doc(hidden)]
     pub fn was_checked_in_epoch(&self, user: &User, mark: Option<&str>) -> bool {
         self.epochs.was_checked_in_epoch(user, mark)
     }

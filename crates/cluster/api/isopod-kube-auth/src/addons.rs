@@ -26,7 +26,6 @@ pub fn serves_ingresses<'a>(node: &Value, nodes: impl IntoIterator<Item = &'a Va
 }
 
 /// Like [`serves_ingresses`], given the values of the label on this node and on all nodes.
-#[doc(hidden)]
 pub fn serves_ingresses_by_label<'a>(
     own: Option<&str>,
     all: impl IntoIterator<Item = Option<&'a str>>,

@@ -82,7 +82,6 @@ pub struct AuditDecision {
 
 /// An audit policy that cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum AuditPolicyError {
     /// A field is unknown, or has the wrong type.
     #[error(transparent)]

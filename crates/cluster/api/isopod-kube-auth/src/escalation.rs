@@ -23,7 +23,6 @@ enum Target<'a> {
 
 /// Rules that a user may not grant. Its text is the cause for a 403.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Escalation {
     /// The comparison would take too long.
     #[error(

@@ -34,7 +34,6 @@ use serde_json::Value;
 use crate::views::{NodeBound, Object};
 
 pub use addons::reads_ingress_secret;
-#[doc(hidden)]
 pub use addons::{
     CERTIFICATES_NAMESPACE, INGRESS_LABEL, serves_ingresses, serves_ingresses_by_label,
 };

@@ -96,7 +96,6 @@ impl Issuer {
     }
 
     /// Like [`Self::authenticate`], for an API server that goes by all of the names in `own`.
-    #[doc(hidden)]
     pub fn authenticate_as(
         &self,
         own: &[String],

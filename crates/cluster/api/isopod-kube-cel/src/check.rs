@@ -38,25 +38,21 @@ impl Program {
     }
 
     /// Like [`Self::compile`], but also checks the types of operands, as far as the schemas give them.
-    #[doc(hidden)]
     pub fn compile_typed(source: &str, variables: &[(&str, &Json)]) -> Result<Self> {
         Self::build(source, variables, Dialect::Typed)
     }
 
     /// Compiles a policy's mutation, which may use `Object{}`, `JSONPatch{}` and `jsonpatch.escapeKey`.
-    #[doc(hidden)]
     pub fn compile_mutation(source: &str, variables: &[(&str, &Json)]) -> Result<Self> {
         Self::build(source, variables, Dialect::Mutation)
     }
 
     /// Returns the CEL type of the result, if the expression is a literal.
-    #[doc(hidden)]
     pub fn literal_type(&self) -> Option<String> {
         literal_type(&self.root)
     }
 
     /// Checks only the syntax, for an expression that another program evaluates.
-    #[doc(hidden)]
     pub fn check_syntax(source: &str) -> Result<()> {
         parse(source).map(drop)
     }

@@ -27,9 +27,7 @@ mod value;
 
 pub use check::Program;
 pub use evaluate::{Authorizer, Evaluator};
-#[doc(hidden)]
 pub use mutation::{PatchType, PatchValueError};
-#[doc(hidden)]
 pub use pattern::translate_pattern;
 pub use value::Value;
 

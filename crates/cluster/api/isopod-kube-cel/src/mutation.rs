@@ -26,7 +26,6 @@ const DEPTH_MAX: usize = 100;
 
 /// The form of a mutation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum PatchType {
     /// An object that is merged.
     ApplyConfiguration,
@@ -46,7 +45,6 @@ impl PatchType {
 
 /// A value that is not a patch.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum PatchValueError {
     /// An ApplyConfiguration of this type.
     #[error("unsupported return type from ApplyConfiguration expression: {0}")]
@@ -81,7 +79,6 @@ pub(crate) fn has_field(type_name: &str, field: &str) -> bool {
 
 impl<'a> Evaluator<'a> {
     /// Converts a mutation's result to JSON, within the budget of its expression.
-    #[doc(hidden)]
     pub fn patch(&mut self, value: &Value<'a>, form: PatchType) -> Result<Json, PatchValueError> {
         let is_operation = |item: &Value<'_>| literal_type(item) == Some(OPERATION);
         match (form, value) {

@@ -180,7 +180,6 @@ impl<'a> Value<'a> {
     }
 
     /// Returns the name of the value's CEL type.
-    #[doc(hidden)]
     pub fn type_name(&self) -> &'static str {
         match self {
             Self::Null => "null_type",

@@ -83,7 +83,6 @@ impl Client {
     }
 
     /// Returns a client on the same connections that reports each attempt, for metrics.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_observer(&self, observer: Observer) -> Self {
         Self { observer: Some(observer), ..self.clone() }

@@ -94,7 +94,6 @@ impl Config {
     }
 
     /// Like [`load`](Self::load), but can replace the context's cluster and user.
-    #[doc(hidden)]
     pub fn load_with(path: Option<&Path>, overrides: &Overrides<'_>) -> Result<Self, ConfigError> {
         let mut paths = kubeconfig::named_paths(path);
         if paths.iter().any(|path| path.exists()) {

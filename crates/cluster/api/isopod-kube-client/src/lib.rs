@@ -31,7 +31,6 @@ mod election;
 mod error;
 mod failover;
 mod informer;
-#[doc(hidden)]
 pub mod kubeconfig;
 mod label_keys;
 mod packed;
@@ -48,7 +47,6 @@ mod watch;
 
 use isopod_base::lock;
 
-#[doc(hidden)]
 pub use cache::TypedChange;
 pub use client::{Client, Patch};
 pub use config::{Config, ConfigError, SERVERS_EXTENSION, Source, default_data_directory};
@@ -57,19 +55,15 @@ pub use election::{Leadership, LeaseTerm};
 pub use error::Error;
 pub use informer::{Change, IndexFunction, Informer, Informers};
 pub use isopod_kube_schema::{Key, LabelSelector, Object};
-#[doc(hidden)]
 pub use label_keys::unmerge_label_keys;
 pub use packed::PackedList;
 pub use queue::WorkQueue;
 pub use recorder::Recorder;
-#[doc(hidden)]
 pub use reflector::reflect_unmanaged;
 pub use reflector::{Update, reflect};
 pub use resource::{Query, Resource};
-#[doc(hidden)]
 pub use shared::{Decoded, SharedReflector, SharedUpdate, Subscription};
 pub use transport::{Body, Upgraded};
-#[doc(hidden)]
 pub use typed::TypedInformer;
 pub use watch::{Event, Watch};
 

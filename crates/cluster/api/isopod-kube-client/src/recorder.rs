@@ -29,7 +29,6 @@ impl Recorder {
 
     /// Like [`Self::start`], but neither combines similar Events nor limits their rate. It is for a
     /// component that has its own rate limit, and whose users read its newest Event as its state.
-    #[doc(hidden)]
     pub fn start_unlimited(client: &Client, component: &str, host: &str) -> Self {
         Self::with_limit(client, component, host, Limit::None)
     }

@@ -37,7 +37,6 @@ use serde_json::Value;
 pub use status::{
     CLEANUP_FINALIZER, has_condition, mark_terminating, next_status, record_stored_version,
 };
-#[doc(hidden)]
 pub use version::finalizer_warnings;
 pub use version::{Version, version_priority};
 pub use warnings::definition_warnings;

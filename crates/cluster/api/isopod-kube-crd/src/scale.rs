@@ -23,7 +23,6 @@ impl Version {
     }
 
     /// Returns the `specReplicasPath`, if an object has no value there.
-    #[doc(hidden)]
     pub fn missing_replicas(&self, object: &Value) -> Option<&str> {
         self.scale_path("specReplicasPath").filter(|path| field(object, path).is_null())
     }

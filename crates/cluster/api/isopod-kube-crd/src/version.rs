@@ -88,7 +88,6 @@ impl Version {
     }
 
     /// Like [`Self::prune`], but leaves the nulls that the schema does not allow to validation.
-    #[doc(hidden)]
     pub fn prune_unknown(&self, object: &mut Value) -> Result<Vec<String>, DecodeError> {
         prune_unknown(self.schema(), object)
     }

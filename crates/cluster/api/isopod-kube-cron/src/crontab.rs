@@ -11,7 +11,6 @@ const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
 /// Rewrites an expression in which Sunday may be 7, as in crontab(5), into one that a CronJob
 /// takes. Anything else stays as it is, mistakes included.
-#[doc(hidden)]
 #[must_use]
 pub fn with_sunday_as_zero(expression: &str) -> String {
     let fields: Vec<&str> = expression.split_whitespace().collect();

@@ -8,7 +8,6 @@
 
 mod crontab;
 
-#[doc(hidden)]
 pub use crontab::with_sunday_as_zero;
 
 use chrono::{DateTime, Datelike, Timelike};
@@ -20,7 +19,6 @@ const SEARCH_S: i64 = 9 * 366 * 86_400;
 
 /// The reason why there is no timetable.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum TimetableError {
     /// The expression is malformed.
     #[error(transparent)]

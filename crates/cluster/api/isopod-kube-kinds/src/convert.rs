@@ -57,7 +57,6 @@ impl Resource {
     }
 
     /// Returns a warning for each part of an object that [`Self::to_storage`] cannot read, and drops.
-    #[doc(hidden)]
     pub fn conversion_warnings(&self, object: &Value) -> Vec<String> {
         if self.api_version != "autoscaling/v1" {
             return Vec::new();
@@ -74,7 +73,6 @@ impl Resource {
     }
 
     /// Returns whether [`Self::from_storage`] leaves every object as it is.
-    #[doc(hidden)]
     pub fn is_stored_as_served(&self) -> bool {
         self.storage().api_version == self.api_version && self.kind != "StatefulSet"
     }

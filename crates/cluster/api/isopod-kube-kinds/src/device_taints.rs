@@ -9,7 +9,6 @@ use crate::defaults::{fill, items};
 impl Resource {
     /// Dates the device taints that have no time. The server calls this before
     /// [`Self::prepare_update`], which has no clock.
-    #[doc(hidden)]
     pub fn stamp_taints(&self, new: &mut Value, old: Option<&Value>, now_s: i64) {
         let stamp = |taint: &mut Value| fill(taint, "timeAdded", Value::from(format_time(now_s)));
         match self.kind {

@@ -19,11 +19,9 @@ mod device_taints;
 mod disabled_fields;
 mod equality;
 mod fields;
-#[doc(hidden)]
 pub mod json_path;
 mod metadata;
 mod pod_strategy;
-#[doc(hidden)]
 pub mod release;
 mod resource;
 mod scale;
@@ -31,20 +29,16 @@ mod strategy;
 mod validation;
 mod warnings;
 
-#[doc(hidden)]
 pub use columns::mark_default_storage_class;
 pub use columns::{Column, age};
 pub use defaults::set_defaults;
-#[doc(hidden)]
 pub use equality::is_same_by_value;
-#[doc(hidden)]
 pub use isopod_kube_schema::{Calendar, IndexError, IndexSet, Schedule, ScheduleError};
 pub use isopod_kube_schema::{FieldSelector, FieldTerm, LabelSelector, SelectorError, names};
 pub use metadata::{NameCheck, validate_annotations, validate_labels, validate_metadata};
 pub use resource::{Resource, Subresource};
 pub use scale::scale_of;
 pub use strategy::qos_class;
-#[doc(hidden)]
 pub use validation::{is_cidr, validate_conversion_webhook};
 
 /// Splits a dotted path after its first step. On such short texts, which every write looks up by the

@@ -87,7 +87,6 @@ impl Resource {
 
     /// Adds what Kubernetes adds to a sent object before it records the sender's fields. A
     /// DaemonSet always has its template's generation, so the creator owns that annotation.
-    #[doc(hidden)]
     pub fn prepare_ownership(&self, object: &mut Value) {
         if self.kind == "DaemonSet" {
             fill(&mut object["metadata"]["annotations"], TEMPLATE_GENERATION, "0");

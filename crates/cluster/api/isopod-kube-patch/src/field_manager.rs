@@ -95,7 +95,6 @@ impl FieldManager<'_> {
     }
 
     /// Works like [`Self::update`], for a resource whose versions have different schemas.
-    #[doc(hidden)]
     pub async fn update_across(&self, versions: &impl Versions, live: &Value, new: &mut Value) {
         let mut entries = self.entries_before_update(live, new);
 
@@ -161,7 +160,6 @@ impl FieldManager<'_> {
 
     /// Works like [`Self::apply`], for a resource whose versions have different schemas. As in
     /// Kubernetes, the managers of a version that no longer exists are dropped.
-    #[doc(hidden)]
     pub async fn apply_across<V: Versions>(
         &self,
         versions: &V,

@@ -27,13 +27,10 @@ mod versions;
 
 pub use field_manager::FieldManager;
 pub use json::{json_patch, merge_patch};
-#[doc(hidden)]
 pub use mutation::{MergeError, merge_configuration};
-#[doc(hidden)]
 pub use scale::ScaleOwnership;
 pub use schema::Schema;
 pub use strategic::strategic_patch;
-#[doc(hidden)]
 pub use versions::Versions;
 
 /// A patch that cannot be applied.

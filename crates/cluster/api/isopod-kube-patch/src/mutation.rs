@@ -10,7 +10,6 @@ use crate::schema::{Node, Schema};
 
 /// A configuration that cannot be merged.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum MergeError {
     /// It breaks the schema.
     #[error("failed to convert patch object to typed object: {0}")]
@@ -22,7 +21,6 @@ pub enum MergeError {
 
 impl PatchError {
     /// Returns whether a JSON patch stopped at a `test` that found another value.
-    #[doc(hidden)]
     pub fn is_failed_test(&self) -> bool {
         // A new variant would break users of the released enum, so this matches the text that
         // `json_patch` writes: `operation 0: testing value …`.

@@ -15,7 +15,6 @@ pub struct IndexSet {
 
 /// A malformed list of indexes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum IndexError {
     /// An interval has several hyphens.
     #[error(

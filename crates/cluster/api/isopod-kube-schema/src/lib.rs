@@ -30,10 +30,8 @@ mod selector;
 mod table;
 mod timestamp;
 
-#[doc(hidden)]
 pub use cron::{Calendar, Schedule, ScheduleError};
 pub use field_error::{FieldError, FieldPath, Reason};
-#[doc(hidden)]
 pub use indexes::{IndexError, IndexSet};
 pub use normalize::normalize;
 pub use object::{Key, Object};

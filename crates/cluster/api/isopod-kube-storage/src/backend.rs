@@ -64,12 +64,10 @@ pub trait Backend: Send + Sync + 'static {
     fn compact(&self, revision: Revision) -> BoxFuture<'_, Result<()>>;
 
     /// Returns whether the values of [`Self::range`] are memory that the backend keeps anyway.
-    #[doc(hidden)]
     fn shares_memory(&self) -> bool {
         false
     }
 
     /// Limits the entries that a backend in this process keeps for members that lag.
-    #[doc(hidden)]
     fn limit_log(&self, _bytes: usize) {}
 }

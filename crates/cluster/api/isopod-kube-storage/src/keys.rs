@@ -19,7 +19,6 @@ const NAME: &str = "keys";
 const VERSION: u32 = 1;
 
 /// The stage of the latest rotation. The names are k3s's, where it has one.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyStage {
@@ -34,7 +33,6 @@ pub enum KeyStage {
 }
 
 /// The stored state of the latest rotation. It holds the IDs of keys, never a key.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRotation {
     pub stage: KeyStage,
@@ -79,13 +77,11 @@ impl Mirror {
 
 impl Storage {
     /// Replaces the keys that this server holds.
-    #[doc(hidden)]
     pub fn set_keys(&self, keys: Vec<EncryptionKey>) {
         *self.mirror.keys.write().unwrap_or_else(PoisonError::into_inner) = keys.into();
     }
 
     /// Returns the latest rotation and its revision, unless there has been none.
-    #[doc(hidden)]
     pub fn key_rotation(&self) -> Result<Option<(KeyRotation, Revision)>> {
         let Some(object) = self.get(&record_key()) else { return Ok(None) };
         match Stored::deserialize(object.value()) {
@@ -98,7 +94,6 @@ impl Storage {
     }
 
     /// Replaces the record of the rotation, if it is at the expected revision.
-    #[doc(hidden)]
     pub async fn set_key_rotation(
         &self,
         rotation: &KeyRotation,
@@ -129,7 +124,6 @@ impl Storage {
 
     /// Encrypts up to `limit` Secrets with the active key that have another one or none. Returns
     /// how many it found, so 0 proves that the other keys are no longer needed.
-    #[doc(hidden)]
     pub async fn reencrypt(&self, limit: usize) -> Result<usize> {
         let Some(active) = self.write_key()? else { return Ok(0) };
         let backend = self.backend();

@@ -38,10 +38,8 @@ pub use cache::{Event, Page, Range, Watch};
 pub use embedded::Embedded;
 pub use history::{History, Version};
 pub use isopod_etcd_client::{Options as RemoteOptions, TlsOptions as RemoteTls};
-#[doc(hidden)]
 pub use keys::{KeyRotation, KeyStage};
 pub use object::{Key, Object};
-#[doc(hidden)]
 pub use pairs::Pairs;
 pub use record::{EncryptionKey, write_time_s};
 pub use remote::Remote;

@@ -152,25 +152,21 @@ impl Object {
     }
 
     /// Returns the number of bytes that [`Self::write_json`] appends.
-    #[doc(hidden)]
     pub fn json_len(&self) -> usize {
         self.json_len
     }
 
     /// Returns the number of bytes that [`Self::write_item`] appends.
-    #[doc(hidden)]
     pub fn item_len(&self) -> usize {
         1 + self.json_len - self.metadata_offset
     }
 
     /// Appends the JSON.
-    #[doc(hidden)]
     pub fn write_json(&self, out: &mut Vec<u8>) {
         self.write_from(0, out);
     }
 
     /// Appends the JSON without `kind` and `apiVersion`, as an item of a built-in list has it.
-    #[doc(hidden)]
     pub fn write_item(&self, out: &mut Vec<u8>) {
         out.push(b'{');
         self.write_from(self.metadata_offset, out);
@@ -246,7 +242,6 @@ impl Object {
     }
 
     /// Returns the selectable fields. Only the first call reads them.
-    #[doc(hidden)]
     pub fn selectable_fields(&self, read: impl FnOnce() -> Vec<(String, String)>) -> &Pairs {
         self.selectable.get_or_init(|| read().into_iter().collect())
     }

@@ -4,7 +4,6 @@
 //! about three times the memory.
 
 /// Names with their values. A lookup is linear, since an object has few.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Pairs {
     /// The first name, its value, the second name, and so on.

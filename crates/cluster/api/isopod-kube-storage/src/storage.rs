@@ -68,7 +68,6 @@ impl Storage {
     }
 
     /// Like [`Self::open`], with all the keys that a server holds during a rotation.
-    #[doc(hidden)]
     pub async fn open_with_keys(
         backend: Box<dyn Backend>,
         keys: Vec<EncryptionKey>,
@@ -138,7 +137,6 @@ impl Storage {
     }
 
     /// Like [`Self::list`] for the first `limit` objects. Also returns the number of the others.
-    #[doc(hidden)]
     pub fn list_first(&self, range: Range<'_>, limit: usize) -> Result<(Page, usize)> {
         self.mirror.cache.list(range, limit)
     }
@@ -220,13 +218,11 @@ impl Storage {
 
     /// Returns the revision to which the backend must be compacted for its superseded versions to
     /// fit the server's memory budget. It is 0 while they fit.
-    #[doc(hidden)]
     pub fn compaction_target(&self) -> Revision {
         self.mirror.cache.compaction_target()
     }
 
     /// Gives the backend's log its present share of that budget.
-    #[doc(hidden)]
     pub fn limit_log(&self) {
         self.backend().limit_log(self.mirror.cache.budget().tail_bytes);
     }

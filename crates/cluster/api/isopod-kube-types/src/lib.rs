@@ -59,7 +59,6 @@ pub use pod::ClaimUse;
 pub use scalars::{Bytes, CronSchedule, Indexes, IntOrString, MicroTime, Rounding, Time};
 
 /// The items that the macros expand to.
-#[doc(hidden)]
 pub mod private {
     pub use serde;
     pub use serde_json::Value;

@@ -182,7 +182,6 @@ macro_rules! string_enum {
 }
 
 /// Implements serde's traits for a [`Json`](crate::Json) type. They cost nothing until used.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! serde_through_json {
     ($name:ty) => {

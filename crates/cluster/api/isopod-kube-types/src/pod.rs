@@ -6,7 +6,6 @@ use crate::{ConditionType, Meta};
 
 /// A claim that a pod mounts.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ClaimUse {
     /// The claim's name, in the pod's namespace.
     pub name: String,

@@ -2,7 +2,6 @@
 
 use crate::core::Node;
 
-#[doc(hidden)]
 impl Node {
     /// The key of the taint of a node whose Lease has expired. It keeps replacements off the node.
     pub const SILENT_TAINT: &'static str = "isopod.io/silent";

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder, Resource, SharedReflector};
 pub use isopod_kube_reconcile::{HelmOptions, Limits, Settings, next_time};
 use isopod_kube_reconcile::{Manager, WatchedPod};
-#[doc(hidden)]
 pub use metrics::Metrics;
 
 /// The settings of the controllers.
@@ -30,9 +29,7 @@ pub struct Options {
 }
 
 /// Further settings. [`Options`] is released, and so cannot gain fields.
-#[doc(hidden)]
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Extensions {
     /// The periods of the controllers.
     pub periods: Settings,
@@ -74,7 +71,6 @@ pub async fn run_with_limits(
 }
 
 /// The same as [`run`], with all settings.
-#[doc(hidden)]
 pub async fn run_extended(
     client: Client,
     options: Options,

@@ -65,7 +65,6 @@ impl Enrollment {
     }
 
     /// Shares the CA with the rest of the server.
-    #[doc(hidden)]
     pub fn with_ca(options: EnrollmentOptions, ca: Arc<ClusterCa>) -> Self {
         Self { options, ca }
     }

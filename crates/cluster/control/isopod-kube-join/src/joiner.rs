@@ -80,7 +80,6 @@ impl Joiner {
     }
 
     /// Like [`Self::join_node`], for a machine that follows rotations of the CA.
-    #[doc(hidden)]
     pub async fn join_trusting(
         &self,
         urls: &[String],
@@ -103,7 +102,6 @@ impl Joiner {
     }
 
     /// Like [`Self::renew`], for a machine that follows rotations of the CA.
-    #[doc(hidden)]
     pub async fn renew_trusting(
         &self,
         url: String,

@@ -11,22 +11,18 @@
 //! ```
 
 mod address;
-#[doc(hidden)]
 pub mod ca;
 mod enrollment;
 mod joiner;
 mod member;
 mod nodes;
 mod protocol;
-#[doc(hidden)]
 pub mod state;
 mod token;
 mod token_records;
 
-#[doc(hidden)]
 pub use address::choose_address;
 pub use enrollment::{Enrollment, EnrollmentOptions};
-#[doc(hidden)]
 pub use joiner::wait_for_other_trust;
 pub use joiner::{Cluster, Joiner, wait_for_servers};
 pub use member::{Member, MemberOptions, PeerPort, RaftTiming};
@@ -58,7 +54,6 @@ pub const SHARED_FILES: &[&str] = &[
 const ROTATION_FILES: &[&str] = &[RETIRED_CAS, NEXT_CA_KEY, NEXT_CA];
 
 /// The files of rotations, which may be absent, followed by [`SHARED_FILES`].
-#[doc(hidden)]
 pub const ALL_SHARED_FILES: &[&str] = &{
     let mut all = [""; ROTATION_FILES.len() + SHARED_FILES.len()];
     let (optional, required) = all.split_at_mut(ROTATION_FILES.len());

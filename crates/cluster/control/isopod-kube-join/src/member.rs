@@ -143,7 +143,6 @@ impl Member {
     }
 
     /// Announces this member's address whenever the group has another, or no leader is heard.
-    #[doc(hidden)]
     pub async fn stay_reachable(&self) -> Infallible {
         loop {
             sleep(ANNOUNCE_INTERVAL).await;

@@ -52,7 +52,6 @@ impl Token {
     }
 
     /// Returns whether the token pins a CA with one of these hashes, or none.
-    #[doc(hidden)]
     pub fn accepts_any(&self, hashes: &[String]) -> bool {
         self.ca_hash.as_ref().is_none_or(|hash| hashes.contains(hash))
     }

@@ -2,11 +2,8 @@
 //!
 //! This crate reads no flags and prints nothing. The commands are in `isopod-kube-cli`.
 
-#[doc(hidden)]
 pub mod objects;
-#[doc(hidden)]
 pub mod relocation;
-#[doc(hidden)]
 pub mod rotation;
 pub mod routes;
 pub mod simulate;

@@ -25,7 +25,6 @@ use crate::upgrade::records::{CHUNK_BYTES, Records};
 pub const PREFIX: &str = "/v1-isopod/";
 /// The start of the paths, after [`PREFIX`], whose callers are checked here.
 pub const MACHINE_ROUTES: &str = "machine/";
-#[doc(hidden)]
 pub const MEMBERS: &str = "members";
 /// The route at which a server gives its own name.
 pub(crate) const SERVER_NAME: &str = "server-name";
@@ -239,7 +238,6 @@ impl From<snapshot::Error> for Refusal {
     }
 }
 
-#[doc(hidden)]
 pub fn refusal(code: u16, message: String) -> Refusal {
     Refusal { code, message }
 }
@@ -248,7 +246,6 @@ fn unavailable(error: StorageError) -> Refusal {
     refusal(503, error.to_string())
 }
 
-#[doc(hidden)]
 pub fn no_route() -> Refusal {
     refusal(404, "the server could not find the requested resource".into())
 }
@@ -257,12 +254,10 @@ fn parse<T: std::str::FromStr>(segment: &str) -> Result<T, Refusal> {
     segment.parse().map_err(|_| refusal(400, format!("{segment:?} is not valid in this path")))
 }
 
-#[doc(hidden)]
 pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
     serde_json::from_slice(body).map_err(|error| refusal(400, format!("invalid body: {error}")))
 }
 
-#[doc(hidden)]
 pub fn encode(value: &impl Serialize) -> Reply {
     serde_json::to_vec(value).map(Bytes::from).map_err(|error| refusal(500, error.to_string()))
 }

@@ -26,7 +26,6 @@ impl NodeRules {
     }
 
     /// Returns the rules of a pod.
-    #[doc(hidden)]
     pub fn of_pod(spec: &lean::PodSpec) -> Self {
         Self::new(&spec.node_selector, spec.affinity.as_deref(), &spec.tolerations)
     }

@@ -20,7 +20,6 @@ mod constraints;
 mod csi;
 mod devices;
 mod filter;
-#[doc(hidden)]
 pub mod matching;
 mod observed;
 mod obstacle;
@@ -39,19 +38,15 @@ pub use compat::{
     capacity, claim_names, is_available_for, is_reserved_for, matches_node_affinity, mismatch,
     pinned_node, pod_requests, storage_class, tolerates, trim, untolerated,
 };
-#[doc(hidden)]
 pub use constraints::{NodeRules, pinned_node as node_pinned_by};
 use isopod_kube_schema::Key;
-#[doc(hidden)]
 pub use observed::Observed;
 pub use planner::Planner;
 pub use pod::POD_GROUP_LABEL;
 pub use resources::RESERVED_ANNOTATION;
-#[doc(hidden)]
 pub use resources::effective_requests;
 pub use shares::WEIGHT_ANNOTATION;
 pub use volumes::{BIND_COMPLETED, BOUND_BY_CONTROLLER, SELECTED_NODE, VolumeWrite};
-#[doc(hidden)]
 pub use watched::WatchedPod;
 
 /// Something to do about one pod. If it fails, call [`Planner::fail`].

@@ -63,14 +63,12 @@ impl Observed {
     }
 
     /// Takes a pod that is already decoded.
-    #[doc(hidden)]
     pub fn of_pod(pod: Arc<WatchedPod>) -> Self {
         let key = Key::new(pod.pod.namespace(), pod.pod.name());
         Self { key, state: Some(ObjectState::Pod(Some(pod))) }
     }
 
     /// Returns the object's namespace and name.
-    #[doc(hidden)]
     pub fn key(&self) -> &Key {
         &self.key
     }

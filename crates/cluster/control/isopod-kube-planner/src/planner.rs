@@ -64,7 +64,6 @@ impl Planner {
     }
 
     /// Takes a new version of an object.
-    #[doc(hidden)]
     pub fn apply(&mut self, Observed { key, state }: Observed) {
         let Some(state) = state else { return };
         match state {
@@ -128,7 +127,6 @@ impl Planner {
     }
 
     /// Replaces all objects of a kind. Pending pods are queued in the order of the list.
-    #[doc(hidden)]
     pub fn replace(&mut self, kind: &str, objects: impl IntoIterator<Item = Observed>) {
         let named = |name: &String| Key::new("", name);
         let mut unlisted: BTreeSet<Key> = match kind {
@@ -172,7 +170,6 @@ impl Planner {
     }
 
     /// Returns the node on which a pod holds room while its claims are being bound.
-    #[doc(hidden)]
     pub fn expected_node(&self, pod: &Key) -> Option<&str> {
         match self.pods.get(pod)?.state {
             State::AwaitingVolumes(node, _) => Some(&self.cluster.nodes[node].name),

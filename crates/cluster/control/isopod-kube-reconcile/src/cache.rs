@@ -109,7 +109,6 @@ impl Cache {
 
     /// Returns whether the server is known to have a kind. A kind that older servers lack counts
     /// only once it has been listed.
-    #[doc(hidden)]
     pub fn is_served(&self, kind: &str) -> bool {
         !OPTIONAL_KINDS.contains(&kind) || self.objects.contains_key(kind)
     }

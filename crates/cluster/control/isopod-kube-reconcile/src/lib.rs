@@ -39,12 +39,9 @@ pub use cache::Cache;
 pub use collection::{Collection, Key};
 pub use compat::trim;
 pub use helm::HelmOptions;
-#[doc(hidden)]
 pub use isopod_kube_planner::WatchedPod;
 pub use manager::{Manager, Task, Work};
-#[doc(hidden)]
 pub use object::Observed;
-#[doc(hidden)]
 pub use queue_log::{QueueEvent, QueueLog};
 pub use workloads::schedule::next_time;
 
@@ -82,7 +79,6 @@ impl Default for Settings {
 
 /// The limits of the controllers.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Limits {
     /// The most ended pods that are kept. Zero keeps all.
     pub terminated_pods_max: usize,

@@ -167,14 +167,12 @@ impl Manager {
     }
 
     /// Returns the log of the queue, for metrics.
-    #[doc(hidden)]
     pub fn queue_log(&mut self) -> &mut QueueLog {
         &mut self.queue_log
     }
 
     /// Reports the wall clock's lead over the times that the driver passes, which are then those of
     /// a monotonic clock. A step of the wall clock moves schedules, but no timeout or back-off.
-    #[doc(hidden)]
     pub fn set_clock_offset(&mut self, offset: Millis) {
         let step = offset - std::mem::replace(&mut self.clock_offset, offset);
         if step.abs() < CLOCK_STEP_MIN {
@@ -194,7 +192,6 @@ impl Manager {
     }
 
     /// Takes a watch event. The events of one kind must arrive in order.
-    #[doc(hidden)]
     pub fn apply(&mut self, observed: Observed, is_deleted: bool) {
         let key = observed.object.cache_key();
         self.revisions.insert(key.kind.clone(), observed.object.revision());
@@ -202,7 +199,6 @@ impl Manager {
     }
 
     /// Takes the result of a list, which replaces all objects of the kind.
-    #[doc(hidden)]
     pub fn replace(&mut self, kind: &str, listed: Vec<Observed>, list_revision: u64) {
         self.cache.mark_served(kind);
         let mut unlisted: BTreeSet<Key> =

@@ -118,7 +118,6 @@ impl Observed {
     }
 
     /// Takes a pod that is already decoded.
-    #[doc(hidden)]
     pub fn of_pod(pod: Arc<lean::Pod>) -> Self {
         Self { object: pod, digest: None, source: None }
     }

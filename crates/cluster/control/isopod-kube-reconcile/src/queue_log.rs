@@ -4,7 +4,6 @@ use crate::{Millis, Task};
 
 /// A task's entry into the queue, or its turn.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct QueueEvent {
     /// The controller's name.
     pub controller: &'static str,

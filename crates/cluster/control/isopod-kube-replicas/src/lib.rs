@@ -20,7 +20,6 @@ mod support;
 
 use isopod_kube_types::{Kind, decode_lossy};
 
-#[doc(hidden)]
 pub use {
     controller::{run as run_controller, storage_class},
     group::{Group, PORTS},
@@ -30,22 +29,18 @@ pub use {
 };
 
 /// The name of the storage class.
-#[doc(hidden)]
 pub const CLASS: &str = "replicated";
 /// The label that names a claim's group within its namespace.
-#[doc(hidden)]
 pub const GROUP_LABEL: &str = "isopod.io/replica-group";
 /// The annotation of a Node that has drbd-utils: `ready`, or what else it lacks.
 const SUPPORT_ANNOTATION: &str = "isopod.io/replication";
 /// The provisioner of [`CLASS`]. Claims are recognized by their provisioner, because a cluster may
 /// have had another class of the same name.
-#[doc(hidden)]
 pub const PROVISIONER: &str = "isopod.io/replicated";
 const CLAIM_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
 
 /// A failed operation on a replicated volume.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// A request failed.
     #[error(transparent)]
@@ -90,7 +85,6 @@ fn decode<K: Kind>(json: serde_json::Value) -> K {
 }
 
 /// Returns whether a claim asks for a replicated volume, or has one.
-#[doc(hidden)]
 pub fn is_replicated(claim: &impl isopod_kube_types::Meta) -> bool {
     claim.annotation(CLAIM_PROVISIONER) == Some(PROVISIONER)
 }

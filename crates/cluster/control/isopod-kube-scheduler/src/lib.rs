@@ -9,9 +9,7 @@ mod requests;
 use std::sync::Arc;
 
 use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder, Resource, SharedReflector};
-#[doc(hidden)]
 pub use isopod_kube_planner::WatchedPod;
-#[doc(hidden)]
 pub use metrics::Metrics;
 
 /// The `schedulerName` of the pods that this scheduler places.
@@ -33,7 +31,6 @@ pub async fn run(
 }
 
 /// The same as [`run`], and records its work in `metrics`.
-#[doc(hidden)]
 pub async fn run_with_metrics(
     client: Client,
     options: Options,
@@ -44,7 +41,6 @@ pub async fn run_with_metrics(
 }
 
 /// The same as [`run`], but shares `pods` with the controllers, and records its work in `metrics`.
-#[doc(hidden)]
 pub async fn run_extended(
     client: Client,
     options: Options,

@@ -15,7 +15,6 @@ mod device;
 mod node;
 mod roles;
 
-#[doc(hidden)]
 pub use {
     controller::{Health, REPLACE_AFTER, Survey, supervise},
     device::{Connection, Device, Disk, Role},

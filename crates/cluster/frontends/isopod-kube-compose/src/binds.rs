@@ -26,7 +26,6 @@ pub(crate) const PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
 
 /// A path of one node that holds data of the project.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct DataLocation {
     /// The path.
     pub path: PathBuf,

@@ -44,15 +44,10 @@ use serde_json::Value;
 
 use crate::spec::{ProjectSpec, ServiceSpec};
 
-#[doc(hidden)]
 pub use binds::DataLocation;
-#[doc(hidden)]
 pub use claims::{ANONYMOUS_VOLUME, IMAGE_VOLUMES, VOLUME_NAME};
-#[doc(hidden)]
 pub use copies::{COPIES, REPLACED_PATH, claim_of_path};
-#[doc(hidden)]
 pub use recording::{Files, Recording};
-#[doc(hidden)]
 pub use schedule::{RUN_LABEL, SERVICE_NAME};
 
 /// The label that holds the project's name, on every object.
@@ -60,7 +55,6 @@ pub const PROJECT_LABEL: &str = "isopod.io/project";
 
 /// The facts about a cluster and the images that a conversion depends on.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Target {
     /// The namespace of the objects.
     pub namespace: String,
@@ -89,16 +83,12 @@ pub struct Target {
     /// A stored certificate is used if its files are not on this machine.
     pub certificates: Option<BTreeMap<String, Secret>>,
     /// The paths of nodes that hold the project's data already.
-    #[doc(hidden)]
     pub data_locations: Vec<DataLocation>,
     /// The directories that claims stand for, each with the name of its claim.
-    #[doc(hidden)]
     pub replaced_paths: BTreeMap<std::path::PathBuf, String>,
     /// The source of the files that services mount.
-    #[doc(hidden)]
     pub files: Files,
     /// Whether those files were sent from another machine, so that nobody edits them in place.
-    #[doc(hidden)]
     pub has_sent_files: bool,
 }
 

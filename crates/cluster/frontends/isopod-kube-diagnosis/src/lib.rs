@@ -27,7 +27,6 @@ mod workload;
 use isopod_diagnosis::Problem;
 use serde_json::Value;
 
-#[doc(hidden)]
 pub use {
     cluster::{ALL_KINDS, Cluster, ContainerKey, Coverage, Inspection, Reach},
     ingress::IngressFault,
@@ -70,7 +69,6 @@ impl Snapshot {
     }
 
     /// Returns the ports and the certificates that the built-in controller lacks for an Ingress.
-    #[doc(hidden)]
     pub fn diagnose_entrance(&self, ingress: &Value) -> Vec<Finding> {
         let object = model::Object::parse(ingress).ok();
         let Some(ingress) = object.as_ref().and_then(model::Object::ingress) else {

@@ -22,32 +22,24 @@ pub const POPULATE: &str = "isopod.io/populate";
 pub const RUN_ONCE: &str = "isopod.io/run-once";
 /// On a pod: TCP ports, separated by spaces. A container does not get ready while it listens on one
 /// of them only at a loopback address.
-#[doc(hidden)]
 pub const SERVED_PORTS: &str = "isopod.io/served-ports";
 /// On a pod: URLs with ports, separated by spaces. A container first gets ready once the pod's own
 /// address answers a GET of each with a status below 500, or with 501.
-#[doc(hidden)]
 pub const SERVED_URLS: &str = "isopod.io/served-urls";
 /// On a pod: a JSON array of its containers' resource limits, each with `name`, `soft` and `hard`.
-#[doc(hidden)]
 pub const ULIMITS: &str = "isopod.io/ulimits";
 /// On a pod: the maximum number of processes per container, within the node's limit for pods.
-#[doc(hidden)]
 pub const PIDS_LIMIT: &str = "isopod.io/pids-limit";
 /// On a pod: names, separated by spaces, that its `/etc/hosts` has for the node's address.
-#[doc(hidden)]
 pub const HOST_GATEWAY: &str = "isopod.io/host-gateway";
 /// On a pod: a node that cannot reach the API stops the pod, before another node starts its
 /// replacement.
-#[doc(hidden)]
 pub const SINGLETON: &str = "isopod.io/singleton";
 
 /// The DNS zone of Docker-style names: `NAME.NETWORK.NAMESPACE.isopod.internal`.
 pub const ZONE: &str = "isopod.internal";
 /// The namespace in the names of a network that spans namespaces. Any Service can have such a name,
 /// as an entry `NAME.NETWORK.kube-public.` of [`DNS_NAMES`].
-#[doc(hidden)]
 pub const SHARED_NAMESPACE: &str = "kube-public";
 /// The prefix of the label that the pods of such a network have.
-#[doc(hidden)]
 pub const SHARED_NETWORK_PREFIX: &str = "shared-network.isopod.io/";

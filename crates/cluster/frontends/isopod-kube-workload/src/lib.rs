@@ -49,7 +49,6 @@ pub use names::{
 pub use network::{
     dns_names, network_domain, policy_port, port_name, published_service_name, system_peer,
 };
-#[doc(hidden)]
 pub use object::Object;
 pub use omission::{Field, Omission};
 pub use placement::{Constraint, ConstraintError, MANAGER_LABEL, NODE_ID_LABEL};
@@ -73,7 +72,6 @@ pub fn translate(workload: &Workload) -> Translation {
 }
 
 /// Returns the parts of a [`Translation`], with the objects as types.
-#[doc(hidden)]
 #[must_use]
 pub fn objects(workload: &Workload) -> (Vec<Object>, Vec<Omission>) {
     let mut omissions = Vec::new();
@@ -85,7 +83,6 @@ pub fn objects(workload: &Workload) -> (Vec<Object>, Vec<Omission>) {
 
 impl Workload {
     /// Returns the metadata for one of its objects.
-    #[doc(hidden)]
     #[must_use]
     pub fn metadata(&self, name: &str) -> ObjectMeta {
         let mut metadata = ObjectMeta::named(&self.namespace, name);
@@ -95,7 +92,6 @@ impl Workload {
     }
 
     /// Returns the selector of its pods.
-    #[doc(hidden)]
     #[must_use]
     pub fn selector(&self) -> LabelSelector {
         selector(WORKLOAD_LABEL, &self.object_name)
@@ -103,7 +99,6 @@ impl Workload {
 }
 
 /// Returns the selector of the objects that have one label.
-#[doc(hidden)]
 #[must_use]
 pub fn selector(label: &str, value: &str) -> LabelSelector {
     LabelSelector { match_labels: Map::from([(label, value)]), ..LabelSelector::default() }

@@ -44,7 +44,6 @@ pub(crate) fn is_dns_label(name: &str) -> bool {
 }
 
 /// Returns whether a name can be asked of a DNS server.
-#[doc(hidden)]
 #[must_use]
 pub fn is_resolvable(name: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);

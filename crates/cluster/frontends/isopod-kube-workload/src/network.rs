@@ -49,7 +49,6 @@ pub fn network_domain(namespace: &str, network: &str) -> String {
 
 /// Returns the entries of [`DNS_NAMES`] for names on a network. Docker also resolves
 /// `NAME.NETWORK`, which comes first. Names that DNS cannot carry are left out.
-#[doc(hidden)]
 #[must_use]
 pub fn dns_names(names: &[String], network: &str) -> Vec<String> {
     let domain = dns_label(network, NETWORK_LABEL_MAX);
@@ -233,7 +232,6 @@ fn policy(workload: &Workload) -> NetworkPolicy {
 }
 
 /// Returns the peer of a NetworkPolicy for the pods in `kube-system` that have a label.
-#[doc(hidden)]
 #[must_use]
 pub fn system_peer(label: &str, value: &str) -> NetworkPolicyPeer {
     NetworkPolicyPeer {
@@ -244,7 +242,6 @@ pub fn system_peer(label: &str, value: &str) -> NetworkPolicyPeer {
 }
 
 /// Returns a port of a NetworkPolicy.
-#[doc(hidden)]
 #[must_use]
 pub fn policy_port(port: u16, protocol: core::Protocol) -> NetworkPolicyPort {
     NetworkPolicyPort {

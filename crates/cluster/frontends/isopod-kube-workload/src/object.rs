@@ -14,7 +14,6 @@ macro_rules! kinds {
     ($($kind:ident),*) => {
         /// A Kubernetes object of a translation.
         #[derive(Debug, Clone, PartialEq)]
-        #[non_exhaustive]
         pub enum Object {
             $(
                 #[doc = concat!("A ", stringify!($kind), ".")]

@@ -17,7 +17,6 @@ impl Omission {
 
 /// A field of a [`crate::Workload`] that some values cannot be translated for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Field {
     /// A name or alias on a network.
     Aliases,

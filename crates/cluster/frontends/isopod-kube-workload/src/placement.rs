@@ -30,7 +30,6 @@ pub struct Constraint {
 
 /// An expression that is no constraint.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ConstraintError {
     /// It has neither `==` nor `!=`.
     #[error("constraint expected one operator from ==, !=")]

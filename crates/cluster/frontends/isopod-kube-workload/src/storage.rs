@@ -26,7 +26,6 @@ impl Store {
     }
 
     /// Returns [`Self::object`] as a type.
-    #[doc(hidden)]
     #[must_use]
     pub fn typed_object(&self, namespace: &str, entries: &[(&str, &[u8])]) -> Object {
         match self {

@@ -155,7 +155,6 @@ pub fn explain_main(arguments: Vec<OsString>) -> i32 {
 }
 
 /// Runs `isopod kube-report`, through which `status` and `explain` ask about the cluster.
-#[doc(hidden)]
 pub fn report_main(arguments: Vec<OsString>) -> i32 {
     dispatch("isopod", &[&explain::REPORT], arguments)
 }

@@ -34,7 +34,6 @@ const OVERLAY_OPTION: &str = "io.isopod.overlay";
 const SHORT_ID_DIGITS: usize = 12;
 
 /// The fields of a request to create a container that name its networks.
-#[doc(hidden)]
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct NetworkChoice {
@@ -42,14 +41,12 @@ pub struct NetworkChoice {
     pub networking_config: Option<Endpoints>,
 }
 
-#[doc(hidden)]
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct NetworkMode {
     pub network_mode: Option<String>,
 }
 
-#[doc(hidden)]
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Endpoints {
@@ -101,7 +98,6 @@ pub fn requested(request: &Value) -> Vec<(String, Value)> {
 
 /// Checks that a container on the node `node_id` may join a network, and marks the endpoint's
 /// settings for the engine. `term` is the client's word for the network.
-#[doc(hidden)]
 pub fn mark_endpoint(
     settings: &mut Value,
     network: &Record,
@@ -160,14 +156,12 @@ pub(crate) fn check_endpoint(network: &Record, term: &str, settings: &Value) -> 
 }
 
 /// Returns the start of the names of a container's pods.
-#[doc(hidden)]
 pub fn pod_prefix(container_id: &str) -> String {
     format!("{NAME_PREFIX}{container_id:.SHORT_ID_DIGITS$}-")
 }
 
 /// Returns the pod that a container needs, if it is on any of the networks. The pod's name changes
 /// with its content. `service_range` is the range of virtual IPs.
-#[doc(hidden)]
 pub fn pod_for(
     container: &ContainerInspect,
     networks: &[Record],
@@ -219,7 +213,6 @@ pub fn pod_for(
 }
 
 /// Returns the address that the user chose for an endpoint.
-#[doc(hidden)]
 pub fn fixed_address(endpoint: &EndpointSettings) -> Option<Ipv4Addr> {
     endpoint.ipam_config.as_ref()?.ipv4_address.parse().ok()
 }
@@ -242,7 +235,6 @@ pub(crate) fn requests(pod: &Pod, networks: &[Record], target: Option<Ipv4Addr>)
 }
 
 /// Returns whether a container's pod is on a network that the container has left.
-#[doc(hidden)]
 pub fn is_stale(pod: &Value, container: &ContainerSummary) -> bool {
     let endpoints = &container.network_settings.networks;
     let is_joined = |id: &str| endpoints.values().any(|endpoint| endpoint.network_id == id);

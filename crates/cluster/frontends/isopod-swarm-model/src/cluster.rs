@@ -8,10 +8,8 @@ use crate::spec::{CaConfig, SwarmSpec, TaskDefaults};
 use crate::{Error, Record, Result};
 
 /// The UDP port of the pod network.
-#[doc(hidden)]
 pub const VXLAN_PORT: u64 = 8472;
 /// The prefix length of each node's part of the pod network.
-#[doc(hidden)]
 pub const NODE_PREFIX: u64 = 24;
 
 /// Completes a decoded `SwarmSpec` from the current one, or from Docker's defaults.
@@ -54,7 +52,6 @@ fn defaults() -> Value {
 }
 
 /// Returns a warning for each setting that differs from its default, and has no effect.
-#[doc(hidden)]
 pub fn warnings(swarm: &Record) -> Vec<String> {
     let spec: SwarmSpec = view(swarm.spec());
     let usual: SwarmSpec = view(&defaults());

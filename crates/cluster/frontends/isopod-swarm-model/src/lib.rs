@@ -12,27 +12,22 @@
 //! # Ok::<(), isopod_swarm_model::Error>(())
 //! ```
 
-#[doc(hidden)]
 pub mod assignment;
 pub mod attachment;
 pub mod cluster;
 mod compat;
 mod container;
-#[doc(hidden)]
 pub mod document;
 mod engine_settings;
 mod error;
 pub mod file;
 mod filters;
-#[doc(hidden)]
 pub mod json;
 pub mod labels;
-#[doc(hidden)]
 pub mod leases;
 pub mod network;
 mod node;
 mod placement;
-#[doc(hidden)]
 pub mod plugins;
 mod pod;
 mod record;
@@ -40,10 +35,8 @@ pub mod rollout;
 mod schema;
 pub mod service;
 pub mod slots;
-#[doc(hidden)]
 pub mod spec;
 mod status;
-#[doc(hidden)]
 pub mod subnets;
 mod task;
 mod translate;
@@ -54,13 +47,11 @@ pub use compat::{check_references, own_labels};
 pub use error::{Error, Result};
 pub use filters::Filters;
 pub use node::{Node, node_id};
-#[doc(hidden)]
 pub use node::{NodeView, has_wireguard, registration_labels};
 pub use record::{Kind, Record, derive_id, select};
 pub use schema::decode;
 pub use service::{Mode, Service};
 pub use task::{Observed, Task};
 pub use translate::{credentials_name, translate};
-#[doc(hidden)]
 pub use validation::check_files;
 pub use validation::check_service;

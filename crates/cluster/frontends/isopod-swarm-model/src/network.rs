@@ -30,7 +30,6 @@ pub(crate) struct Verbatim {
 }
 
 /// Returns a network's spec, which was checked before it was stored.
-#[doc(hidden)]
 pub fn spec_of(network: &Record) -> NetworkSpec {
     view(network.spec())
 }
@@ -41,14 +40,12 @@ pub(crate) fn home(network: &Record) -> Option<Home> {
 }
 
 /// Returns whether a network relies on the cluster's WireGuard.
-#[doc(hidden)]
 pub fn needs_wireguard(network: &Record) -> bool {
     home(network) == Some(Home::WireGuard)
 }
 
 /// Keeps the promise of the option `encrypted`, that nobody between the nodes can read the traffic.
 /// Such a network spans only nodes with WireGuard, or else never leaves its one node.
-#[doc(hidden)]
 pub fn confine(network: &mut Record, nodes: &[Node]) -> Result<()> {
     if !spec_of(network).is_encrypted() {
         return Ok(());
@@ -69,7 +66,6 @@ pub fn confine(network: &mut Record, nodes: &[Node]) -> Result<()> {
 }
 
 /// Checks that a container on a Kubernetes Node may join a network that needs WireGuard.
-#[doc(hidden)]
 pub fn check_wireguard(network: &Record, node: &Value) -> Result<()> {
     if has_wireguard(node) {
         return Ok(());
@@ -82,7 +78,6 @@ pub fn check_wireguard(network: &Record, node: &Value) -> Result<()> {
 }
 
 /// Returns the warnings for a service or container that joins a network.
-#[doc(hidden)]
 pub fn warnings(network: &Record) -> Vec<String> {
     let spec = spec_of(network);
     let name = &spec.name;

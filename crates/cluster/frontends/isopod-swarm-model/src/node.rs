@@ -145,7 +145,6 @@ impl Node {
     }
 
     /// Returns its spec.
-    #[doc(hidden)]
     pub fn spec(&self) -> NodeSpec {
         view(self.record.spec())
     }
@@ -178,7 +177,6 @@ impl Node {
     }
 
     /// Returns its engine's labels.
-    #[doc(hidden)]
     pub fn labels_of_engine(&self) -> Pairs {
         let own =
             |(key, value): (String, _)| Some((key.strip_prefix(ENGINE_PREFIX)?.into(), value));

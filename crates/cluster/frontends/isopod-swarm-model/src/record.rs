@@ -157,7 +157,6 @@ impl Record {
     }
 
     /// Returns whether it was read in an earlier format than [`Self::encode`] writes.
-    #[doc(hidden)]
     pub fn needs_migration(&self) -> bool {
         self.kind == Kind::Cluster && self.object.annotation(labels::FORMAT) == Some(IN_ANNOTATION)
     }
@@ -178,7 +177,6 @@ impl Record {
     }
 
     /// Returns the labels in its spec.
-    #[doc(hidden)]
     pub fn labels(&self) -> Pairs {
         view::<Labelled>(self.spec()).labels
     }

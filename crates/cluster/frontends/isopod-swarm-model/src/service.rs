@@ -71,7 +71,6 @@ struct ModeOnly {
 }
 
 /// Docker's `UpdateStatus`.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct UpdateStatus {
@@ -82,7 +81,6 @@ pub struct UpdateStatus {
     pub(crate) message: String,
 }
 
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UpdateState {
@@ -164,13 +162,11 @@ impl Service<'_> {
     }
 
     /// Returns its spec, which was checked before it was stored.
-    #[doc(hidden)]
     pub fn spec(self) -> ServiceSpec {
         view(self.0.spec())
     }
 
     /// Returns its spec, and the previous one if it has one.
-    #[doc(hidden)]
     pub fn specs(self) -> Vec<ServiceSpec> {
         [self.0.spec(), PREVIOUS_SPEC.json(&self.0.document)].into_iter().flat_map(parse).collect()
     }
@@ -196,7 +192,6 @@ impl Service<'_> {
     }
 
     /// Returns its ports, each ingress port with its number.
-    #[doc(hidden)]
     pub fn allocated_ports(self) -> Vec<Port> {
         view(&ENDPOINT.get(&self.0.document).unwrap_or_default().ports)
     }
@@ -274,7 +269,6 @@ pub(crate) fn default_restart_policy() -> Value {
 
 /// Notes the facts about other objects that the service's tasks depend on, for its spec and the
 /// previous one. `files` are all secrets and configs. None of the facts can change later.
-#[doc(hidden)]
 pub fn note_references(service: &mut Record, files: &[Record], networks: &[Record]) {
     let specs = Service(service).specs();
 

@@ -235,7 +235,6 @@ impl Task {
     }
 
     /// Returns the ID of its container, once it has one.
-    #[doc(hidden)]
     pub fn container_id(&self) -> Option<String> {
         Some(view::<TaskStatus>(&self.status).container_status?.container_id)
     }
@@ -266,7 +265,6 @@ impl Task {
     }
 
     /// Returns [`Self::describe`] with the task's addresses in its networks' subnets.
-    #[doc(hidden)]
     pub fn describe_with(
         &self,
         service: Service<'_>,

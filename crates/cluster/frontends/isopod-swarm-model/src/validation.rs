@@ -277,7 +277,6 @@ fn warnings(spec: &ServiceSpec, container: &ContainerSpec) -> Vec<String> {
 }
 
 /// Checks a container's references to secrets or configs against those that exist.
-#[doc(hidden)]
 pub fn check_files(kind: Kind, container: &ContainerSpec, existing: &[Record]) -> Result<()> {
     let word = kind.name();
     let mut targets = BTreeSet::new();

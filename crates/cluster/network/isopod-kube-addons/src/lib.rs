@@ -47,13 +47,11 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
-#[doc(hidden)]
 pub use crate::certificates::orders;
 use crate::context::Context;
 use crate::error::Error;
 use crate::events::Events;
 use crate::informers::Informers;
-#[doc(hidden)]
 pub use crate::ingress::{INGRESS_SOCKET, IngressQuestion};
 
 /// The result of the public functions, whose signatures are released.
@@ -104,7 +102,6 @@ pub struct ServerOptions {
 
 /// The settings of the add-ons that parse what the network sends.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct EdgeOptions {
     /// Whether the Ingress proxy and DNS run in confined processes of this binary. Its parts
     /// `kube-ingress` and `kube-dns` must then call [`ingress_worker`] and [`dns_worker`].
@@ -125,7 +122,6 @@ pub struct EdgeOptions {
     /// The exec root of this machine's engine, whose proxy then shares ports 80 and 443.
     pub engine_exec_root: Option<PathBuf>,
     /// The ID of a process that may hold the DNS sockets of earlier add-ons, with waiting queries.
-    #[doc(hidden)]
     pub dns_holder: Option<u32>,
 }
 

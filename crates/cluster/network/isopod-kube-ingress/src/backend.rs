@@ -27,7 +27,6 @@ pub enum Scheme {
 
 /// The endpoints of a Service's port.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Backend {
     /// Their protocol.
     pub scheme: Scheme,

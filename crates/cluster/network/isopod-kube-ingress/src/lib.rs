@@ -26,11 +26,9 @@ mod tests;
 pub use backend::{Backend, Scheme};
 #[expect(deprecated, reason = "released names")]
 pub use compat::{Objects, secrets_of, services_of};
-#[doc(hidden)]
 pub use middlewares::TraefikMiddleware;
 pub use proxy::{Proxy, Source};
 pub use references::{Cluster, referenced_secrets, referenced_services};
-#[doc(hidden)]
 pub use references::{
     Reach, automatic_hosts, certificate_options, renewal_mark, secret_text, wildcard_secrets,
 };

@@ -23,13 +23,11 @@ pub trait Cluster {
     fn secret(&self, key: &Key) -> Option<Arc<Secret>>;
 
     /// Returns Traefik's `Middleware` objects.
-    #[doc(hidden)]
     fn middlewares(&self) -> Vec<Arc<TraefikMiddleware>> {
         Vec::new()
     }
 
     /// Returns whether the proxy may use an endpoint of a Service in a namespace.
-    #[doc(hidden)]
     fn reach(&self, _namespace: &str, _endpoint: SocketAddr) -> Reach {
         Reach::Open
     }

@@ -79,7 +79,6 @@ impl Routes {
     }
 
     /// Returns the table as the proxy takes it.
-    #[doc(hidden)]
     pub fn into_config(self) -> Config {
         self.config
     }

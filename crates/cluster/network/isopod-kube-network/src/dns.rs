@@ -47,7 +47,6 @@ pub enum Record {
 
 /// The cluster's zone.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct ClusterZone<'a> {
     /// The cluster domain, such as `cluster.local`.
     pub domain: &'a str,

@@ -24,14 +24,12 @@ pub mod overlay;
 pub mod policy;
 pub mod services;
 mod table;
-#[doc(hidden)]
 pub mod wireguard;
 
 #[expect(deprecated, reason = "released names")]
 pub use compat::{
     Shared, addresses_of, endpoints, parse_all, port_number, protocol_of, service_of,
 };
-#[doc(hidden)]
 pub use decode::{decode, unknown_fields};
 pub use endpoints::{Endpoint, SERVICE_NAME_LABEL, endpoints_of, owning_service, usable};
 pub use node::{Node, NodeView};

@@ -51,7 +51,6 @@ pub fn diagnose(from: &str, path: &Path) -> Vec<Problem> {
 }
 
 /// Returns the faults that the Node objects show, if any of them uses WireGuard.
-#[doc(hidden)]
 pub fn diagnose_wireguard(nodes: &[Arc<NodeView>]) -> Vec<Problem> {
     let mut by_key: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for node in nodes {

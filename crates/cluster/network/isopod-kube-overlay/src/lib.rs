@@ -17,21 +17,18 @@
 //! ```
 
 pub mod diagnosis;
-#[doc(hidden)]
 pub mod floating;
 mod links;
 mod ping;
 pub mod probe;
 mod routes;
 mod routing;
-#[doc(hidden)]
 pub mod wireguard;
 
 use std::io;
 use std::net::IpAddr;
 
 pub use links::{interface_addresses, is_relevant_event, subscribe};
-#[doc(hidden)]
 pub use routing::connect_only;
 pub use routing::{connect, disconnect};
 

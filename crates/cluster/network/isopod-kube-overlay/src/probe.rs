@@ -68,7 +68,6 @@ pub fn probe(backend: Backend, own: &Member, peer: &Member, ports: &[u16]) -> Pa
 
 /// Like [`probe`], for the WireGuard backend. A server's ports are first tried at its `advertised`
 /// address, and at its node address only if they are not open there.
-#[doc(hidden)]
 pub fn probe_wireguard(
     own: &Member,
     peer: &Member,
@@ -79,7 +78,6 @@ pub fn probe_wireguard(
 }
 
 /// Tries a port at the address at which a peer replicates volumes: within the tunnel with WireGuard.
-#[doc(hidden)]
 pub fn probe_replication(peer: &Member, port: u16, uses_wireguard: bool) -> (u16, Port) {
     let address = match peer.pod_cidrs.first() {
         Some(range) if uses_wireguard => range.address(),

@@ -34,7 +34,6 @@ pub fn connect(
 }
 
 /// Like [`connect`], and keeps packets for the rest of `closed` from taking the default route.
-#[doc(hidden)]
 pub fn connect_only(
     backend: Backend,
     own: &Member,

@@ -15,7 +15,6 @@ const KNOWN: &str = "address, allowed-unsafe-sysctls, cgroup-driver, cgroup-root
 
 /// A flag that cannot be applied. The caller names the flag.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum FlagError {
     /// The name is not known.
     #[error("this flag is not supported; those that are: {KNOWN}")]
@@ -30,7 +29,6 @@ pub enum FlagError {
 
 impl Options {
     /// Applies one of the kubelet's flags, given as `NAME=VALUE`. Unknown flags are refused.
-    #[doc(hidden)]
     pub fn apply_kubelet_flag(&mut self, flag: &str) -> Result<(), FlagError> {
         let flag = flag.trim_start_matches('-');
         let (name, value) = match flag {

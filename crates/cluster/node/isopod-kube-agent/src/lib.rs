@@ -41,13 +41,10 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-#[doc(hidden)]
 pub use images::pull_unless_present;
 use isopod_kube_client::Client;
 pub use isopod_kube_pods::Threshold;
-#[doc(hidden)]
 pub use kubelet_flags::FlagError;
-#[doc(hidden)]
 pub use node::watch_singletons;
 pub use options::Options;
 

@@ -31,7 +31,6 @@ const KERNEL_DEFAULTS: [(&str, &str); 6] = [
 
 /// The settings of [`run`](crate::run).
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Options {
     /// The Node's name.
     pub node_name: String,
@@ -106,7 +105,6 @@ pub struct Options {
     /// Whether a registry that has mirrors in that file is never asked itself.
     pub disable_default_endpoint: bool,
     /// The file below `/run` in which the Lease's renewals are noted, for `watch_singletons`.
-    #[doc(hidden)]
     pub renewal_file: Option<PathBuf>,
     /// Whether a cloud controller initialises the Node, and maintains its addresses.
     pub has_cloud_controller: bool,

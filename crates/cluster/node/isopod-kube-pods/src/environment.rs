@@ -279,7 +279,6 @@ impl Environment {
     }
 
     /// Expands a `subPathExpr`, in which every variable must have a value.
-    #[doc(hidden)]
     pub fn expand_all(&self, text: &str) -> Result<String, EnvironmentError> {
         let mut missing = Vec::new();
         let expanded = self.expand_noting(text, &mut missing);

@@ -36,7 +36,6 @@ const SIGNALS: [(&str, Signal); 6] = [
 
 impl Signal {
     /// Returns the name that thresholds use, such as `memory.available`.
-    #[doc(hidden)]
     pub fn name(self) -> &'static str {
         SIGNALS.iter().find(|(_, signal)| *signal == self).map_or("", |(name, _)| name)
     }
@@ -95,7 +94,6 @@ impl Threshold {
     }
 
     /// Parses `SIGNAL<QUANTITY` or `SIGNAL<PERCENT%`.
-    #[doc(hidden)]
     pub fn parse(text: &str) -> Result<Self, InvalidThreshold> {
         let invalid = || InvalidThreshold(text.to_owned());
         let (name, amount) = text.trim().split_once('<').ok_or_else(invalid)?;

@@ -48,7 +48,6 @@ pub use status::{Progress, Reason, api_time};
 pub use support::Unsupported;
 
 /// The items that the node agent uses.
-#[doc(hidden)]
 pub mod typed {
     pub use crate::admission::Admission;
     pub use crate::downward::Downward;

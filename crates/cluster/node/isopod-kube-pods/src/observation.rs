@@ -122,7 +122,6 @@ impl ProbeKind {
     }
 
     /// Returns a container's probe of this kind.
-    #[doc(hidden)]
     pub fn of(self, spec: &ContainerSpec) -> Option<&Probe> {
         match self {
             Self::Startup => spec.startup_probe.as_deref(),

@@ -72,13 +72,11 @@ impl CgroupLimits {
 type Side = fn(&ResourceRequirements) -> &Map<Quantity>;
 
 /// Converts a resource list.
-#[doc(hidden)]
 pub fn to_amounts(list: &Map<Quantity>) -> Amounts {
     list.keys().filter_map(|name| Some((name.to_owned(), to_amount(list, name)?))).collect()
 }
 
 /// Converts one entry of a resource list.
-#[doc(hidden)]
 pub fn to_amount(list: &Map<Quantity>, name: &str) -> Option<i64> {
     let quantity = list.get(name)?;
     let amount = if name == "cpu" { quantity.millis() } else { quantity.units() };
@@ -94,7 +92,6 @@ pub fn add(total: &mut Amounts, more: &Amounts) {
 }
 
 /// Returns the resizable resources whose request or limit differs.
-#[doc(hidden)]
 pub fn differing(old: &ResourceRequirements, new: &ResourceRequirements) -> Vec<&'static str> {
     let differs = |name: &&str| {
         to_amount(&old.requests, name) != to_amount(&new.requests, name)
@@ -187,7 +184,6 @@ impl Pod {
 
     /// Returns the size of the sandbox for a runtime that gives it a virtual machine. Unlike the
     /// cgroup's settings, it leaves out the overhead and the containers without a limit.
-    #[doc(hidden)]
     pub fn sandbox_limits(&self) -> CgroupLimits {
         let limits = self.peak(|resources| &resources.limits);
         let mut requests = limits.clone();

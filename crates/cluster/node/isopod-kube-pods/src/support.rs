@@ -25,7 +25,6 @@ const CONTROL_PLANE_FIELDS: [&str; 2] = ["evictionResponders", "schedulingGroup"
 
 /// The parts of a pod that this node does not carry out.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Unsupported {
     /// The parts without which the pod would be less confined, or could not work.
     pub refused: Vec<String>,

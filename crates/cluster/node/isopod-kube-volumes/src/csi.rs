@@ -34,7 +34,6 @@ pub struct Capabilities {
 
 /// An optional call of the node service, with its number in `NodeServiceCapability.RPC`.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub enum Rpc {
     /// `GET_VOLUME_STATS`.
     GetVolumeStats = 2,
@@ -86,7 +85,6 @@ impl Plugin {
     }
 
     /// Calls `NodeGetVolumeStats`.
-    #[doc(hidden)]
     pub async fn volume_stats(
         &self,
         volume_id: &str,
@@ -96,7 +94,6 @@ impl Plugin {
     }
 
     /// Calls `NodeExpandVolume`.
-    #[doc(hidden)]
     pub async fn expand(&self, request: messages::NodeExpandVolume) -> Result<(), Error> {
         self.call("/csi.v1.Node/NodeExpandVolume", request).await
     }
@@ -139,7 +136,6 @@ impl Plugin {
 impl Error {
     /// Returns whether a driver has answered that a call failed. After a time-out or a broken
     /// connection, and with the codes by which CSI reports work in progress, it may have an effect.
-    #[doc(hidden)]
     pub fn is_final_refusal(&self) -> bool {
         let Self::Csi(status) = self else { return false };
         let is_pending = matches!(
@@ -155,7 +151,6 @@ impl Error {
     }
 
     /// Returns whether a driver has answered that it does not know the volume.
-    #[doc(hidden)]
     pub fn is_unknown_volume(&self) -> bool {
         matches!(self, Self::Csi(status) if status.code() == Code::NotFound)
     }

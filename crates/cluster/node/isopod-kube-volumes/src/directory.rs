@@ -35,7 +35,6 @@ impl PodDirectory {
     }
 
     /// Like [`Self::list`], but fails if the directories cannot be listed.
-    #[doc(hidden)]
     pub fn try_list(root: &Path) -> Result<Vec<String>, Error> {
         let paths = entries(&root.join("pods"))?;
         Ok(paths.iter().filter_map(|path| path.file_name()?.to_str().map(str::to_owned)).collect())
@@ -52,7 +51,6 @@ impl PodDirectory {
     }
 
     /// Links a raw block volume into `volumeDevices`, where backup tools look for it.
-    #[doc(hidden)]
     pub fn link_device(&self, plugin: &str, name: &str, device: &Path) -> Result<(), Error> {
         let folder = self.0.join(format!("volumeDevices/kubernetes.io~{plugin}"));
         let link = folder.join(name);

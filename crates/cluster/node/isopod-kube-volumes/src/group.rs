@@ -19,7 +19,6 @@ static MEMBERSHIP: Mutex<()> = Mutex::new(());
 impl PodDirectory {
     /// Joins a group of a Kubernetes namespace, and returns the path for its volume.
     /// A pod stays in the group that it joined first.
-    #[doc(hidden)]
     pub fn join_group(&self, namespace: &str, name: &str) -> Result<PathBuf, Error> {
         let _alone = lock(&MEMBERSHIP);
         if let Some(volume) = self.group_volume() {
@@ -50,7 +49,6 @@ impl PodDirectory {
     }
 
     /// Returns the volume of the group that the pod has joined.
-    #[doc(hidden)]
     pub fn group_volume(&self) -> Option<PathBuf> {
         fs::read_link(self.path().join(LINK)).ok()
     }

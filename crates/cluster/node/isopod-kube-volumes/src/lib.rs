@@ -20,7 +20,6 @@ mod group;
 mod host_path;
 mod local;
 mod mounts;
-#[doc(hidden)]
 pub mod provisioned;
 mod subpath;
 mod tree;
@@ -28,16 +27,12 @@ mod tree;
 use std::io;
 use std::path::{Path, PathBuf};
 
-#[doc(hidden)]
 pub use atomic_writer::create_mount_point;
 pub use atomic_writer::{File, Payload, write_payload};
-#[doc(hidden)]
 pub use device::LocalDevice;
 pub use directory::{Medium, PodDirectory, create_volume};
 pub use host_path::check_host_path;
-#[doc(hidden)]
 pub use local::LocalVolume;
-#[doc(hidden)]
 pub use mounts::make_shared;
 pub use mounts::{is_mount_point, mount_with_helper};
 pub use subpath::bind_subpath;

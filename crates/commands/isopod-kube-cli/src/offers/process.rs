@@ -23,7 +23,6 @@ type Background = Pin<Box<dyn Future<Output = Infallible> + Send>>;
 static MESOS: OnceLock<Mesos> = OnceLock::new();
 
 /// The implementation of the Mesos API.
-#[doc(hidden)]
 pub struct Mesos {
     /// Runs the master.
     pub master: fn(Client, MesosMaster) -> Foreground,
@@ -32,7 +31,6 @@ pub struct Mesos {
 }
 
 /// The flags of `isopod kube-offers`.
-#[doc(hidden)]
 pub struct MesosMaster {
     pub listen: SocketAddr,
     pub relay_listen: SocketAddr,
@@ -50,7 +48,6 @@ pub struct MesosMaster {
 }
 
 /// The node that an agent runs.
-#[doc(hidden)]
 pub struct MesosNode {
     pub name: String,
     pub address: IpAddr,

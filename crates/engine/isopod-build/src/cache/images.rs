@@ -34,7 +34,6 @@ impl Cache {
     ///
     /// An image that is neither stored nor in `removed` loses its record, but its steps stay in the
     /// cache, as in Docker.
-    #[doc(hidden)]
     pub fn release_images(
         &self,
         images: &Images,
@@ -77,9 +76,7 @@ impl Cache {
 }
 
 /// The errors of [`Cache::release_images`].
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ReleaseError {
     /// The image store.
     #[error("cannot list the images")]

@@ -98,7 +98,6 @@ impl Builder {
     }
 
     /// Packages results as `export` says.
-    #[doc(hidden)]
     #[must_use]
     pub fn exporting(self, export: Export) -> Self {
         Self { export: Arc::new(export), ..self }

@@ -171,7 +171,6 @@ pub(super) fn inline_record(key: &str, entry: &CacheEntry, layer: Option<usize>)
 }
 
 /// Reports whether an image is only a cache, as opposed to one that also lists its steps.
-#[doc(hidden)]
 #[must_use]
 pub fn is_cache_image(image: &Image) -> bool {
     let config = serde_json::from_slice::<Value>(&image.config_bytes).unwrap_or_default();

@@ -13,9 +13,7 @@ pub(crate) use sbom::Scan;
 use isopod_images::LayerEncoding;
 
 /// The packaging of a built image, and the caches exported with it.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Export {
     /// The compression of layers that have none. By default they stay plain until a push.
     pub(crate) encoding: Option<LayerEncoding>,
@@ -34,7 +32,6 @@ pub struct Export {
 }
 
 /// An image that holds cached steps.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CacheExport {
     /// Its canonical name.
@@ -44,7 +41,6 @@ pub struct CacheExport {
 }
 
 /// An option with a value that cannot be honoured.
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 #[error("invalid option {key}={value}: expected {expected}")]
 pub struct OptionError {
@@ -62,7 +58,6 @@ impl OptionError {
 }
 
 /// Parses a boolean as BuildKit does. An option without a value is true.
-#[doc(hidden)]
 pub fn boolean_option(key: &str, value: &str) -> Result<bool, OptionError> {
     match value {
         "" | "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(true),

@@ -18,9 +18,7 @@ const BUILD_TYPE_V1: &str =
     "https://github.com/moby/buildkit/blob/master/docs/attestations/slsa-definitions.md";
 
 /// Options of `--provenance`.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Provenance {
     /// `mode=max` adds build arguments, labels and the IDs of secrets.
     is_max: bool,
@@ -32,9 +30,7 @@ pub struct Provenance {
 }
 
 /// Facts about a build's inputs that its plan does not have.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Origin {
     /// The Dockerfile's name.
     pub dockerfile: String,

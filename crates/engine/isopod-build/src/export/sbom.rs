@@ -11,9 +11,7 @@ use std::collections::BTreeMap;
 const DEFAULT_GENERATOR: &str = "docker/buildkit-syft-scanner:stable-1";
 
 /// Options of `--sbom`.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Sbom {
     /// The scanner's image.
     pub generator: String,

@@ -20,7 +20,6 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 /// A Dockerfile with what is known about its build.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct LintInput<'a> {
     /// The parsed file.
@@ -36,9 +35,7 @@ pub struct LintInput<'a> {
 }
 
 /// A violation of a rule.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Finding {
     /// The first and last line.
     pub lines: (usize, usize),
@@ -49,9 +46,7 @@ pub struct Finding {
 }
 
 /// The findings of a Dockerfile, in the order of its lines.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct LintReport {
     /// The violations.
     pub findings: Vec<Finding>,
@@ -78,7 +73,6 @@ impl std::fmt::Display for Finding {
 }
 
 /// Checks a Dockerfile. Fails if the `check` directive, or the argument that replaces it, is invalid.
-#[doc(hidden)]
 pub fn lint(input: LintInput<'_>) -> Result<LintReport, OptionError> {
     let argument = input.request.build_args.get("BUILDKIT_DOCKERFILE_CHECK");
     let directive = input.file.check.as_deref().map(without_remark);

@@ -3,9 +3,7 @@
 use crate::export::{OptionError, boolean_option};
 
 /// A build check.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Rule {
     ConsistentInstructionCasing,
     CopyIgnoredFile,

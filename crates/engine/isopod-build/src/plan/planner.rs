@@ -92,7 +92,6 @@ fn check_syntax(file: &Dockerfile) -> Result<(), PlanError> {
 }
 
 /// Returns whether an image is Docker's own frontend, from any mirror.
-#[doc(hidden)]
 #[must_use]
 pub fn is_dockerfile_frontend(image: &str) -> bool {
     let (repository, name) = image.rsplit_once('/').unwrap_or_default();

@@ -35,7 +35,6 @@ pub enum Lookup {
 
 /// An engine's application records, with the damaged ones listed apart.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Listing {
     /// The records.
     pub records: Vec<Application>,
@@ -234,7 +233,6 @@ impl Apps<'_> {
 }
 
 /// The variable with which a limited key's shell names the author of its commands.
-#[doc(hidden)]
 pub const AUTHOR_VARIABLE: &str = "ISOPOD_AUTHOR";
 
 /// Returns a request of this machine's user. `command` is the one that the user typed.

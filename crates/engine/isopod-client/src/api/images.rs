@@ -16,7 +16,6 @@ pub struct Images<'a>(pub(super) &'a Client);
 
 /// Options of a build. Empty strings mean the engine's default.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct BuildOptions {
     /// Names of the image.
     pub tags: Vec<String>,

@@ -3,13 +3,11 @@
 //! Objects are addressed by name or id. [`ClientError::is_not_found`](crate::ClientError::is_not_found)
 //! tells a missing object from other failures.
 
-#[doc(hidden)]
 pub mod apps;
 mod containers;
 mod exec;
 mod images;
 mod networks;
-#[doc(hidden)]
 pub mod proxy;
 mod streams;
 mod volumes;
@@ -21,7 +19,6 @@ pub use containers::{Containers, LogOptions, RemoveOptions};
 pub use exec::Execs;
 pub use images::{BuildOptions, Images};
 pub use networks::Networks;
-#[doc(hidden)]
 pub use proxy::{Proxy, ProxyCertificate, ProxyRequest, ProxyRoute, ProxySettings, ProxyStatus};
 pub use streams::{Documents, Output, OutputStream, Progress};
 pub use volumes::Volumes;
@@ -30,7 +27,6 @@ use crate::{Client, Payload, Result, query};
 
 impl Client {
     /// Returns the calls on applications.
-    #[doc(hidden)]
     pub fn apps(&self) -> apps::Apps<'_> {
         apps::Apps(self)
     }
@@ -56,7 +52,6 @@ impl Client {
     }
 
     /// Returns the calls on the reverse proxy.
-    #[doc(hidden)]
     pub fn proxy(&self) -> Proxy<'_> {
         Proxy(self)
     }

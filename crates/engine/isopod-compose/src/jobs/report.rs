@@ -17,7 +17,6 @@ pub struct JobHistory {
 
 /// A scheduled service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Job {
     /// The project's name.
     pub project: String,
@@ -39,7 +38,6 @@ pub struct Job {
 
 /// One run, or one that did not happen. Times are RFC 3339.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Run {
     /// The service's name.
     pub service: String,
@@ -62,7 +60,6 @@ pub struct Run {
 /// The cause of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Trigger {
     /// Its time has come.
     Schedule,
@@ -73,7 +70,6 @@ pub enum Trigger {
 /// The result of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Outcome {
     /// It has not ended.
     Running,

@@ -98,7 +98,6 @@ impl Observed {
 
 /// Differences between definitions and existing objects that the configuration hash does not show.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Drift {
     /// Keys of the networks to replace. Their containers are stopped meanwhile.
     pub networks: BTreeSet<String>,

@@ -74,7 +74,6 @@ pub struct BuildImage {
 
 /// Further options of a build.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct BuildOptions {
     /// Platforms to build for, in place of the request's. Several give an image index.
     pub platforms: Vec<Platform>,
@@ -85,22 +84,16 @@ pub struct BuildOptions {
     /// Named contexts to fetch: the URL of a Git repository or of a file, by name.
     pub remote_contexts: BTreeMap<String, String>,
     /// The image's packaging.
-    #[doc(hidden)]
     pub export: Export,
     /// The `.dockerignore` patterns that the client applied, for the build checks.
-    #[doc(hidden)]
     pub excluded: Vec<String>,
     /// Options of the request that have no effect, to report as the build begins.
-    #[doc(hidden)]
     pub warnings: Vec<String>,
     /// Whether the client is on a limited socket.
-    #[doc(hidden)]
     pub is_limited: bool,
     /// Whether the client would apply a source policy that lies beside the Dockerfile.
-    #[doc(hidden)]
     pub refuses_policy_file: bool,
     /// The contexts that stay with the client until the plan says which of their files are read.
-    #[doc(hidden)]
     pub client_contexts: Option<ClientContexts>,
 }
 
@@ -143,7 +136,6 @@ pub struct BuildStream {
 
 impl BuildStream {
     /// Returns the findings of the build checks, once they have run.
-    #[doc(hidden)]
     #[must_use]
     pub fn lint_report(&self) -> Option<&LintReport> {
         self.report.get()

@@ -21,7 +21,6 @@ impl Engine {
     }
 
     /// Like [`Self::create_container`], and stores a text for [`Self::container_memo`].
-    #[doc(hidden)]
     pub async fn create_container_with_memo(
         self: &Arc<Self>,
         request: CreateContainer,
@@ -45,7 +44,6 @@ impl Engine {
     }
 
     /// Creates the container of a swarm task and returns its id.
-    #[doc(hidden)]
     pub async fn create_task_container(
         self: &Arc<Self>,
         request: CreateContainer,
@@ -60,7 +58,6 @@ impl Engine {
     }
 
     /// Like [`Self::prune_containers`], but spares those with a label, whatever the filters are.
-    #[doc(hidden)]
     pub async fn prune_containers_except(
         self: &Arc<Self>,
         filters: &Filters,
@@ -103,7 +100,6 @@ impl Engine {
     }
 
     /// Returns the text that was stored when a container was created.
-    #[doc(hidden)]
     pub fn container_memo(&self, name: &str) -> Result<String> {
         self.inspector.container_memo(name)
     }

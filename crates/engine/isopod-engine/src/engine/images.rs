@@ -55,7 +55,6 @@ impl Engine {
     }
 
     /// Like [`Self::load_images`], for a client that may be on a limited socket.
-    #[doc(hidden)]
     pub async fn load_images_for(
         self: &Arc<Self>,
         archive: ByteStream,
@@ -66,7 +65,6 @@ impl Engine {
     }
 
     /// Like [`Self::save_images`], without the files of each image's lowest layers.
-    #[doc(hidden)]
     pub async fn save_images_above(
         self: &Arc<Self>,
         wanted: Vec<String>,
@@ -86,7 +84,6 @@ impl Engine {
     }
 
     /// Pushes the image with the canonical name `source` under another name.
-    #[doc(hidden)]
     pub async fn push_image_as(
         &self,
         source: &str,
@@ -120,13 +117,11 @@ impl Engine {
     }
 
     /// Returns whether the image `id` may have got its name through a limited socket.
-    #[doc(hidden)]
     pub fn is_limited_name(&self, reference: &Reference, id: &str) -> bool {
         self.images.is_limited_name(reference, id)
     }
 
     /// Records that a client with full rights has given a name to the image `id`.
-    #[doc(hidden)]
     pub async fn trust_image_name(&self, name: &str, id: &str) -> Result<()> {
         self.images.trust_image_name(name, id).await
     }
@@ -161,7 +156,6 @@ impl Engine {
 
     /// Like [`Self::pull_image`] for one tag, through the mirrors and with the logins of a
     /// `registries.yaml`.
-    #[doc(hidden)]
     pub fn pull_image_through(
         self: &Arc<Self>,
         request: PullImage,

@@ -108,7 +108,6 @@ impl Engine {
     }
 
     /// Like [`Self::open`], with further settings.
-    #[doc(hidden)]
     pub async fn open_with(config: Config, options: OpenOptions) -> Result<Arc<Self>> {
         let as_dockerd = options.as_dockerd;
         let engine = blocking(move || Self::assemble(config, options)).await?;
@@ -127,7 +126,6 @@ impl Engine {
 
     /// Opens the data directory of an engine that has stopped, in order to stop its containers. No
     /// restart policy and no budget applies.
-    #[doc(hidden)]
     pub async fn open_for_shutdown(config: Config) -> Result<Arc<Self>> {
         let engine = blocking(move || Self::assemble(config, OpenOptions::default())).await?;
         engine.tasks.suspend_restarts();

@@ -52,20 +52,17 @@ impl Engine {
     }
 
     /// Sets the source of overlay interfaces. Only the first call counts.
-    #[doc(hidden)]
     pub fn set_overlay_driver(&self, driver: Weak<dyn OverlayDriver>) {
         self.networks.set_overlay_driver(driver);
     }
 
     /// Gives a running container the interface of its pod, unless it has it already. This is for a pod
     /// that comes after the container's start, as after a reboot or a change of its networks.
-    #[doc(hidden)]
     pub async fn refresh_overlay(self: &Arc<Self>, container_id: &str) -> Result<()> {
         self.networks.refresh_overlay(container_id).await
     }
 
     /// Returns the process ID and the overlay interface of a container that runs.
-    #[doc(hidden)]
     pub fn running_overlay_link(&self, container_id: &str) -> Option<(i32, OverlayLink)> {
         self.networks.running_overlay_link(container_id)
     }
@@ -84,20 +81,17 @@ impl Engine {
     }
 
     /// Returns the name servers of a container without `--dns`.
-    #[doc(hidden)]
     pub fn name_servers(&self) -> Vec<IpAddr> {
         self.networks.name_servers()
     }
 
     /// Gives a container its ports and aliases, takes the predecessor's away, and swaps their names.
     /// Then waits for the predecessor's connections to end; it keeps running.
-    #[doc(hidden)]
     pub async fn take_over(self: &Arc<Self>, name: &str, request: TakeOver) -> Result<()> {
         self.networks.take_over(name, request).await
     }
 
     /// Takes a container's aliases away, and waits for its connections to end. It keeps running.
-    #[doc(hidden)]
     pub async fn drain_container(self: &Arc<Self>, name: &str, timeout: Duration) -> Result<()> {
         self.networks.drain_container(name, timeout).await
     }

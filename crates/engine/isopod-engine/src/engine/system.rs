@@ -20,7 +20,6 @@ impl Engine {
     }
 
     /// Lets containers' DNS queries wait for the next engine. Call it just before the process ends.
-    #[doc(hidden)]
     pub async fn hold_dns_queries(&self) {
         let networks = Arc::clone(&self.networks);
         if let Err(error) = crate::background::blocking(move || networks.hold_resolvers()).await {
@@ -78,7 +77,6 @@ impl Engine {
     }
 
     /// Changes the size of `/dev/shm` for the containers that are created from now on.
-    #[doc(hidden)]
     pub fn set_default_shm_size(&self, bytes: u64) {
         self.settings.set_shm_size(bytes);
     }
@@ -127,14 +125,12 @@ impl Engine {
     }
 
     /// Returns the directories of CDI specifications.
-    #[doc(hidden)]
     #[must_use]
     pub fn cdi_directories(&self) -> &[PathBuf] {
         self.specs.cdi_directories()
     }
 
     /// Returns the qualified names of the CDI devices that the specifications define.
-    #[doc(hidden)]
     pub async fn cdi_devices(&self) -> Result<Vec<String>> {
         self.specs.cdi_devices().await
     }

@@ -124,7 +124,6 @@ impl Engine {
 
     /// Returns whether a container's health check has given up on it. Unlike its health status,
     /// this does not change when the container ends.
-    #[doc(hidden)]
     pub fn has_failed_health_check(&self, id: &str) -> bool {
         self.health.has_failed_health_check(id)
     }

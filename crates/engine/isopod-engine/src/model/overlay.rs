@@ -14,7 +14,6 @@ pub(crate) const OVERLAY_OPTION: &str = "io.isopod.overlay";
 pub(crate) const GATEWAY_NETWORK: &str = "docker_gwbridge";
 
 /// The overlay networks of a container or a task.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Overlay {
@@ -29,7 +28,6 @@ pub struct Overlay {
 }
 
 /// A membership in an overlay network.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OverlayNetwork {
@@ -48,7 +46,6 @@ pub struct OverlayNetwork {
 }
 
 /// An interface on the cluster's pod network.
-#[doc(hidden)]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OverlayLink {
     /// The interface.
@@ -61,7 +58,6 @@ pub struct OverlayLink {
 }
 
 /// An address in the subnet of an overlay network.
-#[doc(hidden)]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SubnetAddress {
     /// The network's ID in the swarm.

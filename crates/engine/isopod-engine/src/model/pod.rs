@@ -53,7 +53,6 @@ pub struct PodMember {
 }
 
 /// The settings of a swarm task's container beyond its [`PodMember`].
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct TaskContainer {
     /// The full id that it gets, unless another container has it.

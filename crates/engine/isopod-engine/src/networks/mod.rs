@@ -134,7 +134,6 @@ pub(crate) fn key(network: &Network) -> String {
 
 /// Returns the owner name that marks an engine's bridges in their interface aliases, and the name
 /// of the engine's nftables table.
-#[doc(hidden)]
 #[must_use]
 pub fn network_names(data_root: &std::path::Path, engine_id: &str) -> (String, String) {
     let owner: String = engine_id.chars().filter(|c| *c != '-').take(8).collect();

@@ -16,7 +16,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::{CreateNetwork, Endpoint, GATEWAY_NETWORK, OverlayLink, OverlayNetwork};
 
 /// The source of containers' interfaces on the pod network.
-#[doc(hidden)]
 pub trait OverlayDriver: Send + Sync {
     /// Returns the ID of the endpoint that a container would get, if its pod is ready.
     fn endpoint_id(&self, container_id: &str) -> Option<String>;

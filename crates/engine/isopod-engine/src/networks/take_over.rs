@@ -23,7 +23,6 @@ const DRAIN_POLL: Duration = Duration::from_millis(50);
 const DRAIN_QUIET: Duration = Duration::from_millis(500);
 
 /// The settings that a successor gets at the moment at which it takes over.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 pub struct TakeOver {
     /// The container that is replaced.

@@ -17,7 +17,6 @@ use crate::container_store::Record;
 use crate::error::{Error, Result};
 
 /// The ID ranges of a pod's user namespace.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdMappings {
     /// The ranges of users.

@@ -28,7 +28,6 @@ const FILE: &str = "dns-holder.pid";
 const HOLD_TIME: Duration = Duration::from_secs(20);
 
 /// Starts a holder for the sockets of an engine that is about to stop, and waits until it has them.
-#[doc(hidden)]
 pub fn hold_sockets(program: &Path, exec_root: &Path, engine_pid: u32) -> Result<()> {
     let file = file_in(exec_root);
     if held::is_running(&file) {
@@ -51,7 +50,6 @@ pub fn hold_sockets(program: &Path, exec_root: &Path, engine_pid: u32) -> Result
 
 /// `isopod dns-holder PID` is the holder. It closes its standard output when it has the sockets, or
 /// writes an error there. `isopod dns-holder PID EXEC_ROOT` starts one, for a package's script.
-#[doc(hidden)]
 pub fn holder_main(arguments: Vec<OsString>) -> i32 {
     let pid = arguments.get(1).and_then(|pid| pid.to_str()?.parse::<u32>().ok());
     let outcome = match (pid, arguments.get(2..)) {
@@ -80,7 +78,6 @@ fn hold(engine_pid: u32) -> io::Result<()> {
 }
 
 /// The sockets of the previous engine, by their inode numbers. Dropping this closes the unclaimed.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct HeldSockets(HashMap<u64, OwnedFd>);
 

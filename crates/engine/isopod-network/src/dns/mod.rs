@@ -10,7 +10,6 @@ mod server;
 mod sockets;
 
 pub use answer::{Answer, Names, answer};
-#[doc(hidden)]
 pub use handover::{HeldSockets, hold_sockets, holder_main};
 pub use isopod_dns_server::failure;
 pub use server::{Resolver, Upstream};

@@ -33,7 +33,6 @@ pub trait Upstream: Names + Send + Sync + 'static {
     }
 
     /// Returns the subnet addresses that stand for those in cluster DNS.
-    #[doc(hidden)]
     fn translation(&self) -> Option<Arc<Translation>> {
         None
     }

@@ -34,13 +34,11 @@ impl Sockets {
     }
 
     /// Like [`Self::open`], and adds Docker's iptables rules for a container that may rewrite them.
-    #[doc(hidden)]
     pub fn open_with_iptables(namespace: &Namespace) -> Result<Self> {
         Self::bind(namespace, true, None)
     }
 
     /// Like the other two, but continues with the previous engine's sockets if they were held.
-    #[doc(hidden)]
     pub fn reopen(
         namespace: &Namespace,
         has_iptables: bool,

@@ -15,9 +15,7 @@ use crate::error::ImageError;
 use crate::layer::decompress;
 
 /// A compression that layers can be written in, with its level.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LayerEncoding {
     /// A plain tar archive.
     Plain,
@@ -60,7 +58,6 @@ impl LayerEncoding {
 impl Transaction {
     /// Encodes layers, given with their diff IDs, on all processors. The results have OCI's media
     /// types and the order of `layers`.
-    #[doc(hidden)]
     pub fn encode_layers(
         &self,
         layers: &[(&Descriptor, &Digest)],

@@ -32,7 +32,6 @@ impl Images {
 
     /// Like [`Self::save`], without the files of each image's `omitted_layers` lowest layers. Only
     /// an engine that has those can load the archive.
-    #[doc(hidden)]
     pub fn save_above(
         &self,
         items: &[SaveItem],
@@ -94,7 +93,6 @@ impl Images {
     }
 
     /// Lists the documents and layers of an image that the store has.
-    #[doc(hidden)]
     pub fn blobs_of(&self, image: &Image) -> Result<Vec<Descriptor>, ImageError> {
         self.documents().reachable(&image.target.digest.to_string(), &image.target)
     }

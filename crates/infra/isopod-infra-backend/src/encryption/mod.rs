@@ -46,13 +46,11 @@ impl Encryption {
     }
 
     /// Like [`Encryption::from_block`], for several blocks of which the later override the earlier.
-    #[doc(hidden)]
     pub fn from_blocks(bodies: &[Body], target: &str, scope: &dyn Scope) -> Result<Self> {
         Ok(Self { methods: config::methods(bodies, target, scope)?, invalid: None })
     }
 
     /// Returns an encryption that fails with `error` when it is used.
-    #[doc(hidden)]
     pub fn invalid(error: &Diagnostic) -> Self {
         Self {
             methods: Vec::new(),

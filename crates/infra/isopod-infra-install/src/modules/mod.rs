@@ -232,7 +232,6 @@ impl<'a> ModuleInstaller<'a> {
     }
 
     /// Copies the files of a module into `target`, for `init -from-module`.
-    #[doc(hidden)]
     pub fn copy_module(&self, source: &str, target: &Path) -> Result<(), InstallError> {
         let staging = tempfile::tempdir()?;
         let package = staging.path().join("package");

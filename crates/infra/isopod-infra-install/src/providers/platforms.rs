@@ -22,7 +22,6 @@ fn failed(source: &ProviderSource, platform: &str, why: &InstallError) -> Diagno
 
 impl ProviderInstaller<'_> {
     /// Returns a provider's lock entry with the checksums of its packages for these platforms.
-    #[doc(hidden)]
     pub fn lock(
         &self,
         source: &ProviderSource,
@@ -63,7 +62,6 @@ impl ProviderInstaller<'_> {
     }
 
     /// Downloads a package into a directory that serves as a filesystem mirror and as a network mirror.
-    #[doc(hidden)]
     pub fn mirror(
         &self,
         source: &ProviderSource,

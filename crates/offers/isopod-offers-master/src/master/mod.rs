@@ -45,7 +45,6 @@ pub struct Master {
 
 impl Master {
     /// The paths of [`Self::endpoint`].
-    #[doc(hidden)]
     pub const ENDPOINTS: [&str; 13] = views::ENDPOINTS;
 
     /// Returns an empty master. `seed` must be random, since IDs derive from it.
@@ -59,7 +58,6 @@ impl Master {
     }
 
     /// Puts the tasks that name no network on that of their node, as Mesos does.
-    #[doc(hidden)]
     pub fn prefer_host_network(&mut self) {
         self.prefers_host_network = true;
     }
@@ -126,7 +124,6 @@ impl Master {
     }
 
     /// Answers a GET of one of [`Self::ENDPOINTS`]. The caller may read the state.
-    #[doc(hidden)]
     pub fn endpoint(
         &mut self,
         path: &str,
@@ -137,7 +134,6 @@ impl Master {
     }
 
     /// Answers a question about an agent.
-    #[doc(hidden)]
     pub fn agent_query(
         &mut self,
         name: &str,

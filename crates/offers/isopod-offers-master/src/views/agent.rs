@@ -21,7 +21,6 @@ use crate::workloads::Workload;
 use crate::{Refusal, User};
 
 /// A question about one agent.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 #[allow(missing_docs, reason = "`Get` names a call of the agent API, and the others an endpoint")]
@@ -44,7 +43,6 @@ pub enum AgentQuery {
 }
 
 /// The caller of an agent's API, which decides whose frameworks it sees.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Viewer {
     /// It sees all.

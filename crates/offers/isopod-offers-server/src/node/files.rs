@@ -21,7 +21,6 @@ const STREAM_MODE: u32 = 0o100_644;
 const ENTRIES_MAX: usize = 100_000;
 
 /// The directories in which the node agent keeps its pods.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct PodDirectories {
     /// The kubelet's root directory, such as `/var/lib/kubelet`.

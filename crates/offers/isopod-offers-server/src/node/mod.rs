@@ -56,7 +56,6 @@ pub async fn run_node(client: Client, options: NodeOptions) -> Infallible {
 }
 
 /// The same as [`run_node`]. With the directories, it also serves the files of sandboxes.
-#[doc(hidden)]
 pub async fn run_node_with(
     client: Client,
     options: NodeOptions,

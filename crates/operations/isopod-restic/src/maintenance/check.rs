@@ -19,7 +19,6 @@ const MAX_NAMED_FILES: usize = 20;
 
 /// The damage in a repository.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Damage {
     /// A message for each pack and index file that is missing or damaged.
     pub files: Vec<String>,
@@ -31,7 +30,6 @@ pub struct Damage {
 
 /// A snapshot that cannot be restored whole.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct DamagedSnapshot {
     /// The snapshot.
     pub snapshot: Snapshot,

@@ -18,7 +18,6 @@ use crate::{Error, Reader, Result, local};
 
 /// The relation of local files to a snapshot's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Difference {
     /// There is nothing, or an empty directory.
     Vacant,

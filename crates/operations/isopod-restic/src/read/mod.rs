@@ -36,7 +36,6 @@ pub struct Reader<'a> {
 
 /// A file or a directory in a snapshot.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Entry {
     /// Its absolute path in the snapshot.
     pub path: PathBuf,
@@ -65,7 +64,6 @@ impl<'a> Reader<'a> {
 
     /// Starts a snapshot as [`Repository::writer`] does, without loading the index again. The lock
     /// must be older than this reader, or a prune may have deleted what the index names.
-    #[doc(hidden)]
     pub fn into_writer<'b>(self, lock: &'b Lock, parent: Option<&Snapshot>) -> Result<Writer<'b>> {
         Writer::new(self.repository, lock, parent, self.trees.blobs.index)
     }

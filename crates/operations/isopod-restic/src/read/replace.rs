@@ -105,7 +105,6 @@ impl Stage {
     }
 
     /// Returns whether the target holds anything but directories and stages.
-    #[doc(hidden)]
     pub fn would_replace_files(&self) -> Result<bool> {
         has_files(&self.target).map_err(Error::file("read", &self.target))
     }

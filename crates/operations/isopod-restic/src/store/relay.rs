@@ -94,7 +94,6 @@ impl Repository {
     }
 
     /// Like [`Repository::lend`], with a function that answers [`Relay::ask`].
-    #[doc(hidden)]
     pub fn lend_and_answer(
         &self,
         input: impl BufRead,
@@ -213,7 +212,6 @@ impl Relay {
     }
 
     /// Sends the lender a short message, and returns its answer. Other requests wait meanwhile.
-    #[doc(hidden)]
     pub fn ask(&self, message: String) -> io::Result<Vec<u8>> {
         self.store.call(&Request::Ask { message }, &[]).map(Vec::from)
     }

@@ -23,7 +23,6 @@ const MIN_SAMPLE_BYTES: u64 = 16 << 20;
 
 /// The expected work of a pause.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct PauseEstimate {
     /// Its duration.
     pub time: Duration,

@@ -9,7 +9,6 @@ pub type Opener = Box<dyn FnOnce() -> io::Result<Box<dyn Read + Send>> + Send>;
 pub(super) type Filter = Box<dyn Fn(&Path) -> bool + Send>;
 
 /// The content of a [`Part`].
-#[non_exhaustive]
 pub enum Content {
     /// A local file or tree.
     Files(PathBuf),
@@ -31,7 +30,6 @@ pub struct Part {
 
 /// The outcome of reading a [`Part`].
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Report {
     /// Whether anything of the part is in the snapshot.
     pub is_stored: bool,

@@ -19,7 +19,6 @@ pub struct RulesetError {
 
 /// The fault of a line. Each variant's message says what it is.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 #[allow(missing_docs)]
 pub enum ParseError {
     #[error(transparent)]

@@ -32,7 +32,6 @@ pub struct Level {
 
 /// The two places that a level comes from.
 #[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
 pub struct Levels {
     /// The level of the daemon's flags or configuration file.
     configured: LevelFilter,
@@ -68,7 +67,6 @@ impl Level {
     }
 
     /// Overrides the configured level, or with `None` returns to it.
-    #[doc(hidden)]
     pub fn set_requested(&self, level: Option<LevelFilter>) {
         let mut levels = lock(&self.levels);
         let before = levels.effective();
@@ -92,7 +90,6 @@ impl Level {
 
     /// Follows `isopod log-level`, from now on. This starts a thread, so a process calls it once it
     /// has entered its namespaces.
-    #[doc(hidden)]
     pub fn follow_requests(&self) {
         let file = request::file();
         {
@@ -123,7 +120,6 @@ impl Level {
 }
 
 /// Returns a receiver of this process's levels, for a child that cannot read the request itself.
-#[doc(hidden)]
 #[must_use]
 pub fn watch_levels() -> watch::Receiver<Levels> {
     PUBLISHED.subscribe()
@@ -131,13 +127,11 @@ pub fn watch_levels() -> watch::Receiver<Levels> {
 
 /// Gives a child this process's configured level, for [`inherited_level`]. A request is left out,
 /// since the child follows that itself, and must be able to return from it.
-#[doc(hidden)]
 pub fn pass_level_to(child: &mut Command) {
     child.env(LEVEL_VARIABLE, PUBLISHED.borrow().configured.to_string());
 }
 
 /// Returns the level that the parent has passed on, or else `info`.
-#[doc(hidden)]
 #[must_use]
 pub fn inherited_level() -> LevelFilter {
     let name = std::env::var(LEVEL_VARIABLE).unwrap_or_default();

@@ -24,18 +24,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
 pub use certificate_options::CertificateOptions;
-#[doc(hidden)]
 pub use dns::DnsProvider;
 pub use options::{AcmeOptions, ExternalAccount, FLAGS, OptionsError};
 pub use private::is_local_name;
-#[doc(hidden)]
 pub use schedule::{Demand, Retry, run};
-#[doc(hidden)]
 pub use source::wildcard_of;
 pub use state::State;
-#[doc(hidden)]
 pub use turn::Outcome;
 
 use crate::{Cause, Certificate, Challenge};
@@ -86,7 +81,6 @@ pub trait Store: Send {
     }
     /// Returns a future that ends once every proxy answers a challenge. A store may wait here
     /// instead of in [`Self::present_in`], so that other names can use it meanwhile.
-    #[doc(hidden)]
     fn propagation(
         &mut self,
         _challenge: Challenge,
@@ -103,7 +97,6 @@ pub trait Store: Send {
 
 /// A certificate that the issuer got.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Issued {
     /// The URL of the ACME directory, `private`, or `supplied` for a copy of the user's wildcard.
     pub issuer: String,
@@ -113,7 +106,6 @@ pub struct Issued {
 
 /// The result of one pass.
 #[derive(Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Report {
     /// The hosts that got a new certificate.
     pub issued: Vec<String>,

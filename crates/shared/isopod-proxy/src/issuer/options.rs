@@ -28,7 +28,6 @@ pub const FLAGS: &[Flag] = &[
 
 /// The settings of ACME.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AcmeOptions {
     /// The URL of the CA's directory.
     pub directory: String,
@@ -76,7 +75,6 @@ pub(super) enum ChallengeChoice {
 
 /// A mistake in the flags.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum OptionsError {
     /// A flag has no effect without the server.
     #[error("--{0} needs --acme-server")]

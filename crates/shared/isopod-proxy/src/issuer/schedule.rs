@@ -22,7 +22,6 @@ const STORE_RETRY_S: i64 = 10;
 
 /// The work of the issuer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Demand {
     /// The hosts that need certificates.
     pub hosts: Hosts,
@@ -35,7 +34,6 @@ pub struct Demand {
 
 /// The user's request to order a host at once, as far as the CA's limits allow.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Retry {
     /// Whether a certificate that is not due is replaced too.
     pub replaces: bool,

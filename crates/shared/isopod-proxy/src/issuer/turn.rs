@@ -24,7 +24,6 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The result of a name's turn.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Outcome {
     /// Whether it has got a new certificate.
     pub is_issued: bool,

@@ -12,13 +12,11 @@ use std::net::IpAddr;
 use isopod_netfilter::Subnet;
 
 pub use options::RouteOptions;
-#[doc(hidden)]
 pub use service::{KeyError, RouteSpec, domain, path_key, service_routes};
 pub use traefik::{Definition, MiddlewareError, Resolved, resolve_middlewares};
 
 /// A setting that cannot be honoured.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum SettingError {
     /// The name is unknown.
     #[error("it is not supported")]

@@ -25,15 +25,12 @@ const OFF: &str = "off";
 
 /// The options that the engine and the cluster share.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct RouteOptions {
     /// Whether a certificate is obtained for the host automatically.
     pub has_automatic_tls: bool,
     /// The source of that certificate.
-    #[doc(hidden)]
     pub certificate: CertificateOptions,
     /// The projects that may have other paths of the host, if this route's project owns it.
-    #[doc(hidden)]
     pub guests: Vec<String>,
     /// Whether HTTP is redirected to HTTPS. If unset, a route with automatic TLS redirects.
     redirects: Option<bool>,
@@ -166,7 +163,6 @@ impl RouteOptions {
 
     /// Returns the targets of a release's health probe for a route with this path, or `None` if the
     /// probe is off.
-    #[doc(hidden)]
     pub fn probe_targets(&self, path: &str) -> Option<ProbeTargets> {
         self.health_path.targets(path, self.strips_prefix)
     }

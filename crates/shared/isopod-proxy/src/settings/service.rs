@@ -20,7 +20,6 @@ const FOR_REDIRECTS: [&str; 6] =
 
 /// One route of a service.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct RouteSpec {
     /// Its name among the service's routes. That of the first is empty.
     pub name: String,
@@ -43,7 +42,6 @@ pub struct RouteSpec {
 /// A key that cannot be honoured.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key}: {error}")]
-#[non_exhaustive]
 pub struct KeyError {
     /// The key as it was written.
     pub key: String,

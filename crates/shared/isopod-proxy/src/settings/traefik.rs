@@ -27,7 +27,6 @@ pub type Definition = BTreeMap<String, String>;
 
 /// The steps that a list of names stands for.
 #[derive(Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Resolved {
     /// The steps.
     pub middlewares: Vec<Middleware>,
@@ -37,7 +36,6 @@ pub struct Resolved {
 
 /// A middleware that cannot be honoured.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum MiddlewareError {
     /// Its definition is missing.
     #[error("middleware {name}: {reason}")]

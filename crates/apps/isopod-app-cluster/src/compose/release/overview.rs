@@ -24,7 +24,6 @@ const CONCURRENT_APPLICATIONS: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The applications of a cluster.
-#[non_exhaustive]
 pub struct Overview {
     /// Each one's record, or the reason why that cannot be read.
     pub records: Vec<Result<Application, String>>,
@@ -40,7 +39,6 @@ pub struct Overview {
 
 /// The judgement of one service.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct WorkloadVerdict {
     /// The namespace of its workload.
     pub namespace: String,

@@ -23,14 +23,11 @@ use crate::tls::Subject;
 use crate::{ApiError, Result};
 
 /// The collection with a record for each name that has joined.
-#[doc(hidden)]
 pub const NODE_PASSWORDS: &str = "isopod-node-passwords";
 /// The alternative name in the certificates that a server signs for its own node. A machine that
 /// has the CA's key cannot be locked out.
-#[doc(hidden)]
 pub const SERVER_NODE_MARK: &str = "server.node.isopod.invalid";
 /// The collection with a record for each joined name whose Node has ever been deleted.
-#[doc(hidden)]
 pub const NODE_EPOCHS: &str = "isopod-node-epochs";
 
 const EPOCH_KEY: &str = "isopod.io/node-epoch";

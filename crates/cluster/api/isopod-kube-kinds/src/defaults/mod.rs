@@ -32,7 +32,6 @@ impl Resource {
     }
 
     /// Completes the pod-level resources of a defaulted pod that no API server prepares.
-    #[doc(hidden)]
     pub fn default_pod_resources(&self, pod: &mut Value) {
         pod_resources(&mut pod["spec"]);
     }

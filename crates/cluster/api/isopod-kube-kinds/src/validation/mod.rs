@@ -51,7 +51,6 @@ use cursor::Cursor;
 pub(crate) use devices::{allocated_devices, device_id};
 
 /// Validates the conversion webhook of a CustomResourceDefinition, by the rules of other webhooks.
-#[doc(hidden)]
 pub fn validate_conversion_webhook(definition: &Value) -> Vec<FieldError> {
     let errors = RefCell::default();
     admission::conversion_webhook(&Cursor::new(definition, &errors).get("spec.conversion"));

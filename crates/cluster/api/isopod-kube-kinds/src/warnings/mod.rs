@@ -102,7 +102,6 @@ fn has_path(value: &Value, path: &str) -> bool {
 impl Resource {
     /// Returns the warnings for a new object before [`Self::prepare_create`] has changed it. They
     /// are sent even if the object turns out to be invalid.
-    #[doc(hidden)]
     pub fn early_warnings(&self, new: &Value) -> Vec<String> {
         if self.kind == "Pod" { pod::app_armor(&Place::root(new)) } else { Vec::new() }
     }
@@ -148,7 +147,6 @@ impl Resource {
     }
 
     /// Returns the warnings for a valid write to the status.
-    #[doc(hidden)]
     pub fn status_warnings(&self, new: &Value) -> Vec<String> {
         let root = Place::root(new);
         let ips = match self.kind {

@@ -30,7 +30,6 @@ type Result<T> = std::result::Result<T, CaError>;
 
 /// A failure to follow or change the CA.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CaError {
     /// The record is not understood.
     #[error("the rotation of the CA was recorded by a newer isopod; upgrade this one")]

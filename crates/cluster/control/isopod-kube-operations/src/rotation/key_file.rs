@@ -19,7 +19,6 @@ pub type KeyBytes = [u8; 32];
 
 /// A failure to read the file.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum KeyFileError {
     /// It cannot be opened.
     #[error(transparent)]

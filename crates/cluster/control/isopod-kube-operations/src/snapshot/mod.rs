@@ -2,7 +2,6 @@
 
 pub mod format;
 mod restore;
-#[doc(hidden)]
 pub mod s3;
 
 use std::fs::{self, File};
@@ -161,7 +160,6 @@ impl Snapshots {
     }
 
     /// Like [`Self::save_on_schedule`], and passes each new snapshot to `then`.
-    #[doc(hidden)]
     pub async fn save_on_schedule_then<F: Future<Output = ()>>(
         &self,
         backend: &dyn Backend,
@@ -276,7 +274,6 @@ fn sort(all: &mut [Summary]) {
 ///
 /// Those from the future stay and do not count. After the clock has been ahead, they would
 /// otherwise displace every new one.
-#[doc(hidden)]
 pub fn surplus<'a>(
     all: &'a [Summary],
     prefix: &str,

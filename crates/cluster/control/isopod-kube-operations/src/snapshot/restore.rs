@@ -45,7 +45,6 @@ impl Restore {
     }
 
     /// Like [`Self::prepare`], from a stream. `path` names it in errors.
-    #[doc(hidden)]
     pub fn prepare_from(
         input: &mut dyn Read,
         path: &Path,

@@ -240,7 +240,6 @@ impl<'a> Driver<'a> {
     }
 
     /// Sets the order in which a node's pods stop before its reboot.
-    #[doc(hidden)]
     pub fn set_stop_order(&mut self, order: StopOrder) {
         self.stop_order = order;
     }

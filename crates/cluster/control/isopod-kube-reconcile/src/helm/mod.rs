@@ -40,7 +40,6 @@ const DIGEST: &str = "helmcharts.helm.cattle.io/configHash";
 
 /// The settings of the Helm controller.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct HelmOptions {
     /// The image of a chart without `jobImage`.
     pub job_image: String,

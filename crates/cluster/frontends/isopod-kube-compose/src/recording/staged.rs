@@ -11,14 +11,12 @@ use super::Files;
 
 impl Files {
     /// Returns the files of a stage. A path that the stage lacks is read from this machine.
-    #[doc(hidden)]
     #[must_use]
     pub fn staged_in(stage: &Path) -> Self {
         Self { stage: Some(stage.to_owned()), ..Self::default() }
     }
 
     /// Returns the place of a path in a stage. `..` is dropped, so the result stays within it.
-    #[doc(hidden)]
     #[must_use]
     pub fn staged_path(stage: &Path, path: &Path) -> PathBuf {
         let names = path.components().filter(|part| matches!(part, Component::Normal(_)));
@@ -29,7 +27,6 @@ impl Files {
     ///
     /// # Errors
     /// A content is missing, or a file cannot be written.
-    #[doc(hidden)]
     pub fn write_below(&self, stage: &Path) -> io::Result<()> {
         let write = |path: &Path, bytes: &[u8], mode: u32| {
             let path = Self::staged_path(stage, path);

@@ -102,7 +102,6 @@ impl Orders {
     }
 
     /// Returns [`Self::failure`] for each host that has one.
-    #[doc(hidden)]
     pub fn into_failures(self) -> BTreeMap<String, String> {
         self.failures
     }

@@ -24,7 +24,6 @@ use crate::table::{key, suffix};
 use crate::{Element, Node, Plan, TCP, UDP};
 use model::PolicyRule;
 pub use model::{Policy, Warning};
-#[doc(hidden)]
 pub use proxy::{ProxyPlacement, ProxyReach, Verdict};
 use select::{Peers, Port};
 pub use views::{NamespaceView, PodView};
@@ -39,7 +38,6 @@ const NEIGHBOUR_DISCOVERY: (u8, u8) = (133, 136);
 
 /// The objects that a plan is made from.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Snapshot {
     /// All NetworkPolicies.
     pub policies: Vec<Arc<Policy>>,
@@ -94,7 +92,6 @@ impl Snapshot {
 ///
 /// As the API defines it, a pod is isolated on a side once any policy selects it for that side, and
 /// the rules of all such policies add up. No rule denies, so their order does not matter.
-#[doc(hidden)]
 pub fn plan_with_proxy(cluster: &Snapshot, placement: &ProxyPlacement) -> Plan {
     let index = select::Index::new(cluster);
     let local = Vec::from_iter(index.local_pods().flat_map(PodView::addresses));

@@ -34,7 +34,6 @@ pub struct Policy {
 
 /// A part of a policy that is not enforced as written, to be reported as an Event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Warning {
     /// The Event's reason.
     pub reason: &'static str,

@@ -183,19 +183,15 @@ pub struct VolumeAtPath {
 }
 
 /// Values of [`VolumeUsage::unit`].
-#[doc(hidden)]
 pub const UNIT_BYTES: i32 = 1;
-#[doc(hidden)]
 pub const UNIT_INODES: i32 = 2;
 
-#[doc(hidden)]
 #[derive(Clone, Message)]
 pub struct VolumeStats {
     #[prost(message, repeated, tag = "1")]
     pub usage: Vec<VolumeUsage>,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Message)]
 pub struct VolumeUsage {
     #[prost(int64, tag = "1")]
@@ -208,7 +204,6 @@ pub struct VolumeUsage {
     pub unit: i32,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Message)]
 #[prost(skip_debug)]
 pub struct NodeExpandVolume {
@@ -226,7 +221,6 @@ pub struct NodeExpandVolume {
     pub secrets: Strings,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Message)]
 pub struct CapacityRange {
     #[prost(int64, tag = "1")]

@@ -39,7 +39,6 @@ impl Record {
     }
 
     /// Like [`Self::list`], but fails on an IO error.
-    #[doc(hidden)]
     pub fn try_list(pod: &PodDirectory) -> Result<Vec<Self>, Error> {
         let directories = crate::directory::entries(&pod.volume("csi", ""))?;
         directories.into_iter().filter_map(|directory| Self::read(directory).transpose()).collect()
@@ -73,7 +72,6 @@ impl Record {
     }
 
     /// Writes the record of a volume that is not published yet, unless the pod has one already.
-    #[doc(hidden)]
     pub fn create(&self, is_block: bool) -> Result<(), Error> {
         if crate::directory::exists(&self.directory.join(FILE))? {
             return Ok(());
@@ -89,13 +87,11 @@ impl Record {
 
     /// Returns whether the volume must be unpublished before the record goes. If the mark cannot be
     /// inspected, the answer is yes, which is safe because `NodeUnpublishVolume` is idempotent.
-    #[doc(hidden)]
     pub fn may_be_published(&self) -> bool {
         !self.directory.join(UNPUBLISHED_MARK).exists()
     }
 
     /// Notes durably that `NodePublishVolume` is about to be called.
-    #[doc(hidden)]
     pub fn mark_published(&self) -> Result<(), Error> {
         let mark = self.directory.join(UNPUBLISHED_MARK);
         // A mark that stayed by mistake would keep the volume from ever being unpublished.
@@ -107,13 +103,11 @@ impl Record {
     }
 
     /// Notes that nothing is published.
-    #[doc(hidden)]
     pub fn mark_unpublished(&self) -> Result<(), Error> {
         Ok(files::replace(&self.directory.join(UNPUBLISHED_MARK), b"", 0o600)?)
     }
 
     /// Removes the target, unless the driver has left files or a mount there.
-    #[doc(hidden)]
     pub fn remove_target(&self) -> Result<(), Error> {
         let target = self.target();
         let removed = match fs::symlink_metadata(&target) {

@@ -20,14 +20,12 @@ pub(crate) const DEFAULT_DIRECTORIES: [&str; 2] = ["/etc/cdi", "/var/run/cdi"];
 
 impl DeviceMapping {
     /// Returns the mapping for a CDI device.
-    #[doc(hidden)]
     #[must_use]
     pub fn cdi(name: String) -> Self {
         Self { path_on_host: name, ..Self::default() }
     }
 
     /// Returns the qualified name, if this is a CDI device and not a path.
-    #[doc(hidden)]
     #[must_use]
     pub fn cdi_name(&self) -> Option<&str> {
         Some(self.path_on_host.as_str()).filter(|name| is_cdi_name(name))

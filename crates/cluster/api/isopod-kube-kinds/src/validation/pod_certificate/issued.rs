@@ -18,7 +18,6 @@ impl Resource {
     /// Checks that a newly issued pod certificate starts within five minutes of `now_s`.
     ///
     /// This is the only rule that needs a clock. Call it after [`Self::validate`].
-    #[doc(hidden)]
     pub fn validate_issue_time(
         &self,
         new: &Value,

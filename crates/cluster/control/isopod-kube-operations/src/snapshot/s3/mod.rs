@@ -23,7 +23,6 @@ const PARALLEL_READS: usize = 8;
 
 /// A failure to use S3.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum S3Error {
     /// A setting is missing or wrong. Its value is left out, since it may be secret.
     #[error("{PREFIX}{name} must be {expected}")]
