@@ -3,7 +3,7 @@
 //! version, and files that survive a crash.
 //!
 //! This crate knows nothing of containers, images or protocols, and does no IO but
-//! [`files`], a look at [`user_places`] and the random bytes of [`id`].
+//! [`files`], [`text::read`], a look at [`user_places`] and the random bytes of [`id`].
 //!
 //! ```
 //! let digest = isopod_base::Digest::sha256(b"hello");
@@ -22,6 +22,7 @@ pub mod path;
 pub mod percent;
 mod quote;
 pub mod signals;
+pub mod text;
 pub mod times;
 pub mod ulimit;
 pub mod units;
