@@ -60,10 +60,10 @@ pub struct Profile {
 }
 
 impl Profile {
-    fn of(request: &Request, organization: Option<&str>) -> Self {
+    fn of(request: &Request) -> Self {
         Self {
             name: request.name.clone(),
-            organization: organization.map(str::to_owned),
+            organization: None,
             purposes: vec![request.purpose],
             names: request.names.clone(),
             lifetime: days(request.days),
@@ -155,17 +155,7 @@ impl Authority {
 
     /// Signs a certificate with a new key.
     pub fn issue(&self, request: &Request, now: Timestamp) -> Result<Issued, CertificateError> {
-        self.issue_profile(&Profile::of(request, None), now)
-    }
-
-    /// Like [`Self::issue`], with an organization in the subject. Kubernetes reads it as a group.
-    pub fn issue_in_organization(
-        &self,
-        request: &Request,
-        organization: &str,
-        now: Timestamp,
-    ) -> Result<Issued, CertificateError> {
-        self.issue_profile(&Profile::of(request, Some(organization)), now)
+        self.issue_profile(&Profile::of(request), now)
     }
 
     /// Signs a certificate of a profile, with a new key.
@@ -199,7 +189,7 @@ impl Authority {
         now: Timestamp,
     ) -> Result<String, CertificateError> {
         let key = read_key(key_path)?;
-        self.sign(&Profile::of(request, None), &key, now)
+        self.sign(&Profile::of(request), &key, now)
     }
 
     fn sign(

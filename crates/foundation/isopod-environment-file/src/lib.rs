@@ -1,5 +1,4 @@
-//! Parses the files of `EnvironmentFile=`, in the syntax of systemd.exec(5). It does no IO, and its
-//! items are plumbing between isopod's crates.
+//! Parses the files of `EnvironmentFile=`, in the syntax of systemd.exec(5). It does no IO.
 //!
 //! ```
 //! use isopod_environment_file::{Content, parse};

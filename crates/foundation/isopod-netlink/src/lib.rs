@@ -92,20 +92,6 @@ impl Socket {
         Ok(Self { fd })
     }
 
-    /// Waits for news; whether any is of this kind. More news than can be remembered are taken
-    /// for it.
-    pub fn hears(&self, kind: u16) -> io::Result<bool> {
-        let mut buffer = vec![0; 1 << 16];
-        match rustix::net::recv(&self.fd, &mut buffer, RecvFlags::empty()) {
-            Ok((_, length)) => {
-                Ok(Reader::new(&buffer[..length]).any(|message| message.kind == kind))
-            }
-            Err(rustix::io::Errno::NOBUFS) => Ok(true),
-            Err(rustix::io::Errno::AGAIN | rustix::io::Errno::INTR) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
-    }
-
     fn send(&self, bytes: &[u8]) -> io::Result<()> {
         let kernel = SocketAddrNetlink::new(0, 0);
         let sent = rustix::net::sendto(&self.fd, bytes, SendFlags::empty(), &kernel)?;

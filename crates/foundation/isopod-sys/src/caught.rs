@@ -129,20 +129,6 @@ pub fn kill(target: i32, signal: i32) -> io::Result<()> {
     }
 }
 
-/// Ends this process by a signal's default action, so that whoever waits sees why.
-pub fn die_by(signal: i32) -> ! {
-    // SAFETY: the default action runs no code of ours; the set is initialised by the calls.
-    unsafe {
-        libc::signal(signal, libc::SIG_DFL);
-        let mut set: libc::sigset_t = std::mem::zeroed();
-        libc::sigemptyset(&raw mut set);
-        libc::sigaddset(&raw mut set, signal);
-        libc::sigprocmask(libc::SIG_UNBLOCK, &raw const set, std::ptr::null_mut());
-        libc::raise(signal);
-        libc::_exit(128 + signal)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::fd::AsFd as _;

@@ -47,11 +47,3 @@ pub fn load_filter(program: &[u8], flags: u32) -> io::Result<Option<OwnedFd>> {
         thread => Err(io::Error::other(format!("thread {thread} could not take over the filter"))),
     }
 }
-
-/// Whether the kernel knows the seccomp action (`SECCOMP_RET_*`).
-#[must_use]
-pub fn action_available(action: u32) -> bool {
-    const SECCOMP_GET_ACTION_AVAIL: libc::c_uint = 2;
-    // SAFETY: the kernel reads one integer.
-    unsafe { libc::syscall(libc::SYS_seccomp, SECCOMP_GET_ACTION_AVAIL, 0, &raw const action) == 0 }
-}

@@ -34,7 +34,7 @@ pub(super) fn is_flow_indicator(c: char) -> bool {
 
 impl<'a> Cursor<'a> {
     pub(super) fn new(text: &'a str) -> Result<Self> {
-        let rest = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let rest = isopod_base::text::without_bom(text);
         let start = Self { rest, position: Position { line: 1, column: 1 } };
         let forbidden = |c: char| c < ' ' && c != '\t' && !is_break(c);
         let Some(control) = rest.chars().find(|c| forbidden(*c)) else { return Ok(start) };
