@@ -32,6 +32,22 @@ pub fn lookup(host: &str) -> Result<Vec<IpAddr>, Failure> {
     Err(failure)
 }
 
+/// The socket addresses of `HOST:PORT` or `[ADDRESS]:PORT`, in the order in which to try them.
+/// It replaces `to_socket_addrs`.
+pub fn lookup_with_port(authority: &str) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(address) = authority.parse() {
+        return Ok(vec![address]);
+    }
+    let parts = authority.rsplit_once(':').map(|(host, port)| (host, port.parse()));
+    let Some((host, Ok(port))) = parts else {
+        let message = format!("address {authority}: expected HOST:PORT");
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
+    };
+    let addresses =
+        lookup(host).map_err(|failure| io::Error::other(format!("lookup {host}: {failure}")))?;
+    Ok(addresses.into_iter().map(|address| SocketAddr::new(address, port)).collect())
+}
+
 /// Hosts and ports of a service such as `_http._tcp.example.org` (RFC 2782), preferred ones first.
 pub fn services(name: &str) -> Result<Vec<(String, u16)>, Failure> {
     Settings::of_system().services(name)
@@ -174,6 +190,15 @@ fn by_tcp(server: SocketAddr, query: &Query, timeout: Duration) -> io::Result<Ve
 mod tests {
     use super::*;
     use crate::message::tests::answer_to;
+
+    #[test]
+    fn a_host_and_its_port_are_split() {
+        let first = |text| lookup_with_port(text).map(|all| all[0]).map_err(|it| it.to_string());
+        assert_eq!(first("[::1]:80"), Ok("[::1]:80".parse().unwrap()));
+        assert!(first("localhost:80").is_ok_and(|it| it.ip().is_loopback() && it.port() == 80));
+        assert_eq!(first("a.invalid:80").unwrap_err(), "lookup a.invalid: no such host");
+        assert_eq!(first("localhost").unwrap_err(), "address localhost: expected HOST:PORT");
+    }
 
     #[test]
     fn asks_a_server() {

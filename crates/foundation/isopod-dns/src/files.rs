@@ -1,13 +1,16 @@
 //! hosts(5) and resolv.conf(5).
 
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::path::Path;
 use std::time::Duration;
+
+use rustix::net::{AddressFamily, SocketFlags, SocketType, netdevice, socket_with};
 
 use crate::MAX_ADDRESSES;
 
 const MAX_FILE_BYTES: u64 = 4 << 20;
+const PORT: u16 = 53;
 const MAX_SERVERS: usize = 3;
 const MAX_SEARCH: usize = 6;
 
@@ -33,6 +36,26 @@ pub fn known_name(address: IpAddr) -> Option<String> {
     lines
         .find_map(|mut words| (words.next()?.parse() == Ok(address)).then(|| words.next())?)
         .map(str::to_owned)
+}
+
+/// Parses the address of a name server. A link-local one needs its zone, which is an interface's
+/// name or index, as in `fe80::1%eth0` (RFC 4007). Returns `None` if there is no such interface.
+#[must_use]
+pub fn name_server(text: &str) -> Option<SocketAddr> {
+    let Some((address, zone)) = text.split_once('%') else {
+        return Some(SocketAddr::new(text.parse().ok()?, PORT));
+    };
+    let address: Ipv6Addr = address.parse().ok()?;
+    let scope = match address.is_unicast_link_local() {
+        true => zone.parse().ok().or_else(|| interface_index(zone))?,
+        false => 0,
+    };
+    Some(SocketAddrV6::new(address, PORT, 0, scope).into())
+}
+
+fn interface_index(name: &str) -> Option<u32> {
+    let socket = socket_with(AddressFamily::INET6, SocketType::DGRAM, SocketFlags::CLOEXEC, None);
+    netdevice::name_to_index(socket.ok()?, name).ok()
 }
 
 fn words(line: &str) -> std::str::SplitWhitespace<'_> {
@@ -96,12 +119,7 @@ impl Settings {
             let line = line.split(['#', ';']).next().unwrap_or_default();
             let mut words = line.split_whitespace();
             match words.next() {
-                Some("nameserver") => {
-                    let address = words.next().map(|word| word.split('%').next().unwrap_or(word));
-                    if let Some(address) = address.and_then(|word| word.parse::<IpAddr>().ok()) {
-                        settings.servers.push(SocketAddr::new(address, 53));
-                    }
-                }
+                Some("nameserver") => settings.servers.extend(words.next().and_then(name_server)),
                 Some("search" | "domain") => {
                     settings.search = words
                         .map(|w| w.trim_end_matches('.').to_owned())
@@ -114,7 +132,7 @@ impl Settings {
         }
         settings.servers.truncate(MAX_SERVERS);
         if settings.servers.is_empty() {
-            settings.servers.push(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), 53));
+            settings.servers.push(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), PORT));
         }
         settings
     }
@@ -150,12 +168,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_link_local_server_keeps_its_zone() {
+        for (text, expected) in [
+            ("192.0.2.1", Some("192.0.2.1:53")),
+            ("fe80::1%lo", Some("[fe80::1%1]:53")),
+            ("fe80::1%7", Some("[fe80::1%7]:53")),
+            ("fe80::1%absent0", None),
+            ("2001:db8::1%absent0", Some("[2001:db8::1]:53")),
+        ] {
+            assert_eq!(name_server(text).map(|it| it.to_string()).as_deref(), expected, "{text}");
+        }
+    }
+
+    #[test]
     fn reads_system_files() {
         let hosts = "127.0.0.1 localhost # x\n::1 localhost ip6\n10.0.0.9 Reg.example reg\nbad";
         assert_eq!(from_hosts(hosts, "reg.EXAMPLE").len(), 1);
         assert_eq!(from_hosts(hosts, "localhost").len(), 2);
         let settings = Settings::parse(
-            "nameserver 10.0.0.1\nnameserver fe80::1%eth0\nsearch a.example b.example.\noptions ndots:2 timeout:1 attempts:9 rotate\n",
+            "nameserver 10.0.0.1\nnameserver fe80::1%lo\nsearch a.example b.example.\noptions ndots:2 timeout:1 attempts:9 rotate\n",
         );
         assert_eq!(settings.servers.len(), 2);
         assert_eq!((settings.ndots, settings.attempts), (2, 5));

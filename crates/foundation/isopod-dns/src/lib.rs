@@ -13,8 +13,8 @@ mod client;
 mod files;
 mod message;
 
-pub use client::{ask, lookup, name_of, services};
-pub use files::{Settings, known_address, known_name};
+pub use client::{ask, lookup, lookup_with_port, name_of, services};
+pub use files::{Settings, known_address, known_name, name_server};
 pub use message::{Answer, Data, Query, Record, Records, addresses, kinds, reverse_name};
 
 /// How many addresses of a name are kept.
