@@ -21,6 +21,7 @@ pub mod descriptor;
 pub mod execute;
 pub mod interfaces;
 pub mod keyring;
+pub mod nss;
 pub mod resources;
 pub mod rooted;
 pub mod scheduling;
