@@ -171,8 +171,17 @@ impl Batch {
 
     /// Adds a rule at the end of a chain.
     pub fn add_rule(&mut self, chain: &str, rule: &Rule) {
+        self.rule_message(netlink::CREATE | netlink::APPEND, chain, rule);
+    }
+
+    /// Adds a rule at the start of a chain.
+    pub fn insert_rule(&mut self, chain: &str, rule: &Rule) {
+        self.rule_message(netlink::CREATE, chain, rule);
+    }
+
+    fn rule_message(&mut self, flags: u16, chain: &str, rule: &Rule) {
         let table = self.table.clone();
-        self.message(NEW_RULE, netlink::CREATE | netlink::APPEND, |w| {
+        self.message(NEW_RULE, flags, |w| {
             w.put_text(1, &table);
             w.put_text(2, chain);
             rule.write(w);

@@ -16,6 +16,7 @@
 
 mod batch;
 pub mod conntrack;
+pub mod input;
 mod rule;
 pub mod ruleset;
 mod subnet;

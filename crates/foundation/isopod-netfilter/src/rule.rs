@@ -263,13 +263,22 @@ impl Rule {
         self.meta(key, Register::FIRST).compare(Register::FIRST, operator, &padded(name))
     }
 
+    /// From or to an interface in this group of interfaces.
+    pub fn in_group(self, direction: Direction, group: u32) -> Self {
+        self.compare_group(direction, EQUAL, group)
+    }
+
     /// From or to an interface that is not in this group of interfaces.
     pub fn outside_group(self, direction: Direction, group: u32) -> Self {
+        self.compare_group(direction, NOT_EQUAL, group)
+    }
+
+    fn compare_group(self, direction: Direction, operator: u32, group: u32) -> Self {
         let key = match direction {
             Direction::Source => META_IIFGROUP,
             Direction::Destination => META_OIFGROUP,
         };
-        self.meta(key, Register::FIRST).compare(Register::FIRST, NOT_EQUAL, &group.to_ne_bytes())
+        self.meta(key, Register::FIRST).compare(Register::FIRST, operator, &group.to_ne_bytes())
     }
 
     /// With an address in a network, after `family`.
@@ -496,6 +505,42 @@ impl Rule {
     /// Changes the source to the address of the interface that the packet leaves by.
     pub fn masquerade(self) -> Self {
         self.expression("masq", |_| {})
+    }
+
+    /// Lowers the segment size that a TCP handshake announces to what the packet's route carries:
+    /// `tcp flags syn tcp option maxseg size set rt mtu`.
+    pub fn clamp_mss(self) -> Self {
+        const TCP_FLAGS_OFFSET: u32 = 13;
+        const TCP_SYN: u8 = 0x02;
+        const TCPOPT_MAXSEG: u8 = 2;
+        const NFT_RT_TCPMSS: u32 = 3;
+        const NFT_BYTEORDER_HTON: u32 = 1;
+        const NFT_EXTHDR_OP_TCPOPT: u32 = 1;
+
+        let register = Register::FIRST;
+        self.protocol(libc::IPPROTO_TCP as u8)
+            .payload(TRANSPORT_HEADER, TCP_FLAGS_OFFSET, 1, register)
+            .mask(register, &[TCP_SYN])
+            .compare(register, NOT_EQUAL, &[0])
+            .expression("rt", |w| {
+                w.put_be32(1, register.0);
+                w.put_be32(2, NFT_RT_TCPMSS);
+            })
+            .expression("byteorder", |w| {
+                w.put_be32(1, register.0);
+                w.put_be32(2, register.0);
+                w.put_be32(3, NFT_BYTEORDER_HTON);
+                w.put_be32(4, 2);
+                w.put_be32(5, 2);
+            })
+            // The size is the two bytes after the option's kind and length.
+            .expression("exthdr", |w| {
+                w.put_be32(7, register.0);
+                w.put(2, &[TCPOPT_MAXSEG]);
+                w.put_be32(3, 2);
+                w.put_be32(4, 2);
+                w.put_be32(6, NFT_EXTHDR_OP_TCPOPT);
+            })
     }
 
     /// Lets it pass this table.

@@ -39,6 +39,8 @@ pub struct Chain {
     pub name: String,
     /// Whether it is a base chain on the forward hook.
     pub is_forward: bool,
+    /// Whether it is a base chain on the input hook.
+    pub is_input: bool,
     /// Whether its policy is `drop`.
     pub drops_by_default: bool,
 }
@@ -88,12 +90,18 @@ impl StoredRule {
         Some(text(&self.message[start..]))
     }
 
+    /// Returns the name and the attributes of each expression.
+    pub(crate) fn expressions(&self) -> impl Iterator<Item = (String, &[u8])> {
+        let list = Attributes::find(&self.message, HEADER_LENGTH, NFTA_RULE_EXPRESSIONS);
+        Attributes::after(list.unwrap_or_default(), 0).map(|(_, expression)| {
+            let find = |kind| Attributes::find(expression, 0, kind).unwrap_or_default();
+            (text(find(NFTA_EXPR_NAME)), find(NFTA_EXPR_DATA))
+        })
+    }
+
     /// Returns the rule's action if it has one and no condition.
     pub fn catch_all(&self) -> Option<CatchAll> {
-        let expressions = Attributes::find(&self.message, HEADER_LENGTH, NFTA_RULE_EXPRESSIONS)?;
-        for (_, expression) in Attributes::after(expressions, 0) {
-            let name = text(Attributes::find(expression, 0, NFTA_EXPR_NAME)?);
-            let data = Attributes::find(expression, 0, NFTA_EXPR_DATA).unwrap_or_default();
+        for (name, data) in self.expressions() {
             let extension = || Attributes::find(data, 0, NFTA_XT_NAME).map(text);
             match name.as_str() {
                 "counter" | "log" => {}
@@ -135,6 +143,7 @@ fn read_chain(message: &[u8]) -> Option<Chain> {
         table: text(find(NFTA_CHAIN_TABLE)?),
         name: text(find(NFTA_CHAIN_NAME)?),
         is_forward: hook.and_then(be32) == Some(Hook::Forward as u32),
+        is_input: hook.and_then(be32) == Some(Hook::Input as u32),
         drops_by_default: find(NFTA_CHAIN_POLICY).and_then(be32) == Some(NF_DROP),
     })
 }
@@ -158,6 +167,16 @@ pub fn rules(family: u8, table: &str, chain: Option<&str>) -> Result<Vec<StoredR
 
 /// Lists the keys of a set, each with its data if the set is a map.
 pub fn elements(family: u8, table: &str, set: &str) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    let value = |element: &[u8], kind| {
+        let nested = Attributes::find(element, 0, kind).unwrap_or_default();
+        Attributes::find(nested, 0, 1).unwrap_or_default().to_vec()
+    };
+    let elements = stored_elements(family, table, set)?;
+    Ok(elements.iter().map(|element| (value(element, 1), value(element, 2))).collect())
+}
+
+/// Lists the attributes of each element of a set.
+pub(crate) fn stored_elements(family: u8, table: &str, set: &str) -> Result<Vec<Vec<u8>>> {
     const NFTA_SET_ELEM_LIST_ELEMENTS: u16 = 3;
     let mut request = Writer::default();
     request.message((SUBSYSTEM << 8) | NFT_MSG_GETSETELEM, netlink::DUMP, |w| {
@@ -165,22 +184,18 @@ pub fn elements(family: u8, table: &str, set: &str) -> Result<Vec<(Vec<u8>, Vec<
         w.put_text(1, table);
         w.put_text(2, set);
     });
-    let value = |element: &[u8], kind| {
-        let nested = Attributes::find(element, 0, kind).unwrap_or_default();
-        Attributes::find(nested, 0, 1).unwrap_or_default().to_vec()
-    };
     let messages = dump(&request, "list the elements of an nftables set")?;
     let lists = messages.iter().filter_map(|message| {
         Attributes::find(message, HEADER_LENGTH, NFTA_SET_ELEM_LIST_ELEMENTS)
     });
     let elements = lists.flat_map(|list| Attributes::after(list, 0));
-    Ok(elements.map(|(_, element)| (value(element, 1), value(element, 2))).collect())
+    Ok(elements.map(|(_, element)| element.to_vec()).collect())
 }
 
 fn dump(request: &Writer, action: &str) -> Result<Vec<Vec<u8>>> {
     crate::open()?.dump(request).map_err(Error::during(action))
 }
 
-fn be32(value: &[u8]) -> Option<u32> {
+pub(crate) fn be32(value: &[u8]) -> Option<u32> {
     value.try_into().ok().map(u32::from_be_bytes)
 }
