@@ -146,7 +146,7 @@ fn length(value: &Value) -> Result<Value, String> {
     Ok(Value::Int(match value {
         Value::Text(text) => text.len(),
         Value::List(items) => items.len(),
-        Value::Map(members) => members.len(),
+        Value::Map(_) => value.sorted_members().len(),
         Value::Null => 0,
         other => return Err(format!("len of type {}", other.type_name())),
     } as i64))
@@ -221,7 +221,7 @@ fn print(values: &[Value]) -> String {
 
 fn number(value: &Value) -> Option<f64> {
     match value {
-        Value::Int(number) => Some(*number as f64),
+        Value::Int(number) | Value::Duration(number) => Some(*number as f64),
         Value::Uint(number) => Some(*number as f64),
         Value::Float(number) => Some(*number),
         _ => None,
@@ -357,6 +357,7 @@ fn verb_text(verb: char, value: &Value, precision: Option<usize>) -> String {
         ('v', Value::Float(number)) if precision.is_some() => {
             format!("{number:.*}", precision.unwrap_or_default())
         }
+        ('d', Value::Duration(nanos)) => nanos.to_string(),
         ('s' | 'v', value) => cut(value.to_string()),
         ('q', Value::Text(text)) => format!("{text:?}"),
         ('x' | 'X', Value::Int(number)) if verb == 'x' => format!("{number:x}"),

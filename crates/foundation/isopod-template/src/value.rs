@@ -1,7 +1,9 @@
 //! Values that templates look at: JSON documents whose members keep their order, and columns.
 
 use std::fmt;
+use std::time::Duration;
 
+use isopod_base::units::go_duration;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::ser::{Serialize, SerializeMap, SerializeSeq, Serializer};
 
@@ -26,6 +28,10 @@ pub enum Value {
     Map(Vec<(String, Value)>),
     /// A method with one argument that picks a member: `{{.Label "maintainer"}}`.
     Lookup(Vec<(String, Value)>),
+    /// Go's `time.Duration`: it prints as `1m30s`, and is a number of nanoseconds in JSON.
+    Duration(i64),
+    /// A member that Go's type has and its JSON lacks. A template reaches it only by its name.
+    Omitted(Box<Value>),
 }
 
 impl Value {
@@ -39,12 +45,13 @@ impl Value {
     pub fn member(&self, name: &str) -> Option<&Value> {
         let Self::Map(members) = self else { return None };
         let find = |name: &str| members.iter().find(|(key, _)| key == name).map(|(_, value)| value);
-        find(name).or_else(|| match name {
+        let found = find(name).or_else(|| match name {
             "ID" => find("Id"),
             "Id" => find("ID"),
             // Events and some others have small initials where Go's types have capitals.
             _ => find(&small_initial(name)?),
-        })
+        })?;
+        Some(if let Self::Omitted(value) = found { value } else { found })
     }
 
     /// Returns whether `if`, `and` and `or` treat the value as true.
@@ -52,7 +59,8 @@ impl Value {
         match self {
             Self::Null => false,
             Self::Bool(on) => *on,
-            Self::Int(number) => *number != 0,
+            Self::Int(number) | Self::Duration(number) => *number != 0,
+            Self::Omitted(value) => value.is_true(),
             Self::Uint(number) => *number != 0,
             Self::Float(number) => *number != 0.0,
             Self::Text(text) => !text.is_empty(),
@@ -67,6 +75,8 @@ impl Value {
             Self::Null => "nil",
             Self::Bool(_) => "bool",
             Self::Int(_) => "int",
+            Self::Duration(_) => "time.Duration",
+            Self::Omitted(value) => value.type_name(),
             Self::Uint(_) => "uint64",
             Self::Float(_) => "float64",
             Self::Text(_) => "string",
@@ -78,8 +88,8 @@ impl Value {
     /// Members sorted by name, as Go walks maps.
     pub fn sorted_members(&self) -> Vec<(&str, &Value)> {
         let Self::Map(members) = self else { return vec![] };
-        let mut members: Vec<_> =
-            members.iter().map(|(key, value)| (key.as_str(), value)).collect();
+        let shown = members.iter().filter(|(_, value)| !matches!(value, Self::Omitted(_)));
+        let mut members: Vec<_> = shown.map(|(key, value)| (key.as_str(), value)).collect();
         members.sort_by_key(|(key, _)| *key);
         members
     }
@@ -138,6 +148,11 @@ impl fmt::Display for Value {
                 f.write_str("]")
             }
             Self::Lookup(_) => f.write_str("<no value>"),
+            Self::Duration(nanos) => {
+                let sign = if *nanos < 0 { "-" } else { "" };
+                write!(f, "{sign}{}", go_duration(Duration::from_nanos(nanos.unsigned_abs())))
+            }
+            Self::Omitted(value) => value.fmt(f),
         }
     }
 }
@@ -162,7 +177,7 @@ impl Serialize for Value {
         match self {
             Self::Null => serializer.serialize_unit(),
             Self::Bool(on) => serializer.serialize_bool(*on),
-            Self::Int(number) => serializer.serialize_i64(*number),
+            Self::Int(number) | Self::Duration(number) => serializer.serialize_i64(*number),
             Self::Uint(number) => serializer.serialize_u64(*number),
             Self::Float(number) => serializer.serialize_f64(*number),
             Self::Text(text) => serializer.serialize_str(text),
@@ -172,7 +187,7 @@ impl Serialize for Value {
                 list.end()
             }
             Self::Map(members) => {
-                let shown = |value: &Value| !matches!(value, Value::Lookup(_));
+                let shown = |value: &Value| !matches!(value, Value::Lookup(_) | Value::Omitted(_));
                 let mut map = serializer.serialize_map(None)?;
                 for (key, value) in members.iter().filter(|(_, value)| shown(value)) {
                     map.serialize_entry(key, value)?;
@@ -180,6 +195,7 @@ impl Serialize for Value {
                 map.end()
             }
             Self::Lookup(_) => serializer.serialize_unit(),
+            Self::Omitted(value) => value.serialize(serializer),
         }
     }
 }
