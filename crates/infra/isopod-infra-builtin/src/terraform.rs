@@ -10,7 +10,7 @@ use isopod_infra_model::{
     AttributeSchema as Attribute, ChangeRequest, Function, Mode, Object, Provider, ProviderSchema,
     Reply, Schema, Snapshot, State, random_uuid,
 };
-use isopod_infra_values::{Marks, Step, Type, Value, json, quote};
+use isopod_infra_values::{Step, Type, Value, json, quote};
 
 use crate::{Schemas, with};
 
@@ -92,14 +92,10 @@ impl TerraformProvider {
             )
         })?;
         let mut outputs = config.get("defaults").attributes().cloned().unwrap_or_default();
-        for (name, output) in
-            State::parse(&String::from_utf8_lossy(&self.encryption.open(bytes)?.0))?.outputs
-        {
-            outputs.insert(
-                name,
-                output.value.marked(if output.sensitive { Marks::SENSITIVE } else { Marks::NONE }),
-            );
-        }
+        let (plain, _) = self.encryption.open(bytes)?;
+        let text = isopod_base::text::decode(&plain)
+            .map_err(|error| Diagnostic::error("Error loading state", error.to_string()))?;
+        outputs.extend(State::parse_outputs(&text)?);
         Ok(with(config, [("outputs", Value::Object(outputs.into()))]))
     }
 }

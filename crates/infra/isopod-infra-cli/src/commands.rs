@@ -53,6 +53,11 @@ const PLANNING: &[Flag] = &[
     boolean("concise", ' ', "Do not print progress"),
 ];
 const APPROVE: &[Flag] = &[boolean("auto-approve", ' ', "Do not ask for confirmation")];
+const FORGET: &[Flag] = &[boolean(
+    "suppress-forget-errors",
+    ' ',
+    "Exit with 0 although a destroy leaves objects with destroy = false",
+)];
 const DRY_RUN: &[Flag] = &[boolean("dry-run", ' ', "Only print what would be done")];
 const INIT: &[Flag] = &[
     switch_on("backend", ' ', "Set up the backend"),
@@ -176,7 +181,7 @@ pub(crate) static ALL: &[Entry] = &[
             "[OPTIONS] [PLAN]",
             "Create, update and destroy objects to match the configuration",
             Operands::AtMost(1),
-            &[APPROVE, PLANNING, STATE, STATE_OUT, LOCK, OUTPUT, JSON],
+            &[APPROVE, FORGET, PLANNING, STATE, STATE_OUT, LOCK, OUTPUT, JSON],
             |s, _| run::apply(s, false),
         )
     },
@@ -185,7 +190,7 @@ pub(crate) static ALL: &[Entry] = &[
         "[OPTIONS]",
         "Destroy all objects in the state",
         Operands::None,
-        &[APPROVE, PLANNING, STATE, STATE_OUT, LOCK, OUTPUT, JSON],
+        &[APPROVE, FORGET, PLANNING, STATE, STATE_OUT, LOCK, OUTPUT, JSON],
         |s, _| run::apply(s, true),
     ),
     command(

@@ -10,8 +10,8 @@ use isopod_infra_engine::{Context, Event, Operation};
 use isopod_infra_install::InstalledModules;
 use isopod_infra_language::Diagnostic;
 use isopod_infra_model::{
-    Action, Address, Change, LANGUAGE_VERSION, Mode, ObjectId, Plan, PlanMode, PlanOptions, State,
-    Target,
+    Action, Address, Change, LANGUAGE_VERSION, Mode, ObjectId, Plan, PlanMode, PlanOptions, Reason,
+    State, Target,
 };
 use isopod_infra_render::{Counts, outputs_json};
 use serde_json::json;
@@ -266,6 +266,8 @@ impl Run {
     fn execute(&mut self, plan: Plan) -> Outcome<Counts> {
         let session = &self.session;
         let prior = plan.prior_state.clone();
+        let survivors =
+            survivors_error(&plan).filter(|_| !session.flags.on("suppress-forget-errors"));
         let counts = Mutex::new(Counts { add: 0, change: 0, remove: 0, ..Counts::of(&plan) });
         let progress = |id: &ObjectId, event: Event<'_>| {
             match event {
@@ -285,6 +287,7 @@ impl Run {
             })??;
         self.state = state;
         session.ui.check(diagnostics)?;
+        session.ui.check(Vec::from_iter(survivors))?;
         Ok(*lock(&counts))
     }
 
@@ -374,6 +377,29 @@ impl Run {
     }
 }
 
+/// Returns the error of a destroy that leaves objects with `destroy = false`. Scripts take a
+/// destroy's success to mean that nothing is left to pay for.
+fn survivors_error(plan: &Plan) -> Option<Diagnostic> {
+    const KEPT: [Reason; 2] = [
+        Reason::ForgotBecauseLifecycleDestroyInConfig,
+        Reason::ForgotBecauseLifecycleDestroyInState,
+    ];
+
+    let is_kept = |change: &&Change| change.reason.is_some_and(|reason| KEPT.contains(&reason));
+    let kept = Vec::from_iter(plan.changes.iter().filter(is_kept).map(|it| it.id.to_string()));
+    if plan.options.mode != PlanMode::Destroy || kept.is_empty() {
+        return None;
+    }
+    Some(Diagnostic::error(
+        "Destroy was successful but left behind forgotten instances",
+        format!(
+            "These objects have lifecycle.destroy = false, so they still exist but are no longer \
+             managed: {}. To exit with 0 in this case, add -suppress-forget-errors.",
+            kept.join(", ")
+        ),
+    ))
+}
+
 /// Reads the addresses of `-FLAG`, and those in the files of `-FLAG-file`, one to a line.
 fn read_targets(session: &Session, flag: &str) -> Outcome<Vec<Target>> {
     let mut targets =
@@ -395,7 +421,7 @@ fn action_name(action: Action) -> &'static str {
         Action::Create => "create",
         Action::Read => "read",
         Action::Update => "update",
-        Action::DeleteThenCreate | Action::CreateThenDelete => "replace",
+        Action::DeleteThenCreate | Action::CreateThenDelete | Action::ForgetThenCreate => "replace",
         Action::Delete => "delete",
         Action::Forget => "remove",
     }

@@ -114,7 +114,7 @@ impl Ui {
             let (word, tail) = rest.split_at(rest.find(' ').unwrap_or(rest.len()));
             let colour = match word {
                 "+" => 32,
-                "-" | "-/+" | "+/-" => 31,
+                "-" | "-/+" | "+/-" | "./+" => 31,
                 "~" => 33,
                 "<=" => 36,
                 "Plan:" => 1,

@@ -73,6 +73,8 @@ pub struct ResourceBlock {
     pub depends_on: Vec<Traversal>,
     pub create_before_destroy: bool,
     pub prevent_destroy: Option<Expr>,
+    /// With `false`, objects are forgotten instead of destroyed.
+    pub destroy: bool,
     /// `all` is the empty path.
     pub ignore_changes: Vec<Path>,
     pub replace_triggered_by: Vec<Expr>,
@@ -448,6 +450,7 @@ impl ResourceBlock {
             depends_on: list(&mut body, "depends_on", traversal)?,
             create_before_destroy: flag(lifecycle, "create_before_destroy")?.unwrap_or(false),
             prevent_destroy: lifecycle.take("prevent_destroy"),
+            destroy: destroys(lifecycle)?,
             ignore_changes: lifecycle
                 .take("ignore_changes")
                 .map_or(Ok(Vec::new()), |expr| ignored_paths(&expr))?,
@@ -458,6 +461,18 @@ impl ResourceBlock {
             body: unescaped(body)?,
         };
         lifecycle.finish().map(|()| decoded)
+    }
+}
+
+/// Reads `destroy`. Unlike other flags it may not be null, which would pass for "destroy".
+fn destroys(lifecycle: &mut Body) -> Result<bool> {
+    let Some(expr) = lifecycle.take("destroy") else { return Ok(true) };
+    match evaluate(&expr, &Constants) {
+        Ok(Value::Bool(destroy)) => Ok(destroy),
+        _ => Err(expr.span.error(
+            "Invalid lifecycle destroy expression",
+            "The destroy argument must be the constant true or false.",
+        )),
     }
 }
 

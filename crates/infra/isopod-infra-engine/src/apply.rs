@@ -176,6 +176,7 @@ impl Walk<'_> {
             Some(Arc::new(Object {
                 dependencies: self.dependencies_to_record(node),
                 create_before_destroy: self.creates_first.contains(&id.address),
+                skip_destroy: !block.destroy,
                 tainted,
                 other: old
                     .as_ref()
@@ -230,7 +231,7 @@ impl Walk<'_> {
         // With `create_before_destroy`, the old object must stay unless a new one has deposed it.
         let replacement_missing = change.action == Action::CreateThenDelete && id.deposed.is_none();
         let Some(stored) = self.stored(id).filter(|_| !replacement_missing) else { return Ok(()) };
-        if change.action == Action::Forget || id.address.resource.mode == Mode::Data {
+        if change.action.forgets() || id.address.resource.mode == Mode::Data {
             return self.store(vec![(id.clone(), None)], false);
         }
 

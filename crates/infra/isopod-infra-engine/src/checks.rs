@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use isopod_infra_config::Condition;
 use isopod_infra_language::{Scope, describe_references, evaluate_as};
-use isopod_infra_model::{CheckResult, CheckStatus, Diagnostics, PlanMode};
+use isopod_infra_model::{CheckResult, CheckStatus, CheckedObject, Diagnostics, PlanMode};
 use isopod_infra_values::{Marks, Type, Value};
-use serde_json::json;
 
 use crate::graph::Item;
 use crate::lock;
@@ -100,12 +99,10 @@ impl Walk<'_> {
                 objects: Some(
                     objects
                         .iter()
-                        .map(|(address, (status, messages))| {
-                            let mut object = json!({"object_addr": address, "status": status});
-                            if !messages.is_empty() {
-                                object["failure_messages"] = json!(messages);
-                            }
-                            object
+                        .map(|(address, (status, messages))| CheckedObject {
+                            object_addr: address.clone(),
+                            status: *status,
+                            failure_messages: messages.clone(),
                         })
                         .collect(),
                 ),

@@ -246,7 +246,8 @@ impl Walk<'_> {
 /// Tells whether a change updates, replaces or deletes a managed object.
 fn is_disruptive(change: &Change) -> bool {
     change.id.address.resource.mode == Mode::Managed
-        && (matches!(change.action, Action::Update | Action::Delete) || change.action.is_replace())
+        && (matches!(change.action, Action::Update | Action::Delete | Action::ForgetThenCreate)
+            || change.action.is_replace())
 }
 
 fn block_name(address: &Address) -> String {

@@ -266,12 +266,16 @@ impl Orphans<'_> {
         else {
             return Ok(());
         };
-        // As in OpenTofu the last block decides, so one can make an exception from an earlier one.
-        let action = if walk
-            .removed_blocks(address)
-            .last()
-            .is_some_and(|(_, removed)| !removed.destroy)
-        {
+        let block = node.and_then(|node| match walk.graph.nodes[node].item {
+            Item::Resource(block) => Some(block),
+            _ => None,
+        });
+        let kept_because = if block.is_some_and(|block| !block.destroy) {
+            Some(Reason::ForgotBecauseLifecycleDestroyInConfig)
+        } else {
+            stored.skip_destroy.then_some(Reason::ForgotBecauseLifecycleDestroyInState)
+        };
+        let action = if !self.may_destroy(address, kept_because.is_some()) {
             walk.report(Diagnostic::warning(
                 "Resource going to be removed from the state",
                 format!("After this plan is applied, {id} is no longer managed. To manage it again, import it."),
@@ -292,12 +296,9 @@ impl Orphans<'_> {
             };
             private = walk.accept(handle.provider.plan(request), id, None)?.object.private;
         }
-        let block = node.and_then(|node| match walk.graph.nodes[node].item {
-            Item::Resource(block) => Some(block),
-            _ => None,
-        });
         let reason = (walk.options.mode == PlanMode::Normal && id.deposed.is_none())
             .then(|| self.reason(address, block.map(|block| &block.repetition)));
+        let reason = kept_because.filter(|_| action == Action::Forget).or(reason);
         // The refresh before a destroy has settled the moves.
         let is_settled = walk.options.mode == PlanMode::Destroy && walk.refreshes_before_destroy;
         let change = Change {
@@ -307,12 +308,26 @@ impl Orphans<'_> {
             ..Change::new(id.clone(), handle.address, action, before, null)
         };
         lock(&walk.changes).insert(id.clone(), change);
-        match (block.filter(|_| id.deposed.is_none()), self.modules.get(&address.module)) {
+        let guard = block.filter(|_| id.deposed.is_none() && action == Action::Delete);
+        match (guard, self.modules.get(&address.module)) {
             (Some(block), Some(module)) => {
                 Ok(check_prevent_destroy(block, id, &ModuleScope(walk, module))?)
             }
             (Some(block), None) => Ok(check_prevent_destroy(block, id, &Constants)?),
             (None, _) => Ok(()),
+        }
+    }
+
+    /// Decides between destroying and forgetting. `is_kept` stands for `destroy = false` in the
+    /// object's block, now or when it was last applied.
+    fn may_destroy(&self, address: &Address, is_kept: bool) -> bool {
+        // As in OpenTofu the last block decides, so one can make an exception from an earlier one.
+        match self.walk.removed_blocks(address).last() {
+            // OpenTofu's `destroy` does not read `removed` blocks, so it spares a kept object.
+            Some(_) if is_kept && self.walk.options.mode == PlanMode::Destroy => false,
+            // A `removed` block is a later decision than the lifecycle that it replaces.
+            Some((_, removed)) => removed.destroy,
+            None => !is_kept,
         }
     }
 

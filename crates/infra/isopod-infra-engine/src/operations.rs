@@ -163,7 +163,7 @@ impl Context<'_> {
             for (name, value) in
                 refreshed.iter().filter(|(_, value)| value.is_wholly_known() && !value.is_null())
             {
-                plan.prior_state.outputs.insert(name.clone(), stored_output(value));
+                plan.prior_state.outputs.insert(name.clone(), self.stored_output(name, value));
             }
         }
         plan.options = options.clone();
@@ -204,7 +204,10 @@ impl Context<'_> {
             ..Walk::new(*self, &graph, Phase::Apply, &plan.options, plan.prior_state)
         };
         for change in changes.values().filter(|change| change.action == Action::Forget) {
-            walk.note_removed(&change.id.address);
+            // With `destroy = false`, a block that is still declared forgets objects too.
+            if graph.node_of(&change.id.address).is_none() {
+                walk.note_removed(&change.id.address);
+            }
         }
         walk.changes = changes.into();
 
@@ -245,7 +248,7 @@ impl Context<'_> {
             if value.is_null() {
                 state.outputs.remove(name);
             } else {
-                state.outputs.insert(name.clone(), stored_output(&value));
+                state.outputs.insert(name.clone(), self.stored_output(name, &value));
             }
         }
         state.outputs.retain(|name, _| {
@@ -278,10 +281,15 @@ impl Context<'_> {
         let entry = |node: &usize| (graph.name(*node), nearest[*node].iter().cloned().collect());
         Ok(graph.resources.values().map(entry).collect())
     }
-}
 
-fn stored_output(value: &Value) -> Output {
-    Output { value: value.deep_unmarked(), sensitive: value.is_sensitive() }
+    fn stored_output(&self, name: &str, value: &Value) -> Output {
+        let block = self.config.module.outputs.get(name);
+        Output {
+            value: value.deep_unmarked(),
+            sensitive: value.is_sensitive(),
+            deprecated: block.and_then(|block| block.deprecated.clone()),
+        }
+    }
 }
 
 impl Walk<'_> {

@@ -214,7 +214,7 @@ impl<'a> Builder<'a> {
         let id = &change.id;
         let Some(object) = state.objects.get(id) else { return };
         let role = match change.action {
-            Action::Forget => Role::Forget,
+            Action::Forget | Action::ForgetThenCreate => Role::Forget,
             // The block may be gone, so the object has to know.
             Action::Delete if object.create_before_destroy => Role::LateDeletion,
             Action::Delete if id.deposed.is_some() => Role::LateDeletion,
@@ -228,7 +228,19 @@ impl<'a> Builder<'a> {
             self.edges.require(task, provider);
         }
         let node = self.graph.node_of(&id.address);
+        // The new object would otherwise depose the old one, which the next plan might destroy.
+        if change.action == Action::ForgetThenCreate
+            && let Some(write) = self.write_to(node, &id.address)
+        {
+            self.edges.require(write, task);
+        }
         self.operations.push(Operation { task, role, change, node });
+    }
+
+    /// Returns the task that writes an instance, if there is one.
+    fn write_to(&self, node: Option<usize>, address: &Address) -> Option<usize> {
+        let group = self.groups_of[node?].get(&address.module)?;
+        self.groups[*group].writes.get(&address.key).copied()
     }
 
     /// Returns the instances whose new objects are stored with `create_before_destroy`.

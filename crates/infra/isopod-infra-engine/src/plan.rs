@@ -165,7 +165,7 @@ impl Walk<'_> {
             None => self.refresh(&id, handle)?,
         };
         let stored = self.stored(&id);
-        self.update_lifecycle(node, &id, true);
+        self.update_lifecycle(node, block, &id, true);
 
         // A destroy plan and a refresh-only plan propose no change here.
         if self.options.mode != PlanMode::Normal {
@@ -193,7 +193,9 @@ impl Walk<'_> {
         let diff = self.diff(block, handle, &id.address, &prior, &config, forced)?;
 
         // Decide on the action, and on the reason to show for it.
-        let replace = if self.create_before_destroy[node] {
+        let replace = if !block.destroy {
+            Action::ForgetThenCreate
+        } else if self.create_before_destroy[node] {
             Action::CreateThenDelete
         } else {
             Action::DeleteThenCreate
@@ -204,7 +206,7 @@ impl Walk<'_> {
         let after = diff.planned.value;
 
         if action == Action::NoOp {
-            self.update_lifecycle(node, &id, false);
+            self.update_lifecycle(node, block, &id, false);
         } else {
             self.note_change(node, &id.address);
         }
@@ -221,17 +223,23 @@ impl Walk<'_> {
         if action.is_replace() {
             check_prevent_destroy(block, &id, scope)?;
         }
-        if action.is_replace() || action == Action::Create {
+        if action.creates() {
             self.plan_provisioners(block, scope, &after)?;
         }
         Ok(after)
     }
 
-    /// Records a block's `create_before_destroy` and dependencies with its object.
+    /// Records a block's `create_before_destroy`, `destroy` and dependencies with its object.
     ///
     /// An object that may change keeps its old dependencies too, because it uses them until then.
     /// As in OpenTofu, it gains the new ones only if it is refreshed.
-    fn update_lifecycle(&self, node: usize, id: &ObjectId, may_change: bool) {
+    fn update_lifecycle(
+        &self,
+        node: usize,
+        block: &ResourceBlock,
+        id: &ObjectId,
+        may_change: bool,
+    ) {
         // The names of all dependencies take quadratic space, and a new object needs none yet.
         if self.stored(id).is_none() {
             return;
@@ -242,6 +250,7 @@ impl Walk<'_> {
         let mut state = lock(&self.state);
         let Some(object) = state.objects.get_mut(id).map(Arc::make_mut) else { return };
         object.create_before_destroy = self.create_before_destroy[node];
+        object.skip_destroy = !block.destroy;
         if !may_change || object.dependencies == configured {
             object.dependencies = configured;
         } else if is_refreshed {
@@ -376,6 +385,7 @@ impl Walk<'_> {
         let object = Object {
             dependencies: stored.dependencies.clone(),
             create_before_destroy: stored.create_before_destroy,
+            skip_destroy: stored.skip_destroy,
             tainted: stored.tainted,
             other: stored.other.clone(),
             ..fresh
@@ -488,7 +498,8 @@ impl Walk<'_> {
                 path.is_empty() || before.equals(after) != Some(true)
             };
             if related.into_iter().any(|(_, change)| {
-                (change.action == Action::Update || change.action.is_replace()) && differs(change)
+                let is_renewed = change.action.creates() && change.action != Action::Create;
+                (change.action == Action::Update || is_renewed) && differs(change)
             }) {
                 return Ok(true);
             }

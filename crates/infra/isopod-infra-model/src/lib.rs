@@ -17,7 +17,8 @@ pub use address::{
     Address, Key, Mode, ModulePath, ProviderAddress, ProviderSource, Resource, Target,
 };
 pub use plan::{
-    Action, Change, CheckResult, CheckStatus, OutputChange, Plan, PlanMode, PlanOptions, Reason,
+    Action, Change, CheckResult, CheckStatus, CheckedObject, OutputChange, Plan, PlanMode,
+    PlanOptions, Reason,
 };
 pub use provider::{
     ChangeRequest, Diagnostics, Function, Problem, Provider, ProviderSchema, Providers,

@@ -73,6 +73,7 @@ pub enum Action {
     CreateThenDelete,
     Delete,
     Forget,
+    ForgetThenCreate,
 }
 
 /// The cause of an action that the difference alone does not explain.
@@ -97,6 +98,8 @@ pub enum Reason {
     ReadBecauseConfigUnknown,
     ReadBecauseDependencyPending,
     ReadBecauseCheckNested,
+    ForgotBecauseLifecycleDestroyInConfig,
+    ForgotBecauseLifecycleDestroyInState,
 }
 
 /// The change to one object.
@@ -148,6 +151,7 @@ pub enum CheckStatus {
 
 /// The outcome of all conditions of one block, in the form of the state file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct CheckResult {
     /// `resource`, `output`, `check` or `var`.
     pub object_kind: String,
@@ -155,14 +159,37 @@ pub struct CheckResult {
     pub config_addr: String,
     /// The worst status of its instances.
     pub status: CheckStatus,
-    /// The instances, with `object_addr`, `status` and `failure_messages`.
-    pub objects: Option<Vec<serde_json::Value>>,
+    /// The instances.
+    pub objects: Option<Vec<CheckedObject>>,
+}
+
+/// The outcome of the conditions of one instance.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CheckedObject {
+    /// The address of the instance.
+    pub object_addr: String,
+    /// The worst status of its conditions.
+    pub status: CheckStatus,
+    /// The messages of the conditions that failed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failure_messages: Vec<String>,
 }
 
 impl Action {
     /// Tells whether the object is destroyed and another created.
     pub fn is_replace(self) -> bool {
         matches!(self, Self::DeleteThenCreate | Self::CreateThenDelete)
+    }
+
+    /// Tells whether a new object is created, whatever becomes of an old one.
+    pub fn creates(self) -> bool {
+        self.is_replace() || matches!(self, Self::Create | Self::ForgetThenCreate)
+    }
+
+    /// Tells whether an object leaves the state without being destroyed.
+    pub fn forgets(self) -> bool {
+        matches!(self, Self::Forget | Self::ForgetThenCreate)
     }
 }
 

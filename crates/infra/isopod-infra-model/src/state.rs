@@ -32,6 +32,8 @@ pub struct Output {
     pub value: Value,
     /// The output is declared sensitive.
     pub sensitive: bool,
+    /// The message of its `deprecated` argument.
+    pub deprecated: Option<String>,
 }
 
 /// The current object of a resource instance, or one that was replaced and awaits destruction.
@@ -60,6 +62,9 @@ pub struct Object {
     pub dependencies: Arc<Vec<String>>,
     /// Its replacement is created before it is destroyed.
     pub create_before_destroy: bool,
+    /// Its block had `destroy = false`, so it is forgotten where another would be destroyed.
+    #[serde(default)]
+    pub skip_destroy: bool,
     /// It is damaged and will be replaced.
     pub tainted: bool,
     /// Fields of the state file that this program does not use, kept as they were.
@@ -77,6 +82,7 @@ impl Object {
             private: snapshot.private.clone(),
             dependencies: Arc::default(),
             create_before_destroy: false,
+            skip_destroy: false,
             tainted: false,
             other: BTreeMap::new(),
         }

@@ -32,6 +32,7 @@ pub(crate) fn symbol(action: Action) -> &'static str {
         Action::CreateThenDelete => "+/-",
         Action::Delete => "  -",
         Action::Forget => "  .",
+        Action::ForgetThenCreate => "./+",
     }
 }
 

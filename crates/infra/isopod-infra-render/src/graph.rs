@@ -73,6 +73,7 @@ pub fn svg(dependencies: &Dependencies, plan: &Plan) -> String {
             (Action::Delete, "#ffd7d5"),
             (Action::DeleteThenCreate, "#ffd8b5"),
             (Action::CreateThenDelete, "#ffd8b5"),
+            (Action::ForgetThenCreate, "#ffd8b5"),
             (Action::Update, "#fff1b3"),
             (Action::Create, "#c9f2d0"),
             (Action::Read, "#cfe7ff"),

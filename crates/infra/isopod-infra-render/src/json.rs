@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use isopod_infra_config::Config;
 use isopod_infra_model::{
-    Action, Address, Change, CheckResult, LANGUAGE_VERSION, Mode, ModulePath, ObjectId, Plan,
-    ProviderAddress, Providers, State,
+    Action, Address, Change, CheckResult, CheckedObject, LANGUAGE_VERSION, Mode, ModulePath,
+    ObjectId, Plan, ProviderAddress, Providers, State,
 };
 use isopod_infra_values::{Step, Value, json as value_text};
 use serde_json::{Map, Value as Json, json};
@@ -85,6 +85,7 @@ fn difference(action: Action, before: &Value, after: &Value) -> Json {
         Action::CreateThenDelete => json!(["create", "delete"]),
         Action::Delete => json!(["delete"]),
         Action::Forget => json!(["forget"]),
+        Action::ForgetThenCreate => json!(["forget", "create"]),
     };
     let mut out = json!({
         "actions": actions, "before": value_json(before), "after_unknown": if after.is_wholly_known() { json!({}) } else { flags(after, |value| !value.is_known()) },
@@ -173,25 +174,15 @@ pub fn state_json(state: &State, providers: &dyn Providers) -> Json {
 }
 
 fn checks_json(checks: &[CheckResult]) -> Json {
-    let instance = |object: &Json| {
+    let instance = |object: &CheckedObject| {
         let mut out =
-            json!({"address": {"to_display": object["object_addr"]}, "status": object["status"]});
-        if let Some(address) =
-            object["object_addr"].as_str().and_then(|text| text.parse::<Address>().ok())
-        {
+            json!({"address": {"to_display": object.object_addr}, "status": object.status});
+        if let Ok(address) = object.object_addr.parse::<Address>() {
             put(&mut out["address"], "module", address.module.to_string());
             put(&mut out["address"], "instance_key", json!(address.key));
         }
-        put(
-            &mut out,
-            "problems",
-            object["failure_messages"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .map(|message| json!({"message": message}))
-                .collect::<Json>(),
-        );
+        let problems = object.failure_messages.iter().map(|message| json!({"message": message}));
+        put(&mut out, "problems", problems.collect::<Json>());
         out
     };
     let block = |check: &CheckResult| {
@@ -277,6 +268,7 @@ pub fn plan_json(plan: &Plan, config: &Config, providers: &dyn Providers) -> Jso
             isopod_infra_model::Output {
                 value: change.after.deep_unmarked(),
                 sensitive: change.after.is_sensitive(),
+                deprecated: None,
             },
         );
     }

@@ -12,13 +12,14 @@ use crate::diff::{Diff, Pair};
 use crate::diff_text::{Style, padded, symbol};
 use crate::schema_of;
 
-const LEGEND: [(Action, &str); 7] = [
+const LEGEND: [(Action, &str); 8] = [
     (Action::Create, "create"),
     (Action::Update, "update in-place (current -> planned)"),
     (Action::Delete, "destroy"),
     (Action::DeleteThenCreate, "destroy and then create replacement"),
     (Action::CreateThenDelete, "create replacement and then destroy"),
     (Action::Read, "read (data resources)"),
+    (Action::ForgetThenCreate, "forget and then create replacement"),
     (Action::Forget, "forget"),
 ];
 
@@ -44,10 +45,10 @@ impl Counts {
         };
         Self {
             import: count(|c| c.import_id.is_some()),
-            add: count(|c| c.action == Action::Create || c.action.is_replace()),
+            add: count(|c| c.action.creates()),
             change: count(|c| c.action == Action::Update),
             remove: count(|c| c.action == Action::Delete || c.action.is_replace()),
-            forget: count(|c| c.action == Action::Forget),
+            forget: count(|c| c.action.forgets()),
         }
     }
 
@@ -281,6 +282,12 @@ fn comments(change: &Change, is_drift: bool) -> Vec<String> {
             (Reason::ReadBecauseCheckNested, _) => {
                 "(config will be reloaded to verify a check block)".into()
             }
+            (Reason::ForgotBecauseLifecycleDestroyInConfig, _) => {
+                "(because lifecycle.destroy = false is set in the configuration)".into()
+            }
+            (Reason::ForgotBecauseLifecycleDestroyInState, _) => {
+                "(because it was last applied with lifecycle.destroy = false)".into()
+            }
             _ if change.action != Action::Delete => return None,
             (Reason::DeleteBecauseNoResourceConfig, _) => {
                 format!("(because {} is not in configuration)", address.resource)
@@ -304,6 +311,9 @@ fn comments(change: &Change, is_drift: bool) -> Vec<String> {
             (_, Key::Name(_)) => "(because resource does not use for_each)".into(),
         })
     }));
+    if change.action == Action::ForgetThenCreate {
+        lines.push("(the old object will not be destroyed: lifecycle.destroy = false)".into());
+    }
     lines.extend(
         id.deposed
             .as_ref()

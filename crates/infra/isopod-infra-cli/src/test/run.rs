@@ -10,7 +10,7 @@ use isopod_infra_language::{
     Bindings, Diagnostic, Expr, Result, Scope, describe_references, evaluate, evaluate_as,
 };
 use isopod_infra_model::{
-    CheckResult, CheckStatus, Diagnostics, PlanMode, PlanOptions, Providers, State,
+    CheckResult, CheckStatus, CheckedObject, Diagnostics, PlanMode, PlanOptions, Providers, State,
 };
 use isopod_infra_values::{Attributes, Name, Type, Value};
 
@@ -316,9 +316,8 @@ fn check(assertion: &Condition, scope: &dyn Scope) -> Result<()> {
     Err(error.with_values(describe_references(condition, scope)))
 }
 
-fn failure_messages(object: &serde_json::Value) -> impl Iterator<Item = &str> {
-    let messages = object["failure_messages"].as_array().into_iter().flatten();
-    messages.filter_map(serde_json::Value::as_str)
+fn failure_messages(object: &CheckedObject) -> impl Iterator<Item = &str> {
+    object.failure_messages.iter().map(String::as_str)
 }
 
 /// Drops the failures that `expect_failures` names, and adds an error for each that did not happen.
@@ -344,7 +343,7 @@ fn unexpected_errors(
     let other_checks = checks.iter().filter(|check| !is_expected(&check.config_addr));
     let other_objects = other_checks
         .flat_map(|check| check.objects.iter().flatten())
-        .filter(|object| !object["object_addr"].as_str().is_some_and(is_expected));
+        .filter(|object| !is_expected(&object.object_addr));
     let other_messages: Vec<&str> = other_objects.flat_map(failure_messages).collect();
 
     // In OpenTofu, a `check` that a plan cannot decide counts as one that fails. After a whole apply,
@@ -364,9 +363,11 @@ fn unexpected_errors(
         }
         let objects =
             checks.iter().filter(|check| check.status == CheckStatus::Fail).flat_map(|check| {
-                check.objects.iter().flatten().filter(|object| {
-                    check.config_addr == address || object["object_addr"] == *address
-                })
+                check
+                    .objects
+                    .iter()
+                    .flatten()
+                    .filter(|object| check.config_addr == address || object.object_addr == address)
             });
         let messages: Vec<&str> = objects.flat_map(failure_messages).collect();
         diagnostics.retain(|diagnostic| {

@@ -217,14 +217,12 @@ impl Builder<'_> {
     fn connect_replacements(&mut self) {
         for deletion in self.operations.iter().filter(|operation| operation.role.is_deletion()) {
             let address = &deletion.change.id.address;
-            let group = deletion.node.and_then(|node| self.groups_of[node].get(&address.module));
-            let write = group.and_then(|group| self.groups[*group].writes.get(&address.key));
-            let Some(write) = write else { continue };
+            let Some(write) = self.write_to(deletion.node, address) else { continue };
 
             let replaces = deletion.change.action.is_replace();
             let strength = if replaces { Strength::Required } else { Strength::Preferred };
             let own = (Gates::of(deletion.task), deletion.role);
-            order(&mut self.edges, own, Gates::of(*write), strength);
+            order(&mut self.edges, own, Gates::of(write), strength);
         }
     }
 }
