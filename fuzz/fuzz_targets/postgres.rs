@@ -1,4 +1,4 @@
-//! PostgreSQL connection strings and server messages: any bytes are parsed or rejected.
+//! PostgreSQL connection strings: any text is parsed or rejected.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| isopod_infra_backend::fuzz_postgres(bytes));
+libfuzzer_sys::fuzz_target!(|text: &str| drop(isopod_infra_backend::parse_connection_string(text)));

@@ -6,8 +6,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// The reason for which a backend or a key provider failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum BackendError {
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum BackendError {
     // The arguments of a block, and the variables that stand for them.
     #[error("{0}")]
     InvalidSetting(&'static str),
@@ -105,6 +107,8 @@ pub(crate) enum BackendError {
     UnexpectedAnswer(&'static str),
     #[error("cannot connect to PostgreSQL at {address}: {}", isopod_base::chain(&**cause))]
     Connect { address: String, cause: Box<Self> },
+    #[error("{0}")]
+    Login(String),
     #[error("{}: {cause}", path.display())]
     File { path: PathBuf, cause: io::Error },
     /// A step of a longer task has failed.
@@ -129,10 +133,6 @@ pub(crate) enum BackendError {
     Tls(#[from] isopod_tls::TlsError),
     #[error(transparent)]
     Query(#[from] crate::pg::QueryError),
-    #[error(transparent)]
-    Handshake(#[from] rustls::Error),
-    #[error(transparent)]
-    ServerName(#[from] rustls::pki_types::InvalidDnsNameError),
     #[error(transparent)]
     Lookup(#[from] isopod_http::LookupError),
     #[error(transparent)]

@@ -1,6 +1,6 @@
 //! State storage: backends, locks, the apply journal and encryption.
 //!
-//! A [`Backend`] keeps bytes and locks for each workspace. A [`Store`] adds all that is common:
+//! A [`Storage`] keeps bytes and locks for each workspace. A [`Store`] adds all that is common:
 //! encryption, serials, history, and recovery from the journal of an interrupted apply.
 //!
 //! ```no_run
@@ -13,7 +13,6 @@
 //! ```
 
 mod azure;
-mod compat;
 mod consul;
 mod encryption;
 mod error;
@@ -41,12 +40,11 @@ use isopod_infra_model::{LANGUAGE_VERSION, random_uuid};
 use isopod_infra_values::Value;
 use serde::{Deserialize, Serialize};
 
-pub use compat::{Backend, Failure};
 pub use encryption::Encryption;
-use error::BackendError;
+pub use error::BackendError;
 pub use journal::ApplyJournal;
-pub use pg::parse_untrusted as fuzz_postgres;
-use storage::Storage;
+pub use pg::{QueryError, parse_connection_string};
+pub use storage::Storage;
 pub use store::Store;
 
 /// The workspace that always exists.
@@ -111,7 +109,7 @@ impl LockInfo {
 }
 
 /// Opens a backend by its type, with the arguments of its block as an object.
-pub fn open(kind: &str, config: &Value) -> Result<Box<dyn Backend>> {
+pub fn open(kind: &str, config: &Value) -> Result<Box<dyn Storage>> {
     let mut settings = settings::Settings::new(config);
     let backend = match kind {
         "local" => local::open(&mut settings),
@@ -133,11 +131,10 @@ pub fn open(kind: &str, config: &Value) -> Result<Box<dyn Backend>> {
             ));
         }
     };
-    let backend = settings.finish().and(backend).map_err(|why| {
+    settings.finish().and(backend).map_err(|why| {
         Diagnostic::error(
             "Invalid backend configuration",
             format!("Cannot use the \"{kind}\" backend: {why}."),
         )
-    })?;
-    Ok(Box::new(compat::BuiltIn(backend)))
+    })
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use crate::{BackendError, LockInfo};
 
 /// A place that keeps the state of each workspace.
-pub(crate) trait Storage: Send + Sync {
+pub trait Storage: Send + Sync {
     /// Returns the stored bytes, if there are any.
     fn get(&self, workspace: &str) -> Result<Option<Vec<u8>>, BackendError>;
 

@@ -15,7 +15,7 @@ use serde_json::json;
 use crate::history::History;
 use crate::journal::{self, ApplyJournal, Recovered};
 use crate::recovery::{FINGERPRINT_LENGTH, JournalFiles, conflicts_warning, in_flight_warning};
-use crate::{Backend, BackendError, DEFAULT_WORKSPACE, Encryption, Failure, LockInfo, local};
+use crate::{BackendError, DEFAULT_WORKSPACE, Encryption, LockInfo, Storage, local};
 
 const INTERRUPT_POLL: Duration = Duration::from_millis(100);
 const LOCK_RETRY: Duration = Duration::from_millis(250);
@@ -25,7 +25,7 @@ const REMOTE_CHECKPOINT: Duration = Duration::from_secs(20);
 /// The state of one workspace. Dropping it releases its lock.
 pub struct Store {
     /// The backend.
-    pub backend: Box<dyn Backend>,
+    pub backend: Box<dyn Storage>,
     /// The file that receives the previous state before the first write.
     pub backup: Option<PathBuf>,
     workspace: String,
@@ -34,7 +34,7 @@ pub struct Store {
     journals: JournalFiles,
     history: History,
     /// The place that the state is read from until it is first written, if that is not `backend`.
-    source: Option<Box<dyn Backend>>,
+    source: Option<Box<dyn Storage>>,
     /// Set when the user interrupts the run.
     interrupted: Option<&'static AtomicBool>,
     /// The file that receives the results of an apply if the backend does not take them.
@@ -59,19 +59,19 @@ struct Unsaved {
 }
 
 /// Returns a short hash of a state's location, which may itself contain secrets.
-fn fingerprint(backend: &dyn Backend, workspace: &str) -> String {
+fn fingerprint(backend: &dyn Storage, workspace: &str) -> String {
     let location = backend.location(workspace).unwrap_or_default();
     Digest::sha256(location.as_bytes()).hex()[..FINGERPRINT_LENGTH].into()
 }
 
-fn failed(summary: &'static str) -> impl Fn(Failure) -> Diagnostic {
-    move |why| Diagnostic::error(summary, isopod_base::chain(&*why).to_string())
+fn failed(summary: &'static str) -> impl Fn(BackendError) -> Diagnostic {
+    move |why| Diagnostic::error(summary, isopod_base::chain(&why).to_string())
 }
 
 impl Store {
     /// Prepares access to a workspace. The journal and history of a remote state go below `data_directory`.
     pub fn new(
-        backend: Box<dyn Backend>,
+        backend: Box<dyn Storage>,
         workspace: &str,
         data_directory: &Path,
         encryption: Encryption,
@@ -109,7 +109,7 @@ impl Store {
     }
 
     /// Reads the state from the default workspace of `source`, which is left unchanged.
-    pub fn read_from(&mut self, source: Box<dyn Backend>) {
+    pub fn read_from(&mut self, source: Box<dyn Storage>) {
         self.fingerprint = fingerprint(&*source, DEFAULT_WORKSPACE);
         self.source = Some(source);
     }
@@ -171,7 +171,7 @@ impl Store {
         if matches!(self.backend.lock(&self.workspace, &probe), Ok(None)) {
             self.backend.unlock(&self.workspace, &probe).map_err(&failed)?;
             let workspace = &self.workspace;
-            return Err(failed(BackendError::NotLocked(workspace.clone()).into()));
+            return Err(failed(BackendError::NotLocked(workspace.clone())));
         }
 
         let info = LockInfo { id: id.into(), ..LockInfo::default() };
@@ -256,13 +256,9 @@ impl Store {
     /// Parses a state file, which may be encrypted. Also tells whether its encryption is the current one.
     pub fn decode(&self, bytes: Vec<u8>) -> Result<(State, bool)> {
         let (plain, current) = self.encryption.open(bytes)?;
-        Ok((
-            State::parse(
-                std::str::from_utf8(&plain)
-                    .map_err(|error| failed("Failed to load state")(error.into()))?,
-            )?,
-            current,
-        ))
+        let text = isopod_base::text::decode(&plain)
+            .map_err(|error| Diagnostic::error("Failed to load state", error.to_string()))?;
+        Ok((State::parse(&text)?, current))
     }
 
     /// Saves a state under the next serial, unless it equals the stored one.
@@ -314,7 +310,7 @@ impl Store {
             self.remember(self.stored.serial, &original);
             if let Some(backup) = &self.backup {
                 local::write_backup(backup, &original)
-                    .map_err(|error| failed("Failed to back up state")(error.into()))?;
+                    .map_err(failed("Failed to back up state"))?;
             }
         }
         self.backend.put(&self.workspace, &bytes).map_err(failed("Failed to save state"))?;

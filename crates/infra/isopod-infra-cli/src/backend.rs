@@ -1,6 +1,6 @@
 //! Chooses the backend: the one that `init` recorded, as long as the configuration still agrees.
 
-use isopod_infra_backend::{Backend, DEFAULT_WORKSPACE, Encryption, Store};
+use isopod_infra_backend::{DEFAULT_WORKSPACE, Encryption, Storage, Store};
 use isopod_infra_config::Module;
 use isopod_infra_language::{Diagnostic, Result};
 
@@ -17,7 +17,7 @@ fn recorded(session: &Session) -> Result<Option<Choice>> {
     Ok(Choice::recorded(&session.data_directory)?.or_else(|| session.planned_backend.clone()))
 }
 
-pub(crate) fn current(session: &Session, root: &Module) -> Outcome<Box<dyn Backend>> {
+pub(crate) fn current(session: &Session, root: &Module) -> Outcome<Box<dyn Storage>> {
     match (declared(session, root)?, recorded(session)?) {
         (None, None) => Ok(Choice::local().open()?),
         (Some(declared), Some(recorded)) if recorded.was_made_from(&declared) => {
@@ -36,7 +36,7 @@ pub(crate) fn for_workspace(
     session: &Session,
     root: &Module,
     workspace: &str,
-) -> Outcome<Box<dyn Backend>> {
+) -> Outcome<Box<dyn Storage>> {
     let backend = current(session, root)?;
     match backend.check_not_misplaced(workspace) {
         Ok(()) => Ok(backend),
@@ -87,7 +87,7 @@ pub(crate) fn initialize(session: &Session, root: &Module) -> Outcome<()> {
 }
 
 /// Refuses a workspace without a state. A mistyped name would build everything a second time.
-fn check_workspace_exists(session: &Session, backend: &dyn Backend) -> Outcome<()> {
+fn check_workspace_exists(session: &Session, backend: &dyn Storage) -> Outcome<()> {
     let name = &session.workspace;
     // A policy may allow reading a state, but not listing it. Loading reports any failure.
     let exists = name == DEFAULT_WORKSPACE

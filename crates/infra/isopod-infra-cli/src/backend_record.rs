@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use isopod_infra_backend::{Backend, schema};
+use isopod_infra_backend::{Storage, schema};
 use isopod_infra_language::{
     Block, Body, Constants, Diagnostic, Result, Scope, Source, evaluate, parse_expression,
     parse_file,
@@ -105,7 +105,7 @@ impl Choice {
         )
     }
 
-    pub(crate) fn open(&self) -> Result<Box<dyn Backend>> {
+    pub(crate) fn open(&self) -> Result<Box<dyn Storage>> {
         isopod_infra_backend::open(&self.kind, &Value::object(self.config.clone()))
     }
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use isopod_command::Parsed;
-use isopod_infra_backend::{Backend, DEFAULT_WORKSPACE, Encryption, Store};
+use isopod_infra_backend::{DEFAULT_WORKSPACE, Encryption, Storage, Store};
 use isopod_infra_builtin::InterruptibleProvisioners;
 use isopod_infra_config::{Config, Loader, Module, StaticScope, read_directory};
 use isopod_infra_engine::Context;
@@ -32,7 +32,7 @@ pub(crate) struct Session {
     assignments: Vec<(&'static str, String)>,
 }
 
-fn file_backend(path: &str) -> Result<Box<dyn Backend>> {
+fn file_backend(path: &str) -> Result<Box<dyn Storage>> {
     isopod_infra_backend::open("local", &Value::object([("path", path.into())]))
 }
 
@@ -119,7 +119,7 @@ impl Session {
 
     pub(crate) fn store_in(
         &self,
-        backend: Box<dyn Backend>,
+        backend: Box<dyn Storage>,
         workspace: &str,
         root: &Module,
     ) -> Result<Store> {

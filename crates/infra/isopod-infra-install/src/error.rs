@@ -63,6 +63,8 @@ pub enum InstallError {
     /// A checksum or a signature is wrong.
     #[error("{0}")]
     Verification(&'static str),
+    #[error("{what} is not valid OpenPGP: {cause}")]
+    OpenPgp { what: &'static str, cause: Box<pgp::errors::Error> },
     #[error(
         "the package does not match any of the checksums previously recorded in the dependency \
          lock file"

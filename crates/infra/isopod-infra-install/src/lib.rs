@@ -8,7 +8,6 @@
 //! # Ok::<(), isopod_infra_language::Diagnostic>(())
 //! ```
 
-mod compat;
 mod credentials;
 mod error;
 mod hcl1;
@@ -22,8 +21,6 @@ mod registry;
 mod settings;
 mod signature;
 
-#[allow(deprecated, reason = "a released name")]
-pub use compat::{Failure, verify_signature};
 pub use error::InstallError;
 pub use hosts::{counterpart, current_source};
 pub use lock_file::{LOCK_FILE, LockFile, Locked};

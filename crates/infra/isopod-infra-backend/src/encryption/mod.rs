@@ -41,11 +41,7 @@ struct Envelope {
 
 impl Encryption {
     /// Reads the settings for `target`, which is `state`, `plan` or `remote_state_data_sources`.
-    pub fn from_block(body: &Body, target: &str, scope: &dyn Scope) -> Result<Self> {
-        Self::from_blocks(std::slice::from_ref(body), target, scope)
-    }
-
-    /// Like [`Encryption::from_block`], for several blocks of which the later override the earlier.
+    /// Later blocks override earlier ones.
     pub fn from_blocks(bodies: &[Body], target: &str, scope: &dyn Scope) -> Result<Self> {
         Ok(Self { methods: config::methods(bodies, target, scope)?, invalid: None })
     }

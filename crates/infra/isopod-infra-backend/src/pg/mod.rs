@@ -2,19 +2,20 @@
 //!
 //! The table and the keys of the locks are OpenTofu's, so that the two exclude each other.
 
-mod authentication;
+mod connection;
 mod options;
 mod tls;
-mod wire;
 
 use std::sync::Mutex;
 use std::time::Duration;
 
 use isopod_base::{Digest, lock};
 
+use self::connection::Connection;
+use self::connection::Parameter::{Bigint, Text};
+pub use self::connection::QueryError;
 use self::options::ConnectOptions;
-pub(crate) use self::wire::QueryError;
-use self::wire::{Connection, Row};
+pub use self::options::parse_connection_string;
 use crate::settings::Settings;
 use crate::{BackendError, LockInfo, Storage};
 
@@ -50,15 +51,6 @@ struct Held {
     key: i64,
     /// The states that this run may have left: the last one confirmed, and writes without an answer.
     own_states: Vec<Option<Digest>>,
-}
-
-/// Reads any bytes as a connection string, and as the messages of a server. For the fuzzer.
-pub fn parse_untrusted(bytes: &[u8]) {
-    // Errors are expected here. The fuzzer looks for panics.
-    options::parse_given(&String::from_utf8_lossy(bytes)).ok();
-
-    authentication::log_in(&mut Connection::receiving(bytes), "user", "password").ok();
-    Connection::receiving(bytes).query("SELECT $1", &["1"]).ok();
 }
 
 pub(crate) fn open(settings: &mut Settings) -> Result<Box<dyn Storage>, BackendError> {
@@ -106,31 +98,32 @@ fn fnv1(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0x811c_9dc5, |hash, byte| hash.wrapping_mul(0x0100_0193) ^ u32::from(*byte))
 }
 
-fn first_value(rows: Vec<Row>) -> Option<String> {
-    rows.into_iter().next()?.into_iter().next()?
-}
-
 fn digest(state: Option<&str>) -> Option<Digest> {
     state.map(|text| Digest::sha256(text.as_bytes()))
 }
 
-fn try_lock(connection: &mut Connection, key: i64) -> Result<bool, QueryError> {
-    let rows = connection.query("SELECT pg_try_advisory_lock($1)", &[&key.to_string()])?;
-    Ok(first_value(rows).as_deref() == Some("t"))
+fn try_lock(connection: &Connection, key: i64) -> Result<bool, QueryError> {
+    Ok(connection.value("SELECT pg_try_advisory_lock($1)", &[Bigint(key)])? == Some(true))
 }
 
-fn release(connection: &mut Connection, key: i64) -> Result<(), QueryError> {
-    connection.query("SELECT pg_advisory_unlock($1)", &[&key.to_string()]).map(drop)
+fn release(connection: &Connection, key: i64) -> Result<(), QueryError> {
+    connection.query("SELECT pg_advisory_unlock($1)", &[Bigint(key)]).map(drop)
 }
 
 /// Describes the session that holds a lock, as far as the server shows it to this user.
-fn holder(connection: &mut Connection, key: i64) -> Result<LockInfo, QueryError> {
-    let statement = "SELECT pid, concat_ws('@', usename, host(client_addr)), backend_start \
+fn holder(connection: &Connection, key: i64) -> Result<LockInfo, QueryError> {
+    let statement = "SELECT pid::text, concat_ws('@', usename, host(client_addr)), \
+        coalesce(backend_start::text, '') \
         FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE locktype = 'advisory' AND granted \
         AND datname = current_database() AND (classid::bigint << 32 | objid::bigint) = $1";
-    let row = connection.query(statement, &[&key.to_string()])?.pop().unwrap_or_default();
-    let [id, who, created] = [0, 1, 2].map(|at| row.get(at).cloned().flatten().unwrap_or_default());
-    Ok(LockInfo { id, who, created, path: key.to_string(), ..LockInfo::default() })
+    let mut info = LockInfo { path: key.to_string(), ..LockInfo::default() };
+    // The holder may have released the lock meanwhile.
+    if let Some(row) = connection.query(statement, &[Bigint(key)])?.pop() {
+        info.id = row.try_get(0)?;
+        info.who = row.try_get(1)?;
+        info.created = row.try_get(2)?;
+    }
+    Ok(info)
 }
 
 impl Postgres {
@@ -138,30 +131,30 @@ impl Postgres {
     fn run<T>(
         &self,
         session: &mut Session,
-        step: impl Fn(&mut Connection) -> Result<T, QueryError>,
+        step: impl Fn(&Connection) -> Result<T, QueryError>,
     ) -> Result<T, BackendError> {
-        if let Some(connection) = &mut session.connection {
+        if let Some(connection) = &session.connection {
             match step(connection) {
                 Err(QueryError::Connection(_)) => session.connection = None,
                 outcome => return Ok(outcome?),
             }
         }
 
-        let mut connection = Connection::open(&self.options)?;
+        let connection = Connection::open(&self.options)?;
         if !session.is_prepared {
-            self.prepare(&mut connection)?;
+            self.prepare(&connection)?;
             session.is_prepared = true;
         }
         if let Some(held) = &mut session.held {
-            self.lock_again(&mut connection, held)?;
+            self.lock_again(&connection, held)?;
         }
         Ok(step(session.connection.insert(connection))?)
     }
 
-    fn prepare(&self, connection: &mut Connection) -> Result<(), QueryError> {
+    fn prepare(&self, connection: &Connection) -> Result<(), QueryError> {
         // `IF NOT EXISTS` alone would need the right to create schemas even if this one exists.
         let lookup = "SELECT 1 FROM information_schema.schemata WHERE schema_name = $1";
-        if self.creates_schema && connection.query(lookup, &[&self.schema])?.is_empty() {
+        if self.creates_schema && connection.query(lookup, &[Text(&self.schema)])?.is_empty() {
             connection
                 .query(&format!("CREATE SCHEMA IF NOT EXISTS {}", quote(&self.schema)), &[])?;
         }
@@ -169,7 +162,7 @@ impl Postgres {
     }
 
     /// Takes a lost lock again, unless another run has used the state in between.
-    fn lock_again(&self, connection: &mut Connection, held: &mut Held) -> Result<(), BackendError> {
+    fn lock_again(&self, connection: &Connection, held: &mut Held) -> Result<(), BackendError> {
         let Ok(key) = self.acquire(connection, &held.workspace)? else {
             return Err(BackendError::LockLost("another session holds it now"));
         };
@@ -185,7 +178,7 @@ impl Postgres {
     /// Returns the key of the lock that was taken, or else that of the one in the way.
     fn acquire(
         &self,
-        connection: &mut Connection,
+        connection: &Connection,
         workspace: &str,
     ) -> Result<Result<i64, i64>, QueryError> {
         // The run that adds a row holds only the creation lock, so that one is always needed.
@@ -198,22 +191,18 @@ impl Postgres {
             std::thread::sleep(CREATION_LOCK_WAIT);
         }
 
-        let lookup = format!("SELECT id FROM {} WHERE name = $1", self.table);
-        let id = first_value(connection.query(&lookup, &[workspace])?);
-        let Some(key) = id.and_then(|id| id.parse().ok()) else { return Ok(Ok(self.creation_key)) };
+        let lookup = format!("SELECT id::bigint FROM {} WHERE name = $1", self.table);
+        let id = connection.value(&lookup, &[Text(workspace)])?;
+        let Some(key) = id else { return Ok(Ok(self.creation_key)) };
 
         let is_taken = try_lock(connection, key)?;
         release(connection, self.creation_key)?;
         Ok(if is_taken { Ok(key) } else { Err(key) })
     }
 
-    fn read(&self, connection: &mut Connection, name: &str) -> Result<Option<String>, QueryError> {
+    fn read(&self, connection: &Connection, name: &str) -> Result<Option<String>, QueryError> {
         let statement = format!("SELECT data FROM {} WHERE name = $1", self.table);
-        Ok(first_value(connection.query(&statement, &[name])?))
-    }
-
-    fn query(&self, statement: &str, parameters: &[&str]) -> Result<Vec<Row>, BackendError> {
-        self.run(&mut lock(&self.session), |connection| connection.query(statement, parameters))
+        connection.value(&statement, &[Text(name)])
     }
 }
 
@@ -246,7 +235,9 @@ impl Storage for Postgres {
         if let Some(own) = session.own_states(workspace) {
             own.push(written.clone());
         }
-        self.run(&mut session, |connection| connection.query(&statement, &[workspace, text]))?;
+        self.run(&mut session, |connection| {
+            connection.query(&statement, &[Text(workspace), Text(text)])
+        })?;
         if let Some(own) = session.own_states(workspace) {
             *own = vec![written];
         }
@@ -254,12 +245,17 @@ impl Storage for Postgres {
     }
 
     fn delete(&self, workspace: &str) -> Result<(), BackendError> {
-        self.query(&format!("DELETE FROM {} WHERE name = $1", self.table), &[workspace]).map(drop)
+        let statement = format!("DELETE FROM {} WHERE name = $1", self.table);
+        let delete = |connection: &Connection| connection.query(&statement, &[Text(workspace)]);
+        self.run(&mut lock(&self.session), delete).map(drop)
     }
 
     fn workspaces(&self) -> Result<Vec<String>, BackendError> {
-        let rows = self.query(&format!("SELECT name FROM {}", self.table), &[])?;
-        Ok(rows.into_iter().flatten().flatten().collect())
+        let statement = format!("SELECT name FROM {} WHERE name IS NOT NULL", self.table);
+        self.run(&mut lock(&self.session), |connection| {
+            let rows = connection.query(&statement, &[])?;
+            rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+        })
     }
 
     fn lock(&self, workspace: &str, _: &LockInfo) -> Result<Option<LockInfo>, BackendError> {
@@ -280,7 +276,7 @@ impl Storage for Postgres {
              lock's ID. If its run has died, end that session with SELECT pg_terminate_backend(ID)",
         ))?;
         // Closing the connection releases the lock too, but only some time later.
-        if let Some(connection) = &mut session.connection
+        if let Some(connection) = &session.connection
             && release(connection, held.key).is_err()
         {
             session.connection = None;

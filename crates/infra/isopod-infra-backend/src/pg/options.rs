@@ -38,7 +38,7 @@ const VARIABLES: [(&str, &str); 20] = [
 const UNSUPPORTED: [&str; 7] =
     ["hostaddr", "requirepeer", "requiressl", "service", "servicefile", "sslcrl", "sslinline"];
 
-pub(super) type Keywords = BTreeMap<String, String>;
+pub(crate) type Keywords = BTreeMap<String, String>;
 
 pub(super) struct ConnectOptions {
     /// A name, an address, or the directory of a Unix socket.
@@ -57,7 +57,7 @@ impl ConnectOptions {
     pub(super) fn parse(text: &str) -> Result<Self, BackendError> {
         let from_variable = |(name, keyword): (&str, &str)| Some((keyword.into(), variable(name)?));
         let mut keywords: Keywords = VARIABLES.into_iter().filter_map(from_variable).collect();
-        keywords.extend(parse_given(text)?);
+        keywords.extend(parse_connection_string(text)?);
         keywords.retain(|_, value| !value.is_empty());
         if let Some(name) = UNSUPPORTED.iter().find(|name| keywords.contains_key(**name)) {
             return Err(BackendError::UnsupportedConnectionSetting(name));
@@ -89,7 +89,8 @@ impl ConnectOptions {
         // These two only tune how lib/pq encodes a query.
         keywords.remove("binary_parameters");
         keywords.remove("disable_prepared_binary_result");
-        keywords.insert("client_encoding".into(), "UTF8".into());
+        // The client always asks for UTF-8.
+        keywords.remove("client_encoding");
 
         Ok(Self {
             host,
@@ -105,7 +106,7 @@ impl ConnectOptions {
 }
 
 /// Returns the keywords that a connection string gives itself.
-pub(super) fn parse_given(text: &str) -> Result<Keywords, BackendError> {
+pub fn parse_connection_string(text: &str) -> Result<Keywords, BackendError> {
     let is_url = text.starts_with("postgres://") || text.starts_with("postgresql://");
     if is_url { parse_url(text) } else { parse_keywords(text) }
 }
@@ -143,9 +144,7 @@ fn parse_url(text: &str) -> Result<Keywords, BackendError> {
 }
 
 fn percent_decode(text: &str) -> String {
-    // The decoder is that of forms, in which these three have a meaning.
-    let escaped = text.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
-    url::form_urlencoded::parse(escaped.as_bytes()).map(|(name, _)| name).collect()
+    percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 /// Parses `NAME=VALUE` pairs. A value may be in single quotes, and a backslash escapes.

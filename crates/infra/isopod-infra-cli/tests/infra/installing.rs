@@ -79,13 +79,11 @@ fn sign(seed: u8, message: &[u8]) -> (String, Vec<u8>) {
         .concat(),
     );
     let hashed = [4, 0, 22, 8, 0, 0];
-    let value =
-        pair.sign(digest(&SHA256, &[message, &hashed, &[4, 0xff, 0, 0, 0, 6]].concat()).as_ref());
-    let signature = packet(
-        2,
-        [&hashed[..], &[0, 0, 0, 0, 1, 0], &value.as_ref()[..32], &[1, 0], &value.as_ref()[32..]]
-            .concat(),
-    );
+    let hash = digest(&SHA256, &[message, &hashed, &[4, 0xff, 0, 0, 0, 6]].concat());
+    let value = pair.sign(hash.as_ref());
+    let (r, s) = value.as_ref().split_at(32);
+    let signature =
+        packet(2, [&hashed[..], &[0, 0], &hash.as_ref()[..2], &[1, 0], r, &[1, 0], s].concat());
     (
         format!(
             "-----BEGIN PGP PUBLIC KEY BLOCK-----\n\n{}\n-----END PGP PUBLIC KEY BLOCK-----\n",
@@ -93,6 +91,28 @@ fn sign(seed: u8, message: &[u8]) -> (String, Vec<u8>) {
         ),
         signature,
     )
+}
+
+/// GnuPG made these in 2020. The RSA key and its subkey expired a year later.
+#[test]
+fn an_expired_key_still_counts_and_a_revoked_one_does_not() {
+    let read = |name: &str| {
+        std::fs::read(format!("{}/tests/data/openpgp/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    };
+    for (key, signature, is_valid) in [
+        ("expired.asc", "primary.sig", true),
+        ("expired.asc", "subkey.sig", true),
+        ("expired.asc", "sha1.sig", false),
+        ("revoked-subkey.asc", "primary.sig", true),
+        ("revoked-subkey.asc", "subkey.sig", false),
+        ("revoked.asc", "primary.sig", false),
+        ("revoked.asc", "subkey.sig", false),
+    ] {
+        let check =
+            |sums| isopod_infra_install::check_signature(sums, &read(signature), &read(key));
+        assert_eq!(check(b"sums\n").is_ok(), is_valid, "{key} {signature}");
+        assert!(check(b"other\n").is_err(), "{key} {signature}");
+    }
 }
 
 #[test]

@@ -299,6 +299,8 @@ fn postgres_checks_passwords_and_certificates() {
         (format!("{login} user=by_scram host=127.0.0.2 sslmode=verify-ca sslrootcert={ca}"), ""),
         (format!("{login} host=127.0.0.2 sslmode=verify-full sslrootcert={ca}"), "not valid for"),
         (format!("{login} user=by_scram sslmode=verify-ca"), "UnknownIssuer"),
+        (format!("{login} user=by_scram search_path='a, b' options='-c work_mem=8MB'"), ""),
+        (format!("{login} user=by_scram default_transaction_read_only=on"), "read-only"),
         (format!("{login} user=by_scram nonsense=1"), "unrecognized configuration parameter"),
     ] {
         let mut command = project.command("init -no-color");
