@@ -339,7 +339,8 @@ impl Loader for PlanFile {
             .get(directory)
             .into_iter()
             .flatten()
-            .map(|(name, text)| Source::new(name, text))
+            // Earlier releases saved a file's byte order mark with it.
+            .map(|(name, text)| Source::new(name, isopod_base::text::without_bom(text)))
             .collect())
     }
 }

@@ -93,7 +93,9 @@ pub(crate) fn format(session: &Session) -> Outcome {
             ));
         }
         if !piped && !flags.on("check") && !flags.off("write") {
-            errors.extend(std::fs::write(&path, text).err().map(|error| {
+            // Reading has replaced the bytes of a comment that is in another encoding.
+            let written = isopod_base::text::read(&path).and_then(|_| std::fs::write(&path, text));
+            errors.extend(written.err().map(|error| {
                 Diagnostic::error("Failed to write file", format!("{path}: {error}."))
             }));
         }

@@ -37,7 +37,7 @@ pub(crate) struct Inputs {
 
 /// Reads a file as source text.
 pub(crate) fn read_source(path: &str) -> Result<std::sync::Arc<Source>> {
-    std::fs::read_to_string(path).map(|text| Source::new(path, text)).map_err(|error| {
+    isopod_infra_config::read_file(path).map_err(|error| {
         Diagnostic::error("Failed to read file", format!("Cannot read {path}: {error}."))
     })
 }

@@ -19,7 +19,7 @@ pub use blocks::{
     Check, Condition, Import, ModuleCall, Moved, Output, ProviderBlock, ProviderRef, Provisioner,
     Removed, Repetition, ResourceBlock, Variable, conditions,
 };
-pub use module::{Module, Requirement, is_override, read_directory};
+pub use module::{Module, Requirement, is_override, read_directory, read_file};
 pub use statics::{StaticScope, change_directory, starting_directory};
 pub use tree::{Config, Loader, ModuleRequest, join_path};
 pub use version::{Constraints, Version};

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use isopod_base::text;
 use isopod_infra_language::{
     Block, Body, Constants, Diagnostic, Expr, Result, Source, Span, evaluate, is_identifier,
     parse_file,
@@ -107,11 +108,20 @@ pub fn read_directory(directory: &str) -> Result<Vec<Arc<Source>>> {
         .filter(wanted)
         .map(|name| {
             let path = join_path(directory, name);
-            std::fs::read_to_string(&path)
-                .map_err(|error| unreadable(&path, error))
-                .map(|text| Source::new(path, text))
+            read_file(&path).map_err(|error| unreadable(&path, error))
         })
         .collect()
+}
+
+/// Reads a file in HCL or JSON. As in OpenTofu, a comment may be in any encoding.
+pub fn read_file(path: &str) -> std::io::Result<Arc<Source>> {
+    let bytes = std::fs::read(path)?;
+    let mut text = text::decode_with_comments(&bytes)?;
+    // In a heredoc, a line that starts with `#` is a part of the value.
+    if text.contains("<<") {
+        text = text::decode(&bytes)?;
+    }
+    Ok(Source::new(path, text))
 }
 
 /// Tells whether a file overrides the blocks of the others.

@@ -60,7 +60,10 @@ pub(crate) const TABLE: &[Entry] = &[
         Err(error) => Err(error.into()),
     }),
     ("fileset(path string, pattern string) set:string", Strict, file_set),
-    ("templatefile(path string, vars any) any", Shallow, |c| render(c, c.text(0), &read_text(c)?)),
+    ("templatefile(path string, vars any) any", Shallow, |c| {
+        // Unlike `file`, which returns the content as it is, this parses source text.
+        render(c, c.text(0), &isopod_base::text::decode(&read(c)?).map_err(|why| bad(0, why))?)
+    }),
     ("templatestring(data string, vars any) any", Shallow, |c| render(c, "<template>", c.text(0))),
 ];
 

@@ -50,9 +50,9 @@ impl CliConfig {
     /// Stores or removes the token of a host, and returns the name of the helper or file that has it.
     pub fn store_token(&self, host: &str, token: Option<&str>) -> Result<String, InstallError> {
         let path = config_directory().join(STORE_FILE);
-        let mut document = match std::fs::read(&path) {
+        let mut document = match isopod_base::text::read(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => json!({}),
-            bytes => serde_json::from_slice(&bytes?)?,
+            text => serde_json::from_str(&text?)?,
         };
         let hosts = document
             .as_object_mut()
@@ -129,7 +129,7 @@ impl Helper {
 /// Returns the login and password for a host from `$NETRC` or `~/.netrc`.
 pub(crate) fn netrc_login(host: &str, authority: &str) -> Option<(String, String)> {
     let path = variable("NETRC").map_or_else(|| home().join(".netrc"), PathBuf::from);
-    let text = std::fs::read_to_string(path).ok()?;
+    let text = isopod_base::text::read(path).ok()?;
     let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
     let mut words = lines.flat_map(str::split_whitespace);
 

@@ -57,7 +57,7 @@ impl Node {
 }
 
 pub(crate) fn parse(text: &str) -> Result<Node, InstallError> {
-    let mut parser = Parser { rest: text.trim_start_matches('\u{feff}') };
+    let mut parser = Parser { rest: text };
     parser.file().map_err(|Expected(expected)| {
         let line = text[..text.len() - parser.rest.len()].matches('\n').count() + 1;
         InstallError::Syntax { line, expected }

@@ -56,7 +56,7 @@ impl LockFile {
 
     /// Reads the lock file of the current directory, which need not exist.
     pub fn read() -> Result<Self> {
-        let text = match std::fs::read_to_string(LOCK_FILE) {
+        let text = match isopod_base::text::read(LOCK_FILE) {
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
             other => other.map_err(|error| {
                 Diagnostic::error("Failed to read the dependency lock file", error.to_string())

@@ -206,7 +206,7 @@ impl CliConfig {
 
     /// Adds the settings of a file to those of the stronger files before it.
     fn read_file(&mut self, path: &Path) -> Result<(), InstallError> {
-        let file = hcl1::parse(&std::fs::read_to_string(path)?)?;
+        let file = hcl1::parse(&isopod_base::text::read(path)?)?;
         if let Some(directory) = file.text("plugin_cache_dir").filter(|path| !path.is_empty()) {
             self.plugin_cache.get_or_insert_with(|| expand_variables(directory).into());
         }

@@ -23,7 +23,6 @@ pub fn parse_file(source: &Arc<Source>) -> Result<Body> {
         return json::parse(source);
     }
     let mut parser = Parser::new(source);
-    parser.eat_raw("\u{feff}");
     let body = parser.body(None);
     // Parsing the same source again gives the same headers.
     source.blocks.set(parser.headers).ok();

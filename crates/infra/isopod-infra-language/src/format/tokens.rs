@@ -89,7 +89,7 @@ pub(super) fn tokenize(source: &Arc<Source>) -> Result<Vec<Line<'_>>> {
                     at += ending.len();
                     continue;
                 }
-                if let Some(after) = rest.strip_prefix([' ', '\t', '\r', '\u{feff}']) {
+                if let Some(after) = rest.strip_prefix([' ', '\t', '\r']) {
                     at = text.len() - after.len();
                     continue;
                 }
