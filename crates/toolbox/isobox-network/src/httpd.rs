@@ -12,6 +12,7 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, inner};
 
 use crate::background::{self, plain};
@@ -400,7 +401,8 @@ fn authorized(cx: &Context<'_>, config: &Config, request: &Request) -> Access {
     };
     let given = request.header("authorization").and_then(|value| {
         let text = value.strip_prefix("Basic ").or_else(|| value.strip_prefix("basic "))?;
-        String::from_utf8(wire::from_base64(text.trim())?).ok()
+        String::from_utf8(BASE64_STANDARD_NO_PAD.decode(text.trim().trim_end_matches('=')).ok()?)
+            .ok()
     });
     let Some((user, password)) = given.as_deref().and_then(|given| given.split_once(':')) else {
         return Access::Refused;

@@ -10,6 +10,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use isobox_applet::{Applet, Context, Error, Reason, Result, Spec, Status, write_all};
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, SeekFrom};
 
@@ -342,8 +343,9 @@ impl Download<'_, '_> {
                 self.connect(proxy.as_ref().unwrap_or(&url))?,
                 proxy.as_ref().unwrap_or(&url),
             )?;
-            let authorization =
-                |url: &Url| url.user.as_ref().map(|user| format!("Basic {}", wire::base64(user)));
+            let authorization = |url: &Url| {
+                url.user.as_ref().map(|user| format!("Basic {}", BASE64_STANDARD.encode(user)))
+            };
             let proxy_authorization = proxy.as_ref().and_then(authorization);
 
             // Through a proxy, HTTPS needs a `CONNECT` tunnel, and other requests name the whole

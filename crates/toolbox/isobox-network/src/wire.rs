@@ -38,63 +38,12 @@ pub(crate) fn received(error: &io::Error) -> Error {
     }
 }
 
-/// Bytes as base64 (RFC 4648).
-pub(crate) fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::new();
-    for chunk in bytes.chunks(3) {
-        let at = |index: usize| u32::from(chunk.get(index).copied().unwrap_or(0));
-        let bits = at(0) << 16 | at(1) << 8 | at(2);
-        for place in 0..4 {
-            text.push(if place > chunk.len() {
-                '='
-            } else {
-                char::from(DIGITS[(bits >> (18 - 6 * place) & 63) as usize])
-            });
-        }
-    }
-    text
-}
-
-/// The bytes behind base64; nothing if it is none.
-pub(crate) fn from_base64(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let mut bits = 0u32;
-    let mut count = 0;
-    for byte in text.trim_end_matches('=').bytes() {
-        let digit = match byte {
-            b'A'..=b'Z' => byte - b'A',
-            b'a'..=b'z' => byte - b'a' + 26,
-            b'0'..=b'9' => byte - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        bits = bits << 6 | u32::from(digit);
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            bytes.push((bits >> count) as u8);
-        }
-    }
-    Some(bytes)
-}
-
 /// The bytes behind `%41` and its like; nothing if a percent sign stands for no byte.
 pub(crate) fn percent_decoded(text: &[u8]) -> Option<Vec<u8>> {
-    let digit = |byte: Option<&u8>| char::from(*byte?).to_digit(16);
-    let mut bytes = Vec::new();
-    let mut at = 0;
-    while let Some(&byte) = text.get(at) {
-        if byte == b'%' {
-            bytes.push((digit(text.get(at + 1))? * 16 + digit(text.get(at + 2))?) as u8);
-            at += 3;
-        } else {
-            bytes.push(byte);
-            at += 1;
-        }
-    }
-    Some(bytes)
+    let bytes: Vec<u8> = percent_encoding::percent_decode(text).collect();
+    // The library leaves a stray sign as it is. Each one that it decodes saves two bytes.
+    let signs = memchr::memchr_iter(b'%', text).count();
+    (bytes.len() + 2 * signs == text.len()).then_some(bytes)
 }
 
 #[cfg(test)]
@@ -103,12 +52,6 @@ mod tests {
 
     #[test]
     fn encodings() {
-        for (text, encoded) in
-            [("", ""), ("a", "YQ=="), ("ab", "YWI="), ("user:pass", "dXNlcjpwYXNz")]
-        {
-            assert_eq!(base64(text.as_bytes()), encoded);
-            assert_eq!(from_base64(encoded).unwrap(), text.as_bytes());
-        }
         assert_eq!(percent_decoded(b"a%20b%2F"), Some(b"a b/".to_vec()));
         assert_eq!(percent_decoded(b"%4"), None);
     }

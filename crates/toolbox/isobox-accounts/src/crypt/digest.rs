@@ -1,89 +1,30 @@
 //! The methods built on digests: SHA-crypt (Drepper's specification of 2007) and MD5-crypt.
+//!
+//! The library computes the first. Its own text format encodes the salt and always names the
+//! rounds, which `crypt(3)` does not.
+
+use md5::{Digest, Md5};
+use sha_crypt::{Params, sha256_crypt, sha512_crypt};
 
 use super::put_digits;
 
-type Digest = [u8; 64];
-
-/// Digests pieces; shorter digests leave the rest zero.
-fn hash(kind: Kind, pieces: &[&[u8]]) -> Digest {
-    use sha2::Digest as _;
-    let mut result = [0; 64];
-    match kind {
-        Kind::Sha512 => {
-            let mut state = sha2::Sha512::new();
-            pieces.iter().for_each(|piece| state.update(piece));
-            result.copy_from_slice(&state.finalize());
-        }
-        Kind::Sha256 => {
-            let mut state = sha2::Sha256::new();
-            pieces.iter().for_each(|piece| state.update(piece));
-            result[..32].copy_from_slice(&state.finalize());
-        }
-        Kind::Md5 => {
-            let mut state = md5::Md5::new();
-            pieces.iter().for_each(|piece| state.update(piece));
-            result[..16].copy_from_slice(&state.finalize());
-        }
-    }
-    result
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Sha512,
-    Sha256,
-    Md5,
-}
-
-/// `digest` over and over, `length` bytes.
-fn stretched(digest: &[u8], length: usize) -> Vec<u8> {
-    digest.iter().copied().cycle().take(length).collect()
-}
-
-/// Mixes password, salt and the last digest, a thousand times and more.
-fn rounds(kind: Kind, count: u32, mut last: Digest, password: &[u8], salt: &[u8]) -> Digest {
-    let size = if kind == Kind::Sha512 {
-        64
-    } else if kind == Kind::Sha256 {
-        32
-    } else {
-        16
-    };
-    for round in 0..count {
-        let digest = last;
-        let (first, end) =
-            if round % 2 == 1 { (password, &digest[..size]) } else { (&digest[..size], password) };
-        let salt = if round % 3 == 0 { &[][..] } else { salt };
-        let again = if round % 7 == 0 { &[][..] } else { password };
-        last = hash(kind, &[first, salt, again, end]);
-    }
-    last
-}
+const MD5_ROUNDS: u32 = 1000;
 
 /// `rest` is what follows `$6$` or `$5$`.
 pub(super) fn sha(long: bool, password: &[u8], rest: &str) -> String {
-    let (kind, size) = if long { (Kind::Sha512, 64) } else { (Kind::Sha256, 32) };
     let given = rest.strip_prefix("rounds=").and_then(|rest| rest.split_once('$'));
     let given = given.and_then(|(count, rest)| Some((count.parse::<u32>().ok()?, rest)));
-    let count = given.map(|(count, _)| count.clamp(1000, 999_999_999));
+    let count = given.map(|(count, _)| count.clamp(Params::ROUNDS_MIN, Params::ROUNDS_MAX));
     let salt = given.map_or(rest, |(_, rest)| rest).split('$').next().unwrap_or_default();
     let salt = first_bytes(salt, 16);
-    let salted = salt.as_bytes();
 
-    let other = hash(kind, &[password, salted, password]);
-    let other_stretched = stretched(&other[..size], password.len());
-    let mut pieces = vec![password, salted, &other_stretched];
-    let mut length = password.len();
-    while length > 0 {
-        pieces.push(if length & 1 == 1 { &other[..size] } else { password });
-        length >>= 1;
-    }
-    let start = hash(kind, &pieces);
-    let of_password = hash(kind, &vec![password; password.len()]);
-    let of_salt = hash(kind, &vec![salted; 16 + usize::from(start[0])]);
-    let password = stretched(&of_password[..size], password.len());
-    let of_salt = stretched(&of_salt[..size], salt.len());
-    let last = rounds(kind, count.unwrap_or(5000), start, &password, &of_salt);
+    let rounds = Params::new(count.unwrap_or(Params::RECOMMENDED_ROUNDS));
+    let rounds = rounds.expect("the count is within the limits");
+    let last: &[u8] = if long {
+        &sha512_crypt(password, salt.as_bytes(), rounds)
+    } else {
+        &sha256_crypt(password, salt.as_bytes(), rounds)
+    };
 
     let mut text = String::from(if long { "$6$" } else { "$5$" });
     if let Some(count) = count {
@@ -94,10 +35,10 @@ pub(super) fn sha(long: bool, password: &[u8], rest: &str) -> String {
     text.push_str(salt);
     text.push('$');
     // Three bytes from the three thirds of the digest, whose order turns with every step.
-    let third = size / 3;
+    let third = last.len() / 3;
     let mut places = [0, third, 2 * third];
     for _ in 0..third {
-        put_bytes(&mut text, &last, places, 4);
+        put_bytes(&mut text, last, places, 4);
         let [a, b, c] = places;
         places = if long { [b + 1, c + 1, a + 1] } else { [c + 1, a + 1, b + 1] };
     }
@@ -109,7 +50,7 @@ pub(super) fn sha(long: bool, password: &[u8], rest: &str) -> String {
     text
 }
 
-fn put_bytes(text: &mut String, digest: &Digest, [a, b, c]: [usize; 3], count: usize) {
+fn put_bytes(text: &mut String, digest: &[u8], [a, b, c]: [usize; 3], count: usize) {
     let byte = |at: usize| u32::from(digest[at]);
     put_digits(text, byte(a) << 16 | byte(b) << 8 | byte(c), count);
 }
@@ -126,20 +67,33 @@ fn first_bytes(text: &str, most: usize) -> &str {
 pub(super) fn md5(password: &[u8], rest: &str) -> String {
     let salt = first_bytes(rest.split('$').next().unwrap_or_default(), 8);
     let salted = salt.as_bytes();
-    let other = hash(Kind::Md5, &[password, salted, password]);
-    let stretched = stretched(&other[..16], password.len());
+    let other = md5_of(&[password, salted, password]);
+    let stretched: Vec<u8> = other.into_iter().cycle().take(password.len()).collect();
     let mut pieces = vec![password, b"$1$", salted, &stretched];
     let mut length = password.len();
     while length > 0 {
         pieces.push(if length & 1 == 1 { &[0] } else { &password[..1] });
         length >>= 1;
     }
-    let start = hash(Kind::Md5, &pieces);
-    let last = rounds(Kind::Md5, 1000, start, password, salted);
+
+    // Each round mixes the password, the salt and the last digest in another way.
+    let mut last = md5_of(&pieces);
+    for round in 0..MD5_ROUNDS {
+        let (first, end) =
+            if round % 2 == 1 { (password, &last[..]) } else { (&last[..], password) };
+        let salt = if round % 3 == 0 { &[][..] } else { salted };
+        let again = if round % 7 == 0 { &[][..] } else { password };
+        last = md5_of(&[first, salt, again, end]);
+    }
+
     let mut text = format!("$1${salt}$");
     for places in [[0, 6, 12], [1, 7, 13], [2, 8, 14], [3, 9, 15], [4, 10, 5]] {
         put_bytes(&mut text, &last, places, 4);
     }
     put_digits(&mut text, u32::from(last[11]), 2);
     text
+}
+
+fn md5_of(pieces: &[&[u8]]) -> [u8; 16] {
+    pieces.iter().fold(Md5::new(), Md5::chain_update).finalize().into()
 }
