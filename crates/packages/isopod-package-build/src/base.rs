@@ -167,7 +167,7 @@ fn toolbox(binary: Vec<u8>, applets: Vec<u8>) -> Result<(Control, Tree), String>
     let links: String = applets.lines().filter(is_linked).flat_map(|path| [path, "\n"]).collect();
     tree.write("etc/busybox-paths.d/busybox", 0o644, links)?;
     let provides =
-        "/bin/sh busybox=1.37.0-r0 busybox-binsh=1.37.0-r0 cmd:busybox=1.37.0-r0 cmd:sh=1.37.0-r0";
+        "/bin/sh busybox=1.38.0-r0 busybox-binsh=1.38.0-r0 cmd:busybox=1.38.0-r0 cmd:sh=1.38.0-r0";
     let mut control = control(TOOLBOX, "BusyBox-compatible toolbox and shell", provides);
     control.info.provider_priority = 100;
     control.scripts.insert(Script::Trigger, RELINK.into());

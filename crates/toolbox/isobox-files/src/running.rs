@@ -41,11 +41,12 @@ pub(crate) const TIME: Applet = Applet::new(
 pub(crate) const WATCH: Applet = Applet::new(
     "watch",
     watch,
-    "[-te] [-n SECONDS] PROGRAM [ARGUMENT]...\n\n\
+    "[-tex] [-n SECONDS] PROGRAM [ARGUMENT]...\n\n\
      Run PROGRAM periodically and show its output full-screen\n\n\
      \t-n N\tInterval in seconds (default 2)\n\
      \t-t\tNo header\n\
-     \t-e\tExit if PROGRAM fails",
+     \t-e\tExit if PROGRAM fails\n\
+     \t-x\tRun PROGRAM itself, not through a shell",
 )
 .at(Place::Bin);
 
@@ -93,7 +94,7 @@ const OPT_FOREGROUND: char = TIMEOUT_OPTIONS.long_only("foreground");
 
 const TIME_OPTIONS: Spec =
     Spec::new("+vpao:f:", "verbose:v portability:p append:a output=:o format=:f");
-const WATCH_OPTIONS: Spec = Spec::new("+n:ted", "interval=:n no-title:t errexit:e");
+const WATCH_OPTIONS: Spec = Spec::new("+n:tedx", "interval=:n no-title:t errexit:e exec:x");
 const FLOCK_OPTIONS: Spec = Spec::new(
     "+sxeunw:E:oc:",
     "shared:s exclusive:x unlock:u nonblock:n nb:n timeout=:w wait=:w conflict-exit-code=:E \
@@ -379,6 +380,7 @@ fn watch(cx: &mut Context<'_>) -> Result<Status> {
     let mut interval = Duration::from_secs(2);
     let mut title = true;
     let mut until_failure = false;
+    let mut uses_shell = true;
     let mut arguments = cx.parse(&WATCH_OPTIONS);
     while let Some(option) = arguments.next()? {
         match option {
@@ -386,12 +388,14 @@ fn watch(cx: &mut Context<'_>) -> Result<Status> {
             't' => title = false,
             'd' => return Err(Error::message("-d is not supported")),
             'e' => until_failure = true,
+            'x' => uses_shell = false,
             _ => return Err(arguments.unhandled(option)),
         }
     }
 
     let words = arguments.operands_between(1, usize::MAX)?;
     let script = words.join(OsStr::new(" "));
+    let command = if uses_shell { vec!["sh".into(), "-c".into(), script.clone()] } else { words };
     loop {
         // Move the cursor home, and clear the screen.
         cx.stdout.put(b"\x1b[H\x1b[J")?;
@@ -405,10 +409,9 @@ fn watch(cx: &mut Context<'_>) -> Result<Status> {
             write!(cx.stdout, "{left:<room$} {clock}\n\n")?;
         }
 
-        let shell: Vec<OsString> = ["sh".into(), "-c".into(), script.clone()].into();
-        let status = program::command(cx, &shell, None)
+        let status = program::command(cx, &command, None)
             .status()
-            .map_err(|error| program::failed(&shell[0], &error))?;
+            .map_err(|error| program::failed(&command[0], &error))?;
         if until_failure && !status.success() {
             return Ok(exit_status(status));
         }

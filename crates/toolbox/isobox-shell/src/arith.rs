@@ -159,6 +159,8 @@ pub(crate) fn parse(text: &[u8], names: &mut Names) -> Result<Expr> {
 #[must_use]
 pub(crate) fn number(text: &[u8]) -> Option<i64> {
     let (digits, base) = match text {
+        // As in bash, so that `0x$mask` works for an empty mask.
+        [b'0', b'x' | b'X'] => return Some(0),
         [b'0', b'x' | b'X', rest @ ..] => (rest, 16),
         [b'0', rest @ ..] if !rest.is_empty() => (rest, 8),
         _ => match text.iter().position(|&byte| byte == b'#') {
@@ -577,6 +579,7 @@ mod tests {
         check("1/0", Err(Error::DivideByZero));
         check("2**-1", Err(Error::Exponent));
         check("0x1F+010", Ok(39));
+        check("0x+0X+1", Ok(1));
         check("2#101", Ok(5));
         check("-9223372036854775808/-1", Ok(i64::MIN));
         check("08", Err(Error::Syntax));

@@ -38,6 +38,7 @@ mod stty_modes;
 mod surroundings;
 mod terminal;
 mod top;
+mod uuidgen;
 
 /// The applets of this group.
 pub static APPLETS: &[Applet] = &[
@@ -118,4 +119,5 @@ pub static APPLETS: &[Applet] = &[
     terminal::RESET,
     terminal::TTY,
     top::TOP,
+    uuidgen::UUIDGEN,
 ];

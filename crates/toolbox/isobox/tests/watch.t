@@ -26,3 +26,9 @@ $ watch
 
 $ watch --nonsense
 ? 1
+
+# -x passes the words on as they are
+$ timeout 150 watch -n 0.1 -tx echo '$((1+1))' | grep -m 1 -o '$((1+1))'
+$((1+1))
+~ gnu: says: Error opening terminal: unknown.
+~ busybox: since 1.38

@@ -48,7 +48,7 @@ pub(crate) const UDHCPC6: Applet = Applet::new(
 .at(Place::UsrBin);
 
 const SPEC: Spec = Spec::new(
-    "i:np:qRr:ds:T:t:SA:O:oflbBv",
+    "i:np:qRr:ds:T:t:SA:O:oflbBvm",
     "interface=:i now:n pidfile=:p quit:q release:R request=:r requestprefix:d script=:s \
      timeout=:T retries=:t tryagain=:A syslog:S request-option=:O no-default-options:o \
      foreground:f stateless:l background:b",
@@ -164,7 +164,8 @@ fn settings(cx: &mut Context<'_>) -> Result<Settings> {
             'l' => s.stateless = true,
             'b' => s.background = true,
             // Accepted for compatibility; no effect.
-            'B' | 'v' => {}
+            // `-m` asks for renewals by multicast, which is how all messages go.
+            'B' | 'v' | 'm' => {}
             _ => return Err(arguments.unhandled(option)),
         }
     }
