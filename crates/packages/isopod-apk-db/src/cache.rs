@@ -6,10 +6,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use isopod_apk_format::{
-    ControlOnly, Discard, Error as FormatError, Manifest, PackageInfo, Sink, Text, Trust, hex,
+    ControlOnly, Discard, Error as FormatError, Manifest, PackageInfo, Sink, Text, Trust,
     read_package, records,
 };
 use isopod_apk_solver::PackageId;
+use isopod_base::hex;
 
 use crate::fetch::{in_parallel, is_remote};
 use crate::{Database, Error, Level, Reporter};
@@ -51,7 +52,7 @@ impl Read for Tap<'_> {
 }
 
 fn cache_name(info: &PackageInfo) -> String {
-    format!("{info}.{}.apk", hex(info.id.bytes().get(..4).unwrap_or_default()))
+    format!("{info}.{}.apk", hex::encode(info.id.bytes().get(..4).unwrap_or_default()))
 }
 
 impl<'a> Database<'a> {

@@ -216,7 +216,7 @@ impl<'a> Database<'a> {
                 packages.push(package);
             }
         }
-        for text in world.trim_start_matches('\u{feff}').split_whitespace() {
+        for text in isopod_base::text::without_bom(&world).split_whitespace() {
             if !Dependency::parse(text).is_valid() {
                 return Err(Error::Refused(format!(
                     "etc/apk/world: '{text}' is not a valid world dependency, format is name(@tag)([<>~=]version)"

@@ -172,21 +172,10 @@ fn request(url: &str) -> Result<Request, isopod_http::Error> {
     if let Some(at) = rest.split('/').next().and_then(|authority| authority.rfind('@')) {
         let (user, password) = rest[..at].split_once(':').unwrap_or((&rest[..at], ""));
         let request = Request::get(&format!("{scheme}://{}", &rest[at + 1..]))?;
-        return Ok(request.basic_auth(&percent_decode(user), &percent_decode(password)));
+        let decode = |text| percent_encoding::percent_decode_str(text).decode_utf8_lossy();
+        return Ok(request.basic_auth(&decode(user), &decode(password)));
     }
     Request::get(url)
-}
-
-fn percent_decode(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        match part.get(..2).and_then(isopod_apk_format::from_hex) {
-            Some(byte) => bytes.extend(byte.into_iter().chain(part[2..].bytes())),
-            None => bytes.extend(format!("%{part}").bytes()),
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// Applies `work` to all items on up to `threads` threads. After a failure no new item is begun,

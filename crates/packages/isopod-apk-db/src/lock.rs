@@ -29,7 +29,7 @@ pub struct Lock {
 impl Lock {
     /// Parses a lock file.
     pub fn parse(text: &str) -> Result<Self, FormatError> {
-        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let text = isopod_base::text::without_bom(text).replace("\r\n", "\n");
         let (header, packages) = parse_document(&text, HEADER)?;
         Ok(Self { world: words(&header, "world"), packages })
     }

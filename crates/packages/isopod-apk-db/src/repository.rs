@@ -3,8 +3,9 @@
 use std::convert::Infallible;
 
 use isopod_apk_format::repositories::{Declaration, Parser};
-use isopod_apk_format::{Hasher, Index, METADATA_LIMIT_BYTES, PackageInfo, hex, read_index};
+use isopod_apk_format::{Hasher, Index, METADATA_LIMIT_BYTES, PackageInfo, read_index};
 use isopod_apk_solver::{REPOSITORY_LIMIT, Source};
+use isopod_base::hex;
 
 use crate::fetch::{in_parallel, is_remote, local_path, printable, read_limited};
 use crate::{Database, Error, Level};
@@ -71,7 +72,7 @@ impl Repository {
     pub(crate) fn cache_name(&self) -> String {
         format!(
             "APKINDEX.{}.tar.gz",
-            hex(&Hasher::of(true, self.index_url.as_bytes()).bytes()[..4])
+            hex::encode(&Hasher::of(true, self.index_url.as_bytes()).bytes()[..4])
         )
     }
 }

@@ -1,6 +1,7 @@
 //! A software bill of materials in SPDX 2.3.
 
-use isopod_apk_format::{Dependency, Hasher, PackageInfo, hex};
+use isopod_apk_format::{Dependency, Hasher, PackageInfo};
+use isopod_base::hex;
 use isopod_base::times::Timestamp;
 use serde_json::{Value, json};
 
@@ -30,7 +31,7 @@ pub fn spdx(name: &str, distribution: &str, packages: &[&PackageInfo], time: u64
         "dataLicense": "CC0-1.0",
         "SPDXID": "SPDXRef-DOCUMENT",
         "name": name,
-        "documentNamespace": format!("https://spdx.org/spdxdocs/isopod/{}", hex(Hasher::of(true, &ids).bytes())),
+        "documentNamespace": format!("https://spdx.org/spdxdocs/isopod/{}", hex::encode(Hasher::of(true, &ids).bytes())),
         "creationInfo": {
             "created": Timestamp::from_nanos(i128::from(time) * 1_000_000_000).rfc3339(),
             "creators": [concat!("Tool: isopod-", env!("CARGO_PKG_VERSION"))],
@@ -77,5 +78,5 @@ fn package(info: &PackageInfo, distribution: &str) -> Value {
 /// Returns a package's identifier, in which SPDX allows only letters, digits, `.` and `-`.
 fn element(info: &PackageInfo) -> String {
     let name = info.name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
-    format!("SPDXRef-Package-{name}-{}", hex(info.id.bytes().get(..4).unwrap_or_default()))
+    format!("SPDXRef-Package-{name}-{}", hex::encode(info.id.bytes().get(..4).unwrap_or_default()))
 }

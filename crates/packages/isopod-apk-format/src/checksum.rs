@@ -4,6 +4,7 @@ use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
+use isopod_base::hex;
 use sha1::Digest;
 
 /// Hand-written indexes have stray bits in the last character, and apk-tools accepts them.
@@ -38,9 +39,9 @@ impl Checksum {
         let (length, bytes) = match text.split_at_checked(2)? {
             ("Q1", rest) => (20, BASE64.decode(rest).ok()?),
             ("Q2", rest) => (32, BASE64.decode(rest).ok()?),
-            ("X1", rest) => (20, from_hex(rest)?),
-            ("X2", rest) => (32, from_hex(rest)?),
-            _ => (16, from_hex(text)?),
+            ("X1", rest) => (20, hex::decode(rest)?),
+            ("X2", rest) => (32, hex::decode(rest)?),
+            _ => (16, hex::decode(text)?),
         };
         (bytes.len() == length).then(|| Self::new(&bytes))
     }
@@ -75,7 +76,7 @@ impl fmt::Display for Checksum {
         match self.length {
             20 => write!(f, "Q1{}", BASE64.encode(self.bytes())),
             32 => write!(f, "Q2{}", BASE64.encode(self.bytes())),
-            _ => f.write_str(&hex(self.bytes())),
+            _ => f.write_str(&hex::encode(self.bytes())),
         }
     }
 }
@@ -150,16 +151,4 @@ pub fn xattr_checksum(xattrs: &[(Vec<u8>, Vec<u8>)]) -> Checksum {
         hasher.update(part);
     }
     if xattrs.is_empty() { Checksum::default() } else { hasher.finish() }
-}
-
-/// Returns bytes in lower-case hexadecimal.
-#[must_use]
-pub fn hex(bytes: &[u8]) -> String {
-    isopod_base::hex::encode(bytes)
-}
-
-/// Parses hexadecimal.
-#[must_use]
-pub fn from_hex(text: &str) -> Option<Vec<u8>> {
-    isopod_base::hex::decode(text)
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use isopod_base::hex;
 use isopod_tar::Entry;
 
 use crate::{Checksum, Dependency, Error, Text, version};
@@ -112,7 +113,7 @@ impl PackageInfo {
                 "name" => self.name.to_string(),
                 "version" => self.version.to_string(),
                 "arch" => self.arch.to_string(),
-                "hash" => crate::hex(self.id.bytes()),
+                "hash" => hex::encode(self.id.bytes()),
                 _ => return None,
             };
             Some(value.chars().take(length).collect())

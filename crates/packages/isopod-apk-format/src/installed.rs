@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
 
+use isopod_base::hex;
 use isopod_tar::{Entry, Kind, Limits, Reader, Writer};
 
-use crate::{Checksum, Control, Error, Script, Text, hex, records};
+use crate::{Checksum, Control, Error, Script, Text, records};
 
 /// The mode that the database implies for a directory.
 const DIRECTORY_MODE: u32 = 0o755;
@@ -285,7 +286,8 @@ pub fn scripts_archive(packages: &[&Installed], compressed: bool) -> io::Result<
     let mut writer = Writer::with_format(Vec::new(), isopod_tar::Format::Gnu);
     for Control { info, scripts, .. } in packages.iter().map(|package| &package.control) {
         for (script, body) in scripts {
-            let name = format!("{info}.X1{}.{}", hex(info.id.short().bytes()), script.name());
+            let name =
+                format!("{info}.X1{}.{}", hex::encode(info.id.short().bytes()), script.name());
             let entry = Entry {
                 size: body.len() as u64,
                 ..crate::v2::root_entry(&name, Kind::File, 0o755)

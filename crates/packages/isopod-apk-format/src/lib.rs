@@ -27,7 +27,7 @@ pub mod version;
 
 use std::io::{self, Read, Write};
 
-pub use checksum::{Checksum, Hasher, from_hex, hex, xattr_checksum};
+pub use checksum::{Checksum, Hasher, xattr_checksum};
 pub use dependency::{Dependency, Operator};
 pub use error::{Error, io_text};
 pub use info::{Control, Index, PackageFile, PackageInfo, Script, host_arch, name_order};

@@ -28,7 +28,7 @@ impl Parser {
 
     /// Parses one line. Without `keywords`, as for `--repository`, a relative path is a URL too.
     pub fn line(&mut self, line: &str, keywords: bool) -> Result<Vec<Declaration>, String> {
-        let line = line.trim_start_matches('\u{feff}').trim();
+        let line = isopod_base::text::without_bom(line).trim();
         let mut words =
             line.split_whitespace().take_while(|word| !word.starts_with('#')).peekable();
         let Some(&first) = words.peek() else {

@@ -6,13 +6,14 @@ use std::io::{self, BufRead, Read};
 
 use flate2::bufread::{GzDecoder, MultiGzDecoder};
 use flate2::write::GzEncoder;
+use isopod_base::hex;
 use isopod_tar::{Entry, Kind, Limits, Reader, Writer};
 
 use crate::keys::Hash;
 use crate::read::{Chunks, FILE_LIMIT, check_identity, checked_path, wrong_checksum};
 use crate::{
     Checksum, Control, Data, Error, Hasher, Index, Keyring, METADATA_LIMIT_BYTES, Manifest,
-    OpenFile, PackageFile, Script, SigningKey, Sink, Text, Trust, from_hex, hex, records,
+    OpenFile, PackageFile, Script, SigningKey, Sink, Text, Trust, records,
 };
 
 const CHECKSUM_RECORD: &str = "APK-TOOLS.checksum.SHA1";
@@ -126,7 +127,7 @@ fn read_files(
         }
         let stated = reader
             .pax_record(CHECKSUM_RECORD)
-            .and_then(|text| from_hex(str::from_utf8(text).ok()?));
+            .and_then(|text| hex::decode(str::from_utf8(text).ok()?));
         let mut data = Data::new(&mut reader, false);
         sink.file(&entry, &mut data)?;
         let of_data = data.finish()?;
@@ -231,7 +232,7 @@ fn parse_control(members: Members) -> Result<(Control, Checksum), Error> {
     let mut data_hash = None;
     for (key, value) in text.lines().filter_map(|line| line.split_once(" = ")) {
         match key {
-            "datahash" => data_hash = from_hex(value),
+            "datahash" => data_hash = hex::decode(value),
             "triggers" => control.triggers.extend(value.split_whitespace().map(String::from)),
             "replaces_priority" => control.replaces_priority = value.parse().unwrap_or(0),
             _ => {
@@ -257,8 +258,10 @@ pub fn write_package(
     for (index, PackageFile { entry, checksum }) in manifest.files.iter().enumerate() {
         match entry.kind {
             Kind::File | Kind::Symlink => {
-                writer
-                    .header_with(entry, &[(CHECKSUM_RECORD, hex(checksum.bytes()).as_bytes())])?;
+                writer.header_with(
+                    entry,
+                    &[(CHECKSUM_RECORD, hex::encode(checksum.bytes()).as_bytes())],
+                )?;
             }
             Kind::HardLink => writer.header(&Entry { size: 0, ..entry.clone() })?,
             Kind::Directory if entry.path.is_empty() => {}
@@ -312,7 +315,7 @@ fn package_info(control: &Control, data: &[u8]) -> String {
     if !control.triggers.is_empty() {
         let _ = writeln!(text, "triggers = {}", control.triggers.join(" "));
     }
-    format!("{text}datahash = {}\n", hex(Hasher::of(true, data).bytes()))
+    format!("{text}datahash = {}\n", hex::encode(Hasher::of(true, data).bytes()))
 }
 
 /// Puts a stream of signatures in front of `signed`.

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, Read, Write};
 
+use isopod_base::hex;
 use isopod_tar::{Entry, Kind};
 
 use crate::adb::{self, Block, Builder, Compression, Container, Handle, Signature, Value};
 use crate::read::{check_identity, checked_path, wrong_checksum};
 use crate::{
     Checksum, Control, Data, Dependency, Error, Hasher, Index, Keyring, Manifest, OpenFile,
-    Operator, PackageFile, PackageInfo, Script, SigningKey, Sink, Text, Trust, from_hex, hex,
+    Operator, PackageFile, PackageInfo, Script, SigningKey, Sink, Text, Trust,
 };
 
 /// The schema of a package.
@@ -136,7 +137,7 @@ pub fn read_info(object: Value<'_>) -> Result<PackageInfo, Error> {
         origin: text(7),
         maintainer: text(8),
         url: text(9),
-        commit: hex(object.slot(10).bytes()).into(),
+        commit: hex::encode(object.slot(10).bytes()).into(),
         build_time: object.slot(11).number(),
         installed_size: object.slot(12).number(),
         file_size: object.slot(13).number(),
@@ -350,7 +351,7 @@ fn write_info(builder: &mut Builder, info: &PackageInfo) -> Handle {
         builder.bytes(info.origin.as_bytes()),
         builder.bytes(info.maintainer.as_bytes()),
         builder.bytes(info.url.as_bytes()),
-        builder.bytes(&from_hex(&info.commit).unwrap_or_default()),
+        builder.bytes(&hex::decode(&info.commit).unwrap_or_default()),
         builder.nonzero(info.build_time),
         builder.number(info.installed_size),
         builder.nonzero(info.file_size),

@@ -115,7 +115,7 @@ fn apk_arch(name: &str) -> &str {
 }
 
 fn read_yaml<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Error> {
-    let text = std::fs::read_to_string(path).map_err(Error::io(path.display()))?;
+    let text = isopod_base::text::read(path).map_err(Error::io(path.display()))?;
     isopod_yaml::from_str(&text)
         .map_err(|error| Error::Refused(format!("{}: {error}", path.display())))
 }

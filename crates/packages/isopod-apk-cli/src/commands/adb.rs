@@ -5,7 +5,8 @@ use std::io::BufReader;
 
 use isopod_apk_db::Error;
 use isopod_apk_format::adb::{self, Block, Container, Signature, Value};
-use isopod_apk_format::{Error as FormatError, Keyring, hex, v3};
+use isopod_apk_format::{Error as FormatError, Keyring, v3};
+use isopod_base::hex;
 
 use super::Command;
 use crate::context::{Context, Status, write_file};
@@ -87,14 +88,14 @@ const INDEX: Schema =
 fn node(schema: Schema, value: Value<'_>) -> Node {
     match schema {
         Text => Node::text(value.text()),
-        Hex => Node::Text(hex(value.bytes())),
+        Hex => Node::Text(hex::encode(value.bytes())),
         Number => Node::Number(value.number()),
         Schema::Mode => Node::Mode(value.number()),
         Schema::Dependency => Node::Text(v3::dependency_text(value)),
         Schema::Xattr => {
             let mut parts = value.bytes().splitn(2, |&byte| byte == 0);
             let name = String::from_utf8_lossy(parts.next().unwrap_or_default());
-            Node::Text(format!("{name}={}", hex(parts.next().unwrap_or_default())))
+            Node::Text(format!("{name}={}", hex::encode(parts.next().unwrap_or_default())))
         }
         Array(item) => Node::Counted(value.items().map(|value| node(*item, value)).collect()),
         Object(fields) => {
@@ -141,7 +142,7 @@ fn dump_file(path: &str, keyring: &Keyring, format: Format) -> Result<String, Fo
         if let [version, hash, rest @ ..] = &signature.0[..] {
             text += &format!(
                 "# sig v{version:02x} h{hash:02x} {}..: {verdict}\n",
-                hex(&rest[..rest.len().min(54)])
+                hex::encode(&rest[..rest.len().min(54)])
             );
         }
     }

@@ -3,7 +3,8 @@
 use std::collections::HashSet;
 
 use isopod_apk_db::{AuditOptions, AuditScope, Error, Finding};
-use isopod_apk_format::{Dependency, hex};
+use isopod_apk_format::Dependency;
+use isopod_base::hex;
 
 use super::Command;
 use crate::context::{Context, Status, write_file};
@@ -100,7 +101,7 @@ fn print_finding(context: &Context<'_>, finding: &Finding<'_>) {
             let hash = if checksum.is_empty() {
                 String::new()
             } else {
-                format!(" hash={}", hex(checksum.bytes()))
+                format!(" hash={}", hex::encode(checksum.bytes()))
             };
             context
                 .console

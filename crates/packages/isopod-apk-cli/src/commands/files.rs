@@ -6,10 +6,11 @@ use std::path::Path;
 
 use isopod_apk_db::{Accounts, Chunks, Directory, Error};
 use isopod_apk_format::{
-    Checksum, Data, Discard, Error as FormatError, Keyring, Manifest, Sink, Trust, hex, read_index,
+    Checksum, Data, Discard, Error as FormatError, Keyring, Manifest, Sink, Trust, read_index,
     read_package,
 };
 use isopod_archive::{Entry, Existing, Extractor, Owner, Policy};
+use isopod_base::hex;
 
 use super::Command;
 use crate::context::{Context, Status};
@@ -86,7 +87,7 @@ fn manifest(context: &Context<'_>) -> Status {
             };
             context.console.line(format!(
                 "{prefix}{algorithm}:{}  {}",
-                hex(checksum.bytes()),
+                hex::encode(checksum.bytes()),
                 String::from_utf8_lossy(path)
             ));
         };

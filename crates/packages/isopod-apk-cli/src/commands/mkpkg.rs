@@ -6,10 +6,11 @@ use std::path::Path;
 use isopod_apk_db::{Accounts, Directory, Error, FileTree};
 use isopod_apk_format::adb::Compression;
 use isopod_apk_format::{
-    Control, Dependency, Manifest, PackageFile, Script, Text, from_hex, host_arch, v3, version,
+    Control, Dependency, Manifest, PackageFile, Script, Text, host_arch, v3, version,
 };
 use isopod_archive::Kind;
 use isopod_archive::path::split;
+use isopod_base::hex;
 
 use super::Command;
 use crate::arguments::invalid;
@@ -169,7 +170,7 @@ fn set_field(control: &mut Control, field: &str, value: &str) -> Option<()> {
         "origin" => info.origin = value.into(),
         "maintainer" => info.maintainer = value.into(),
         "url" => info.url = value.into(),
-        "repo-commit" => info.commit = checked(from_hex(value).is_some())?,
+        "repo-commit" => info.commit = checked(hex::decode(value).is_some())?,
         "build-time" => info.build_time = value.parse().ok()?,
         "provider-priority" => info.provider_priority = value.parse().ok()?,
         "depends" => info.depends = dependencies()?,

@@ -77,6 +77,6 @@ impl ImageBuild<'_> {
 }
 
 fn read_lock(path: &Path) -> Result<Lock, Error> {
-    Lock::parse(&std::fs::read_to_string(path).map_err(Error::io(path.display()))?)
+    Lock::parse(&isopod_base::text::read(path).map_err(Error::io(path.display()))?)
         .map_err(Error::format(path.display()))
 }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use isopod_apk_format::{Hasher, hex};
+use isopod_apk_format::Hasher;
 use isopod_archive::{Entry, Kind};
+use isopod_base::hex;
 use isopod_base::times::Timestamp;
 use isopod_tar::Writer;
 use serde_json::{Value, json};
@@ -124,7 +125,7 @@ impl Layout {
 }
 
 fn digest(bytes: &[u8]) -> String {
-    format!("sha256:{}", hex(Hasher::of(true, bytes).bytes()))
+    format!("sha256:{}", hex::encode(Hasher::of(true, bytes).bytes()))
 }
 
 fn blob_path(descriptor: &Value) -> String {
@@ -173,19 +174,5 @@ fn runtime_config(config: &ImageConfig, tree: &Tree) -> Result<Value, String> {
 
 /// Splits a command into words as a shell does, without expansions.
 fn split_words(command: &str) -> Result<Vec<String>, String> {
-    let mut words = Vec::new();
-    let mut word = None::<String>;
-    let mut quote = None;
-    let mut characters = command.chars();
-    while let Some(character) = characters.next() {
-        match (quote, character) {
-            (None, '"' | '\'') => (quote, word) = (Some(character), Some(word.unwrap_or_default())),
-            (Some(open), _) if open == character => quote = None,
-            (None | Some('"'), '\\') => word.get_or_insert_default().extend(characters.next()),
-            (None, _) if character.is_whitespace() => words.extend(word.take()),
-            _ => word.get_or_insert_default().push(character),
-        }
-    }
-    words.extend(word);
-    if quote.is_some() { Err(format!("unterminated quote in {command:?}")) } else { Ok(words) }
+    shell_words::split(command).map_err(|_| format!("unterminated quote in {command:?}"))
 }

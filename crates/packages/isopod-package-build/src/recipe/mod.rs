@@ -12,8 +12,9 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use isopod_apk_db::{Accounts, Directory, Error};
-use isopod_apk_format::{SigningKey, hex};
+use isopod_apk_format::SigningKey;
 use isopod_archive::{Entry, Extractor, FromReader, PackOptions, Packer, Policy};
+use isopod_base::hex;
 use sha2::Digest;
 
 use crate::image::config::Contents;
@@ -129,7 +130,7 @@ fn fetch(inputs: &Strings, workspace: &Directory) -> Result<(), Error> {
     let bytes = isopod_apk_db::download(uri, SOURCE_LIMIT_BYTES)?;
     for (expected, actual) in expected
         .into_iter()
-        .zip([hex(&sha2::Sha256::digest(&bytes)), hex(&sha2::Sha512::digest(&bytes))])
+        .zip([hex::encode(sha2::Sha256::digest(&bytes)), hex::encode(sha2::Sha512::digest(&bytes))])
     {
         if !expected.is_empty() && !expected.eq_ignore_ascii_case(&actual) {
             return Err(Error::Refused(format!(

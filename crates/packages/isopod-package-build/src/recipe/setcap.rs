@@ -82,7 +82,7 @@ mod tests {
 
     fn encoded(yaml: &str) -> Result<String, String> {
         let entries: Vec<SetCap> = isopod_yaml::from_str(yaml).unwrap();
-        Ok(isopod_apk_format::hex(&parse(&entries)?["/a"].encode()))
+        Ok(isopod_base::hex::encode(parse(&entries)?["/a"].encode()))
     }
 
     #[test]
