@@ -20,7 +20,13 @@ pub(crate) fn home() -> Result<PathBuf> {
 /// Returns Vagrant's own directory, which may hold a Vagrantfile, a key and a token.
 pub(crate) fn vagrant_home() -> Option<PathBuf> {
     let named = std::env::var_os("VAGRANT_HOME").and_then(|home| std::path::absolute(home).ok());
-    named.or_else(|| Some(std::env::home_dir()?.join(".vagrant.d")))
+    named.or_else(|| Some(user_home()?.join(".vagrant.d")))
+}
+
+/// Returns `$HOME`. The standard library would fall back on the C library's name service, whose
+/// modules crash a static program.
+pub(crate) fn user_home() -> Option<PathBuf> {
+    std::env::var_os("HOME").map(PathBuf::from)
 }
 
 /// Returns twelve hexadecimal digits that stand for `text` in socket paths and MAC addresses.
@@ -98,8 +104,9 @@ pub(crate) fn start_service(request: &Value) -> Result<()> {
 }
 
 pub(crate) fn read_json(path: &Path) -> Result<Value> {
-    let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    serde_json::from_slice(&text).with_context(|| format!("{} is not valid JSON", path.display()))
+    let text =
+        isopod_base::text::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    serde_json::from_str(&text).with_context(|| format!("{} is not valid JSON", path.display()))
 }
 
 pub(crate) fn write(path: &Path, content: &str) -> Result<()> {

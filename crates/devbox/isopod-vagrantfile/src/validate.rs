@@ -30,7 +30,7 @@ const FOLDER_TYPES: &[&str] = &[
 pub fn host_path(root: &Path, path: &str) -> PathBuf {
     match (
         path.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with('/')),
-        std::env::home_dir(),
+        std::env::var_os("HOME").map(PathBuf::from),
     ) {
         (Some(rest), Some(home)) => home.join(rest.trim_start_matches('/')),
         _ => root.join(path),

@@ -132,7 +132,7 @@ fn file_path(destination: &str) -> String {
 }
 
 fn expand_home(path: &str) -> PathBuf {
-    match (Path::new(path).strip_prefix("~"), std::env::home_dir()) {
+    match (Path::new(path).strip_prefix("~"), std::env::var_os("HOME").map(PathBuf::from)) {
         (Ok(rest), Some(home)) => home.join(rest),
         _ => path.into(),
     }

@@ -109,7 +109,7 @@ fn users_keys(flags: &Parsed) -> Result<Vec<String>> {
     let mut files = Vec::from_iter(flags.list("ssh-key").iter().map(Into::into));
     if files.is_empty() {
         // An unreadable `~/.ssh` yields no key, which is refused below.
-        files = host::children(&std::env::home_dir().context("HOME is not set")?.join(".ssh"));
+        files = host::children(&host::user_home().context("HOME is not set")?.join(".ssh"));
         files.retain(|file| {
             let name = file.file_name().unwrap_or_default().to_string_lossy();
             name.starts_with("id_") && name.ends_with(".pub") && !name.ends_with("-cert.pub")
@@ -119,7 +119,7 @@ fn users_keys(flags: &Parsed) -> Result<Vec<String>> {
     let mut lines = Vec::new();
     for file in files {
         let name = file.display();
-        let text = fs::read_to_string(&file).with_context(|| format!("cannot read {name}"))?;
+        let text = isopod_base::text::read(&file).with_context(|| format!("cannot read {name}"))?;
         for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let is_public = ["ssh-", "ecdsa-", "sk-"].iter().any(|kind| line.starts_with(kind));
             ensure!(is_public, "{name} is no public key of OpenSSH");
