@@ -46,7 +46,7 @@ pub(crate) fn run(request: &str) -> Result<()> {
     )?;
     ui::print("ready");
     let attributes = path("attributes")?;
-    Ok(isopod_virtiofs::serve_with(listener.accept()?.0, path("directory")?, &|| {
+    Ok(isopod_virtiofs::serve(listener.accept()?.0, path("directory")?, &|| {
         mount_options(attributes)
     })?)
 }
@@ -57,11 +57,7 @@ fn mount_options(file: &Path) -> MountOptions {
     let Attributes { uid, gid, file_mode, directory_mode } =
         serde_json::from_slice(&content).unwrap_or_default();
 
-    let mut options = MountOptions::default();
-    options.owner = Owner { uid, gid };
-    options.file_mode = file_mode;
-    options.directory_mode = directory_mode;
-    options
+    MountOptions { owner: Owner { uid, gid }, file_mode, directory_mode }
 }
 
 /// Ports are named `MACHINE-SEGMENT-INDEX`. The file `partition` lists the machines on one side.

@@ -199,7 +199,7 @@ def URI(uri) = uri.is_a?(URI::Generic) ? uri : URI.parse(uri)
 
 def load(path)
   raise LoadError, "cannot load such file -- #{path}" unless File.file?(path)
-  System.run(File.read(path).delete_prefix("\uFEFF"), path)
+  System.run(System.read_source(path), path)
   true
 end
 

@@ -74,13 +74,8 @@ impl Vagrantfile {
     }
 
     /// Runs a trigger's `ruby` block, given the number in its options.
-    pub fn call_back(&self, block: u64, machine: &str, id: Option<&str>) -> Result<(), Error> {
-        self.call_back_with(block, &json!({"name": machine, "id": id}))
-    }
-
-    /// Like [`Vagrantfile::call_back`], for a machine with `name`, `id`, `state`, `provider_name`
-    /// and `ssh_info`.
-    pub fn call_back_with(&self, block: u64, machine: &Value) -> Result<(), Error> {
+    /// The machine has `name`, `id`, `state`, `provider_name` and `ssh_info`.
+    pub fn call_back(&self, block: u64, machine: &Value) -> Result<(), Error> {
         self.call("Vagrant.call_back", json!([block, machine])).map(drop)
     }
 

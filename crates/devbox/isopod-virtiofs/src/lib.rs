@@ -6,8 +6,8 @@
 //!
 //! ```no_run
 //! let listener = std::os::unix::net::UnixListener::bind("share.socket")?;
-//! let owner = isopod_virtiofs::Owner::default();
-//! isopod_virtiofs::serve(listener.accept()?.0, "project".as_ref(), owner)?;
+//! let options = isopod_virtiofs::MountOptions::default;
+//! isopod_virtiofs::serve(listener.accept()?.0, "project".as_ref(), &options)?;
 //! # Ok::<(), std::io::Error>(())
 //! ```
 
@@ -17,4 +17,4 @@ mod vhost;
 mod wire;
 
 pub use fuse::{MountOptions, Owner};
-pub use vhost::{serve, serve_with};
+pub use vhost::serve;

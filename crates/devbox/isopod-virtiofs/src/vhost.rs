@@ -9,7 +9,7 @@ use std::path::Path;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 
-use crate::fuse::{FileSystem, MountOptions, Owner};
+use crate::fuse::{FileSystem, MountOptions};
 use crate::queue::{Memory, Queue, Region};
 use crate::wire::{encode, field};
 
@@ -27,12 +27,8 @@ const FEATURES: u64 = 1 << 32 | 1 << 30;
 const REPLY_FLAGS: u32 = 5;
 
 /// Serves `directory` on QEMU's connection until QEMU closes it.
-pub fn serve(socket: UnixStream, directory: &Path, owner: Owner) -> io::Result<()> {
-    serve_with(socket, directory, &|| MountOptions { owner, ..MountOptions::default() })
-}
-
-/// Serves like [`serve`], and asks for `options` whenever the guest mounts the directory.
-pub fn serve_with(
+/// Asks for `options` whenever the guest mounts the directory.
+pub fn serve(
     mut socket: UnixStream,
     directory: &Path,
     options: &dyn Fn() -> MountOptions,

@@ -29,7 +29,7 @@ pub(crate) fn unpack(archive: &Path) -> Result<TempDir> {
         if file.exists() { host::read_json(&file)? } else { json!({ "provider": "virtualbox" }) };
     ensure!(metadata.is_object(), "the box's metadata.json is not an object");
 
-    let descriptor = read_descriptor(directory);
+    let descriptor = read_descriptor(directory)?;
     if descriptor.as_ref().is_some_and(|descriptor| descriptor.uses_uefi) {
         metadata["firmware"] = "uefi".into();
     }
@@ -73,7 +73,7 @@ pub(crate) fn unpack(archive: &Path) -> Result<TempDir> {
 /// Returns the names of an installed box's images, the boot disk first.
 pub(crate) fn images(directory: &Path) -> Result<Vec<String>> {
     let boot_disk =
-        read_descriptor(directory).and_then(|descriptor| descriptor.disks.into_iter().next());
+        read_descriptor(directory)?.and_then(|descriptor| descriptor.disks.into_iter().next());
     if let Some(disk) =
         boot_disk.filter(|disk| disk.ends_with(".vmdk") && directory.join(disk).exists())
     {
@@ -109,9 +109,11 @@ fn files_ending(directory: &Path, suffixes: &[&str]) -> Vec<String> {
         .collect()
 }
 
-fn read_descriptor(directory: &Path) -> Option<ovf::Descriptor> {
-    let name = files_ending(directory, &[".ovf"]).into_iter().next()?;
-    Some(ovf::parse(&String::from_utf8_lossy(&fs::read(directory.join(name)).ok()?)))
+fn read_descriptor(directory: &Path) -> Result<Option<ovf::Descriptor>> {
+    let Some(name) = files_ending(directory, &[".ovf"]).into_iter().next() else { return Ok(None) };
+    let xml = fs::read(directory.join(&name))?;
+    let descriptor = ovf::parse(&String::from_utf8_lossy(&xml));
+    descriptor.map(Some).with_context(|| format!("the box's {name} is not valid XML"))
 }
 
 fn find_disks(

@@ -1,6 +1,8 @@
 //! The facts that booting needs from a VirtualBox box's `box.ovf` (DMTF DSP0243).
 
-use regex_lite::Regex;
+use anyhow::Result;
+use quick_xml::events::{BytesStart, Event};
+use quick_xml::{Reader, XmlVersion};
 
 pub(super) struct Descriptor {
     /// The files of the disks, in the order of the `DiskSection`.
@@ -8,32 +10,40 @@ pub(super) struct Descriptor {
     pub(super) uses_uefi: bool,
 }
 
-pub(super) fn parse(xml: &str) -> Descriptor {
-    let xml = pattern(r"(?s)<!--.*?-->").replace_all(xml, "");
-    let files = elements(&xml, "File");
-    let file_of = |disk: &str| {
-        let id = attribute(disk, "fileRef")?;
-        attribute(files.iter().find(|file| attribute(file, "id").as_ref() == Some(&id))?, "href")
-    };
+pub(super) fn parse(xml: &str) -> Result<Descriptor> {
+    let mut files = Vec::new();
+    let mut references = Vec::new();
+    let mut uses_uefi = false;
 
-    let is_uefi =
-        |firmware: &str| attribute(firmware, "type").is_some_and(|kind| kind.starts_with("EFI"));
-    Descriptor {
-        disks: elements(&xml, "Disk").into_iter().filter_map(file_of).collect(),
-        uses_uefi: elements(&xml, "Firmware").into_iter().any(is_uefi),
+    let mut reader = Reader::from_str(xml);
+    loop {
+        let tag = match reader.read_event()? {
+            Event::Start(tag) | Event::Empty(tag) => tag,
+            Event::Eof => break,
+            _ => continue,
+        };
+        match tag.local_name().into_inner() {
+            "File" => files.extend(attribute(&tag, "id")?.zip(attribute(&tag, "href")?)),
+            "Disk" => references.extend(attribute(&tag, "fileRef")?),
+            "Firmware" => {
+                uses_uefi |= attribute(&tag, "type")?.is_some_and(|it| it.starts_with("EFI"))
+            }
+            _ => {}
+        }
     }
+
+    let file_of = |reference: &String| files.iter().find(|(id, _)| id == reference);
+    let disks = references.iter().filter_map(file_of).map(|(_, name)| name.clone()).collect();
+    Ok(Descriptor { disks, uses_uefi })
 }
 
-/// Returns the start tags with this name, in any namespace.
-fn elements<'a>(xml: &'a str, name: &str) -> Vec<&'a str> {
-    pattern(&format!(r"<(?:\w+:)?{name}\s[^>]*>")).find_iter(xml).map(|tag| tag.as_str()).collect()
-}
-
-fn attribute(tag: &str, name: &str) -> Option<String> {
-    let found = pattern(&format!(r#"[\s:]{name}\s*=\s*(?:"([^"]*)"|'([^']*)')"#)).captures(tag)?;
-    Some(found.get(1).or(found.get(2))?.as_str().replace("&amp;", "&"))
-}
-
-fn pattern(source: &str) -> Regex {
-    Regex::new(source).expect("the patterns are fixed")
+/// Returns the attribute with this name, in any namespace.
+fn attribute(tag: &BytesStart<'_>, name: &str) -> Result<Option<String>> {
+    for attribute in tag.attributes() {
+        let attribute = attribute?;
+        if attribute.key.local_name().into_inner() == name {
+            return Ok(Some(attribute.normalized_value(XmlVersion::Implicit1_0)?.into_owned()));
+        }
+    }
+    Ok(None)
 }

@@ -50,7 +50,7 @@ fn run(machine: &Machine<'_>, trigger: &Value) -> Result<()> {
     }
 
     if let Some(block) = trigger["ruby"].as_u64() {
-        machine.project.file.call_back_with(block, &describe(machine)?)?;
+        machine.project.file.call_back(block, &describe(machine)?)?;
     }
     Ok(())
 }

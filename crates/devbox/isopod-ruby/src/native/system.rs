@@ -71,6 +71,7 @@ pub(super) const PRIMITIVES: &[Primitive] = &[
         }))
     }),
     ("System.read", 1, |ruby, call| on_path(ruby, &call, &read)),
+    ("System.read_source", 1, |ruby, call| on_path(ruby, &call, &read_source)),
     // Takes a path, the mode of a new file, and whether it must be new and whether to truncate it.
     ("System.create", 4, |ruby, call| {
         let mut options = File::options();
@@ -129,11 +130,20 @@ fn from_path(path: PathBuf) -> Value {
 }
 
 fn read(path: &Path) -> io::Result<Value> {
+    Ok(Value::string(String::from_utf8_lossy(&read_bytes(path)?)))
+}
+
+/// Reads a program. As in Ruby, a comment may be in any encoding.
+fn read_source(path: &Path) -> io::Result<Value> {
+    Ok(Value::string(isopod_base::text::decode_with_comments(&read_bytes(path)?)?))
+}
+
+fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     if File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)? as u64 == MAX_FILE_BYTES {
         return Err(io::Error::other("the file is larger than 32 MiB"));
     }
-    Ok(Value::string(String::from_utf8_lossy(&bytes)))
+    Ok(bytes)
 }
 
 /// Files are reopened for each write, so one that was created read-only is writable meanwhile.
