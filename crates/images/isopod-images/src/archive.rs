@@ -4,7 +4,7 @@
 //! root were `/`: what a container put there cannot lead out of it.
 
 use std::ffi::CString;
-use std::io::{self, Read, Write};
+use std::io::{Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -76,32 +76,6 @@ pub fn unpack(
     unpack_flat(dir, path, &mut reader, flat, &options.limits)
 }
 
-/// Copies everything in the directory at `path` under `from` into the directory `to`, with all
-/// attributes; what is there already and is not replaced stays.
-pub fn copy_tree(from: BorrowedFd<'_>, path: &Path, to: BorrowedFd<'_>) -> Result<(), LayerError> {
-    let source = open_dir(from, path)?;
-    let (reader, writer) = io::pipe().map_err(LayerError::io("make a pipe"))?;
-    std::thread::scope(|scope| {
-        let packer = scope.spawn(move || {
-            let mut writer = io::BufWriter::with_capacity(64 << 10, writer);
-            pack(source.as_fd(), Path::new("."), ".", true, &mut writer)
-        });
-        let unpacked = unpack(
-            to,
-            Path::new("."),
-            &mut io::BufReader::with_capacity(64 << 10, reader),
-            &UnpackOptions::default(),
-        );
-        let packed = packer.join().unwrap_or(Err(LayerError::Abandoned));
-        match (unpacked, packed) {
-            // The archive has ended early because packing failed, so that is the cause to report.
-            (Err(LayerError::Truncated { .. }), Err(cause)) => Err(cause),
-            // After any other failure to unpack, packing has failed only for want of a reader.
-            (unpacked, packed) => unpacked.and(packed),
-        }
-    })
-}
-
 const RESOLVE: ResolveFlags = ResolveFlags::IN_ROOT.union(ResolveFlags::NO_MAGICLINKS);
 
 fn open_dir(root: BorrowedFd<'_>, path: &Path) -> Result<OwnedFd, LayerError> {
@@ -130,24 +104,6 @@ mod tests {
 
     fn open(path: &Path) -> OwnedFd {
         OwnedFd::from(File::open(path).expect("opens"))
-    }
-
-    #[test]
-    fn trees_are_copied_over_what_is_there() {
-        let dir = tempfile::tempdir().expect("directory");
-        let from = dir.path().join("from");
-        let to = dir.path().join("to");
-        fs::create_dir_all(from.join("d")).expect("makes");
-        fs::create_dir_all(to.join("d")).expect("makes");
-        fs::write(from.join("d/.wh.name"), "no whiteout here").expect("writes");
-        fs::write(from.join("d/both"), "new").expect("writes");
-        fs::write(to.join("d/both"), "old").expect("writes");
-        fs::write(to.join("d/kept"), "kept").expect("writes");
-        copy_tree(open(&from).as_fd(), Path::new("."), open(&to).as_fd()).expect("copies");
-        let read = |name: &str| fs::read_to_string(to.join(name)).ok();
-        assert_eq!(read("d/both").as_deref(), Some("new"));
-        assert_eq!(read("d/kept").as_deref(), Some("kept"));
-        assert_eq!(read("d/.wh.name").as_deref(), Some("no whiteout here"));
     }
 
     #[test]

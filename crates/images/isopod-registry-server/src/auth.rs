@@ -235,7 +235,7 @@ fn strip<'a>(value: &'a str, scheme: &str) -> Option<&'a str> {
 
 /// Reads `name:$2y$…` lines.
 fn read_users(path: &Path) -> Result<HashMap<String, String>, ServeError> {
-    let text = std::fs::read_to_string(path)
+    let text = isopod_base::text::read(path)
         .map_err(|source| ServeError::File { path: path.to_owned(), source })?;
     let refuse = |line: usize, reason: &str| ServeError::Contents {
         path: path.to_owned(),

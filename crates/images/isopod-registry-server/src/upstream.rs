@@ -246,7 +246,7 @@ fn credentials(settings: &Settings) -> Result<Option<Credentials>, ServeError> {
     else {
         return Ok(None);
     };
-    let password = std::fs::read_to_string(path)
+    let password = isopod_base::text::read(path)
         .map_err(|source| ServeError::File { path: path.clone(), source })?;
     let password = password.trim_end_matches(['\r', '\n']).to_owned();
     Ok(Some(Credentials::Basic { username: user.clone(), password }))

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use isopod_http::{
-    Cidr, ConfigError, Options, ProxySettings, Scheme, Timeouts, Url, split_authority,
-};
+use isopod_base::Cidr;
+use isopod_http::{ConfigError, Options, ProxySettings, Scheme, Timeouts, Url, split_authority};
 
 use crate::docker_config::DockerConfig;
 use crate::reference::DEFAULT_DOMAIN;

@@ -14,7 +14,6 @@ const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_allow_trailing_bits(true);
 /// Standard alphabet, with or without padding.
 pub(crate) const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIENT);
-const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, LENIENT);
 
 /// Credentials for one registry. `Debug` shows no secret.
 #[derive(Clone, PartialEq, Eq)]
@@ -91,21 +90,6 @@ pub struct AuthConfig {
 }
 
 impl AuthConfig {
-    /// Reads the value of an `X-Registry-Auth` header: JSON in base64, URL-safe or standard,
-    /// padded or not. The error says what is wrong.
-    pub fn from_header(value: &str) -> Result<Self, String> {
-        let value = value.trim();
-        let bytes = URL_SAFE
-            .decode(value)
-            .or_else(|_| STANDARD.decode(value))
-            .map_err(|error| format!("invalid X-Registry-Auth header: {error}"))?;
-        if bytes.is_empty() {
-            return Ok(Self::default());
-        }
-        serde_json::from_slice(&KEYS.respell(&bytes))
-            .map_err(|error| format!("invalid X-Registry-Auth header: {error}"))
-    }
-
     /// The credentials, or none when all fields are empty. The error says what is wrong.
     pub fn credentials(&self) -> Result<Option<Credentials>, &'static str> {
         if !self.registrytoken.is_empty() {
@@ -148,22 +132,6 @@ fn decode_auth(auth: &str) -> Result<(String, String), &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn reads_headers() {
-        let json = r#"{"username":"me","password":"p?>~","serveraddress":"x"}"#;
-        let expected = Credentials::Basic { username: "me".into(), password: "p?>~".into() };
-        for header in [
-            base64::engine::general_purpose::URL_SAFE.encode(json),
-            base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(json),
-            base64::engine::general_purpose::STANDARD.encode(json),
-        ] {
-            let auth = AuthConfig::from_header(&header).unwrap();
-            assert_eq!(auth.credentials().unwrap().unwrap(), expected);
-        }
-        assert_eq!(AuthConfig::from_header("e30=").unwrap().credentials(), Ok(None));
-        assert!(AuthConfig::from_header("{}").is_err());
-    }
 
     #[test]
     fn secrets_are_not_printed() {

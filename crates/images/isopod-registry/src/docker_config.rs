@@ -85,7 +85,7 @@ impl DockerConfig {
             Ok(metadata) if metadata.len() > MAX_FILE_BYTES => {
                 return Err(invalid("the file is larger than 1 MiB".to_owned()));
             }
-            Ok(_) => fs::read(path).map_err(read)?,
+            Ok(_) => isopod_base::text::read(path).map_err(read)?.into_bytes(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => b"{}".to_vec(),
             Err(error) => return Err(read(error)),
         };

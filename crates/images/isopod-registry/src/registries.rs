@@ -100,7 +100,7 @@ impl Registries {
     /// Reads a file. As in k3s, one that does not exist configures nothing.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let fail = |reason: String| ConfigError { what: path.display().to_string(), reason };
-        match std::fs::read_to_string(path) {
+        match isopod_base::text::read(path) {
             Ok(text) => Self::parse(&text).map_err(|error| fail(error.to_string())),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(fail(isopod_http::io_words(&error))),

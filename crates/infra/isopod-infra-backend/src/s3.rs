@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use isopod_aws::http::Answer;
-use isopod_aws::{Aws, Call, xml_texts};
+use isopod_aws::{Aws, Call, Page};
 use isopod_base::hex;
 use isopod_http::encode;
 use md5::{Digest, Md5};
@@ -302,15 +302,15 @@ impl Storage for S3 {
             if answer.status == 403 && answer.mentions("<Code>AccessDenied</Code>") {
                 return Ok(names);
             }
-            let listing = String::from_utf8(answer.success()?)?;
+            let listing = Page::read(answer)?;
 
-            for object in xml_texts(&listing, "Key") {
-                let parts = object.strip_prefix(prefix).and_then(|rest| rest.split_once('/'));
+            for object in listing.contents {
+                let parts = object.key.strip_prefix(prefix).and_then(|rest| rest.split_once('/'));
                 names.extend(
                     parts.filter(|(_, key)| *key == self.key).map(|(name, _)| name.to_owned()),
                 );
             }
-            let Some(token) = xml_texts(&listing, "NextContinuationToken").pop() else {
+            let Some(token) = listing.next_continuation_token else {
                 return Ok(names);
             };
             page = format!("continuation-token={}&", encode(&token));

@@ -72,6 +72,6 @@ pub fn expand_home(path: &str) -> PathBuf {
 
 /// Reads a file whose path may start with `~`.
 pub fn read_text(path: &str) -> Result<String, Failure> {
-    std::fs::read_to_string(expand_home(path))
+    isopod_base::text::read(expand_home(path))
         .map_err(|error| format!("cannot read {path}: {error}").into())
 }

@@ -6,9 +6,10 @@ use std::ops::Range;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use isopod_http::encode;
 use md5::{Digest, Md5};
+use serde::Deserialize;
 
 use crate::http::Answer;
-use crate::{Aws, Call, xml_texts};
+use crate::{Aws, Call, Failure};
 
 /// A folder of a bucket. Paths are relative to it.
 pub struct Bucket {
@@ -16,6 +17,48 @@ pub struct Bucket {
     url: String,
     /// Empty, or ends with a slash.
     prefix: String,
+}
+
+/// One answer to `ListObjectsV2`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Page {
+    /// The objects.
+    #[serde(default)]
+    pub contents: Vec<Object>,
+    #[serde(default)]
+    is_truncated: bool,
+    /// The token of the next page, if there is one.
+    pub next_continuation_token: Option<String>,
+}
+
+/// An entry of a listing.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Object {
+    /// The whole key.
+    pub key: String,
+    /// The size in bytes.
+    pub size: u64,
+}
+
+impl Page {
+    /// Decodes an answer. A listing that is taken for complete by mistake would let a prune delete
+    /// data in use, so any other document is an error.
+    pub fn read(answer: Answer) -> Result<Self, Failure> {
+        #[derive(Deserialize)]
+        enum Document {
+            ListBucketResult(Page),
+        }
+        let Document::ListBucketResult(mut page) = answer.xml()?;
+
+        page.next_continuation_token.take_if(|token| token.is_empty());
+        if page.is_truncated && page.next_continuation_token.is_none() {
+            return Err("the server's listing is truncated, but names no next page".into());
+        }
+        page.next_continuation_token.take_if(|_| !page.is_truncated);
+        Ok(page)
+    }
 }
 
 impl Bucket {
@@ -41,10 +84,14 @@ impl Bucket {
         let mut continuation = String::new();
         loop {
             let url = format!("{}?{continuation}{delimiter}list-type=2&prefix={prefix}", self.url);
-            let page = String::from_utf8_lossy(&self.send("GET", &url, &[], &[])?).into_owned();
-            let next = read_page(&page, &self.prefix, &mut files)?;
+            let call = Call { service: "s3", method: "GET", url: &url, headers: &[], body: &[] };
+            let page = self.aws.send(call).and_then(Page::read).map_err(io::Error::other)?;
+            for Object { key, size } in page.contents {
+                let stray = || io::Error::other(format!("the server lists the stray key {key}"));
+                files.push((key.strip_prefix(&self.prefix).ok_or_else(stray)?.to_owned(), size));
+            }
 
-            let Some(token) = next else { return Ok(files) };
+            let Some(token) = page.next_continuation_token else { return Ok(files) };
             let following = format!("continuation-token={}&", encode(&token));
             if following == continuation {
                 return Err(io::Error::other("the server repeats a page of its listing"));
@@ -106,54 +153,37 @@ impl Bucket {
     }
 }
 
-/// Adds the objects of a `ListObjectsV2` answer to `files`, and returns the next page's token.
-///
-/// A listing that is taken for complete by mistake would let a prune delete data in use.
-fn read_page(
-    page: &str,
-    prefix: &str,
-    files: &mut Vec<(String, u64)>,
-) -> io::Result<Option<String>> {
-    let invalid =
-        || io::Error::other("the server's listing is not a complete ListObjectsV2 answer");
-    let keys = xml_texts(page, "Key");
-    let sizes = xml_texts(page, "Size");
-    if !page.contains("</ListBucketResult>") || keys.len() != sizes.len() {
-        return Err(invalid());
-    }
-
-    for (key, size) in keys.iter().zip(sizes) {
-        let path = key.strip_prefix(prefix).ok_or_else(invalid)?;
-        files.push((path.to_owned(), size.parse().map_err(|_| invalid())?));
-    }
-
-    if xml_texts(page, "IsTruncated") == ["true"] {
-        xml_texts(page, "NextContinuationToken").pop().map(Some).ok_or_else(invalid)
-    } else {
-        Ok(None)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// Returns the keys with their sizes, and the token.
+    fn read(document: &str) -> Option<String> {
+        let answer = Answer { status: 200, headers: Default::default(), body: document.into() };
+        let page = Page::read(answer).ok()?;
+        let objects = page.contents.iter().map(|it| format!("{}={} ", it.key, it.size));
+        Some(String::from_iter(objects.chain(page.next_continuation_token)))
+    }
+
     #[test]
     fn a_listing_is_complete_or_an_error() {
-        let object = "<Contents><Key>a&amp;b/keys/1</Key><Size>7</Size></Contents>";
+        let object = "<Contents><Key>a&amp;b</Key><Size>7</Size></Contents>";
         let more = "<IsTruncated>true</IsTruncated>";
         let token = "<NextContinuationToken>t</NextContinuationToken>";
-        let read = |inner: &str| {
-            let mut files = Vec::new();
-            let page = format!("<ListBucketResult>{inner}</ListBucketResult>");
-            read_page(&page, "a&b/", &mut files).ok().map(|next| (files, next))
-        };
-
-        let files = vec![("keys/1".to_owned(), 7)];
-        assert_eq!(read(object), Some((files.clone(), None)));
-        assert_eq!(read(&format!("{more}{token}{object}")), Some((files, Some("t".into()))));
-        assert_eq!(read(&format!("{more}{object}")), None);
-        assert_eq!(read("<Key>other/keys/1</Key><Size>7</Size>"), None);
-        assert!(read_page("<html>Sign in</html>", "", &mut Vec::new()).is_err());
+        for (inner, expected) in [
+            ("", Some("")),
+            (object, Some("a&b=7 ")),
+            (&format!("{more}{token}{object}"), Some("a&b=7 t")),
+            (&format!("{more}{object}"), None),
+            ("<Contents><Key><![CDATA[<]]> &#34;</Key><Size>1</Size></Contents>", Some("< \"=1 ")),
+            ("<Contents><Key>a</Key></Contents>", None),
+        ] {
+            let start = r#"<?xml version="1.0"?><ListBucketResult xmlns="http://s3.test/doc/">"#;
+            let page = format!("{start}<Name>bucket</Name>{inner}</ListBucketResult>");
+            assert_eq!(read(&page).as_deref(), expected, "{inner}");
+        }
+        for other in ["", "<html>Sign in</html>", &format!("<ListBucketResult>{object}")] {
+            assert_eq!(read(other), None, "{other}");
+        }
     }
 }

@@ -22,8 +22,11 @@ const THROTTLING_CODES: [&str; 4] =
 pub struct Http {
     client: Client,
     insecure: bool,
+    /// The attempts after the first.
     pub retries: u32,
+    /// The wait before the first of them.
     pub min_wait: Duration,
+    /// The longest wait, unless the server asks for more.
     pub max_wait: Duration,
     _files: Vec<NamedTempFile>,
 }
@@ -35,6 +38,7 @@ pub struct Tls {
     pub authority: Option<String>,
     /// A client certificate and its key.
     pub identity: Option<(String, String)>,
+    /// Whether any certificate is accepted.
     pub insecure: bool,
     /// The name to verify, in place of the URL's host.
     pub server_name: Option<String>,
@@ -42,12 +46,16 @@ pub struct Tls {
 
 /// A response with its whole body.
 pub struct Answer {
+    /// The status code.
     pub status: u16,
+    /// The headers.
     pub headers: HeaderMap,
+    /// The body.
     pub body: Vec<u8>,
 }
 
 impl Http {
+    /// Creates a client with the environment's proxies. The arguments are those of [`Tls`].
     pub fn new(
         authority: Option<String>,
         identity: Option<(String, String)>,
@@ -68,6 +76,7 @@ impl Http {
         Ok(http)
     }
 
+    /// Like [`Http::new`], with other proxies or time limits.
     pub fn with_options(
         options: Options,
         authority: Option<String>,
@@ -77,6 +86,7 @@ impl Http {
         Self::with_tls(options, Tls { authority, identity, insecure, server_name: None })
     }
 
+    /// Creates a client with all settings given.
     pub fn with_tls(mut options: Options, tls: Tls) -> Result<Self, Failure> {
         let Tls { authority, identity, insecure, server_name } = tls;
         let verification = Verification { without_system_roots: authority.is_some(), server_name };
@@ -146,10 +156,12 @@ impl Http {
 }
 
 impl Answer {
+    /// Returns a header's value, if it is there and is text.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
 
+    /// Returns whether the body holds an error code, in XML or in JSON.
     pub fn mentions(&self, code: &str) -> bool {
         String::from_utf8_lossy(&self.body).contains(code)
     }
@@ -184,5 +196,12 @@ impl Answer {
     /// Decodes the body of a 2xx response.
     pub fn json<T: serde::de::DeserializeOwned>(self) -> Result<T, Failure> {
         Ok(serde_json::from_slice(&self.success()?)?)
+    }
+
+    /// Decodes the XML of a 2xx response. A struct takes the root's children, whatever its name.
+    pub fn xml<T: serde::de::DeserializeOwned>(self) -> Result<T, Failure> {
+        let body = self.success()?;
+        quick_xml::de::from_reader(&body[..])
+            .map_err(|error| format!("the server's answer is not the expected XML: {error}").into())
     }
 }

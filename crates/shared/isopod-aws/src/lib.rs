@@ -29,7 +29,7 @@ use serde_json::Value as Json;
 
 pub use self::arguments::Arguments;
 pub use self::arguments::{expand_home, read_text, variable};
-pub use self::bucket::Bucket;
+pub use self::bucket::{Bucket, Object, Page};
 use self::chain::Source;
 use self::http::{Answer, Http};
 use self::profile::SharedConfig;
@@ -75,10 +75,15 @@ struct Credentials {
 /// A request before it is signed. The query of its URL must be sorted and escaped.
 #[derive(Clone, Copy)]
 pub struct Call<'a> {
+    /// The service's name in signatures, such as `s3`.
     pub service: &'a str,
+    /// The HTTP method.
     pub method: &'a str,
+    /// The whole URL.
     pub url: &'a str,
+    /// The headers besides those of the signature, with names in lower case.
     pub headers: &'a [(&'a str, String)],
+    /// The body.
     pub body: &'a [u8],
 }
 
@@ -172,15 +177,4 @@ impl Aws {
         )
         .into())
     }
-}
-
-/// Returns the text of each element `tag` in one of AWS's XML documents.
-pub fn xml_texts(document: &str, tag: &str) -> Vec<String> {
-    const ENTITIES: [(&str, &str); 5] =
-        [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];
-    let unescape = |text: &str| {
-        ENTITIES.iter().fold(text.to_owned(), |text, (entity, plain)| text.replace(entity, plain))
-    };
-    let start = format!("<{tag}>");
-    document.split(&start).skip(1).filter_map(|rest| rest.split('<').next()).map(unescape).collect()
 }

@@ -50,7 +50,7 @@ impl SharedConfig {
     }
 
     fn read(&mut self, path: &str, is_profile_name: fn(&str) -> bool) -> Result<(), Failure> {
-        let text = match std::fs::read_to_string(expand_home(path)) {
+        let text = match isopod_base::text::read(expand_home(path)) {
             Ok(text) => text,
             // The SDKs skip such files too: a container often has a home that it cannot read.
             Err(error)

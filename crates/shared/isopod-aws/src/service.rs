@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use isopod_base::times::Timestamp;
 use isopod_http::{Options, ProxySettings};
@@ -121,12 +121,8 @@ impl Services {
 
 /// Converts `Sun, 06 Nov 1994 08:49:37 GMT` to seconds since the epoch.
 fn parse_http_date(text: &str) -> Option<i64> {
-    const MONTHS: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec";
-    let [_, day, month, year, time, "GMT"] = text.split(' ').collect::<Vec<_>>()[..] else {
-        return None;
-    };
-    let month = MONTHS.split(' ').position(|name| name == month)? + 1;
-    Some(Timestamp::parse(&format!("{year}-{month:02}-{day}T{time}Z")).ok()?.seconds())
+    let since_epoch = httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
+    Some(since_epoch.as_secs().cast_signed())
 }
 
 fn connection(settings: &mut impl Arguments, shared: &SharedConfig) -> Result<Http, Failure> {

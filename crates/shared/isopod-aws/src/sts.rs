@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use isopod_base::times::Timestamp;
 use isopod_http::encode;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use crate::Failure;
 use crate::arguments::{Arguments, read_text};
 use crate::profile::Section;
 use crate::service::Services;
-use crate::{Call, Credentials, xml_texts};
+use crate::{Call, Credentials};
 
 /// A role, and the limits of the session that assumes it.
 #[derive(Clone, Default)]
@@ -31,6 +33,26 @@ pub(crate) enum WebToken {
 }
 
 type Form = Vec<(String, String)>;
+
+/// The document around each action's result.
+#[derive(Deserialize)]
+struct Response<T> {
+    #[serde(rename = "AssumeRoleResult", alias = "AssumeRoleWithWebIdentityResult")]
+    #[serde(alias = "GetCallerIdentityResult")]
+    result: T,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Session {
+    credentials: Credentials,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct CallerIdentity {
+    account: String,
+}
 
 impl Role {
     pub(crate) fn new(arn: String, session_name: Option<String>) -> Self {
@@ -118,7 +140,7 @@ impl Role {
         services: &Services,
         caller: &Credentials,
     ) -> Result<Credentials, Failure> {
-        parse_credentials(&call(services, "AssumeRole", self.form(), Some(caller))?)
+        call(services, "AssumeRole", self.form(), Some(caller)).map(Session::into_credentials)
     }
 
     pub(crate) fn assume_with_token(
@@ -132,7 +154,7 @@ impl Role {
         };
         let mut form = self.form();
         form.push(("WebIdentityToken".into(), token.trim().into()));
-        parse_credentials(&call(services, "AssumeRoleWithWebIdentity", form, None)?)
+        call(services, "AssumeRoleWithWebIdentity", form, None).map(Session::into_credentials)
     }
 
     fn form(&self) -> Form {
@@ -163,15 +185,17 @@ impl Role {
 
 /// Returns the ID of the account that credentials belong to.
 pub(crate) fn account(services: &Services, credentials: &Credentials) -> Result<String, Failure> {
-    element(&call(services, "GetCallerIdentity", Form::new(), Some(credentials))?, "Account")
+    let caller: CallerIdentity =
+        call(services, "GetCallerIdentity", Form::new(), Some(credentials))?;
+    Ok(caller.account.trim().to_owned())
 }
 
-fn call(
+fn call<T: DeserializeOwned>(
     services: &Services,
     action: &str,
     form: Form,
     caller: Option<&Credentials>,
-) -> Result<String, Failure> {
+) -> Result<T, Failure> {
     const CONTENT_TYPE: &str = "application/x-www-form-urlencoded";
     let fields: String =
         form.iter().map(|(name, value)| format!("&{name}={}", encode(value))).collect();
@@ -192,20 +216,18 @@ fn call(
             &body,
         )?,
     };
-    Ok(String::from_utf8(answer.success()?)?)
+    Ok(answer.xml::<Response<T>>()?.result)
 }
 
-fn element(document: &str, tag: &str) -> Result<String, Failure> {
-    let text =
-        xml_texts(document, tag).pop().ok_or_else(|| format!("the answer of STS has no {tag}"))?;
-    Ok(text.trim().into())
-}
-
-fn parse_credentials(document: &str) -> Result<Credentials, Failure> {
-    Ok(Credentials {
-        access_key_id: element(document, "AccessKeyId")?,
-        secret_access_key: element(document, "SecretAccessKey")?,
-        session_token: Some(element(document, "SessionToken")?),
-        expiration: Some(element(document, "Expiration")?),
-    })
+impl Session {
+    /// Returns the credentials without the white space that may surround an element's text.
+    fn into_credentials(self) -> Credentials {
+        let trim = |text: String| text.trim().to_owned();
+        Credentials {
+            access_key_id: trim(self.credentials.access_key_id),
+            secret_access_key: trim(self.credentials.secret_access_key),
+            session_token: self.credentials.session_token.map(trim),
+            expiration: self.credentials.expiration.map(trim),
+        }
+    }
 }

@@ -19,7 +19,7 @@ pub enum Operands {
 
 impl Operands {
     /// Describes how `count` operands break the rule, in docker's words.
-    pub(crate) fn violation(self, count: usize) -> Option<String> {
+    pub fn violation(self, count: usize) -> Option<String> {
         let plural = |count: usize| if count == 1 { "argument" } else { "arguments" };
         Some(match self {
             Self::None if count > 0 => "accepts no arguments".to_owned(),

@@ -24,7 +24,6 @@ use crate::{ConfigError, Downgrade, Error, Options, Request, RequestError, Url, 
 pub struct Client {
     inner: Arc<crate::Client>,
     runtime: Arc<Runtime>,
-    downgrade: Downgrade,
 }
 
 impl Client {
@@ -40,18 +39,12 @@ impl Client {
                 ConfigError { what: "HTTP client".to_owned(), reason: error.to_string() }
             })?;
         let inner = Arc::new(crate::Client::new(options)?.with_verification(verification));
-        Ok(Self { inner, runtime: Arc::new(runtime), downgrade: Downgrade::default() })
+        Ok(Self { inner, runtime: Arc::new(runtime) })
     }
 
     /// Builds a client with the system's CAs and the environment's proxies.
     pub fn from_environment() -> Result<Self, Error> {
         Self::new(&Options::from_environment())
-    }
-
-    /// Sets the policy for redirects from `https` to `http`.
-    #[must_use]
-    pub fn with_downgrade(self, downgrade: Downgrade) -> Self {
-        Self { downgrade, ..self }
     }
 
     /// Begins a download. Any status but 2xx is an [`Error::Status`].
@@ -67,12 +60,12 @@ impl Client {
             for _ in 0..2 {
                 tokio::task::yield_now().await;
             }
-            match self.inner.fetch(request.clone(), self.downgrade).await {
+            match self.inner.fetch(request.clone(), Downgrade::Refuse).await {
                 // A server may close an idle connection just as a request is sent on it.
                 Err(Error::Request { source: RequestError::Connection(_), .. })
                     if method.is_safe() =>
                 {
-                    self.inner.fetch(request, self.downgrade).await
+                    self.inner.fetch(request, Downgrade::Refuse).await
                 }
                 result => result,
             }

@@ -51,7 +51,7 @@ pub(crate) async fn dial(
         stream = secure(stream, proxy.url.host(), settings).await?;
     }
     if proxy.socks {
-        socks::connect(&mut stream, url, proxy).await?;
+        stream = socks::connect(stream, url, proxy).await?;
     } else if url.scheme() == Scheme::Https {
         tunnel(&mut stream, url, proxy).await?;
     }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use percent_encoding::percent_decode;
 use regex_lite::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
@@ -63,7 +64,7 @@ pub(crate) fn lenient_reading(path: &str) -> Option<String> {
         return None;
     }
     let mut decoded = String::with_capacity(path.len());
-    for byte in decode(path.as_bytes()) {
+    for byte in percent_decode(path.as_bytes()) {
         let byte = if byte == b'\\' { b'/' } else { byte };
         push(&mut decoded, byte, is_literal(byte));
     }
@@ -103,7 +104,7 @@ fn join_segments<'a>(segments: impl Iterator<Item = &'a str>) -> String {
 
 /// Returns whether any backend could read `..` in a path, and so leave the matched prefix.
 fn has_parent_segment(path: &[u8]) -> bool {
-    let decoded = (0..DECODINGS).fold(path.to_vec(), |path, _| decode(&path));
+    let decoded = (0..DECODINGS).fold(path.to_vec(), |path, _| percent_decode(&path).collect());
     let decoded = shorten_overlong(&decoded);
     let mut segments = decoded.split(|byte| b"/\\".contains(byte));
     segments.any(|segment| segment.split(|byte| b";\0".contains(byte)).next() == Some(b".."))
@@ -125,16 +126,6 @@ fn shorten_overlong(mut rest: &[u8]) -> Vec<u8> {
             [] => return short,
         };
     }
-}
-
-fn decode(mut rest: &[u8]) -> Vec<u8> {
-    let mut decoded = Vec::with_capacity(rest.len());
-    while let Some(&first) = rest.first() {
-        let (byte, length) = escaped_byte(rest).map_or((first, 1), |byte| (byte, 3));
-        decoded.push(byte);
-        rest = &rest[length..];
-    }
-    decoded
 }
 
 /// Reads the escape at the start of `text`.

@@ -53,15 +53,6 @@ impl Qmp {
         }
     }
 
-    /// Runs a command of the human monitor that prints nothing when it succeeds, such as `savevm`.
-    pub fn execute_human(&mut self, line: &str) -> Result<(), Error> {
-        let output = self.execute("human-monitor-command", json!({ "command-line": line }))?;
-        match output.as_str().unwrap_or_default().trim() {
-            "" => Ok(()),
-            message => Err(Error::Refused { command: line.into(), message: message.into() }),
-        }
-    }
-
     /// Returns the run state, such as `running` or `paused`.
     pub fn status(&mut self) -> Result<String, Error> {
         let reply = self.execute("query-status", json!({}))?;

@@ -9,9 +9,9 @@ use std::sync::Mutex;
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
 use isopod_aws::http::Answer;
-use isopod_aws::xml_texts;
 use isopod_base::lock;
 use md5::{Digest, Md5};
+use serde::Deserialize;
 
 use self::container::{Container, Headers};
 pub(crate) use self::identity::Identity;
@@ -49,6 +49,28 @@ fn headers<const N: usize>(pairs: [(&str, &str); N]) -> Headers {
 
 fn holder(metadata: &Headers) -> Option<LockInfo> {
     Some(LockInfo::parse(&BASE64.decode(metadata.get(LOCK_METADATA)?).ok()?))
+}
+
+/// One answer to `List Blobs`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Listing {
+    blobs: ListedBlobs,
+    #[serde(default)]
+    next_marker: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ListedBlobs {
+    #[serde(default)]
+    blob: Vec<ListedBlob>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ListedBlob {
+    name: String,
 }
 
 impl Azure {
@@ -157,13 +179,13 @@ impl Storage for Azure {
             ];
             query.retain(|(_, value)| !value.is_empty());
             let answer = self.container.send("GET", "", &query, Headers::new(), &[])?;
-            let listing = String::from_utf8(answer.success()?)?;
+            let listing: Listing = answer.xml()?;
 
-            for blob in xml_texts(&listing, "Name") {
-                let name = blob.strip_prefix(&prefix).filter(|name| !name.contains('/'));
+            for blob in listing.blobs.blob {
+                let name = blob.name.strip_prefix(&prefix).filter(|name| !name.contains('/'));
                 names.extend(name.map(str::to_owned));
             }
-            marker = xml_texts(&listing, "NextMarker").pop().unwrap_or_default();
+            marker = listing.next_marker;
             if marker.is_empty() {
                 return Ok(names);
             }

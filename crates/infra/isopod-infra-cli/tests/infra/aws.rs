@@ -115,9 +115,12 @@ impl Services {
         let caller = field("WebIdentityToken=").unwrap_or(signer);
         let role = field("RoleArn=arn%3Arole%2F").unwrap_or_default();
         let expiration = if self.short_sessions { "2000-01-01T00:00:00Z" } else { LATER };
+        let action = field("Action=").unwrap();
         let answer = format!(
-            "<Account>111</Account><AccessKeyId>{caller}&gt;{role}</AccessKeyId><SecretAccessKey>x</SecretAccessKey>\
-             <SessionToken>t</SessionToken><Expiration>{expiration}</Expiration>"
+            "<Response><{action}Result><Account>111</Account><Credentials>\
+             <AccessKeyId>{caller}&gt;{role}</AccessKeyId><SecretAccessKey>x</SecretAccessKey>\
+             <SessionToken>t</SessionToken><Expiration>{expiration}</Expiration>\
+             </Credentials></{action}Result></Response>"
         );
         self.sts_requests.push(form);
         (200, answer)
@@ -150,7 +153,9 @@ impl Services {
                 (403, "<Error><Code>AccessDenied</Code></Error>".into())
             }
             ("GET", _) if key.starts_with('?') => {
-                (200, self.objects.keys().map(|key| format!("<Key>{key}</Key>")).collect())
+                let entry = |key| format!("<Contents><Key>{key}</Key><Size>1</Size></Contents>");
+                let entries = String::from_iter(self.objects.keys().map(entry));
+                (200, format!("<ListBucketResult>{entries}</ListBucketResult>"))
             }
             ("GET", Some(object)) => (200, String::from_utf8_lossy(object).into()),
             ("GET", None) => (404, String::new()),

@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use isopod_aws::http::Answer;
-use isopod_aws::{Arguments, Aws, Bucket, Call, variable, xml_texts};
+use isopod_aws::{Arguments, Aws, Bucket, Call, variable};
 use isopod_http::encode;
+use serde::Deserialize;
 
 use super::Store;
 
@@ -52,9 +53,15 @@ fn region_of(endpoint: &str) -> &str {
 
 /// Returns the region that a refusal names as the bucket's.
 fn region_in(answer: &Answer) -> Option<String> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Refusal {
+        region: Option<String>,
+    }
+
     let named = answer.header("x-amz-bucket-region").map(str::to_owned);
     let region =
-        named.or_else(|| xml_texts(&String::from_utf8_lossy(&answer.body), "Region").pop());
+        named.or_else(|| quick_xml::de::from_reader::<_, Refusal>(&answer.body[..]).ok()?.region);
     // It may become a part of a host's name.
     let is_plain = |name: &String| name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-');
     region.filter(|name| [301, 400].contains(&answer.status) && !name.is_empty() && is_plain(name))

@@ -10,7 +10,6 @@ mod scratch;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use rustic_core::jiff::Zoned;
 use rustic_core::repofile::{Node, NodeType, SnapshotFile, SnapshotSummary};
@@ -41,9 +40,8 @@ pub struct Writer<'a> {
     latest: BTreeMap<PathBuf, Node>,
     /// The parts in the snapshot, grouped as they were added.
     steps: Vec<Vec<StoredPart>>,
-    /// The parts of [`Writer::capture`], until they become a step. Their filters are not `Sync`, so the
-    /// mutex keeps `Writer` as it was released. It is never locked.
-    captured: Mutex<Vec<Reading>>,
+    /// The parts of [`Writer::capture`], until they become a step.
+    captured: Vec<Reading>,
 }
 
 struct StoredPart {
@@ -93,7 +91,7 @@ impl<'a> Writer<'a> {
             parent: parent.cloned(),
             latest: BTreeMap::new(),
             steps: Vec::new(),
-            captured: Mutex::default(),
+            captured: Vec::new(),
         })
     }
 
@@ -114,7 +112,7 @@ impl<'a> Writer<'a> {
     pub fn capture(&mut self, parts: Vec<Part>) -> Result<()> {
         for part in parts {
             let reading = self.read(part, Pass::Capture)?;
-            self.captured().push(reading);
+            self.captured.push(reading);
         }
         Ok(())
     }
@@ -137,7 +135,7 @@ impl<'a> Writer<'a> {
 
     /// Takes the parts at or below a path out of the snapshot again. They stay preloaded.
     pub fn remove(&mut self, path: &Path) {
-        self.captured().retain(|reading| !reading.path.starts_with(path));
+        self.captured.retain(|reading| !reading.path.starts_with(path));
         for step in &mut self.steps {
             step.retain(|part| !part.path.starts_with(path));
         }
@@ -161,12 +159,8 @@ impl<'a> Writer<'a> {
         self.add_captured()
     }
 
-    fn captured(&mut self) -> &mut Vec<Reading> {
-        self.captured.get_mut().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn add_captured(&mut self) -> Result<()> {
-        let captured = std::mem::take(self.captured());
+        let captured = std::mem::take(&mut self.captured);
         if captured.is_empty() {
             return Ok(());
         }

@@ -96,9 +96,13 @@ fn only_307_keeps_the_method() {
 /// A SOCKS5 proxy for `ann:secret` that plays `files.test:81` itself.
 fn socks_proxy(mut stream: TcpStream) {
     let dialogue: [(&[u8], &[u8], &[u8]); 3] = [
-        (b"\x05\x02\x00\x02", b"\x05\x02", b"\x05\xff"),
+        (b"\x05\x01\x02", b"\x05\x02", b"\x05\xff"),
         (b"\x01\x03ann\x06secret", b"\x01\x00", b"\x01\x01"),
-        (b"\x05\x01\x00\x03\x0afiles.test\x00\x51", b"\x05\0\0\x01\0\0\0\0\0\0", b"\x05\x04\0\x01"),
+        (
+            b"\x05\x01\x00\x03\x0afiles.test\x00\x51",
+            b"\x05\0\0\x01\0\0\0\0\0\0",
+            b"\x05\x04\0\x01\0\0\0\0\0\0",
+        ),
     ];
     for (expected, accept, refuse) in dialogue {
         let mut buffer = [0; 512];
@@ -117,8 +121,8 @@ fn socks5_proxies_resolve_names_and_check_passwords() {
     for (login, host, expected) in [
         ("ann:secret@", "files.test", "GET /echo HTTP/1.1\nhost: files.test:81"),
         ("ann:secret@", "other.test", "host unreachable"),
-        ("ann:wrong@", "files.test", "wrong user name or password"),
-        ("", "files.test", "no acceptable authentication method"),
+        ("ann:wrong@", "files.test", "credentials not accepted"),
+        ("", "files.test", "server does not support"),
     ] {
         let proxy = format!("socks5://{login}{proxy}");
         let proxies = ProxySettings::new(Some(&proxy), None, None).unwrap();

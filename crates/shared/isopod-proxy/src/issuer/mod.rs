@@ -18,7 +18,7 @@ mod state;
 mod transport;
 mod turn;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -155,17 +155,6 @@ impl Issued {
 
 /// Gives each host a certificate that is not due for renewal, as far as the back-off allows. A
 /// failure leaves the old certificate in place. An error is the store's.
-pub async fn reconcile(
-    store: &mut impl Store,
-    hosts: &BTreeSet<String>,
-    acme: Option<&AcmeOptions>,
-    clock: &(dyn Fn() -> i64 + Sync),
-) -> Result<Report, Cause> {
-    let hosts = Hosts::from_iter(hosts.iter().map(|host| (host.clone(), acme.cloned())));
-    reconcile_hosts(store, &hosts, clock).await
-}
-
-/// Like [`reconcile`], with a CA for each host.
 pub async fn reconcile_hosts(
     store: &mut impl Store,
     hosts: &Hosts,

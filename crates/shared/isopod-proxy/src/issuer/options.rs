@@ -129,7 +129,7 @@ impl ExternalAccount {
             (None, None) => Ok(None),
             (Some(key_id), Some(path)) => {
                 let unreadable = |error| OptionsError::ExternalAccount(format!("{path}: {error}"));
-                Self::new(key_id, &std::fs::read_to_string(path).map_err(unreadable)?).map(Some)
+                Self::new(key_id, &isopod_base::text::read(path).map_err(unreadable)?).map(Some)
             }
             _ => Err(OptionsError::ExternalAccount("one needs the other".into())),
         }

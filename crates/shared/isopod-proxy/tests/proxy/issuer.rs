@@ -1,6 +1,6 @@
 //! Certificates from the private CA, from pebble, and from a CA that fails.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -14,7 +14,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use isopod_base::times::Timestamp;
 use isopod_http::listener::{Established, Listener};
-use isopod_proxy::issuer::{AcmeOptions, Issued, Report, State, Store, reconcile};
+use isopod_proxy::issuer::{AcmeOptions, Hosts, Issued, Report, State, Store, reconcile_hosts};
 use isopod_proxy::{Cause, Certificate, Challenge, Config, Proxy};
 use isopod_testkit::{NetworkSandbox, ProcessGuard, eventually, is_root, peer, skip, temp_dir};
 use rustls::pki_types::CertificateDer;
@@ -80,8 +80,8 @@ impl Memory {
         acme: Option<&AcmeOptions>,
         now_s: i64,
     ) -> Report {
-        let hosts = BTreeSet::from_iter(hosts.split(' ').map(String::from));
-        reconcile(self, &hosts, acme, &move || now_s).await.unwrap()
+        let hosts = Hosts::from_iter(hosts.split(' ').map(|host| (host.into(), acme.cloned())));
+        reconcile_hosts(self, &hosts, &move || now_s).await.unwrap()
     }
 }
 

@@ -69,9 +69,7 @@ impl Running {
     }
 
     pub(crate) fn configure(&self, routes: Vec<Route>) {
-        let mut config = Config::default();
-        config.routes = routes;
-        self.proxy.configure(config);
+        self.proxy.configure(Config { routes, ..Config::default() });
     }
 
     /// Sends `METHOD TARGET`, more header lines and a body, and returns the whole response.

@@ -142,9 +142,8 @@ async fn slow_visitors_of_an_http2_backend_delay_nobody_else() {
 #[tokio::test]
 async fn idle_connections_make_room_and_one_route_cannot_take_all() {
     let fixture = Fixture::start().await;
-    let mut config = Config::default();
-    config.routes = vec![fixture.route.clone(), route("/other", "")];
-    config.connections_max = Some(4);
+    let routes = vec![fixture.route.clone(), route("/other", "")];
+    let config = Config { routes, connections_max: Some(4), ..Config::default() };
     fixture.proxy.proxy.configure(config);
 
     let mut idle = Vec::new();

@@ -1,10 +1,15 @@
 //! Amazon Route 53. It changes all values of a name at once, so the others are read and kept.
 
+mod documents;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use isopod_aws::{Arguments, Aws, Call, variable, xml_texts};
+use isopod_aws::http::Answer;
+use isopod_aws::{Arguments, Aws, Call, variable};
+use quick_xml::escape::partial_escape;
 
+use self::documents::{ChangeResponse, ErrorResponse, HostedZone, RecordSets, Zones};
 use super::{Api, Change, Record, Settings, TTL_S};
 use crate::Cause;
 
@@ -86,12 +91,12 @@ impl Api for Route53 {
 
         let answer =
             client.call("POST", &sets, &change_batch(action, &record.name, &ttl, &values))?;
-        if change == Change::Add { client.wait_until_in_sync(answer) } else { Ok(()) }
+        if change == Change::Add { client.wait_until_in_sync(answer.xml()?) } else { Ok(()) }
     }
 }
 
 impl Client<'_> {
-    fn call(&self, method: &str, path: &str, body: &str) -> Result<String, Cause> {
+    fn call(&self, method: &str, path: &str, body: &str) -> Result<Answer, Cause> {
         let url = format!("{}/{VERSION}{path}", self.endpoint);
         let headers = [("content-type", "application/xml".to_owned())];
         let call = Call {
@@ -103,25 +108,27 @@ impl Client<'_> {
         };
         let answer = self.aws.send(call)?;
 
-        let text = String::from_utf8_lossy(&answer.body).into_owned();
         if (200..300).contains(&answer.status) {
-            return Ok(text);
+            return Ok(answer);
         }
-        let (code, message) = (first_text(&text, "Code"), first_text(&text, "Message"));
-        Err(format!("status {}: {code}: {message}", answer.status).into())
+        let reason = match quick_xml::de::from_reader(&answer.body[..]) {
+            Ok(ErrorResponse { error }) => format!("{}: {}", error.code, error.message),
+            // An invalid change is refused with a document of another shape.
+            Err(_) => String::from_utf8_lossy(&answer.body).chars().take(500).collect(),
+        };
+        Err(format!("status {}: {reason}", answer.status).into())
     }
 
     /// Returns the ID of a public zone. The list starts at the zone's name, so its first page has
     /// all zones of that name.
     fn zone_id(&self, zone: &str) -> Result<String, Cause> {
-        let list =
-            self.call("GET", &format!("/hostedzonesbyname?dnsname={zone}.&maxitems=100"), "")?;
-        let is_public_zone = |item: &&str| {
-            first_text(item, "Name").trim_end_matches('.') == zone
-                && !first_text(item, "PrivateZone").eq_ignore_ascii_case("true")
-        };
-        match Vec::from_iter(list.split("<HostedZone>").skip(1).filter(is_public_zone))[..] {
-            [item] => Ok(first_text(item, "Id").trim_start_matches("/hostedzone/").to_owned()),
+        let path = format!("/hostedzonesbyname?dnsname={zone}.&maxitems=100");
+        let list: Zones = self.call("GET", &path, "")?.xml()?;
+
+        let is_public_zone =
+            |it: &&HostedZone| it.name.trim_end_matches('.') == zone && !it.config.private_zone;
+        match Vec::from_iter(list.hosted_zones.items.iter().filter(is_public_zone))[..] {
+            [only] => Ok(only.id.trim_start_matches("/hostedzone/").to_owned()),
             [] => Err(format!("the account has no public zone {zone}").into()),
             _ => Err(format!("the account has several zones {zone}; set zone_id").into()),
         }
@@ -129,26 +136,28 @@ impl Client<'_> {
 
     /// Returns the TTL and the values of a name's TXT records.
     fn txt_records(&self, sets: &str, name: &str) -> Result<(String, Vec<String>), Cause> {
+        let path = format!("{sets}?maxitems=1&name={name}.&type=TXT");
+        let list: RecordSets = self.call("GET", &path, "")?.xml()?;
+
         // The list starts at the name, or at the next one if there is none.
-        let list = self.call("GET", &format!("{sets}?maxitems=1&name={name}.&type=TXT"), "")?;
-        let set = list.split("<ResourceRecordSet>").nth(1).filter(|set| {
-            first_text(set, "Name").trim_end_matches('.') == name
-                && first_text(set, "Type") == "TXT"
-        });
-        let values =
-            |set| xml_texts(set, "Value").iter().map(|it| it.replace("&#34;", "\"")).collect();
-        Ok(set.map_or((TTL_S.to_string(), Vec::new()), |set| (first_text(set, "TTL"), values(set))))
+        let mut sets = list.resource_record_sets.items.into_iter();
+        let Some(set) = sets.find(|it| it.name.trim_end_matches('.') == name && it.kind == "TXT")
+        else {
+            return Ok((TTL_S.to_string(), Vec::new()));
+        };
+        Ok((set.ttl, set.resource_records.items.into_iter().map(|it| it.value).collect()))
     }
 
-    fn wait_until_in_sync(&self, mut answer: String) -> Result<(), Cause> {
-        let path = format!("/change/{}", first_text(&answer, "Id").trim_start_matches("/change/"));
+    fn wait_until_in_sync(&self, response: ChangeResponse) -> Result<(), Cause> {
+        let mut change = response.change_info;
+        let path = format!("/change/{}", change.id.trim_start_matches("/change/"));
         let mut polls = 0;
-        while first_text(&answer, "Status") != "INSYNC" {
+        while change.status != "INSYNC" {
             if polls == POLLS_MAX {
                 return Err("the change stays pending".into());
             }
             std::thread::sleep(POLL_INTERVAL);
-            answer = self.call("GET", &path, "")?;
+            change = self.call("GET", &path, "")?.xml::<ChangeResponse>()?.change_info;
             polls += 1;
         }
         Ok(())
@@ -169,7 +178,7 @@ fn partition(region: &str) -> (&'static str, &'static str) {
 
 fn change_batch(action: &str, name: &str, ttl: &str, values: &[String]) -> String {
     let record = |value: &String| {
-        let value = value.replace('&', "&amp;").replace('<', "&lt;");
+        let value = partial_escape(value);
         format!("<ResourceRecord><Value>{value}</Value></ResourceRecord>")
     };
     let records = String::from_iter(values.iter().map(record));
@@ -179,11 +188,6 @@ fn change_batch(action: &str, name: &str, ttl: &str, values: &[String]) -> Strin
          <Name>{name}.</Name><Type>TXT</Type><TTL>{ttl}</TTL><ResourceRecords>{records}</ResourceRecords>\
          </ResourceRecordSet></Change></Changes></ChangeBatch></ChangeResourceRecordSetsRequest>"
     )
-}
-
-/// Returns the text of the first element with this tag, or an empty string if there is none.
-fn first_text(document: &str, tag: &str) -> String {
-    xml_texts(document, tag).into_iter().next().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -100,9 +100,13 @@ fn route53_keeps_the_other_values_of_a_name() {
         "GET /2013-04-01/hostedzonesbyname?dnsname=example.com.&",
         "",
         200,
-        "<HostedZone><Id>/hostedzone/P</Id><Name>example.com.</Name><PrivateZone>true</PrivateZone>\
-         <HostedZone><Id>/hostedzone/Z</Id><Name>example.com.</Name><PrivateZone>false</PrivateZone>\
-         <HostedZone><Id>/hostedzone/N</Id><Name>example.net.</Name>",
+        "<Response><HostedZones>\
+         <HostedZone><Id>/hostedzone/P</Id><Name>example.com.</Name>\
+         <Config><PrivateZone>true</PrivateZone></Config></HostedZone>\
+         <HostedZone><Id>/hostedzone/Z</Id><Name>example.com.</Name>\
+         <Config><PrivateZone>false</PrivateZone></Config></HostedZone>\
+         <HostedZone><Id>/hostedzone/N</Id><Name>example.net.</Name></HostedZone>\
+         </HostedZones></Response>",
     );
     const LIST: &str = "GET /2013-04-01/hostedzone/Z/rrset?";
     const CHANGE: &str = "POST /2013-04-01/hostedzone/Z/rrset ";
@@ -112,20 +116,26 @@ fn route53_keeps_the_other_values_of_a_name() {
             LIST,
             "",
             200,
-            "<ResourceRecordSet><Name>_acme-challenge.a.example.com.</Name><Type>TXT</Type><TTL>5</TTL><Value>&quot;old&quot;</Value>",
+            "<Response><ResourceRecordSets><ResourceRecordSet>\
+             <Name>_acme-challenge.a.example.com.</Name><Type>TXT</Type><TTL>5</TTL>\
+             <ResourceRecords><ResourceRecord><Value>&quot;old&quot;</Value></ResourceRecord>\
+             </ResourceRecords></ResourceRecordSet></ResourceRecordSets></Response>",
         ),
         (
             CHANGE,
             "<Value>\"old\"</Value></ResourceRecord><ResourceRecord><Value>\"v\"<",
             200,
-            "<Status>INSYNC</Status>",
+            "<Response><ChangeInfo><Id>1</Id><Status>INSYNC</Status></ChangeInfo></Response>",
         ),
         ZONES,
         (
             LIST,
             "",
             200,
-            "<ResourceRecordSet><Name>_acme-challenge.a.example.com.</Name><Type>TXT</Type><TTL>5</TTL><Value>\"v\"</Value>",
+            "<Response><ResourceRecordSets><ResourceRecordSet>\
+             <Name>_acme-challenge.a.example.com.</Name><Type>TXT</Type><TTL>5</TTL>\
+             <ResourceRecords><ResourceRecord><Value>\"v\"</Value></ResourceRecord>\
+             </ResourceRecords></ResourceRecordSet></ResourceRecordSets></Response>",
         ),
         (CHANGE, "<Action>DELETE</Action>", 200, ""),
     ];
