@@ -9,11 +9,11 @@ use bytes::Bytes;
 use http::header::RANGE;
 use http::{Method, StatusCode};
 use isopod_base::{Digest, Hasher};
-use isopod_http::RequestError;
+use isopod_http::{RequestError, Retries, Setback};
 use isopod_oci::image::Descriptor;
 use tokio::task::JoinHandle;
 
-use crate::call::{Call, Reply, Retries};
+use crate::call::{Call, Reply};
 use crate::client::Repository;
 use crate::error::Error;
 
@@ -27,6 +27,8 @@ pub struct BlobReader {
     /// Ranges that follow it.
     ahead: Ahead,
     retries: Retries,
+    /// Whether the server has ignored a range after it had served one, as a cache may.
+    ignores_ranges: bool,
 }
 
 struct Stream {
@@ -46,8 +48,9 @@ struct Ahead {
     next: u64,
 }
 
-/// A range that is fetched by a task of its own, which ends with it.
-struct Part(JoinHandle<Result<Vec<Bytes>, Error>>);
+/// A range that is fetched by a task of its own, which ends with it. It gives `None` if the server
+/// sends the whole blob instead.
+struct Part(JoinHandle<Result<Option<Vec<Bytes>>, Error>>);
 
 impl Drop for Part {
     fn drop(&mut self) {
@@ -71,6 +74,7 @@ impl Repository {
             stream: None,
             ahead: Ahead::default(),
             retries,
+            ignores_ranges: false,
         })
     }
 
@@ -161,7 +165,7 @@ impl BlobReader {
         while self.position < self.blob.size {
             if let Some(chunk) = self.step().await? {
                 self.position += chunk.len() as u64;
-                self.retries = Retries::new(&self.repository.shared().config.retry);
+                self.retries.reset();
                 return Ok(Some(chunk));
             }
         }
@@ -192,6 +196,12 @@ impl BlobReader {
                 url: self.blob.digest.to_string(),
                 reason: panicked.to_string(),
             })??;
+            let Some(chunks) = chunks else {
+                // Ranges only add speed, so the rest comes in one stream.
+                self.ignores_ranges = true;
+                self.ahead = Ahead::default();
+                return Ok(None);
+            };
             self.ahead.chunks = chunks.into();
             self.begin_parts();
             return Ok(None);
@@ -202,7 +212,7 @@ impl BlobReader {
 
     /// Prepares to resume at the position, or passes on the error of the last try.
     async fn interrupted(&mut self, error: Error) -> Result<Option<Bytes>, Error> {
-        if !error.is_transient() || !self.retries.again(None).await {
+        if !error.is_transient() || !self.retries.again(Setback::Failure).await {
             return Err(error);
         }
         let error = isopod_base::chain(&error).to_string();
@@ -234,6 +244,7 @@ impl BlobReader {
     async fn open(&mut self) -> Result<(), Error> {
         let policy = &self.repository.shared().config.parallel_download;
         let parallel = policy.connections > 1
+            && !self.ignores_ranges
             && policy.part_bytes > 0
             && self.blob.size - self.position >= policy.threshold_bytes
             && (policy.on_loopback || !self.repository.is_on_loopback());
@@ -265,25 +276,29 @@ async fn fetch_part(
     blob: Descriptor,
     start: u64,
     end: u64,
-) -> Result<Vec<Bytes>, Error> {
+) -> Result<Option<Vec<Bytes>>, Error> {
     let mut retries = Retries::new(&repository.shared().config.retry);
     let mut chunks = Vec::new();
     let mut at = start;
     while at < end {
         let (mut reply, _) = repository.get_range(&blob, at, Some(end)).await?;
         if reply.response.status != StatusCode::PARTIAL_CONTENT {
-            return Err(reply.broke_protocol("expected a range as before, got the whole blob"));
+            return Ok(None);
         }
+        let before = at;
         let error = match append(&mut reply, &mut at, end, &mut chunks).await {
             Ok(()) if at == end => break,
             Ok(()) => reply.failed(RequestError::UnexpectedEof),
             Err(error) => error,
         };
-        if !error.is_transient() || !retries.again(None).await {
+        if at > before {
+            retries.reset();
+        }
+        if !error.is_transient() || !retries.again(Setback::Failure).await {
             return Err(error);
         }
     }
-    Ok(chunks)
+    Ok(Some(chunks))
 }
 
 /// Takes in what an answer brings, which may be less than it should.

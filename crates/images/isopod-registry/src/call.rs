@@ -1,13 +1,12 @@
 //! One operation on a registry: authentication, redirects and retries around single requests.
 
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use http::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue, LOCATION, RETRY_AFTER};
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderMap, HeaderValue, LOCATION};
 use http::{Method, StatusCode};
-use isopod_base::Backoff;
-use isopod_base::id::random_bytes;
 use isopod_http::{
-    MAX_REDIRECTS, Payload, Request, RequestError, Response, Scheme, Url, is_transient_status,
+    MAX_REDIRECTS, Payload, Request, RequestError, Response, Retries, Scheme, Setback, Url,
     method_name,
 };
 
@@ -15,7 +14,6 @@ use crate::answer::{self, Answer};
 use crate::auth::{Refusal, Scope, TokenRequest, authorization};
 use crate::challenge::{self, Challenge};
 use crate::client::Shared;
-use crate::config::RetryPolicy;
 use crate::endpoint::{Endpoint, Server};
 use crate::error::Error;
 
@@ -38,6 +36,15 @@ pub(crate) struct Call {
     pub(crate) scopes: Vec<Scope>,
     /// Whether it may be sent again after a failure that may pass.
     pub(crate) retry: bool,
+    /// Set if the body is read as a part of the call, so that a cut in it repeats the call.
+    pub(crate) document: Option<DocumentLimit>,
+}
+
+/// The kind of a document, for messages, and its largest size.
+#[derive(Clone, Copy)]
+pub(crate) struct DocumentLimit {
+    what: &'static str,
+    limit_bytes: usize,
 }
 
 impl Call {
@@ -49,7 +56,13 @@ impl Call {
             payload: Payload::Empty,
             scopes: vec![scope],
             retry: true,
+            document: None,
         }
+    }
+
+    /// Has the body read into [`Reply::document`].
+    pub(crate) fn reading(self, what: &'static str, limit_bytes: usize) -> Self {
+        Self { document: Some(DocumentLimit { what, limit_bytes }), ..self }
     }
 
     pub(crate) fn header(mut self, name: http::HeaderName, value: &str) -> Self {
@@ -65,6 +78,8 @@ pub(crate) struct Reply {
     pub(crate) response: Response,
     pub(crate) url: Url,
     pub(crate) method: &'static str,
+    /// The body, after [`Call::reading`] and status 200.
+    pub(crate) document: Bytes,
 }
 
 impl Reply {
@@ -100,70 +115,50 @@ impl Reply {
         Ok(self.url.join(location)?)
     }
 
-    /// Reads the whole body, of at most `limit` bytes.
-    pub(crate) async fn read(
-        &mut self,
-        what: &'static str,
-        limit: usize,
-    ) -> Result<bytes::Bytes, Error> {
-        match self.response.body.read(limit).await {
-            Ok(Some(body)) => Ok(body),
-            Ok(None) => {
-                Err(Error::TooLarge { what, url: self.url.to_string(), limit_bytes: limit })
-            }
-            Err(source) => Err(self.failed(source)),
-        }
-    }
-}
+    /// Reads the document that a successful call has asked for.
+    async fn with_document(mut self, call: &Call) -> Result<Self, Error> {
+        let expected = call.document.filter(|_| self.response.status == StatusCode::OK);
+        let Some(DocumentLimit { what, limit_bytes }) = expected else { return Ok(self) };
 
-/// Counts tries and waits between them.
-pub(crate) struct Retries {
-    left: u32,
-    policy: RetryPolicy,
-    backoff: Backoff,
-}
-
-impl Retries {
-    pub(crate) fn new(policy: &RetryPolicy) -> Self {
-        let seed = u64::from_ne_bytes(random_bytes());
-        Self {
-            left: policy.attempts.max(1) - 1,
-            policy: policy.clone(),
-            backoff: Backoff::new(policy.first_wait, policy.longest_wait, seed),
+        let too_large = Error::TooLarge { what, url: self.url.to_string(), limit_bytes };
+        if self.response.content_length().is_some_and(|length| length > limit_bytes as u64) {
+            return Err(too_large);
         }
-    }
-
-    /// Waits and says whether to try again.
-    pub(crate) async fn again(&mut self, asked: Option<Duration>) -> bool {
-        // A quota that returns in hours is better reported than waited for.
-        if self.left == 0 || asked.is_some_and(|asked| asked > self.policy.longest_wait) {
-            return false;
-        }
-        self.left -= 1;
-        let wait = self.backoff.next_wait();
-        let wait = asked.map_or(wait, |asked| asked.max(wait)).min(self.policy.longest_wait);
-        tokio::time::sleep(wait).await;
-        true
+        let body = self.response.body.read(limit_bytes).await;
+        self.document = body.map_err(|source| self.failed(source))?.ok_or(too_large)?;
+        Ok(self)
     }
 }
 
 impl Shared {
     /// Performs a call. Any status that will not change by trying again is an answer.
-    pub(crate) async fn call(&self, endpoint: &Endpoint, call: &Call) -> Result<Reply, Error> {
+    ///
+    /// `has_answered` belongs to the whole operation, such as a pull. See [`Setback::of_error`].
+    pub(crate) async fn call(
+        &self,
+        endpoint: &Endpoint,
+        call: &Call,
+        has_answered: &AtomicBool,
+    ) -> Result<Reply, Error> {
         let call = &endpoint.adapt(call);
         let mut retries = Retries::new(&self.config.retry);
         loop {
-            let result = self.call_once(endpoint, call).await;
-            let asked = match &result {
-                Ok(reply) if !is_transient_status(reply.response.status.as_u16()) => {
-                    return result;
+            let result = match self.call_once(endpoint, call).await {
+                Ok(reply) => {
+                    has_answered.store(true, Ordering::Relaxed);
+                    reply.with_document(call).await
                 }
-                Ok(reply) => retry_after(&reply.response),
-                Err(error) if error.is_transient() => None,
-                Err(_) => return result,
+                failed => failed,
             };
+            let setback = match &result {
+                Ok(Reply { response, .. }) => {
+                    Setback::of_response(response.status.as_u16(), &response.headers)
+                }
+                Err(error) => error.setback(has_answered.load(Ordering::Relaxed)),
+            };
+            let Some(setback) = setback.filter(|_| call.retry) else { return result };
             tracing::debug!(url = ?call.target, "transient registry failure");
-            if !call.retry || !retries.again(asked).await {
+            if !retries.again(setback).await {
                 return result;
             }
         }
@@ -303,7 +298,7 @@ impl Shared {
                 response = server.transport(self).send(&request).await.map_err(fail)?;
             }
             if !is_redirect(response.status, &call.method) {
-                return Ok(Reply { response, url, method });
+                return Ok(Reply { response, url, method, document: Bytes::new() });
             }
             let next = response
                 .header(LOCATION.as_str())
@@ -342,12 +337,6 @@ fn is_redirect(status: StatusCode, method: &Method) -> bool {
         301..=303 => *method == Method::GET || *method == Method::HEAD,
         _ => false,
     }
-}
-
-/// Seconds, or an HTTP date, which is taken for a short wait: clocks differ.
-fn retry_after(response: &Response) -> Option<Duration> {
-    let value = response.header(RETRY_AFTER.as_str())?;
-    Some(Duration::from_secs(value.trim().parse().unwrap_or(1)))
 }
 
 /// Whether a server offers to be authenticated to by bearer tokens.

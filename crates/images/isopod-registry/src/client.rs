@@ -1,6 +1,7 @@
 //! The client: one for a process, shared by everything that speaks to registries.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use http::{Method, StatusCode};
 use isopod_http::ConfigError;
@@ -65,6 +66,7 @@ impl Client {
             shared: self.shared.clone(),
             reference: reference.repository(),
             endpoints: endpoints.into(),
+            has_answered: Arc::default(),
         }
     }
 
@@ -94,7 +96,7 @@ impl Client {
         }
         let mut call = Call::new(Method::GET, "/v2/".to_owned(), Scope::Catalog);
         call.scopes.clear();
-        let reply = self.shared.call(&endpoint, &call).await?;
+        let reply = self.shared.call(&endpoint, &call, &AtomicBool::new(false)).await?;
         reply.expect(&[StatusCode::OK]).await?;
         Ok(Login { identity_token: None })
     }
@@ -153,6 +155,8 @@ pub struct Repository {
     reference: Reference,
     /// Mirrors, then the registry itself.
     endpoints: Arc<[Endpoint]>,
+    /// Whether the registry itself has answered through this handle or a clone.
+    has_answered: Arc<AtomicBool>,
 }
 
 impl Repository {
@@ -195,7 +199,7 @@ impl Repository {
 
     /// Performs a call on the registry itself.
     pub(crate) async fn call(&self, call: &Call) -> Result<Reply, Error> {
-        self.shared.call(self.origin(), call).await
+        self.shared.call(self.origin(), call, &self.has_answered).await
     }
 
     /// Performs a reading call on the first mirror that succeeds, or on the registry itself.
@@ -203,7 +207,7 @@ impl Repository {
         for mirror in self.mirrors() {
             // The registry itself is there to be asked instead of asking again.
             let once = Call { retry: false, ..call.clone() };
-            match self.shared.call(mirror, &once).await {
+            match self.shared.call(mirror, &once, &AtomicBool::new(false)).await {
                 Ok(reply) if reply.response.status.is_success() => return Ok(reply),
                 Ok(reply) => {
                     let status = reply.response.status.as_u16();

@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
-use std::time::Duration;
 
 use isopod_base::Cidr;
-use isopod_http::{ConfigError, Options, ProxySettings, Scheme, Timeouts, Url, split_authority};
+use isopod_http::{
+    ConfigError, Options, ProxySettings, RetryPolicy, Scheme, Timeouts, Url, split_authority,
+};
 
 use crate::docker_config::DockerConfig;
 use crate::reference::DEFAULT_DOMAIN;
@@ -50,7 +51,7 @@ impl Default for Config {
             proxies: ProxySettings::default(),
             docker_config: None,
             timeouts: Timeouts::default(),
-            retry: RetryPolicy::default(),
+            retry: RetryPolicy::USUAL,
             parallel_download: ParallelDownload::default(),
             upload_chunk_bytes: None,
         }
@@ -191,27 +192,6 @@ impl FromStr for InsecureRegistry {
         Url::from_authority(Scheme::Http, text, "/")
             .map_err(|_| fail("expected host or host:port"))?;
         Ok(Self::Host(text.to_owned()))
-    }
-}
-
-/// The policy for transient failures: broken connections, 429 and 5xx.
-#[derive(Debug, Clone)]
-pub struct RetryPolicy {
-    /// Tries in all, at least 1. Progress within a blob resets the count.
-    pub attempts: u32,
-    /// The first wait; the next ones double.
-    pub first_wait: Duration,
-    /// The longest wait. If `Retry-After` asks for more, the failure is reported at once.
-    pub longest_wait: Duration,
-}
-
-impl Default for RetryPolicy {
-    fn default() -> Self {
-        Self {
-            attempts: 5,
-            first_wait: Duration::from_millis(250),
-            longest_wait: Duration::from_secs(30),
-        }
     }
 }
 

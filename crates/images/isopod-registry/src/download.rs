@@ -1,8 +1,8 @@
-//! Files at any address, for builds: redirects are followed.
+//! Files at any address, for builds: redirects are followed, and broken connections resumed.
 
 use bytes::Bytes;
 use http::StatusCode;
-use isopod_http::{Downgrade, Request, ResponseBody, Url};
+use isopod_http::{Downgrade, Request};
 
 use crate::client::Client;
 use crate::error::Error;
@@ -10,8 +10,8 @@ use crate::error::Error;
 /// A file on its way.
 #[derive(Debug)]
 pub struct Download {
-    body: ResponseBody,
-    url: Url,
+    transfer: isopod_http::Download,
+    client: Client,
     /// Name that the server suggests.
     pub name: Option<String>,
     /// The last modification time, as the server writes it (RFC 9110).
@@ -23,7 +23,11 @@ impl Client {
     pub async fn download(&self, url: &str) -> Result<Download, Error> {
         let mut request = Request::get(url)?;
         request.trust.insecure = self.shared().config.is_insecure(&request.url.authority());
-        let response = self.shared().transport.fetch(request, Downgrade::Allow).await?;
+        let shared = self.shared();
+        let transfer =
+            shared.transport.download(request, Downgrade::Allow, &shared.config.retry).await?;
+
+        let response = &transfer.response;
         let status = response.status;
         let url = response.url.clone();
         if status == StatusCode::NOT_FOUND {
@@ -35,18 +39,14 @@ impl Client {
         }
         let name = response.header("content-disposition").and_then(file_name);
         let modified = response.header("last-modified").map(str::to_owned);
-        Ok(Download { body: response.body, url, name, modified })
+        Ok(Download { transfer, client: self.clone(), name, modified })
     }
 }
 
 impl Download {
     /// The next bytes; nothing at the end.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
-        self.body.chunk().await.map_err(|source| Error::Request {
-            method: "Get",
-            url: self.url.to_string(),
-            source,
-        })
+        Ok(self.transfer.chunk(&self.client.shared().transport).await?)
     }
 }
 

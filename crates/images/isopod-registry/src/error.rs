@@ -5,7 +5,7 @@
 use std::io;
 
 use isopod_base::Digest;
-use isopod_http::{ConfigError, RequestError, UrlError};
+use isopod_http::{ConfigError, RequestError, Setback, UrlError};
 
 use crate::answer::Answer;
 
@@ -188,12 +188,16 @@ impl Error {
             || self.answer().is_some_and(|answer| matches!(answer.status, 401 | 403))
     }
 
-    /// Whether the same request may succeed later.
+    /// Whether the same request may succeed later, at a registry that has answered before.
     pub(crate) fn is_transient(&self) -> bool {
+        self.setback(true).is_some()
+    }
+
+    pub(crate) fn setback(&self, has_answered: bool) -> Option<Setback> {
         match self {
-            Self::Request { source, .. } => source.is_transient(),
-            Self::Answer(answer) => answer.is_transient(),
-            _ => false,
+            Self::Request { source, .. } => Setback::of_error(source, has_answered),
+            Self::Answer(answer) => answer.is_transient().then_some(Setback::Failure),
+            _ => None,
         }
     }
 }

@@ -44,7 +44,7 @@ mod upload;
 pub use answer::Answer;
 pub use blob::BlobReader;
 pub use client::{Client, Login, Repository};
-pub use config::{Config, InsecureRegistry, Mirror, ParallelDownload, RetryPolicy};
+pub use config::{Config, InsecureRegistry, Mirror, ParallelDownload};
 pub use credentials::{AuthConfig, Credentials};
 pub use docker_config::{DockerConfig, DockerConfigError};
 pub use download::Download;

@@ -1,5 +1,7 @@
 //! Lists: tags of a repository, repositories of a registry; page by page.
 
+use std::sync::atomic::AtomicBool;
+
 use http::{Method, StatusCode};
 use isopod_http::Url;
 use serde::Deserialize;
@@ -83,18 +85,19 @@ impl Client {
 pub(crate) async fn follow_pages(
     shared: &Shared,
     endpoint: &Endpoint,
-    mut call: Call,
+    call: Call,
     limit_bytes: usize,
     mut take: impl FnMut(&str, &[u8]) -> Result<bool, Error>,
 ) -> Result<Result<(), Answer>, Error> {
+    let mut call = call.reading("list", limit_bytes);
+    let has_answered = AtomicBool::new(false);
     for page in 0..MAX_PAGES {
-        let mut reply = shared.call(endpoint, &call).await?;
+        let mut reply = shared.call(endpoint, &call, &has_answered).await?;
         if page == 0 && reply.response.status == StatusCode::NOT_FOUND {
             return Ok(Err(reply.refusal().await));
         }
-        let mut reply = reply.expect(&[StatusCode::OK]).await?;
-        let body = reply.read("list", limit_bytes).await?;
-        let more = take(&reply.url.to_string(), &body)?;
+        let reply = reply.expect(&[StatusCode::OK]).await?;
+        let more = take(&reply.url.to_string(), &reply.document)?;
         match next_page(&reply)? {
             Some(next) if more => call.target = Target::Url(next),
             _ => break,

@@ -58,6 +58,13 @@ impl Repository {
         Ok(self.manifest(reference).await?.descriptor())
     }
 
+    /// Returns whether the registry confirms that a manifest can be read. It only sends `HEAD`,
+    /// which Docker Hub does not count as a pull.
+    pub async fn can_read(&self, reference: &Reference) -> Result<bool, Error> {
+        let reply = self.call_any(&self.manifest_call(Method::HEAD, reference)).await?;
+        Ok(reply.response.status == StatusCode::OK)
+    }
+
     /// Fetches a manifest or index by the reference's digest, or else by its tag.
     pub async fn manifest(&self, reference: &Reference) -> Result<Document, Error> {
         self.fetch_manifest(reference).await.map_err(|error| not_found(reference, error))
@@ -114,15 +121,11 @@ impl Repository {
     }
 
     async fn fetch_manifest(&self, reference: &Reference) -> Result<Document, Error> {
-        let call = self.manifest_call(Method::GET, reference);
-        let mut reply = self.call_any(&call).await?.expect(&[StatusCode::OK]).await?;
-        if reply.response.content_length().is_some_and(|length| length > MAX_MANIFEST_BYTES as u64)
-        {
-            let url = reply.url.to_string();
-            let limit_bytes = MAX_MANIFEST_BYTES;
-            return Err(Error::TooLarge { what: "manifest", url, limit_bytes });
-        }
-        let bytes = reply.read("manifest", MAX_MANIFEST_BYTES).await?;
+        let call =
+            self.manifest_call(Method::GET, reference).reading("manifest", MAX_MANIFEST_BYTES);
+        let reply = self.call_any(&call).await?.expect(&[StatusCode::OK]).await?;
+        let bytes = reply.document.clone();
+
         let stated: Option<Digest> =
             reply.response.header("docker-content-digest").and_then(|text| text.parse().ok());
         let expected = reference.digest().or(stated.as_ref());

@@ -2,15 +2,14 @@
 //! sent in one request, or in chunks; resumed where a connection broke.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use http::header::{CONTENT_RANGE, CONTENT_TYPE};
 use http::{HeaderMap, Method, StatusCode};
-use isopod_http::{BlobPart, BlobSource, Payload, RequestError, Url, encode};
+use isopod_http::{BlobPart, BlobSource, Payload, RequestError, Retries, Setback, Url, encode};
 use isopod_oci::image::Descriptor;
 
 use crate::auth::Scope;
-use crate::call::{Call, Reply, Retries, Target};
+use crate::call::{Call, Reply, Target};
 use crate::client::Repository;
 use crate::config::is_loopback;
 use crate::error::Error;
@@ -126,6 +125,7 @@ impl Upload<'_> {
             payload: Payload::Empty,
             scopes: vec![self.repository.push_scope()],
             retry: true,
+            document: None,
         }
     }
 
@@ -239,7 +239,7 @@ impl Upload<'_> {
             };
             is_at_reported_offset = failure.is_some();
             if let Some(error) = failure {
-                if !retries.again(None).await {
+                if !retries.again(Setback::Failure).await {
                     return Err(error.unwrap_or_else(|| self.stuck(session)));
                 }
                 *is_resumed = true;
@@ -248,7 +248,7 @@ impl Upload<'_> {
                 }
             }
             if session.offset > before {
-                retries = Retries::new(&self.repository.shared().config.retry);
+                retries.reset();
             }
         }
         self.close(session, Payload::Empty).await
@@ -266,7 +266,6 @@ impl Upload<'_> {
             source: self.source.clone(),
             offset,
             length: end - offset,
-            sent: Arc::new(AtomicU64::new(0)),
             observer: self.progress.clone(),
         })
     }

@@ -3,9 +3,10 @@
 use std::io::Write;
 use std::time::Duration;
 
-use isopod_base::Backoff;
 use isopod_http::blocking::Client;
-use isopod_http::{HeaderMap, Options, Request, Timeouts, Verification};
+use isopod_http::{
+    Error, HeaderMap, Options, Request, Retries, RetryPolicy, Setback, Timeouts, Verification,
+};
 use tempfile::NamedTempFile;
 
 use crate::Failure;
@@ -130,22 +131,31 @@ impl Http {
             request = request.body(body.to_vec());
         }
 
-        let seed = u64::from_le_bytes(isopod_base::id::random_bytes());
-        let mut backoff = Backoff::new(self.min_wait, self.max_wait, seed);
-        for _ in 0..self.retries {
-            let retry_after = match self.send_once(request.clone()) {
-                Ok(answer) if !answer.is_transient() => return Ok(answer),
-                Ok(answer) => answer.retry_after(),
+        let mut retries = Retries::new(&RetryPolicy {
+            attempts: self.retries.saturating_add(1),
+            first_wait: self.min_wait,
+            growth: 2,
+            longest_wait: self.max_wait,
+            longest_retry_after: MAX_RETRY_AFTER,
+        });
+        loop {
+            let result = self.send_once(request.clone());
+            let setback = match &result {
+                Ok(answer) => answer.setback(),
+                // A cloud's endpoint is expected to exist, so it is waited for from the start.
+                Err(Error::Request { source, .. }) => Setback::of_error(source, true),
                 Err(_) => None,
             };
-            std::thread::sleep(
-                retry_after.unwrap_or_else(|| backoff.next_wait().max(self.min_wait)),
-            );
+            match setback.and_then(|setback| retries.next_wait(setback)) {
+                Some(wait) => std::thread::sleep(wait),
+                None => {
+                    return result.map_err(|error| isopod_base::chain(&error).to_string().into());
+                }
+            }
         }
-        self.send_once(request).map_err(|error| isopod_base::chain(&error).to_string().into())
     }
 
-    fn send_once(&self, request: Request) -> Result<Answer, isopod_http::Error> {
+    fn send_once(&self, request: Request) -> Result<Answer, Error> {
         let response = self.client.send(request)?;
         Ok(Answer {
             status: response.status().as_u16(),
@@ -166,17 +176,10 @@ impl Answer {
         String::from_utf8_lossy(&self.body).contains(code)
     }
 
-    fn is_transient(&self) -> bool {
-        match self.status {
-            400 => THROTTLING_CODES.iter().any(|code| self.mentions(code)),
-            501 => false,
-            status => status == 429 || status >= 500,
-        }
-    }
-
-    fn retry_after(&self) -> Option<Duration> {
-        let seconds = self.header("retry-after")?.parse().ok()?;
-        Some(Duration::from_secs(seconds).min(MAX_RETRY_AFTER))
+    fn setback(&self) -> Option<Setback> {
+        let is_throttled =
+            self.status == 400 && THROTTLING_CODES.iter().any(|it| self.mentions(it));
+        Setback::of_response(if is_throttled { 429 } else { self.status }, &self.headers)
     }
 
     /// Returns the body of a 2xx response.

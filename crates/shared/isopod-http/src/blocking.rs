@@ -14,16 +14,20 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, StatusCode};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::{ConfigError, Downgrade, Error, Options, Request, RequestError, Url, Verification};
+use crate::{
+    ConfigError, Downgrade, Download, Error, Options, Request, RequestError, RetryPolicy, Url,
+    Verification,
+};
 
 /// Sends requests and follows redirects. Clones share connections, also across threads.
 #[derive(Debug, Clone)]
 pub struct Client {
     inner: Arc<crate::Client>,
     runtime: Arc<Runtime>,
+    retry: RetryPolicy,
 }
 
 impl Client {
@@ -39,12 +43,13 @@ impl Client {
                 ConfigError { what: "HTTP client".to_owned(), reason: error.to_string() }
             })?;
         let inner = Arc::new(crate::Client::new(options)?.with_verification(verification));
-        Ok(Self { inner, runtime: Arc::new(runtime) })
+        Ok(Self { inner, runtime: Arc::new(runtime), retry: RetryPolicy::NEVER })
     }
 
-    /// Builds a client with the system's CAs and the environment's proxies.
+    /// Builds a client with the system's CAs and the environment's proxies, which repeats reads by
+    /// the usual policy. The other constructors leave that to the caller.
     pub fn from_environment() -> Result<Self, Error> {
-        Self::new(&Options::from_environment())
+        Ok(Self { retry: RetryPolicy::USUAL, ..Self::new(&Options::from_environment())? })
     }
 
     /// Begins a download. Any status but 2xx is an [`Error::Status`].
@@ -54,64 +59,64 @@ impl Client {
 
     /// Sends a request and returns the response, whatever its status.
     pub fn send(&self, request: Request) -> Result<Response, Error> {
-        let method = request.method.clone();
-        let inner = self.runtime.block_on(async {
+        let download = |request| self.inner.download(request, Downgrade::Refuse, &self.retry);
+        let download = self.runtime.block_on(async {
             // Nothing runs between calls: let pooled connections notice that they were closed.
             for _ in 0..2 {
                 tokio::task::yield_now().await;
             }
-            match self.inner.fetch(request.clone(), Downgrade::Refuse).await {
+            match download(request.clone()).await {
                 // A server may close an idle connection just as a request is sent on it.
                 Err(Error::Request { source: RequestError::Connection(_), .. })
-                    if method.is_safe() =>
+                    if request.method.is_safe() =>
                 {
-                    self.inner.fetch(request, Downgrade::Refuse).await
+                    download(request).await
                 }
                 result => result,
             }
         })?;
-        Ok(Response { inner, method, pending: Bytes::new(), runtime: self.runtime.clone() })
+        Ok(Response { download, pending: Bytes::new(), client: self.clone() })
     }
 }
 
-/// A response. [`Read`] yields its body, and fails if the body is cut short.
+/// A response. [`Read`] yields its body, and fails if that is cut short and cannot be resumed.
 #[derive(Debug)]
 pub struct Response {
-    inner: crate::Response,
-    method: Method,
+    download: Download,
     pending: Bytes,
-    runtime: Arc<Runtime>,
+    client: Client,
 }
 
 impl Response {
     /// Returns the status.
     pub fn status(&self) -> StatusCode {
-        self.inner.status
+        self.download.response.status
     }
 
     /// Returns all headers.
     pub fn headers(&self) -> &HeaderMap {
-        &self.inner.headers
+        &self.download.response.headers
     }
 
     /// Returns a header's value, if it is there and is text.
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.inner.header(name)
+        self.download.response.header(name)
     }
 
     /// Returns the length that the server states.
     pub fn content_length(&self) -> Option<u64> {
-        self.inner.content_length()
+        self.download.response.content_length()
     }
 
     /// Returns the URL that responded, after any redirects.
     pub fn url(&self) -> &Url {
-        &self.inner.url
+        &self.download.response.url
     }
 
     /// Turns any status but 2xx into an error.
-    pub fn error_for_status(self) -> Result<Self, Error> {
-        Ok(Self { inner: self.inner.error_for_status()?, ..self })
+    pub fn error_for_status(mut self) -> Result<Self, Error> {
+        self.download.response = self.download.response.error_for_status()?;
+        Ok(self)
     }
 
     /// Reads the rest of the body, which may be at most `limit_bytes` long.
@@ -131,8 +136,7 @@ impl Response {
         if !self.pending.is_empty() {
             return Ok(Some(std::mem::take(&mut self.pending)));
         }
-        let chunk = self.runtime.block_on(self.inner.body.chunk());
-        chunk.map_err(|source| Error::request(&self.method, &self.inner.url, source))
+        self.client.runtime.block_on(self.download.chunk(&self.client.inner))
     }
 }
 

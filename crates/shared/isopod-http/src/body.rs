@@ -3,7 +3,6 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -45,8 +44,6 @@ pub struct BlobPart {
     pub offset: u64,
     /// The number of bytes to send.
     pub length: u64,
-    /// Bytes that were handed to the connection, over all tries.
-    pub sent: Arc<AtomicU64>,
     /// Hears of the position within the blob as it is sent.
     pub observer: Option<Arc<dyn Fn(u64) + Send + Sync>>,
 }
@@ -60,14 +57,6 @@ impl Payload {
                 Full::new(bytes.clone()).map_err(|never| match never {}).boxed_unsync()
             }
             Self::Blob(part) => BlobBody::start(part.clone()).boxed_unsync(),
-        }
-    }
-
-    /// How many bytes have left, where that is a measure of progress.
-    pub(crate) fn sent_bytes(&self) -> u64 {
-        match self {
-            Self::Blob(part) => part.sent.load(Ordering::Relaxed),
-            Self::Empty | Self::Bytes(_) => 0,
         }
     }
 }
@@ -131,7 +120,6 @@ impl Body for BlobBody {
         Poll::Ready(next.map(|chunk| {
             let chunk = chunk?;
             self.remaining = self.remaining.saturating_sub(chunk.len() as u64);
-            self.part.sent.fetch_add(chunk.len() as u64, Ordering::Relaxed);
             if let Some(observer) = &self.part.observer {
                 observer(self.part.offset + self.part.length - self.remaining);
             }

@@ -14,6 +14,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::dns;
 use crate::error::{ConnectError, RequestError};
+use crate::meter::{Meter, Metered};
 use crate::proxy::Proxy;
 use crate::socks;
 use crate::tls::{TlsSettings, Trust, handshake_error};
@@ -35,30 +36,28 @@ pub(crate) async fn dial(
     proxy: Option<&Proxy>,
     tls: &TlsSettings,
     trust: &Trust,
-) -> Result<Box<dyn Stream>, RequestError> {
-    let target = || tls.for_host(&url.authority(), trust);
-    let name = tls.verification.server_name.as_deref().unwrap_or(url.host());
-    let Some(proxy) = proxy else {
-        let stream = connect(url.host(), url.port()).await?;
-        return match url.scheme() {
-            Scheme::Http => Ok(Box::new(stream)),
-            Scheme::Https => secure(Box::new(stream), name, target()?).await,
-        };
-    };
-    let mut stream: Box<dyn Stream> = Box::new(connect(proxy.url.host(), proxy.url.port()).await?);
-    if proxy.url.scheme() == Scheme::Https {
-        let settings = tls.for_host(&proxy.url.authority(), &Trust::default())?;
-        stream = secure(stream, proxy.url.host(), settings).await?;
+) -> Result<(Box<dyn Stream>, Meter), RequestError> {
+    let peer = proxy.map_or(url, |proxy| &proxy.url);
+    let (stream, meter) = Metered::new(connect(peer.host(), peer.port()).await?);
+    let mut stream: Box<dyn Stream> = Box::new(stream);
+
+    if let Some(proxy) = proxy {
+        if proxy.url.scheme() == Scheme::Https {
+            let settings = tls.for_host(&proxy.url.authority(), &Trust::default())?;
+            stream = secure(stream, proxy.url.host(), settings).await?;
+        }
+        if proxy.socks {
+            stream = socks::connect(stream, url, proxy).await?;
+        } else if url.scheme() == Scheme::Https {
+            tunnel(&mut stream, url, proxy).await?;
+        }
     }
-    if proxy.socks {
-        stream = socks::connect(stream, url, proxy).await?;
-    } else if url.scheme() == Scheme::Https {
-        tunnel(&mut stream, url, proxy).await?;
-    }
+
     if url.scheme() == Scheme::Https {
-        stream = secure(stream, name, target()?).await?;
+        let name = tls.verification.server_name.as_deref().unwrap_or(url.host());
+        stream = secure(stream, name, tls.for_host(&url.authority(), trust)?).await?;
     }
-    Ok(stream)
+    Ok((stream, meter))
 }
 
 async fn secure(
@@ -74,8 +73,8 @@ async fn secure(
 }
 
 /// Tries all addresses of a host, each a little after the one before, and takes the first that
-/// accepts. The error is the one of the first address.
-async fn connect(host: &str, port: u16) -> Result<TcpStream, RequestError> {
+/// accepts. The error is the one of the first address. The caller limits the time.
+pub async fn connect(host: &str, port: u16) -> Result<TcpStream, RequestError> {
     let mut addresses = dns::lookup(host).await.map_err(RequestError::Lookup)?.into_iter();
     let mut tries = JoinSet::new();
     let mut first_error = None;

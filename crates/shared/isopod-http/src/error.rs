@@ -8,6 +8,9 @@ use http::{Method, StatusCode};
 use crate::dns::LookupError;
 use crate::url::{Url, UrlError};
 
+/// The phase of a [`RequestError::Timeout`] before a connection exists.
+pub(crate) const CONNECTING: &str = "connecting";
+
 /// A request failed. URLs in messages carry no query and no password.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -71,7 +74,12 @@ impl Error {
 
 /// Returns whether a server means this status to be temporary.
 pub fn is_transient_status(status: u16) -> bool {
-    matches!(status, 408 | 425 | 429 | 500 | 502 | 503 | 504)
+    match status {
+        // An unknown method or version, a full disk and a captive portal do not pass by themselves.
+        501 | 505 | 507 | 511 => false,
+        // CDNs have codes of their own, such as Cloudflare's 520 to 530.
+        status => matches!(status, 408 | 425 | 429 | 500..=599),
+    }
 }
 
 /// Returns a method's name as Go's client prints it in errors.
@@ -149,7 +157,7 @@ pub enum RequestError {
     /// The token server's answer cannot be used.
     #[error("{0}")]
     Token(String),
-    /// More redirects than allowed, or one that would drop TLS.
+    /// More redirects than allowed, or one that would drop TLS or turn a write into a read.
     #[error("{0}")]
     Redirect(String),
     /// The server's certificates or keys configured for this host cannot be used.
@@ -161,6 +169,14 @@ pub enum RequestError {
 }
 
 impl RequestError {
+    /// Returns whether no connection came about.
+    pub fn is_unreachable(&self) -> bool {
+        matches!(
+            self,
+            Self::Lookup(_) | Self::Dial { .. } | Self::Timeout { phase: CONNECTING, .. }
+        )
+    }
+
     /// Returns whether the same request may succeed later.
     pub fn is_transient(&self) -> bool {
         match self {

@@ -48,7 +48,7 @@ impl Options {
 pub struct Timeouts {
     /// For a connection, TLS included.
     pub connect: Duration,
-    /// Between a request and the head of its answer.
+    /// Without an answer, while no byte of the request is delivered either.
     pub response: Duration,
     /// Without a single byte of a body.
     pub idle: Duration,

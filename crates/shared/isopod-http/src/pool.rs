@@ -8,6 +8,7 @@ use hyper::client::conn::http1::SendRequest;
 use isopod_base::lock;
 
 use crate::body::RequestBody;
+use crate::meter::Meter;
 use crate::tls::Trust;
 use crate::url::Scheme;
 
@@ -27,6 +28,13 @@ pub(crate) struct Key {
     pub(crate) proxied: bool,
 }
 
+/// An open connection.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    pub(crate) sender: SendRequest<RequestBody>,
+    pub(crate) meter: Meter,
+}
+
 /// The waiting connections.
 #[derive(Debug, Default)]
 pub(crate) struct Pool {
@@ -35,7 +43,7 @@ pub(crate) struct Pool {
 
 #[derive(Debug)]
 struct Idle {
-    sender: SendRequest<RequestBody>,
+    connection: Connection,
     since: Instant,
 }
 
@@ -44,33 +52,33 @@ struct Idle {
 pub(crate) struct Lease {
     pool: Weak<Pool>,
     key: Key,
-    sender: SendRequest<RequestBody>,
+    connection: Connection,
 }
 
 impl Lease {
-    pub(crate) fn new(pool: &Arc<Pool>, key: Key, sender: SendRequest<RequestBody>) -> Self {
-        Self { pool: Arc::downgrade(pool), key, sender }
+    pub(crate) fn new(pool: &Arc<Pool>, key: Key, connection: Connection) -> Self {
+        Self { pool: Arc::downgrade(pool), key, connection }
     }
 
     /// Keeps the connection for the next request. To be called when the answer was read.
     pub(crate) fn give_back(self) {
         if let Some(pool) = self.pool.upgrade() {
-            pool.put(self.key, self.sender);
+            pool.put(self.key, self.connection);
         }
     }
 }
 
 impl Pool {
     /// A connection that is ready for a request, if one waits.
-    pub(crate) async fn take(&self, key: &Key) -> Option<SendRequest<RequestBody>> {
+    pub(crate) async fn take(&self, key: &Key) -> Option<Connection> {
         loop {
             let mut candidate = self.pop(key)?;
-            if candidate.since.elapsed() > IDLE_LIMIT || candidate.sender.is_closed() {
+            if candidate.since.elapsed() > IDLE_LIMIT || candidate.connection.sender.is_closed() {
                 continue;
             }
             // The connection's task may not have seen the end of the last answer yet.
-            if candidate.sender.ready().await.is_ok() {
-                return Some(candidate.sender);
+            if candidate.connection.sender.ready().await.is_ok() {
+                return Some(candidate.connection);
             }
         }
     }
@@ -81,13 +89,15 @@ impl Pool {
         idle.get_mut(key)?.pop()
     }
 
-    fn put(&self, key: Key, sender: SendRequest<RequestBody>) {
-        if sender.is_closed() {
+    fn put(&self, key: Key, connection: Connection) {
+        if connection.sender.is_closed() {
             return;
         }
         let mut idle = lock(&self.idle);
         for waiting in idle.values_mut() {
-            waiting.retain(|one| one.since.elapsed() <= IDLE_LIMIT && !one.sender.is_closed());
+            waiting.retain(|one| {
+                one.since.elapsed() <= IDLE_LIMIT && !one.connection.sender.is_closed()
+            });
         }
         idle.retain(|_, waiting| !waiting.is_empty());
         if idle.values().map(Vec::len).sum::<usize>() >= MAX_IDLE {
@@ -95,7 +105,7 @@ impl Pool {
         }
         let waiting = idle.entry(key).or_default();
         if waiting.len() < MAX_PER_SERVER {
-            waiting.push(Idle { sender, since: Instant::now() });
+            waiting.push(Idle { connection, since: Instant::now() });
         }
     }
 }

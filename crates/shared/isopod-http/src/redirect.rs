@@ -1,9 +1,7 @@
 //! Redirects (RFC 9110, section 15.4).
 
-use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, LOCATION};
-use http::{Method, StatusCode};
+use http::header::{AUTHORIZATION, COOKIE, HOST, LOCATION};
 
-use crate::body::Payload;
 use crate::error::{Error, RequestError};
 use crate::message::{Request, Response};
 use crate::transport::Client;
@@ -45,22 +43,27 @@ impl Client {
                 let reason = format!("refused to follow a redirect from TLS to {target}");
                 return Err(fail(RequestError::Redirect(reason)));
             }
+            // Browsers and Go's client would go on with a GET, whose success would pass for that of
+            // the write.
+            let status = response.status.as_u16();
+            if matches!(status, 301..=303) && !request.method.is_safe() {
+                let reason = format!(
+                    "the server redirects to {} with status {status}, which would turn the request \
+                     into a GET; use the new address",
+                    next.without_query()
+                );
+                return Err(fail(RequestError::Redirect(reason)));
+            }
             response.body.read_beginning(DISCARD_BYTES).await;
-            redirect(&mut request, response.status, next);
+            redirect(&mut request, next);
         }
         let source = RequestError::Redirect(format!("stopped after {MAX_REDIRECTS} redirects"));
         Err(Error::request(&request.method, &request.url, source))
     }
 }
 
-/// Points the request at `next`, changing its method as Go's client does.
-fn redirect(request: &mut Request, status: StatusCode, next: Url) {
-    if matches!(status.as_u16(), 301..=303) && request.method != Method::HEAD {
-        request.method = Method::GET;
-        request.payload = Payload::Empty;
-        request.headers.remove(CONTENT_TYPE);
-        request.headers.remove(CONTENT_LENGTH);
-    }
+/// Points the request at `next`.
+fn redirect(request: &mut Request, next: Url) {
     if !keeps_credentials(&request.url, &next) {
         request.headers.remove(AUTHORIZATION);
         request.headers.remove(COOKIE);

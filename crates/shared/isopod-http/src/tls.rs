@@ -265,7 +265,8 @@ mod tests {
 
     async fn greet(url: &Url, tls: &TlsSettings, insecure: bool) -> Result<String, String> {
         let trust = Trust { insecure, on_behalf_of: Some("registry.test".to_owned()) };
-        let mut stream = dial(url, None, tls, &trust).await.map_err(|error| error.to_string())?;
+        let (mut stream, _) =
+            dial(url, None, tls, &trust).await.map_err(|error| error.to_string())?;
         let mut text = String::new();
         tokio::io::AsyncReadExt::read_to_string(&mut stream, &mut text)
             .await

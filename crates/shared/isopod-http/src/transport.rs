@@ -6,16 +6,20 @@ use http::Uri;
 use http::header::{HOST, HeaderValue, PROXY_AUTHORIZATION, USER_AGENT};
 use tokio::time::timeout;
 
-use crate::body::{Payload, RequestBody, ResponseBody};
+use crate::body::ResponseBody;
 use crate::dial::dial;
-use crate::error::{ConfigError, RequestError};
+use crate::error::{CONNECTING, ConfigError, RequestError};
 use crate::http1;
 use crate::message::{Request, Response};
+use crate::meter::Meter;
 use crate::options::{Options, Timeouts};
-use crate::pool::{Key, Lease, Pool};
+use crate::pool::{Connection, Key, Lease, Pool};
 use crate::proxy::ProxySettings;
 use crate::tls::{TlsSettings, Trust, Verification};
 use crate::url::{Scheme, Url};
+
+/// The number of times that an upload's progress is checked within the limit on silence.
+const PROGRESS_CHECKS: u32 = 16;
 
 /// Sends requests over pooled HTTP/1.1 connections. Needs a tokio runtime with timers and IO.
 #[derive(Debug)]
@@ -84,14 +88,15 @@ impl Client {
         *message.headers_mut() = headers;
 
         loop {
-            let (mut sender, reused) = match self.pool.take(&key).await {
-                Some(sender) => (sender, true),
+            let (mut connection, reused) = match self.pool.take(&key).await {
+                Some(connection) => (connection, true),
                 None => (self.connect(url, proxy, &request.trust).await?, false),
             };
-            match self.wait(sender.try_send_request(message), &request.payload).await? {
+            let answer = connection.sender.try_send_request(message);
+            match self.wait(answer, &connection.meter).await? {
                 Ok(response) => {
                     let (head, incoming) = response.into_parts();
-                    let lease = Lease::new(&self.pool, key, sender);
+                    let lease = Lease::new(&self.pool, key, connection);
                     let body = ResponseBody::new(incoming, lease, self.timeouts.idle);
                     let status = head.status;
                     let headers = head.headers;
@@ -106,24 +111,26 @@ impl Client {
         }
     }
 
-    /// Waits for an answer; while a blob is being sent, as long as that makes progress.
+    /// Waits for an answer, for as long as bytes of the request keep arriving at the server.
     async fn wait<T>(
         &self,
         answer: impl Future<Output = T>,
-        payload: &Payload,
+        meter: &Meter,
     ) -> Result<T, RequestError> {
         let after = self.timeouts.response;
         let mut answer = std::pin::pin!(answer);
-        let mut sent = payload.sent_bytes();
-        loop {
-            if let Ok(answer) = timeout(after, &mut answer).await {
+        let mut delivered = None;
+        let mut silent_checks = 0;
+        while silent_checks < PROGRESS_CHECKS {
+            if let Ok(answer) = timeout(after / PROGRESS_CHECKS, &mut answer).await {
                 return Ok(answer);
             }
-            if payload.sent_bytes() == sent {
-                return Err(RequestError::Timeout { phase: "awaiting response headers", after });
-            }
-            sent = payload.sent_bytes();
+            // The first check only takes the reading, so that a short request gets no extra time.
+            let earlier = std::mem::replace(&mut delivered, meter.delivered_bytes());
+            let has_progressed = earlier.is_some() && delivered > earlier;
+            silent_checks = if has_progressed { 0 } else { silent_checks + 1 };
         }
+        Err(RequestError::Timeout { phase: "awaiting response headers", after })
     }
 
     async fn connect(
@@ -131,17 +138,13 @@ impl Client {
         url: &Url,
         proxy: Option<&crate::proxy::Proxy>,
         trust: &Trust,
-    ) -> Result<http1::SendRequest<RequestBody>, RequestError> {
-        let dialing = dial(url, proxy, &self.tls, trust);
-        let stream = match timeout(self.timeouts.connect, dialing).await {
-            Ok(stream) => stream?,
-            Err(_) => {
-                return Err(RequestError::Timeout {
-                    phase: "connecting",
-                    after: self.timeouts.connect,
-                });
-            }
-        };
-        http1::handshake(stream).await.map_err(RequestError::Connection)
+    ) -> Result<Connection, RequestError> {
+        let after = self.timeouts.connect;
+        let dialed = timeout(after, dial(url, proxy, &self.tls, trust)).await;
+        let (stream, meter) =
+            dialed.map_err(|_| RequestError::Timeout { phase: CONNECTING, after })??;
+
+        let sender = http1::handshake(stream).await.map_err(RequestError::Connection)?;
+        Ok(Connection { sender, meter })
     }
 }

@@ -1,8 +1,8 @@
 //! TCP connections, direct or through an HTTP proxy.
 
 use std::io;
-use std::net::SocketAddr;
 
+use isopod_http::RequestError;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -62,10 +62,9 @@ impl Proxy {
 }
 
 pub(crate) async fn dial(host: &str, port: u16) -> io::Result<TcpStream> {
-    let found = isopod_http::lookup(host).await.map_err(io::Error::other)?;
-    let addresses: Vec<_> = found.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
-
-    let stream = TcpStream::connect(&addresses[..]).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+    isopod_http::connect(host, port).await.map_err(|error| match error {
+        RequestError::Dial { source, .. } => source.0,
+        RequestError::Lookup(cause) => io::Error::other(cause),
+        other => io::Error::other(other),
+    })
 }

@@ -85,6 +85,54 @@ async fn parallel_ranges_resume_and_fall_back() {
 }
 
 #[tokio::test]
+async fn a_server_may_ignore_any_later_range() {
+    let content = noise(1_000_000, 4);
+    let parallel_download = ParallelDownload {
+        connections: 3,
+        on_loopback: true,
+        part_bytes: 100_000,
+        threshold_bytes: 1,
+    };
+    for served_ranges in [1, 2, 5] {
+        let whole = content.clone();
+        let server = blob_server(content.clone(), move |_, number| {
+            (number > served_ranges).then(|| Act::ok(whole.clone()))
+        })
+        .await;
+        let config = Config { parallel_download: parallel_download.clone(), ..quick() };
+        let repository = client(config).repository(&reference(&server.name("a")), None);
+        assert_eq!(pull(&repository, &layer(&content)).await.unwrap(), content);
+    }
+}
+
+#[tokio::test]
+async fn a_cut_document_is_fetched_again() {
+    let requests = AtomicUsize::new(0);
+    let server = Server::start(move |seen| {
+        let document = Act::ok(r#"{"tags": ["1"]}"#);
+        let is_cut =
+            seen.target != "/v2/" && requests.fetch_add(1, Ordering::Relaxed).is_multiple_of(2);
+        if is_cut { document.cut(5) } else { document }
+    })
+    .await;
+    let name = server.name("a:1");
+    assert_eq!(repository(&name).manifest(&reference(&name)).await.unwrap().bytes.len(), 15);
+    assert_eq!(repository(&name).tags().await.unwrap(), ["1"]);
+}
+
+#[tokio::test]
+async fn access_is_checked_without_a_pull() {
+    let server =
+        Server::start(|seen| Act::status(if seen.target.contains("private") { 403 } else { 200 }))
+            .await;
+    for (name, expected) in [("public:1", true), ("private:1", false)] {
+        let name = server.name(name);
+        assert_eq!(repository(&name).can_read(&reference(&name)).await.unwrap(), expected);
+    }
+    assert_eq!(server.count("GET", "manifests"), 0);
+}
+
+#[tokio::test]
 async fn no_progress_is_given_up() {
     let content = noise(100_000, 4);
     let whole = content.clone();
@@ -115,7 +163,7 @@ async fn lengths_are_checked() {
 
 #[tokio::test]
 async fn a_busy_server_is_asked_again() {
-    for status in [429, 500, 503] {
+    for status in [429, 503, 522] {
         let server = blob_server(noise(10, 1), move |_, number| {
             (number == 1).then(|| Act::status(status).header("Retry-After", "1"))
         })

@@ -3,13 +3,20 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::thread;
+use std::time::Duration;
 
 use isopod_http::blocking::Client;
-use isopod_http::{Method, Options, ProxySettings, Request, StatusCode};
+use isopod_http::{Method, Options, ProxySettings, Request, StatusCode, Timeouts};
 
 /// Serves each connection on a thread until the test's process ends.
 fn listen(handle: impl Fn(TcpStream) + Send + Sync + Copy + 'static) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listen_on(TcpListener::bind("127.0.0.1:0").unwrap(), handle)
+}
+
+fn listen_on(
+    listener: TcpListener,
+    handle: impl Fn(TcpStream) + Send + Sync + Copy + 'static,
+) -> SocketAddr {
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
@@ -26,7 +33,9 @@ fn respond(mut stream: TcpStream) {
     let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
     let Some(path) = head.first().and_then(|line| line.split(' ').nth(1)) else { return };
     let response = match path[1..].split_once('/') {
-        Some((status @ ("302" | "307"), to)) => format!("{status} X\r\nLocation: {to}\r\n\r\n"),
+        Some((status @ ("301" | "302" | "303" | "307"), to)) => {
+            format!("{status} X\r\nLocation: {to}\r\n\r\n")
+        }
         _ if path == "/loop" => "302 X\r\nLocation: /loop\r\n\r\n".to_owned(),
         _ if path == "/cut" => "200 X\r\nContent-Length: 9\r\n\r\nabc".to_owned(),
         _ if path.starts_with("/missing") => "404 X\r\nContent-Length: 0\r\n\r\n".to_owned(),
@@ -84,12 +93,90 @@ fn credentials_follow_redirects_only_within_an_origin() {
 }
 
 #[test]
-fn only_307_keeps_the_method() {
+fn a_write_is_never_redirected_into_a_read() {
     let address = listen(respond);
-    for (status, line) in [(302, "GET /echo"), (307, "POST /echo")] {
-        let url = format!("http://{address}/{status}//echo");
-        let head = text(&client(), Request::new(Method::POST, &url).unwrap());
-        assert!(head.starts_with(line), "{head}");
+    for method in [Method::POST, Method::PUT, Method::DELETE] {
+        let request =
+            |status| Request::new(method.clone(), &format!("http://{address}/{status}//echo"));
+        assert!(text(&client(), request(307).unwrap()).starts_with(&format!("{method} /echo")));
+
+        for status in [301, 302, 303] {
+            let error = client().send(request(status).unwrap()).unwrap_err();
+            let message = isopod_base::chain(&error).to_string();
+            assert!(message.contains(&format!("redirects to http://{address}/echo")), "{message}");
+        }
+    }
+}
+
+/// Reads an upload of 400,000 bytes in about two seconds. At `/stall` it stops halfway.
+fn read_slowly(stream: TcpStream) {
+    let mut input = BufReader::new(&stream);
+    let lines = (&mut input).lines().map_while(Result::ok);
+    let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+    for piece in 0..100 {
+        let is_stalled = piece == 50 && head[0].contains("/stall");
+        thread::sleep(if is_stalled { isopod_testkit::HANG } else { Duration::from_millis(20) });
+        input.read_exact(&mut [0; 4000]).unwrap();
+    }
+    (&stream).write_all(b"HTTP/1.1 204 X\r\n\r\n").unwrap();
+}
+
+#[test]
+fn an_upload_is_limited_by_silence_and_not_by_its_length() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    // As on a real link, the receiver's kernel must not acknowledge everything at once.
+    rustix::net::sockopt::set_socket_recv_buffer_size(&listener, 4096).unwrap();
+    let address = listen_on(listener, read_slowly);
+    let timeouts = Timeouts { response: Duration::from_secs(1), ..Timeouts::default() };
+    let client = Client::new(&Options { timeouts, ..Options::default() }).unwrap();
+    let upload = |path| {
+        let request = Request::new(Method::PUT, &format!("http://{address}/{path}")).unwrap();
+        client
+            .send(request.body(vec![0; 400_000]))
+            .map_err(|it| isopod_base::chain(&it).to_string())
+    };
+
+    assert_eq!(upload("slow").unwrap().status(), StatusCode::NO_CONTENT);
+    assert!(upload("stall").unwrap_err().contains("timeout after 1 s"));
+}
+
+/// Sends three bytes of `0123456789` on each connection. The path names the server's habit.
+fn send_in_pieces(mut stream: TcpStream) {
+    let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+    let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+    let habit = head[0].split(' ').nth(1).unwrap();
+    let range = head.iter().find_map(|line| line.strip_prefix("range: bytes=")?.strip_suffix('-'));
+    let start = range.filter(|_| habit != "/no-ranges").map_or(0, |start| start.parse().unwrap());
+
+    let validator = match habit {
+        "/dated" => "Last-Modified: Sun, 06 Nov 1994 08:49:37 GMT".to_owned(),
+        "/changing" => format!("ETag: \"{start}\""),
+        "/weak" => "ETag: W/\"1\"".to_owned(),
+        _ => "ETag: \"1\"".to_owned(),
+    };
+    let status = if start == 0 {
+        "200 X".into()
+    } else {
+        format!("206 X\r\nContent-Range: bytes {start}-9/10")
+    };
+    let piece = &"0123456789"[start..10.min(start + 3)];
+    let length = 10 - start;
+    write!(stream, "HTTP/1.1 {status}\r\n{validator}\r\nContent-Length: {length}\r\n\r\n{piece}")
+        .unwrap();
+}
+
+#[test]
+fn a_download_resumes_only_within_one_version_of_its_file() {
+    let address = listen(send_in_pieces);
+    for (habit, is_whole) in [
+        ("tagged", true),
+        ("dated", true),
+        ("changing", false),
+        ("weak", false),
+        ("no-ranges", false),
+    ] {
+        let body = client().get(&format!("http://{address}/{habit}")).unwrap().bytes(99);
+        assert_eq!(body.ok(), is_whole.then(|| b"0123456789".to_vec()), "{habit}");
     }
 }
 
