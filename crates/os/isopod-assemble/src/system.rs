@@ -273,7 +273,9 @@ impl Builder<'_> {
         } else {
             Node::file(item.text("contents"), mode)
         };
-        let id = |key| self.config.id(&item.fields[key]).map_err(Error::Input);
+        let id = |key| {
+            self.config.resolve_id(&item.fields[key]).map_err(|why| Error::Input(why.to_string()))
+        };
         let uid = id("uid")?;
         let gid = id("gid")?;
         // New parents get the file's owner, and are searchable by whoever has access to the file.
@@ -293,7 +295,7 @@ impl Builder<'_> {
 fn source_path(source: &str) -> PathBuf {
     source
         .strip_prefix("~/")
-        .zip(std::env::home_dir())
+        .zip(std::env::var_os("HOME").map(PathBuf::from))
         .map_or(source.into(), |(rest, home)| home.join(rest))
 }
 

@@ -93,7 +93,7 @@ fn apply(flags: &Parsed) -> Result<()> {
     print(&changes)?;
 
     // The state before the change decides later which units restart.
-    let old_units = isopod_systemd::translate_extended(&host.unit_directory()?).0;
+    let old_units = isopod_systemd::translate(&host.unit_directory()?).0;
     let old_network = crate::network::read(&host.root)?.0;
     let old_firewall = firewall::read(&host.root);
 

@@ -1,7 +1,6 @@
 //! `build`: a release of the host OS, and its installer and box.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -101,7 +100,7 @@ pub(crate) struct Prepared {
 impl Prepared {
     pub(crate) fn new(recipe: &Recipe, without_apt: WithoutApt) -> Result<Self> {
         let file = &recipe.file;
-        let text = fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
+        let text = isopod_base::text::read(file).with_context(|| format!("cannot read {file}"))?;
         let mut config = Config::default();
         config.append(file, &text)?;
 

@@ -95,7 +95,7 @@ mod tests {
 
         provision(&config, &root).unwrap();
 
-        let units = isopod_systemd::translate_extended(&read_units(&root).unwrap()).0;
+        let units = isopod_systemd::translate(&read_units(&root).unwrap()).0;
         let [engine, disk, bind] = &units[..] else { panic!("{units:?}") };
         assert!(engine.requires.contains(&bind.name) && bind.requires.contains(&disk.name));
     }

@@ -46,7 +46,7 @@ pub(crate) fn add_console_logins(directory: &mut UnitDirectory, active_consoles:
     let Some(main) = consoles.last() else { return };
     let is_masked = directory.entries.get(main) == Some(&Entry::Masked);
     let is_enabled = || {
-        let units = isopod_systemd::translate_extended(directory).0;
+        let units = isopod_systemd::translate(directory).0;
         units.iter().any(|unit| unit.name == *main && unit.enabled)
     };
     if is_masked || is_enabled() {
@@ -187,7 +187,7 @@ mod tests {
 
             add_console_logins(&mut directory, consoles);
 
-            let units = isopod_systemd::translate_extended(&directory).0;
+            let units = isopod_systemd::translate(&directory).0;
             let enabled = units.iter().filter(|unit| unit.enabled);
             let names = Vec::from_iter(enabled.map(|unit| unit.name.trim_end_matches(".service")));
             assert_eq!(names.join(" "), expected, "{path} {consoles}");

@@ -141,7 +141,7 @@ impl Host {
 
     /// Translates the systemd units, and logs all that is not honoured.
     pub(crate) fn translate_units(&self) -> Result<Vec<UnitFile>> {
-        let (units, notes) = isopod_systemd::translate_extended(&self.unit_directory()?);
+        let (units, notes) = isopod_systemd::translate(&self.unit_directory()?);
         notes.iter().for_each(|note| tracing::warn!("{note}"));
         Ok(units)
     }

@@ -257,7 +257,7 @@ fn add_if_absent(root: &mut Tree, path: &str, node: Node) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use isopod_init_config::ENGINE_UNIT;
-    use isopod_systemd::{Entry, UnitDirectory, translate_extended};
+    use isopod_systemd::{Entry, UnitDirectory, translate};
 
     use super::*;
 
@@ -267,7 +267,7 @@ mod tests {
         let own = SYSTEMD_UNITS.map(|(name, text)| (name.to_owned(), Entry::File(text.into())));
         directory.entries.extend(own);
 
-        let (units, notes) = translate_extended(&directory);
+        let (units, notes) = translate(&directory);
         assert_eq!(notes, []);
 
         let packaged = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../packaging/systemd/system");

@@ -50,7 +50,7 @@ pub(crate) fn check(config: &Config, report: &mut Report) -> Result<()> {
     for unit in config.systemd.units.iter().filter(|unit| unit.mask == Some(true)) {
         directory.entries.insert(unit.name.clone(), isopod_systemd::Entry::Masked);
     }
-    let (units, mut notes) = isopod_systemd::translate_extended(&directory);
+    let (units, mut notes) = isopod_systemd::translate(&directory);
     let image = Image::new(config, &texts);
     notes.extend(programs::missing(&image, &units));
     notes.extend(units.iter().flat_map(|unit| foreign::check_unit(config, unit)));

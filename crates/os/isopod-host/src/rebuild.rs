@@ -36,7 +36,7 @@ fn rebuild(flags: &Parsed) -> Result<()> {
     ensure!(image.is_some() == flags.given("key"), "--key and IMAGE need each other");
     let key = flags
         .get("key")
-        .map(|file| std::fs::read_to_string(file).with_context(|| format!("cannot read {file}")));
+        .map(|file| isopod_base::text::read(file).with_context(|| format!("cannot read {file}")));
     let key = key.transpose()?;
 
     let old = Recipe::read(&directory)?;

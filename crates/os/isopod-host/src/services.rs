@@ -91,8 +91,9 @@ fn block_on(work: impl Future<Output = Result<()>>) -> Result<()> {
 }
 
 async fn listen(address: &str) -> Result<TcpListener> {
-    let listener =
-        TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
+    let failed = || format!("cannot listen on {address}");
+    let sockets = isopod_dns::lookup_with_port(address).with_context(failed)?;
+    let listener = TcpListener::bind(&sockets[..]).await.with_context(failed)?;
     say(format_args!("Listening on {}", listener.local_addr()?))?;
     Ok(listener)
 }

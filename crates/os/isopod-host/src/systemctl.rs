@@ -218,7 +218,7 @@ fn status(host: &Host, names: &[String]) -> Result<()> {
 fn query(host: &Host, verb: &str, names: &[String], is_quiet: bool) -> Result<()> {
     let states: Vec<(String, &str)> = if verb == "is-enabled" {
         let directory = host.unit_directory()?;
-        let units = isopod_systemd::translate_extended(&directory).0.into_iter();
+        let units = isopod_systemd::translate(&directory).0.into_iter();
         units
             .map(|unit| (unit.name.clone(), if unit.enabled { "enabled" } else { "disabled" }))
             .collect()
@@ -246,7 +246,7 @@ fn set_preset(host: &Host, verb: &str, names: &[String]) -> Result<()> {
     let mut directory = host.unit_directory()?;
     let new_lines: String = names.iter().map(|name| format!("{verb} {name}\n")).collect();
     directory.presets.insert_str(0, &new_lines);
-    let (units, notes) = isopod_systemd::translate_extended(&directory);
+    let (units, notes) = isopod_systemd::translate(&directory);
     for name in names {
         let Some(unit) = units.iter().find(|unit| unit.name == *name) else {
             let note = notes.iter().find(|note| note.unit == *name);

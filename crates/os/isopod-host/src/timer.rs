@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_base::times::Timestamp;
 use isopod_command::Operands;
 use isopod_init_config::{Request, State};
@@ -104,7 +104,7 @@ pub(crate) fn parse<'a>(assignments: impl IntoIterator<Item = &'a String>) -> Re
     let mut timer = Timer::default();
     for assignment in assignments {
         let (key, value) = assignment.split_once('=').context("expected KEY=VALUE")?;
-        ensure!(timer.assign(key, value).map_err(|why| anyhow!(why))?, "{key}= is not supported");
+        ensure!(timer.assign(key, value)?, "{key}= is not supported");
     }
     Ok(timer)
 }

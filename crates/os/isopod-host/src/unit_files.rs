@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 use isopod_base::times::Timestamp;
 use isopod_init_config::State;
-use isopod_systemd::{Entry, translate_extended};
+use isopod_systemd::{Entry, translate};
 
 use crate::host::Host;
 use crate::{say, timer, warn};
@@ -34,7 +34,7 @@ pub(crate) fn cat(host: &Host, names: &[String]) -> Result<()> {
 /// which the unit could not run is refused.
 pub(crate) fn edit(host: &Host, name: &str, reads_stdin: bool) -> Result<()> {
     let mut directory = host.unit_directory()?;
-    let (units, old_notes) = translate_extended(&directory);
+    let (units, old_notes) = translate(&directory);
     ensure!(units.iter().any(|unit| unit.name == name), "there is no unit named {name}");
 
     let drop_in = format!("{name}.d/{OVERRIDE}");
@@ -54,7 +54,7 @@ pub(crate) fn edit(host: &Host, name: &str, reads_stdin: bool) -> Result<()> {
     );
 
     directory.entries.insert(drop_in, Entry::File(text.clone()));
-    let (units, mut notes) = translate_extended(&directory);
+    let (units, mut notes) = translate(&directory);
     notes.retain(|note| !old_notes.contains(note));
     if units.iter().all(|unit| unit.name != name) {
         let reasons = Vec::from_iter(notes.iter().map(ToString::to_string));
@@ -92,7 +92,7 @@ pub(crate) fn list_timers(host: &Host, names: &[String], lists_all: bool) -> Res
     };
 
     let mut table = String::from("NEXT\tLAST\tUNIT\tACTIVATES\n");
-    for unit in translate_extended(&host.unit_directory()?).0 {
+    for unit in translate(&host.unit_directory()?).0 {
         let name = &unit.name;
         let is_active = statuses.iter().any(|it| it.name == *name && it.state == State::Active);
         let is_wanted = (is_active || lists_all) && (names.is_empty() || names.contains(name));

@@ -63,7 +63,7 @@ impl LocalFiles for NoLocalFiles {
 
 /// Returns the Ignition JSON of a Butane file, and its specification's minor version.
 pub(crate) fn translate(
-    text: &[u8],
+    text: &str,
     files: &dyn LocalFiles,
     report: &mut Report,
 ) -> Option<(Value, u8)> {
@@ -86,11 +86,7 @@ pub(crate) fn translate(
     Some((config, minor))
 }
 
-fn parse_yaml(text: &[u8], report: &mut Report) -> Option<Node> {
-    let Ok(text) = std::str::from_utf8(text) else {
-        report.error("$", "the file is not UTF-8");
-        return None;
-    };
+fn parse_yaml(text: &str, report: &mut Report) -> Option<Node> {
     if text.starts_with("#cloud-config") || text.starts_with("#!") {
         report.error("$", "this is cloud-init data or a script, not Ignition or Butane");
         return None;
@@ -203,8 +199,9 @@ impl Expander<'_> {
     }
 
     fn read_text(&mut self, file: &Value, path: &str) -> String {
-        String::from_utf8(self.read(file, path).unwrap_or_default()).unwrap_or_else(|_| {
-            self.report.error(path, "the file is not UTF-8");
+        let bytes = self.read(file, path).unwrap_or_default();
+        isopod_base::text::decode(&bytes).map(String::from).unwrap_or_else(|error| {
+            self.report.error(path, error.to_string());
             String::new()
         })
     }

@@ -9,7 +9,8 @@ const BASE64: GeneralPurpose =
 
 /// A malformed `data:` URL.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum DataUrlError {
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum DataUrlError {
     #[error("it does not start with \"data:\"")]
     Scheme,
     #[error("the comma before the data is missing")]
@@ -18,8 +19,8 @@ pub(crate) enum DataUrlError {
     MediaType(String),
     #[error("the parameter {0:?} has no value")]
     Parameter(String),
-    #[error("invalid base64")]
-    Base64(#[source] base64::DecodeError),
+    #[error("invalid base64: {0}")]
+    Base64(base64::DecodeError),
     #[error("% needs two hexadecimal digits")]
     PercentEscape,
     #[error("{0:?} must be percent-encoded")]
@@ -31,13 +32,8 @@ pub fn encode_data_url(bytes: &[u8]) -> String {
     format!("data:;base64,{}", STANDARD.encode(bytes))
 }
 
-/// Returns the bytes that a URL holds, or the reason why it is malformed.
-pub fn decode_data_url(url: &str) -> Result<Vec<u8>, String> {
-    decode(url).map_err(|error| isopod_base::chain(&error).to_string())
-}
-
-/// Does the work of [`decode_data_url`], whose error type is released.
-pub(crate) fn decode(url: &str) -> Result<Vec<u8>, DataUrlError> {
+/// Returns the bytes that a URL holds.
+pub fn decode_data_url(url: &str) -> Result<Vec<u8>, DataUrlError> {
     let rest = url.strip_prefix("data:").ok_or(DataUrlError::Scheme)?;
     let (header, data) = rest.split_once(',').ok_or(DataUrlError::MissingComma)?;
     let (header, is_base64) =
@@ -55,18 +51,15 @@ pub(crate) fn decode(url: &str) -> Result<Vec<u8>, DataUrlError> {
     if is_base64 {
         return BASE64.decode(data).map_err(DataUrlError::Base64);
     }
-    let mut bytes = Vec::with_capacity(data.len());
-    let mut letters = data.chars();
-    while let Some(letter) = letters.next() {
-        if letter == '%' {
-            let mut digit = || letters.next().and_then(|digit| digit.to_digit(16));
-            let (high, low) = digit().zip(digit()).ok_or(DataUrlError::PercentEscape)?;
-            bytes.push((high * 16 + low) as u8);
-        } else if letter.is_ascii_graphic() && !"<>#\"{}|\\^[]`".contains(letter) {
-            bytes.push(letter as u8);
-        } else {
-            return Err(DataUrlError::Unescaped(letter));
-        }
+
+    let is_plain = |letter: &char| letter.is_ascii_graphic() && !"<>#\"{}|\\^[]`".contains(*letter);
+    if let Some(letter) = data.chars().find(|letter| !is_plain(letter)) {
+        return Err(DataUrlError::Unescaped(letter));
+    }
+    // The library leaves a stray sign as it is. Each one that it decodes saves two bytes.
+    let bytes: Vec<u8> = percent_encoding::percent_decode_str(data).collect();
+    if bytes.len() + 2 * data.matches('%').count() != data.len() {
+        return Err(DataUrlError::PercentEscape);
     }
     Ok(bytes)
 }

@@ -27,11 +27,18 @@ pub struct Document {
 
 /// Reads Ignition JSON or Butane YAML. The document is missing if the report has an error.
 pub fn parse(text: &[u8], files: &dyn LocalFiles) -> (Option<Document>, Report) {
-    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-    if is_json(text) {
-        return parse_ignition(text);
+    let text = match isopod_base::text::decode(text) {
+        Ok(text) => text,
+        Err(error) => {
+            let mut report = Report::default();
+            report.error("$", error.to_string());
+            return (None, report);
+        }
+    };
+    if is_json(text.as_bytes()) {
+        return parse_ignition(text.as_bytes());
     }
-    read(text, |report| butane::translate(text, files, report))
+    read(text.as_bytes(), |report| butane::translate(&text, files, report))
 }
 
 /// Reads Ignition JSON. The document is missing if the report has an error.

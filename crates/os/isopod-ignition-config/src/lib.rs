@@ -23,7 +23,7 @@ mod validate;
 mod volumes;
 
 pub use butane::{LocalFiles, NoLocalFiles, TreeEntry};
-pub use data_url::{decode_data_url, encode_data_url};
+pub use data_url::{DataUrlError, decode_data_url, encode_data_url};
 pub use document::{Document, MAX_CONFIG_BYTES, parse, parse_ignition};
 pub use report::{Diagnostic, Report, Severity};
 pub use types::*;

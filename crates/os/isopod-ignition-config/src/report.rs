@@ -62,7 +62,7 @@ impl Report {
         if self.entries.iter().all(|entry| entry.position.is_some()) {
             return;
         }
-        let text = String::from_utf8_lossy(text);
+        let Ok(text) = isopod_base::text::decode(text) else { return };
         let is_json = crate::document::is_json(text.as_bytes());
         // JSON is YAML, except that tabs may indent it.
         let text = if is_json { text.replace('\t', " ") } else { text.into_owned() };

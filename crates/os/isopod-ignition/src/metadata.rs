@@ -77,7 +77,8 @@ impl Cloud {
                 let request = get(path)?.header("metadata", "true")?;
                 let base64 = send(&client, &request, &[NOT_FOUND, 410])?;
                 let data_url = format!("data:;base64,{}", String::from_utf8_lossy(&base64).trim());
-                decode_data_url(&data_url).map_err(|reason| refuse("Azure's user data", reason))
+                decode_data_url(&data_url)
+                    .map_err(|reason| refuse("Azure's user data", reason.to_string()))
             }
             Self::Gcp => {
                 let request = get("computeMetadata/v1/instance/attributes/user-data")?;

@@ -216,12 +216,7 @@ impl Config {
     }
 
     /// Resolves a `uid` or `gid`: a number, `root`, or a container's name.
-    pub fn id(&self, value: &Value) -> Result<u32, String> {
-        self.resolve_id(value).map_err(|error| error.to_string())
-    }
-
-    /// Does the work of [`Self::id`], whose error type is released.
-    pub(crate) fn resolve_id(&self, value: &Value) -> Result<u32, SettingError> {
+    pub fn resolve_id(&self, value: &Value) -> Result<u32, SettingError> {
         let Some(name) = value.as_str().filter(|name| !matches!(*name, "" | "root")) else {
             return Ok(value.as_u64().unwrap_or(0) as u32);
         };

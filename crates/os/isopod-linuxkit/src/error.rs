@@ -2,7 +2,8 @@
 
 /// A fault in the YAML or in an image's label. [`crate::Error`] adds its location.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SettingError {
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum SettingError {
     #[error("unknown capability {0:?}; expected all, none or a name like CAP_NET_ADMIN")]
     Capability(String),
     #[error("invalid bind {0:?}; expected SOURCE:DESTINATION[:OPTIONS]")]

@@ -18,6 +18,7 @@ mod values;
 
 pub use bundle::{Bundle, ImageDefaults};
 pub use config::{Config, Error, Item, Package};
+pub use error::SettingError;
 pub use unit::service_unit;
 
 /// The image label that holds a package's container settings.

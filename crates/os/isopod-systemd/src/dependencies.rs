@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use isopod_base::chain;
-use isopod_init_config::extended::{Extensions, UnitFile};
-use isopod_init_config::{ENGINE_UNIT, Kind, NETWORK_UNIT, Unit};
+use isopod_init_config::extended::UnitFile;
+use isopod_init_config::{ENGINE_UNIT, Kind, NETWORK_UNIT};
 
 use crate::Note;
 use crate::devices;
@@ -67,30 +67,7 @@ const ENGINE_DATA: &str = "/var/lib/isopod";
 type Units = BTreeMap<String, Settings>;
 
 /// Translates all units, and reports everything that is not honoured.
-///
-/// [`Unit`] cannot express every condition. A unit that needs more is left out, and reported.
-pub fn translate(directory: &UnitDirectory) -> (Vec<Unit>, Vec<Note>) {
-    let (files, mut notes) = translate_extended(directory);
-    let mut units = Vec::new();
-    for UnitFile { unit, extensions } in files {
-        let mut note =
-            |text: &str| notes.push(Note { unit: unit.name.clone(), message: text.into() });
-        if extensions.has_guards() {
-            note("its conditions need version 2 of the unit format; the unit does not run");
-            continue;
-        }
-        if extensions != Extensions::default() {
-            note(
-                "its sandbox, limits and readiness need version 2 of the unit format and are ignored",
-            );
-        }
-        units.push(unit);
-    }
-    (units, notes)
-}
-
-/// Translates all units to version 2 of the unit format.
-pub fn translate_extended(directory: &UnitDirectory) -> (Vec<UnitFile>, Vec<Note>) {
+pub fn translate(directory: &UnitDirectory) -> (Vec<UnitFile>, Vec<Note>) {
     let mut notes = Vec::new();
     let enabled = directory.enabled();
     let mut units = load(directory, &enabled, &mut notes);

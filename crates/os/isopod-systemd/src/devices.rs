@@ -36,7 +36,8 @@ mod tests {
         for (name, text) in files {
             directory.entries.insert((*name).into(), Entry::File((*text).into()));
         }
-        translate(&directory)
+        let (files, notes) = translate(&directory);
+        (files.into_iter().map(|file| file.unit).collect(), notes)
     }
 
     fn units(files: &[(&str, &str)]) -> Vec<Unit> {

@@ -9,7 +9,8 @@ use crate::syntax::SyntaxError;
 
 /// A malformed value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ValueError {
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum ValueError {
     #[error("a quote is not closed")]
     UnclosedQuote,
     #[error("the escaped bytes are not valid UTF-8")]

@@ -11,7 +11,7 @@
 //! directory.entries.insert("nap.service".into(), Entry::File(text.into()));
 //! directory.presets = "enable nap.service".into();
 //! let (units, notes) = translate(&directory);
-//! assert!(units[0].enabled);
+//! assert!(units[0].unit.enabled);
 //! assert_eq!(notes[0].to_string(), "nap.service: CPUQuota= is not supported and is ignored");
 //! ```
 
@@ -33,12 +33,12 @@ mod timer;
 mod values;
 
 pub use dependencies::translate;
-pub use dependencies::translate_extended;
 pub use directory::{Entry, UnitDirectory};
+pub use error::ValueError;
 pub use manager::Manager;
 pub use names::canonical_name;
 pub use names::{escape_path, split_instance};
-pub use network::{read_keyfile, read_network, read_networkd};
+pub use network::read_network;
 pub use quadlet::service_of as quadlet_service;
 pub use syntax::{Assignment, SyntaxError, parse};
 pub use timer::{Observed, Timer};

@@ -8,41 +8,12 @@ mod topology;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use isopod_base::chain;
-use isopod_init_config::network::{Interface, Prefix, Profile, Route};
+use isopod_init_config::network::{Prefix, Profile, Route};
 
 use self::error::NetworkError;
 pub use self::topology::read_network;
 use crate::syntax::{Assignment, parse};
 use crate::values::boolean;
-
-/// The released result of both readers, whose error is a message.
-type Outcome = Result<(Interface, Vec<String>), String>;
-
-/// Reads a `.network` file that refers to no other.
-pub fn read_networkd(text: &str) -> Outcome {
-    networkd_profile(text).and_then(standalone).map_err(|error| chain(&error).to_string())
-}
-
-/// Reads the NetworkManager keyfile of an Ethernet device that is no port.
-pub fn read_keyfile(text: &str) -> Outcome {
-    let lines = parse(text).map_err(NetworkError::from);
-    let profile = lines.and_then(|lines| keyfile_profile(&lines));
-    profile.and_then(standalone).map_err(|error| chain(&error).to_string())
-}
-
-fn standalone(
-    (profile, mut ignored): (Profile, Vec<String>),
-) -> Result<(Interface, Vec<String>), NetworkError> {
-    if profile.controller.is_some() || !profile.vlans.is_empty() {
-        return Err(NetworkError::NeedsOtherFiles);
-    }
-    if profile.disable_ipv6 {
-        // An `Interface` cannot express it.
-        ignored.push("[ipv6] method=disabled is not supported and is ignored".into());
-    }
-    Ok((profile.interface, ignored))
-}
 
 fn networkd_profile(text: &str) -> Result<(Profile, Vec<String>), NetworkError> {
     let mut profile = Profile::default();
@@ -248,7 +219,22 @@ fn ignored_key(line: &Assignment) -> String {
 
 #[cfg(test)]
 mod tests {
+    use isopod_init_config::network::Interface;
+
     use super::*;
+
+    type Outcome = Result<(Interface, Vec<String>), String>;
+
+    fn read_networkd(text: &str) -> Outcome {
+        let (profile, ignored) = networkd_profile(text).map_err(|error| error.to_string())?;
+        Ok((profile.interface, ignored))
+    }
+
+    fn read_keyfile(text: &str) -> Outcome {
+        let lines = parse(text).unwrap();
+        let (profile, ignored) = keyfile_profile(&lines).map_err(|error| error.to_string())?;
+        Ok((profile.interface, ignored))
+    }
 
     #[test]
     fn both_formats_give_the_same_settings() {
@@ -286,14 +272,13 @@ mod tests {
     fn a_file_that_would_configure_the_wrong_thing_is_refused() {
         for text in [
             "[Match]\nDriver=e1000",
-            "[Match]\nName=*\n[Network]\nBond=bond0",
             "[Match]\nName=*\n[Network]\nAddress=1.2.3.4/33",
             "[Match]\nName=\n[Network]\nDNS=10.0.2.3",
             "# [Match]\n# Name=eth0",
         ] {
             assert!(read_networkd(text).is_err(), "{text}");
         }
-        for text in ["[connection]\ntype=bond", "[connection]\nmaster=br0", "[ipv4]\ndns=x"] {
+        for text in ["[connection]\ntype=bond", "[ipv4]\ndns=x"] {
             assert!(read_keyfile(text).is_err(), "{text}");
         }
     }

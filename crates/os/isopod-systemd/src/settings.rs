@@ -201,7 +201,7 @@ impl Settings {
             "Unit" => self.unit_key(key, value),
             "Service" => self.service_key(key, value),
             "Timer" if suffix(&self.unit.name) == "timer" => {
-                let is_supported = self.timer.apply(key, value)?;
+                let is_supported = self.timer.assign(key, value)?;
                 if is_supported {
                     self.timer_lines.push(format!("{key}={value}"));
                 }
@@ -587,13 +587,13 @@ fn is_subdirectory(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Entry, UnitDirectory, translate_extended};
+    use crate::{Entry, UnitDirectory, translate};
 
     fn service(lines: &str) -> UnitFile {
         let mut directory = UnitDirectory::default();
         let text = format!("[Service]\nExecStart=/a\n{lines}");
         directory.entries.insert("a.service".into(), Entry::File(text));
-        translate_extended(&directory).0.pop().expect("it runs")
+        translate(&directory).0.pop().expect("it runs")
     }
 
     #[test]

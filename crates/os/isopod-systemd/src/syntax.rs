@@ -25,7 +25,7 @@ pub struct SyntaxError {
 /// Parses a unit file. Lines before the first section are ignored, as systemd ignores them.
 pub fn parse(text: &str) -> Result<Vec<Assignment>, SyntaxError> {
     let is_comment = |line: &str| line.starts_with(['#', ';']);
-    let text = text.trim_start_matches('\u{feff}');
+    let text = isopod_base::text::without_bom(text);
     if let Some(index) = text.lines().position(|line| line.len() >= MAX_LINE_BYTES) {
         let problem = "is longer than 2047 bytes: split it with a backslash";
         return Err(SyntaxError { line: index + 1, problem });

@@ -43,12 +43,7 @@ pub struct Observed {
 
 impl Timer {
     /// Applies a key, and returns whether it is supported.
-    pub fn assign(&mut self, key: &str, value: &str) -> Result<bool, String> {
-        self.apply(key, value).map_err(|error| error.to_string())
-    }
-
-    /// Does the work of [`Self::assign`], whose error type is released.
-    pub(crate) fn apply(&mut self, key: &str, value: &str) -> Result<bool, ValueError> {
+    pub fn assign(&mut self, key: &str, value: &str) -> Result<bool, ValueError> {
         let mut delay = |origin| {
             self.delays.extend(milliseconds(value)?.map(|delay_ms| (origin, delay_ms)));
             Ok::<_, ValueError>(())
@@ -124,7 +119,7 @@ mod tests {
             ("OnBootSec", "5"),
             ("OnUnitInactiveSec", "1min"),
         ] {
-            assert_eq!(timer.assign(key, value), Ok(true));
+            assert!(timer.assign(key, value).unwrap());
         }
 
         let mut observed = Observed { timer_start_ms: 2000, ..Observed::default() };

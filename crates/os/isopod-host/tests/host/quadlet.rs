@@ -1,7 +1,7 @@
 //! The translation of Quadlet files.
 
 use isopod_init_config::extended::{NotifyAccess, UnitFile};
-use isopod_systemd::translate_extended;
+use isopod_systemd::translate;
 
 use crate::units::directory;
 
@@ -19,13 +19,13 @@ const OTHERS: [(&str, &str); 7] = [
 fn container(lines: &str) -> Result<UnitFile, String> {
     let text = format!("[Container]\nImage=web\n{lines}");
     let files = [&OTHERS[..], &[("web.container", &text)]].concat();
-    let (units, notes) = translate_extended(&directory(&files));
+    let (units, notes) = translate(&directory(&files));
     units.into_iter().find(|unit| unit.name == "web.service").ok_or_else(|| notes[0].to_string())
 }
 
 #[test]
 fn networks_volumes_and_images_become_services() {
-    let (units, notes) = translate_extended(&directory(&OTHERS));
+    let (units, notes) = translate(&directory(&OTHERS));
     let commands = units.iter().filter(|unit| unit.remain_after_exit);
     let commands =
         commands.map(|unit| format!("{}: {}", unit.name, unit.start[0].args[1..].join(" ")));
@@ -102,7 +102,7 @@ fn a_container_is_ready_when_it_says_so_or_is_healthy() {
 
 #[test]
 fn a_drop_in_for_a_prefix_applies_to_all_its_files() {
-    let (units, notes) = translate_extended(&directory(&[
+    let (units, notes) = translate(&directory(&[
         ("docker.service", "[Service]\nExecStart=/a"),
         ("shop-.container.d/a.conf", "[Container]\nImage=shared"),
         ("shop-web.container", "[Container]\nImage=own"),

@@ -8,7 +8,7 @@ use anyhow::Result;
 use isopod_init_config::extended::{Access, Check, NotifyAccess, UnitFile};
 use isopod_init_config::socket::{Address, SocketKind, SocketUnit};
 use isopod_init_config::{Kind, Restart};
-use isopod_systemd::{Entry, UnitDirectory, translate, translate_extended};
+use isopod_systemd::{Entry, UnitDirectory, translate};
 use isopod_testkit::{Limited, ProcessGuard};
 
 use crate::Scratch;
@@ -21,7 +21,7 @@ pub(crate) fn directory(files: &[(&str, &str)]) -> UnitDirectory {
 /// Translates a service with more lines. Returns it, or the reason why it does not run.
 fn service(lines: &str) -> Result<UnitFile, String> {
     let text = format!("[Service]\nExecStart=/a\n{lines}");
-    let (mut units, notes) = translate_extended(&directory(&[("a.service", &text)]));
+    let (mut units, notes) = translate(&directory(&[("a.service", &text)]));
     units.pop().ok_or_else(|| notes[0].to_string())
 }
 
@@ -56,6 +56,7 @@ WantedBy=multi-user.target
     }
     directory.entries.insert("masked.service".into(), Entry::Masked);
     let (units, notes) = translate(&directory);
+    let units = Vec::from_iter(units.into_iter().map(|file| file.unit));
     let [mount, web] = &units[..] else { panic!("{units:?}") };
     assert_eq!((mount.kind, mount.enabled), (Kind::Mount, false));
     assert_eq!((web.enabled, web.restart, web.restart_delay_ms), (true, Restart::Always, 65_000));
@@ -92,10 +93,6 @@ fn a_guard_that_is_not_understood_keeps_the_unit_from_running() {
     ] {
         assert!(service(lines).is_err_and(|why| why.ends_with("does not run")), "{lines}");
     }
-
-    // The older function cannot return such guards, so it must not return their units.
-    let text = "[Service]\nExecCondition=/bin/false\nExecStart=/a";
-    assert_eq!(translate(&directory(&[("a.service", text)])).0, []);
 }
 
 #[test]
@@ -128,7 +125,7 @@ fn a_service_can_report_that_it_is_ready() {
 
     // `docker run` sends no message, so waiting for one would fail the unit.
     let quadlet = [("a.container", "[Container]\nImage=a\n[Service]\nType=notify")];
-    assert_eq!(translate_extended(&directory(&quadlet)).0[0].extensions.notify, None);
+    assert_eq!(translate(&directory(&quadlet)).0[0].extensions.notify, None);
 }
 
 #[test]
@@ -138,11 +135,11 @@ fn services_wait_for_the_firewall_only_if_it_is_enabled() {
         ("docker.service", "[Service]\nExecStart=/a"),
         ("nftables.service", include_str!("../../src/units/nftables.service")),
     ]);
-    let (units, _) = translate_extended(&directory);
+    let (units, _) = translate(&directory);
     assert!(units[0].after.is_empty() && units[1].requires.is_empty() && !units[2].enabled);
 
     directory.presets = "enable nftables.service".into();
-    let (units, _) = translate_extended(&directory);
+    let (units, _) = translate(&directory);
     assert_eq!(units[0].after, ["nftables.service"]);
     assert_eq!(units[1].requires, ["nftables.service"]);
 }
@@ -161,7 +158,7 @@ fn a_required_mount_holds_back_all_services_but_the_ways_in() {
         ]);
         directory.presets = "enable a.mount".into();
         let mount = "a.mount".to_owned();
-        let units = translate_extended(&directory).0.into_iter();
+        let units = translate(&directory).0.into_iter();
         let held = units.filter(|it| it.requires.contains(&mount) && it.after.contains(&mount));
         held.map(|unit| unit.name.replace(".service", "")).collect::<Vec<_>>().join(" ")
     };
@@ -182,7 +179,7 @@ fn a_required_mount_holds_back_all_services_but_the_ways_in() {
 fn containers_start_after_the_images_are_loaded() {
     let quadlet = "[Container]\nImage=web\nExec=sh -c 'echo a'\nEnvironment=A=1 \"B=2 3\"\n\
         PublishPort=80:80\n[Install]\nWantedBy=multi-user.target";
-    let (units, notes) = translate_extended(&directory(&[
+    let (units, notes) = translate(&directory(&[
         ("app.container", quadlet),
         ("docker.service", "[Service]\nExecStart=/a"),
         ("isopod-images.service", "[Unit]\nAfter=docker.service\n[Service]\nExecStart=/a"),
@@ -205,7 +202,7 @@ fn a_socket_is_bound_as_written_or_not_at_all() -> Result<()> {
     let translate = |lines: &str| {
         let socket = format!("[Socket]\nListenStream=1\n{lines}");
         let files = [("a.service", "[Service]\nExecStart=/a"), ("a.socket", &socket)];
-        translate_extended(&directory(&files))
+        translate(&directory(&files))
     };
 
     let (units, notes) =
@@ -242,7 +239,7 @@ fn a_socket_is_bound_as_written_or_not_at_all() -> Result<()> {
 fn a_persistent_timer_makes_up_for_a_missed_event() -> Result<()> {
     let timer = "[Timer]\nOnCalendar=2020-01-01\nPersistent=true";
     let files = [("job.service", "[Service]\nExecStart=/a"), ("job.timer", timer)];
-    let (units, notes) = translate_extended(&directory(&files));
+    let (units, notes) = translate(&directory(&files));
     assert_eq!(notes, []);
 
     let scratch = Scratch::new()?;

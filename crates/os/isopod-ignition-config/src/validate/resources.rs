@@ -112,7 +112,7 @@ impl Validator<'_> {
 
         match scheme(source).as_str() {
             "data" => {
-                return data_url::decode(source).map(drop).map_err(ResourceError::DataUrl);
+                return data_url::decode_data_url(source).map(drop).map_err(ResourceError::DataUrl);
             }
             "http" | "https" | "tftp" | "s3" => {}
             "gs" if self.minor >= 2 => {}

@@ -51,8 +51,6 @@ pub(super) enum NetworkError {
     DeviceName(String),
     #[error("another file creates {0}")]
     DuplicateDevice(String),
-    #[error("it needs the file of a bond, bridge or VLAN")]
-    NeedsOtherFiles,
     #[error("a VLAN needs an id from 1 to 4094")]
     VlanId,
     #[error("only 802.1Q is supported")]
