@@ -1,5 +1,5 @@
-//! Rules for source files: unsafe code in one crate, a document on every module, bounded size, and
-//! skips that are counted.
+//! Rules for source files: unsafe code in one crate, a document on every module, bounded size,
+//! skips that are counted, and no use of the C library's resolver.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ const UNSAFE_CRATE: &str = "crates/foundation/isopod-sys/";
 /// A file longer than this says why, on a line that begins `// Long:`.
 const LONG_LINES: usize = 800;
 
-/// Sources that read documents through types. Their tests and `compat.rs` may index JSON by name.
+/// Sources that read documents through types. Their tests may index JSON by name.
 const TYPED_SOURCES: [&str; 14] = [
     "crates/cluster/api/isopod-kube-admission/",
     "crates/cluster/api/isopod-kube-auth/",
@@ -106,7 +106,37 @@ impl RustFile {
             findings
                 .push(format!("{path}:{line}: a skip is only printed: call isopod_testkit::skip"));
         }
+        if let Some(line) = self.first_libc_lookup() {
+            findings.push(format!(
+                "{path}:{line}: the C library's resolver crashes a static binary: use isopod_dns"
+            ));
+        }
         findings
+    }
+
+    /// Returns the number of the first line of the product that may look up a name with glibc.
+    fn first_libc_lookup(&self) -> Option<usize> {
+        let is_product =
+            self.path.starts_with("crates") && !self.path.starts_with("crates/testkit");
+        let lines = self.source_lines().filter(|_| is_product)?;
+        lines.iter().position(|line| uses_libc_resolver(line)).map(|index| index + 1)
+    }
+
+    /// Returns the lines before the unit tests, unless the whole file is one of tests.
+    fn source_lines(&self) -> Option<Vec<&str>> {
+        let has_part = |name: &str| self.path.components().any(|part| part.as_os_str() == name);
+        if !has_part("src")
+            || has_part("tests")
+            || self.path.to_string_lossy().ends_with("tests.rs")
+        {
+            return None;
+        }
+
+        // A test module with a body ends the file. A mere `mod tests;` may stand anywhere.
+        let mut lines: Vec<&str> = self.text.lines().collect();
+        let opens_tests = |pair: &[&str]| pair[0] == "#[cfg(test)]" && pair[1].ends_with('{');
+        lines.truncate(lines.windows(2).position(opens_tests).unwrap_or(lines.len()));
+        Some(lines)
     }
 
     /// Returns the number of the first line in test code that prints about a skip. The runner does
@@ -132,18 +162,27 @@ impl RustFile {
     /// Returns the number of the first line that indexes JSON by name where types are required.
     fn first_untyped_line(&self) -> Option<usize> {
         let is_typed = TYPED_SOURCES.iter().any(|folder| self.path.starts_with(folder));
-        let is_exempt = !self.path.components().any(|part| part.as_os_str() == "src")
-            || ["compat.rs", "tests.rs"].iter().any(|name| self.path.ends_with(name));
-        if !is_typed || is_exempt {
-            return None;
-        }
-
-        // A test module with a body ends the file. A mere `mod tests;` may stand anywhere.
-        let lines: Vec<&str> = self.text.lines().collect();
-        let opens_tests = |pair: &[&str]| pair[0] == "#[cfg(test)]" && pair[1].ends_with('{');
-        let end = lines.windows(2).position(opens_tests).unwrap_or(lines.len());
-        lines[..end].iter().position(|line| indexes_by_name(line)).map(|index| index + 1)
+        let lines = self.source_lines().filter(|_| is_typed)?;
+        lines.iter().position(|line| indexes_by_name(line)).map(|index| index + 1)
     }
+}
+
+/// Whether a line of code calls `getaddrinfo`. Types cannot be seen here, so the address of a socket
+/// counts only if it is visibly a text, or a pair whose first part is named `host`.
+fn uses_libc_resolver(line: &str) -> bool {
+    const RESOLVERS: [&str; 5] =
+        ["to_socket_addrs", "lookup_host(", "getaddrinfo(", "GaiResolver", "HttpConnector::new("];
+    const SOCKETS: [&str; 3] = ["TcpStream::connect(", "TcpListener::bind(", "UdpSocket::bind("];
+    const TEXTS: [&str; 5] = ["format!", "&format!", "(host", "(&host", "(&*host"];
+
+    let code = line.split("//").next().unwrap_or(line);
+    let is_text = |argument: &str| {
+        let is_name =
+            argument.strip_prefix('"').is_some_and(|it| it.starts_with(char::is_alphabetic));
+        is_name || argument.contains(".as_str()") || TEXTS.iter().any(|it| argument.starts_with(it))
+    };
+    let mut arguments = SOCKETS.iter().filter_map(|call| Some(code.split_once(call)?.1));
+    RESOLVERS.iter().any(|name| code.contains(name)) || arguments.any(is_text)
 }
 
 /// Whether a line of code has an expression such as `value["field"]`.
@@ -190,6 +229,24 @@ mod tests {
         assert_eq!(check(typed, &after("mod tests;")).len(), 1);
         assert!(check(&typed.replace("src", "tests"), indexed).is_empty());
         assert!(check(typed, "//! Doc.\nlet names = vec![\"a\"].join(&[\"b\"]);\n").is_empty());
+    }
+
+    #[test]
+    fn the_product_does_not_use_the_resolver_of_glibc() {
+        for (code, findings) in [
+            ("(name, 0).to_socket_addrs()", 1),
+            ("tokio::net::lookup_host(name)", 1),
+            ("TcpStream::connect((host, 80))", 1),
+            ("TcpStream::connect(address.as_str())", 1),
+            (r#"TcpStream::connect(format!("{name}:80"))"#, 1),
+            (r#"TcpListener::bind("localhost:0")"#, 1),
+            (r#"TcpListener::bind("127.0.0.1:0")"#, 0),
+            ("TcpStream::connect(addresses.as_slice())", 0),
+        ] {
+            let source = format!("//! Doc.\n{code};\n");
+            assert_eq!(check("crates/a/src/b.rs", &source).len(), findings, "{code}");
+            assert!(check("crates/a/tests/b.rs", &source).is_empty());
+        }
     }
 
     #[test]

@@ -115,7 +115,7 @@ impl Client {
             return Ok(Box::new(self.ssh.dial(&destination).await.map_err(unreachable)?));
         }
 
-        let stream = TcpStream::connect(address).await.map_err(unreachable)?;
+        let stream = connect_tcp(address).await.map_err(unreachable)?;
         stream.set_nodelay(true).map_err(unreachable)?;
         let Some(settings) = &self.tls else { return Ok(Box::new(stream)) };
         let fail = |source| ClientError::Tls { endpoint: self.endpoint.clone(), source };
@@ -131,6 +131,12 @@ impl Client {
             _ => ClientError::Unreachable { endpoint, reason: error },
         }
     }
+}
+
+async fn connect_tcp(address: &str) -> io::Result<TcpStream> {
+    let address = address.to_owned();
+    let addresses = tokio::task::spawn_blocking(move || isopod_dns::lookup_with_port(&address));
+    TcpStream::connect(addresses.await??.as_slice()).await
 }
 
 /// The host of `host:port`, as the server's certificate must have it.

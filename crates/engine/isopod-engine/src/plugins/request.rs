@@ -88,7 +88,7 @@ impl Address {
     async fn connect(&self) -> io::Result<Box<dyn Stream>> {
         Ok(match self {
             Self::Unix(path) => Box::new(UnixStream::connect(path).await?),
-            Self::Tcp(address, None) => Box::new(TcpStream::connect(address).await?),
+            Self::Tcp(address, None) => Box::new(connect_tcp(address).await?),
             Self::Tcp(address, Some(tls)) => {
                 let files = SideFiles {
                     authority: tls.authority.clone(),
@@ -98,11 +98,17 @@ impl Address {
                 let config = Arc::new(files.client().map_err(io::Error::other)?);
                 let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
                 let name = host.to_owned().try_into().map_err(io::Error::other)?;
-                let stream = TcpStream::connect(address).await?;
+                let stream = connect_tcp(address).await?;
                 Box::new(tokio_rustls::TlsConnector::from(config).connect(name, stream).await?)
             }
         })
     }
+}
+
+async fn connect_tcp(address: &str) -> io::Result<TcpStream> {
+    let address = address.to_owned();
+    let addresses = tokio::task::spawn_blocking(move || isopod_dns::lookup_with_port(&address));
+    TcpStream::connect(addresses.await??.as_slice()).await
 }
 
 /// A connection of any kind.

@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::{MountKind, MountPoint, Volume};
 use rustix::mount::UnmountFlags;
 use std::io;
-use std::net::ToSocketAddrs;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -169,12 +169,10 @@ fn with_address(option: &str) -> io::Result<String> {
     let Some(host) = option.strip_prefix("addr=").filter(|host| !host.contains(':')) else {
         return Ok(option.to_owned());
     };
-    let found = (host, 0)
-        .to_socket_addrs()
-        .ok()
-        .and_then(|all| all.min_by_key(std::net::SocketAddr::is_ipv6));
-    let found = found.ok_or_else(|| io::Error::other(format!("cannot resolve {host}")))?;
-    Ok(format!("addr={}", found.ip()))
+    let unresolved = |failure| io::Error::other(format!("cannot resolve {host}: {failure}"));
+    let addresses = isopod_dns::lookup(host).map_err(unresolved)?;
+    let address = addresses.into_iter().min_by_key(IpAddr::is_ipv6);
+    Ok(format!("addr={}", address.expect("a lookup without an address fails")))
 }
 
 #[cfg(test)]
