@@ -3,8 +3,8 @@
 //! The checks only read: they change nothing and send no packet.
 
 use crate::error::Result;
-use crate::host_firewall::{firewalld, legacy};
-use crate::links::BRIDGE_GROUP;
+use crate::host_firewall::{firewalld, legacy, user_chain};
+use crate::links::{BRIDGE_GROUP, Links};
 use crate::nft::ruleset::{self, CatchAll, Chain};
 use crate::pools;
 use serde::Serialize;
@@ -61,7 +61,9 @@ pub fn diagnose() -> Vec<Finding> {
             Finding { severity: Severity::Error, ..Finding::warning("firewall", message, advice) }
         }]
     });
-    findings.push(dns(&pools::name_servers("/etc/resolv.conf")));
+    // If the routes cannot be read, the check of the address pools reports it.
+    let has_ipv6 = Links::open().and_then(|links| links.has_only_ipv6()).unwrap_or(false);
+    findings.push(dns(&pools::name_servers("/etc/resolv.conf"), has_ipv6));
     findings.push(address_pools());
     findings
 }
@@ -101,6 +103,13 @@ fn firewall() -> Result<Vec<Finding>> {
                 "install iptables, so that isopod can exempt its bridges from a DROP policy",
             )),
         }
+    }
+    if user_chain::is_bypassed()? {
+        findings.push(Finding::warning(
+            "firewall",
+            "the chain DOCKER-USER has rules, but FORWARD does not jump to it",
+            "run `iptables -I FORWARD -j DOCKER-USER`; the engine does so unless firewall-mode is strict or iptables is false",
+        ));
     }
     if findings.is_empty() {
         findings.push(Finding::ok("firewall", "no firewall blocks forwarding by default"));
@@ -158,17 +167,18 @@ fn blocking_chain(base: &Chain, name: &str, jumps: usize) -> Result<Option<Strin
     Ok(None)
 }
 
-fn dns(servers: &[IpAddr]) -> Finding {
+/// `has_ipv6` says whether the default network gets IPv6 without a setting.
+fn dns(servers: &[IpAddr], has_ipv6: bool) -> Finding {
     let list = servers.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(", ");
     if servers.is_empty() {
         let advice = "add a nameserver line to /etc/resolv.conf, or set \"dns\" in daemon.json";
         Finding::warning("dns", "/etc/resolv.conf names no usable name server", advice)
-    } else if servers.iter().all(IpAddr::is_loopback) {
+    } else if servers.iter().all(|server| crate::dns::is_host_only(*server)) {
         Finding::ok(
             "dns",
             format!("the engine forwards containers' queries to the local resolver at {list}"),
         )
-    } else if servers.iter().all(|server| server.is_ipv6() || server.is_loopback()) {
+    } else if !has_ipv6 && servers.iter().all(|server| server.is_ipv6() || server.is_loopback()) {
         Finding::warning(
             "dns",
             format!("the default network has no IPv6 and cannot reach the name servers {list}"),
@@ -211,11 +221,12 @@ mod tests {
         for (servers, severity, text) in [
             ("", Severity::Warning, "no usable name server"),
             ("127.0.0.53", Severity::Ok, "local resolver at 127.0.0.53"),
+            ("fe80::1", Severity::Ok, "local resolver at fe80::1"),
             ("fd00::1", Severity::Warning, "no IPv6"),
             ("fd00::1 10.0.0.1", Severity::Ok, "fd00::1, 10.0.0.1"),
         ] {
             let servers: Vec<_> = servers.split_whitespace().map(|s| s.parse().unwrap()).collect();
-            let finding = dns(&servers);
+            let finding = dns(&servers, false);
             assert!(finding.severity == severity && finding.message.contains(text), "{finding:?}");
             assert_eq!(finding.advice.is_some(), severity != Severity::Ok);
         }

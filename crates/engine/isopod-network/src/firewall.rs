@@ -206,6 +206,13 @@ impl Firewall {
                 batch.add_rule(chain, &rule.look_up(map).change_destination(v6, port));
             }
         }
+        // Containers have an MTU of 1500, and the way out may carry less, as on OpenStack or through
+        // a VPN. The far side often gets no ICMP about that, so the handshake must tell it. This
+        // follows each packet's route, and so also holds for a second uplink, or a later change.
+        for direction in [Source, Destination] {
+            let ours = Rule::new().in_group(direction, BRIDGE_GROUP);
+            batch.add_rule(FORWARD, &ours.clamp_mss());
+        }
         batch.add_rule(FORWARD, &Rule::new().known_connection().accept());
         for zone in zones {
             // The bridge routes for 127.0.0.1, so that ports published there work; its containers

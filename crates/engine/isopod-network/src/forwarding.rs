@@ -1,4 +1,4 @@
-//! Enables IPv4 forwarding without turning the host into a router.
+//! Enables forwarding, and for IPv4 does so without turning the host into a router.
 //!
 //! If `net.ipv4.ip_forward` is 0, we leave it at 0, enable forwarding on each interface, and drop
 //! forwarded packets that do not involve our bridges: the guard. Other software that needs
@@ -6,11 +6,13 @@
 
 use crate::error::{Error, Result};
 use crate::host_firewall::FirewallMode;
+use crate::links::Links;
 use crate::sysctl;
 use std::path::{Path, PathBuf};
 
 const MARKER: &str = "forwarding";
 const GLOBAL: [&str; 2] = ["ipv4", "ip_forward"];
+const GLOBAL_V6: [&str; 4] = ["ipv6", "conf", "all", "forwarding"];
 /// The value that new interfaces inherit.
 const DEFAULT: [&str; 4] = ["ipv4", "conf", "default", "forwarding"];
 
@@ -89,6 +91,30 @@ impl Forwarding {
             Guard::All => sysctl::set(&GLOBAL, "1"),
             Guard::Ipv4 { .. } => set_interfaces("1", &[]),
         }
+    }
+
+    /// Enables IPv6 forwarding, which has one switch for all interfaces.
+    ///
+    /// The kernel then deletes the default routes that it has learned from router advertisements,
+    /// and ignores further ones, except on interfaces with `accept_ra` 2 (ip-sysctl.rst). So those
+    /// that accept them now get that value first, whether or not an advertisement has come yet.
+    pub(crate) fn enable_ipv6(&self, links: &Links) -> Result<()> {
+        if is_on(&GLOBAL_V6) {
+            return Ok(());
+        }
+
+        // The port of a bridge or a bond has no routes of its own.
+        for link in links.list()?.iter().filter(|link| link.master == 0 && link.name != "lo") {
+            if is_on(&["ipv6", "conf", &link.name, "forwarding"]) {
+                continue;
+            }
+            match sysctl::raise(&self.state_directory, &["ipv6", "conf", &link.name, "accept_ra"]) {
+                // Interfaces come and go.
+                Err(error) if error.errno() == Some(libc::ENOENT) => {}
+                outcome => outcome?,
+            }
+        }
+        sysctl::raise(&self.state_directory, &GLOBAL_V6)
     }
 
     /// Restores the switches that [`Self::enable`] changed under a [`Guard::Ipv4`].

@@ -25,7 +25,6 @@ use std::sync::{Mutex, MutexGuard, OnceLock};
 
 /// The default MTU of a bridge.
 pub(crate) const USUAL_MTU: u32 = 1500;
-const IPV6_FORWARDING: [&str; 4] = ["ipv6", "conf", "all", "forwarding"];
 
 /// The desired state of a network's bridge.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -258,6 +257,11 @@ impl HostNetwork {
         Ok(taken)
     }
 
+    /// Whether containers have a way out only by IPv6. A rootless engine's uplink is always IPv4.
+    pub fn has_only_ipv6(&self) -> Result<bool> {
+        Ok(self.home.is_none() && Links::open()?.has_only_ipv6()?)
+    }
+
     /// Whether an interface of this name exists where the bridges are.
     pub fn has_interface(&self, name: &str) -> Result<bool> {
         self.at_home(|| Ok(Links::open()?.find(name)?.is_some()))
@@ -374,15 +378,13 @@ impl HostNetwork {
             &["ipv4", "conf", name, "route_localnet"],
             if self.has_rules { "1" } else { "0" },
         )?;
-        let v6 = bridge.addresses.iter().any(Subnet::is_v6);
-        if v6 {
-            sysctl::set(&["ipv6", "conf", name, "disable_ipv6"], "0")?;
-            sysctl::record_if_off(&self.state_directory, &IPV6_FORWARDING)?;
-            sysctl::set(&IPV6_FORWARDING, "1")?;
-        }
         // The setting is absent on a kernel without IPv6.
         if sysctl::read(&["ipv6", "conf", name, "accept_ra"]).is_some() {
             sysctl::set(&["ipv6", "conf", name, "accept_ra"], "0")?;
+        }
+        if bridge.addresses.iter().any(Subnet::is_v6) {
+            sysctl::set(&["ipv6", "conf", name, "disable_ipv6"], "0")?;
+            self.forwarding.enable_ipv6(links)?;
         }
         for address in &bridge.addresses {
             links.add_address(link.index, *address)?;

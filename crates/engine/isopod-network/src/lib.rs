@@ -32,6 +32,8 @@ mod held;
 mod home;
 mod host_firewall;
 mod host_network;
+#[cfg(test)]
+mod host_tests;
 mod links;
 mod mac;
 mod namespace;
@@ -54,6 +56,7 @@ pub use firewall::{GatewayMode, Zone};
 pub use forward::main as forwarder_main;
 pub use forwarding::forwards_ipv4;
 pub use host_firewall::FirewallMode;
+pub use host_firewall::input::{ClosedPorts, closed_ports};
 pub use host_network::{Attachment, Bridge, HostNetwork, MacvlanMode};
 pub use isopod_netfilter::{Subnet, SubnetError};
 pub use mac::{Mac, MacError};
@@ -62,6 +65,3 @@ pub use options::{BridgeOptions, EndpointOptions, MacvlanOptions};
 pub use ports::{ContainerPort, Ports, Protocol, Publication, PublishRequest};
 pub use translation::{TranslatedNetwork, Translation};
 pub use watch::Watch;
-
-/// The released name of [`HostNetwork`].
-pub type Fabric = HostNetwork;

@@ -114,6 +114,14 @@ pub(crate) struct Links {
     socket: Socket,
 }
 
+/// A way out of the host.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DefaultRoute {
+    pub(crate) is_v6: bool,
+    /// The index of its interface, or 0 if it has several.
+    pub(crate) interface: u32,
+}
+
 impl Links {
     /// In the namespace of the calling thread.
     pub(crate) fn open() -> Result<Self> {
@@ -412,6 +420,18 @@ impl Links {
         Ok(entries.iter().filter_map(|body| read_route(body)).collect())
     }
 
+    /// Lists the default routes of all tables, and the halves by which a VPN overrides them.
+    pub(crate) fn default_routes(&self) -> Result<Vec<DefaultRoute>> {
+        let entries = self.table(GET_ROUTE, ROUTE_HEADER, "list the routes")?;
+        Ok(entries.iter().filter_map(|body| read_default_route(body)).collect())
+    }
+
+    /// Whether there are default routes, and all of them are for IPv6.
+    pub(crate) fn has_only_ipv6(&self) -> Result<bool> {
+        let routes = self.default_routes()?;
+        Ok(!routes.is_empty() && routes.iter().all(|route| route.is_v6))
+    }
+
     /// Lists the routes of all tables that have this protocol.
     pub(crate) fn routes_of_protocol(&self, protocol: u8) -> Result<Vec<Route>> {
         let route = |message: Vec<u8>| {
@@ -448,7 +468,7 @@ fn link_header(index: u32, flags: u32) -> [u8; LINK_HEADER] {
 /// The kernel gives an interface with a smaller MTU no IPv6 at all, and refuses its settings.
 const IPV6_MIN_MTU: u32 = 1280;
 
-fn has_ipv6() -> bool {
+pub(crate) fn has_ipv6() -> bool {
     std::path::Path::new("/proc/sys/net/ipv6").exists()
 }
 
@@ -569,6 +589,14 @@ fn read_address(body: &[u8]) -> Option<(u32, Subnet)> {
     let find = |kind| Attributes::find(body, ADDRESS_HEADER, kind);
     let address = find(IFA_LOCAL).or_else(|| find(IFA_ADDRESS)).and_then(ip)?;
     Some((index, Subnet::new(address, prefix)?))
+}
+
+fn read_default_route(body: &[u8]) -> Option<DefaultRoute> {
+    let (route_family, prefix, kind) = (*body.first()?, *body.get(1)?, *body.get(7)?);
+    let is_v6 = route_family == family(true);
+    let is_ip = is_v6 || route_family == family(false);
+    let interface = Attributes::find(body, ROUTE_HEADER, RTA_OIF).and_then(number).unwrap_or(0);
+    (is_ip && kind == RTN_UNICAST && prefix <= 1).then_some(DefaultRoute { is_v6, interface })
 }
 
 fn read_route(body: &[u8]) -> Option<(u32, Subnet)> {

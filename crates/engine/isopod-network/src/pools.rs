@@ -1,4 +1,4 @@
-//! Choosing a subnet for a network that asks for none: docker's default pools.
+//! Choosing a subnet for a network that asks for none.
 
 use crate::error::{Error, Result};
 use crate::links::Links;
@@ -22,14 +22,16 @@ const RESOLVER_FILES: [&str; 2] = ["/etc/resolv.conf", "/run/systemd/resolve/res
 /// time for.
 const ATTEMPTS: u128 = 1 << 16;
 
-/// Docker's pools: 172.17.0.0/16 and on to 172.31.0.0/16, then parts of 192.168.0.0/16.
+/// Docker's ranges, of which only the first seven subnets have Docker's size. Docker cuts them into
+/// 31 networks, and every application needs one. These are 583.
 #[must_use]
 pub fn default_pools() -> Vec<Pool> {
     let v4 = |a: u8, b: u8, prefix: u8| {
         Subnet::new(IpAddr::from([a, b, 0, 0]), prefix).expect("at most 32")
     };
-    let mut pools: Vec<_> = (17..=31).map(|b| Pool { base: v4(172, b, 16), size: 16 }).collect();
-    pools.push(Pool { base: v4(192, 168, 16), size: 20 });
+    let mut pools: Vec<_> = (17..=23).map(|b| Pool { base: v4(172, b, 16), size: 16 }).collect();
+    pools.push(Pool { base: v4(172, 24, 13), size: 22 });
+    pools.push(Pool { base: v4(192, 168, 16), size: 22 });
     pools
 }
 
@@ -97,7 +99,7 @@ pub(crate) fn name_servers(file: &str) -> Vec<IpAddr> {
     let server = |line: &str| {
         let mut words = line.split_ascii_whitespace();
         words.next().filter(|keyword| *keyword == "nameserver")?;
-        words.next()?.parse().ok()
+        Some(isopod_dns::name_server(words.next()?)?.ip())
     };
     std::fs::read_to_string(file).unwrap_or_default().lines().filter_map(server).collect()
 }
@@ -116,9 +118,18 @@ mod tests {
         let chosen = |taken: &[&str]| choose(&pools, false, &nets(taken)).map(|s| s.to_string());
         assert_eq!(chosen(&[]).expect("free"), "172.17.0.0/16");
         assert_eq!(chosen(&["172.17.4.0/24"]).expect("free"), "172.18.0.0/16");
-        assert_eq!(chosen(&["172.16.0.0/12"]).expect("free"), "192.168.0.0/20");
-        assert_eq!(chosen(&["172.16.0.0/12", "192.168.1.7/32"]).expect("free"), "192.168.16.0/20");
+        assert_eq!(chosen(&["172.16.0.0/12"]).expect("free"), "192.168.0.0/22");
+        assert_eq!(chosen(&["172.16.0.0/12", "192.168.1.7/32"]).expect("free"), "192.168.4.0/22");
         assert!(chosen(&["0.0.0.0/0"]).is_err());
+    }
+
+    #[test]
+    fn five_hundred_networks_fit() {
+        let mut taken = nets(&["192.168.1.0/24"]);
+        for _ in 0..500 {
+            taken.push(choose(&default_pools(), false, &taken).expect("free"));
+        }
+        assert_eq!(taken[7..10], nets(&["172.23.0.0/16", "172.24.0.0/22", "172.24.4.0/22"]));
     }
 
     #[test]
@@ -126,7 +137,7 @@ mod tests {
         for (taken, routes, expected) in [
             ("", "0.0.0.0/1 128.0.0.0/1", Some("172.17.0.0/16")),
             ("", "128.0.0.0/1 172.17.0.0/16", Some("172.18.0.0/16")),
-            ("", "128.0.0.0/1 172.16.0.0/12", Some("192.168.0.0/20")),
+            ("", "128.0.0.0/1 172.16.0.0/12", Some("192.168.0.0/22")),
             ("", "172.16.0.0/12 192.168.0.0/16 172.17.3.0/24", Some("172.18.0.0/16")),
             ("172.17.0.2/32", "128.0.0.0/1", Some("172.18.0.0/16")),
             ("172.16.0.0/12 192.168.0.0/16", "128.0.0.0/1", None),

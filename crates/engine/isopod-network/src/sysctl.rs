@@ -3,8 +3,8 @@
 use crate::error::{Error, Result};
 use std::path::{Path, PathBuf};
 
-/// The file in a state directory that lists the host's switches which were off before we needed
-/// them, one path below `/proc/sys/net` a line. Like the switches, it does not outlive a reboot.
+/// The file in a state directory that lists the host's switches which we have raised,
+/// one path below `/proc/sys/net` a line. Like the switches, it does not outlive a reboot.
 const RECORD: &str = "sysctls";
 
 fn path(name: &[&str]) -> PathBuf {
@@ -27,9 +27,32 @@ pub(crate) fn set(name: &[&str], value: &str) -> Result<()> {
         .map_err(Error::system(format!("set net.{} to {value}", name.join("."))))
 }
 
-/// Notes a switch of the whole host that is about to be turned on, unless it is on already.
+/// The values of one of the host's switches before and after we raise it.
+pub(crate) struct Values {
+    pub(crate) original: &'static str,
+    pub(crate) raised: &'static str,
+}
+
+pub(crate) fn values(name: &[&str]) -> Values {
+    match name.last() {
+        Some(&"accept_ra") => Values { original: "1", raised: "2" },
+        _ => Values { original: "0", raised: "1" },
+    }
+}
+
+/// Raises one of the host's switches if it has its original value, and notes that.
+pub(crate) fn raise(directory: &Path, name: &[&str]) -> Result<()> {
+    let Values { original, raised } = values(name);
+    if read(name).as_deref() != Some(original) {
+        return Ok(());
+    }
+    record_if_off(directory, name)?;
+    set(name, raised)
+}
+
+/// Notes a switch of the whole host that is about to be raised, unless it is already.
 pub(crate) fn record_if_off(directory: &Path, name: &[&str]) -> Result<()> {
-    if read(name).as_deref() != Some("0") {
+    if read(name).as_deref() != Some(values(name).original) {
         return Ok(());
     }
 
@@ -49,6 +72,7 @@ pub(crate) fn record_if_off(directory: &Path, name: &[&str]) -> Result<()> {
 /// Returns the switches that [`record_if_off`] has noted, and that are on.
 pub(crate) fn turned_on(directory: &Path) -> Vec<Vec<String>> {
     let text = std::fs::read_to_string(directory.join(RECORD)).unwrap_or_default();
-    let lines = text.lines().filter(|line| read(&[line]).as_deref() == Some("1"));
-    lines.map(|line| line.split('/').map(str::to_owned).collect()).collect()
+    let names = text.lines().map(|line| Vec::from_iter(line.split('/')));
+    let raised = names.filter(|name| read(name).as_deref() == Some(values(name).raised));
+    raised.map(|name| name.into_iter().map(str::to_owned).collect()).collect()
 }

@@ -51,7 +51,7 @@ pub struct Leftover(Kind);
 
 #[derive(Debug)]
 enum Kind {
-    /// A switch that was off, by its path below `/proc/sys/net`.
+    /// A switch that we have raised, by its path below `/proc/sys/net`.
     Switch(Vec<String>),
     Rule(HostRule),
     Table(String),
@@ -76,7 +76,9 @@ impl Owner {
         // A rule for somebody else's bridge is ours unless another engine may have added it.
         let foreign = others.iter().filter(|_| has_other_engine || self.engine.is_none());
         let foreign = foreign.map(|link| link.name.clone()).collect();
-        let rules = host_firewall::own_rules(&bridges, foreign, self.node.as_deref())?;
+        let is_last_engine = self.engine.is_some() && !has_other_engine;
+        let rules =
+            host_firewall::own_rules(&bridges, foreign, self.node.as_deref(), is_last_engine)?;
         kinds.extend(rules.into_iter().map(Kind::Rule));
 
         let tables = ruleset::chains()?.into_iter().filter(|chain| chain.family == INET);
@@ -131,7 +133,8 @@ impl Leftover {
     pub fn remove(&self) -> Result<()> {
         let outcome = match &self.0 {
             Kind::Switch(name) => {
-                sysctl::set(&Vec::from_iter(name.iter().map(String::as_str)), "0")
+                let name = Vec::from_iter(name.iter().map(String::as_str));
+                sysctl::set(&name, sysctl::values(&name).original)
             }
             Kind::Rule(rule) => rule.delete(),
             Kind::Table(name) => {
@@ -152,7 +155,10 @@ impl Leftover {
 impl fmt::Display for Leftover {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Kind::Switch(name) => write!(f, "set net.{} to 0", name.join(".")),
+            Kind::Switch(name) => {
+                let name = Vec::from_iter(name.iter().map(String::as_str));
+                write!(f, "set net.{} to {}", name.join("."), sysctl::values(&name).original)
+            }
             Kind::Rule(rule) => write!(f, "delete {rule}"),
             Kind::Table(name) => write!(f, "delete nftables table {name}"),
             Kind::Route(route) => write!(f, "delete the route to {}", route.destination),

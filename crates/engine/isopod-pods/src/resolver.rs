@@ -91,12 +91,14 @@ impl Names for TaskView {
 }
 
 impl dns::Upstream for TaskView {
-    fn servers(&self) -> Vec<IpAddr> {
+    fn servers(&self) -> Vec<SocketAddr> {
         match &self.dns.upstream {
             Upstream::Engine => {
                 self.engine.upgrade().map(|it| it.name_servers()).unwrap_or_default()
             }
-            Upstream::Servers(servers) => servers.clone(),
+            Upstream::Servers(servers) => {
+                servers.iter().map(|it| SocketAddr::new(*it, 53)).collect()
+            }
         }
     }
 

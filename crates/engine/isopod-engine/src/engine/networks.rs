@@ -6,7 +6,7 @@ use crate::{
     CreateNetwork, EndpointSettings, Filters, Network, NetworkDetails, OverlayDriver, OverlayLink,
     TakeOver,
 };
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ impl Engine {
     }
 
     /// Returns the name servers of a container without `--dns`.
-    pub fn name_servers(&self) -> Vec<IpAddr> {
+    pub fn name_servers(&self) -> Vec<SocketAddr> {
         self.networks.name_servers()
     }
 

@@ -10,7 +10,7 @@ use crate::{
 use isopod_base::times::Timestamp;
 use isopod_base::{Digest, lock};
 use isopod_journal::Batch;
-use isopod_network::{BridgeOptions, Fabric, MacvlanOptions, Subnet, pools};
+use isopod_network::{BridgeOptions, HostNetwork, MacvlanOptions, Subnet, pools};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -62,7 +62,8 @@ impl NetworkService {
     /// is taken from the record, so that a restart changes no address.
     fn default_network(&self, id: String, recorded: Option<Network>) -> Result<Network> {
         let options = &self.options;
-        let subnets = self.default_subnets(recorded.as_ref())?;
+        let ipv6 = options.ipv6 || self.host_network.has_only_ipv6()?;
+        let subnets = self.default_subnets(recorded.as_ref(), ipv6)?;
         let name = match (&options.bridge_name, &recorded) {
             (Some(name), _) => name.clone(),
             (None, Some(recorded)) => {
@@ -90,7 +91,7 @@ impl NetworkService {
             driver: NetworkDriver::Bridge,
             created: recorded.and_then(|network| network.created).or(Some(Timestamp::now())),
             ipv4: true,
-            ipv6: self.options.ipv6,
+            ipv6,
             subnets,
             options,
             ..Network::default()
@@ -98,7 +99,11 @@ impl NetworkService {
     }
 
     /// Returns the default network's subnets, one for each enabled family.
-    fn default_subnets(&self, recorded: Option<&Network>) -> Result<Vec<NetworkSubnet>> {
+    fn default_subnets(
+        &self,
+        recorded: Option<&Network>,
+        ipv6: bool,
+    ) -> Result<Vec<NetworkSubnet>> {
         let options = &self.options;
         let old = |v6: bool| {
             let subnets = recorded.into_iter().flat_map(|network| &network.subnets);
@@ -111,7 +116,7 @@ impl NetworkService {
             (false, options.bridge_address, options.fixed_range, options.default_gateway),
             (true, options.bridge_address_v6, options.fixed_range_v6, options.default_gateway_v6),
         ] {
-            if v6 && !options.ipv6 {
+            if v6 && !ipv6 {
                 continue;
             }
             let subnet = match settled_subnet(address, range, old(v6)) {
@@ -176,6 +181,10 @@ impl NetworkService {
             options,
             labels: request.labels,
         };
+        // On a host without IPv4, a network without IPv6 would have no way out.
+        if request.ipv6.is_none() && network.has_host_bridge() && !network.internal {
+            network.ipv6 = self.host_network.has_only_ipv6()?;
+        }
         if !network.ipv4 && !network.ipv6 {
             return Err(Error::invalid("IPv4 or IPv6 must be enabled"));
         }
@@ -411,7 +420,7 @@ fn first_address(subnet: Subnet) -> IpAddr {
     }
 }
 
-fn free_bridge_name(host_network: &Fabric) -> Result<String> {
+fn free_bridge_name(host_network: &HostNetwork) -> Result<String> {
     for number in 0..100 {
         let name = format!("isopod{number}");
         if !host_network.has_interface(&name)? {

@@ -40,7 +40,9 @@ use crate::{Network, NetworkDriver};
 use isopod_base::lock;
 use isopod_journal::{Batch, Journal};
 use isopod_network::dns::Resolver;
-use isopod_network::{Addresses, Bridge, BridgeOptions, DetachedBridge, Fabric, Namespace, Zone};
+use isopod_network::{
+    Addresses, Bridge, BridgeOptions, DetachedBridge, HostNetwork, Namespace, Zone,
+};
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -61,7 +63,7 @@ pub(crate) struct NetworkService {
     containers: Arc<ContainerStore>,
 
     index: Mutex<Index>,
-    host_network: Fabric,
+    host_network: HostNetwork,
     /// The bridges of detached networks, by network ID.
     detached_bridges: Mutex<HashMap<String, DetachedBridge>>,
     /// Held while a network is created or removed.
@@ -153,7 +155,7 @@ impl NetworkService {
         let (owner, table) = network_names(&config.data_root, engine_id);
         let index = Index::load(journal)?;
 
-        let mut host_network = Fabric::new(&owner, &table, config.exec_root.join("network"))
+        let mut host_network = HostNetwork::new(&owner, &table, config.exec_root.join("network"))
             .with_firewall_mode(config.network.firewall_mode);
         if config.rootless {
             let program = config.program.clone();

@@ -115,15 +115,12 @@ impl Resolver {
         }
     }
 
-    /// As a file; in a network of one's own the host's loopback addresses are somebody else's.
+    /// As a file; in a network of one's own the host's loopback and link-local addresses are
+    /// somebody else's.
     pub(crate) fn file(&self, own_network: bool) -> String {
         let mut lines = String::new();
-        let loopback = |server: &&String| {
-            own_network
-                && self.is_system
-                && server.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-        };
-        for server in self.servers.iter().filter(|server| !loopback(server)) {
+        let is_unreachable = |server: &str| own_network && self.is_system && is_host_only(server);
+        for server in self.servers.iter().filter(|server| !is_unreachable(server)) {
             let _ = writeln!(lines, "nameserver {server}");
         }
         if lines.is_empty() && !self.servers.is_empty() {
@@ -164,9 +161,13 @@ pub(super) fn system_resolver() -> String {
 /// Whether the host's name servers can be reached from the host only, so that the engine has to
 /// ask them for its containers.
 pub(super) fn embedded_only(resolver: &Resolver) -> bool {
-    let loopback =
-        |server: &String| server.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-    resolver.is_system && !resolver.servers.is_empty() && resolver.servers.iter().all(loopback)
+    let servers = &resolver.servers;
+    resolver.is_system && !servers.is_empty() && servers.iter().all(|server| is_host_only(server))
+}
+
+pub(super) fn is_host_only(server: &str) -> bool {
+    let address = server.split_once('%').map_or(server, |(address, _zone)| address);
+    address.parse().is_ok_and(isopod_network::dns::is_host_only)
 }
 
 #[cfg(test)]
@@ -174,6 +175,17 @@ mod tests {
     use super::*;
 
     const SYSTEM: &str = "# mine\nnameserver 127.0.0.53\nnameserver 10.0.0.1\nsearch old\nsearch a b\noptions edns0\n";
+
+    #[test]
+    fn a_link_local_server_is_asked_by_the_engine() {
+        let options = super::super::NetworkOptions::default();
+        let of = |system| Resolver::of(&Record::default(), &options, system);
+        assert!(embedded_only(&of("nameserver fe80::1%eth0\n")));
+
+        let mixed = of("nameserver fe80::1%eth0\nnameserver 10.0.0.1\n");
+        assert_eq!(mixed.file(true), "nameserver 10.0.0.1\n");
+        assert!(mixed.file(false).contains("fe80::1%eth0"));
+    }
 
     #[test]
     fn own_settings_win() {

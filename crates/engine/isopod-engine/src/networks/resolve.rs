@@ -3,7 +3,7 @@
 //! There is no table of names: each query searches the containers' current records.
 
 use super::NetworkService;
-use super::names::{Resolver, embedded_only, system_resolver};
+use super::names::{Resolver, embedded_only, is_host_only, system_resolver};
 use super::overlay::is_attached;
 use crate::GATEWAY_NETWORK;
 use crate::background::blocking;
@@ -12,7 +12,7 @@ use crate::error::Result;
 use isopod_base::lock;
 use isopod_network::Namespace;
 use isopod_network::dns::{ADDRESS, HeldSockets, Names, Sockets, Upstream, hold_sockets};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::{Arc, Mutex, Weak};
 
@@ -177,7 +177,7 @@ impl Upstream for View {
         self.is_asked_from_container
     }
 
-    fn servers(&self) -> Vec<IpAddr> {
+    fn servers(&self) -> Vec<SocketAddr> {
         let Some(service) = self.service.upgrade() else { return Vec::new() };
         let Some(container) = self.container.upgrade() else { return Vec::new() };
         let record = container.record();
@@ -195,25 +195,24 @@ impl Upstream for View {
 
 impl NetworkService {
     /// Returns the name servers of a container without `--dns`.
-    pub(crate) fn name_servers(&self) -> Vec<IpAddr> {
+    pub(crate) fn name_servers(&self) -> Vec<SocketAddr> {
         self.name_servers_of(&Record::default())
     }
 
-    fn name_servers_of(&self, record: &Record) -> Vec<IpAddr> {
+    fn name_servers_of(&self, record: &Record) -> Vec<SocketAddr> {
         let resolver = Resolver::of(record, &self.options, &system_resolver());
-        // Only a plain IP address can be asked, and the engine's own resolver would be a loop.
-        let servers = resolver.servers.iter().filter_map(|server| server.parse().ok());
-        servers.filter(|server| *server != IpAddr::from(ADDRESS)).collect()
+        // Only an IP address can be asked, and the engine's own resolver would be a loop.
+        let servers = resolver.servers.iter().filter_map(|server| isopod_dns::name_server(server));
+        servers.filter(|server| server.ip() != IpAddr::from(ADDRESS)).collect()
     }
 
     /// Returns whether queries are forwarded from the container's namespace, whose routes may lead
     /// through a VPN. As in Docker, that holds for the servers of `--dns`, and not for the host's.
-    /// A loopback address in the engine's settings can only mean the host.
+    /// A loopback or link-local address in the engine's settings can only be reached from the host.
     fn asks_from_container(&self, record: &Record) -> bool {
-        let is_loopback =
-            |server: &String| server.parse().is_ok_and(|address: IpAddr| address.is_loopback());
         let defaults = &self.options.dns;
-        !record.host.dns.is_empty() || (!defaults.is_empty() && !defaults.iter().any(is_loopback))
+        !record.host.dns.is_empty()
+            || (!defaults.is_empty() && !defaults.iter().any(|it| is_host_only(it)))
     }
 
     /// Whether a container asks the engine for names.

@@ -9,11 +9,18 @@ mod iptables;
 mod server;
 mod sockets;
 
+use std::net::{IpAddr, Ipv4Addr};
+
 pub use answer::{Answer, Names, answer};
 pub use handover::{HeldSockets, hold_sockets, holder_main};
-pub use isopod_dns_server::failure;
 pub use server::{Resolver, Upstream};
 pub use sockets::Sockets;
 
 /// The resolver's address inside a container.
-pub const ADDRESS: std::net::Ipv4Addr = std::net::Ipv4Addr::new(127, 0, 0, 11);
+pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
+
+/// Whether a name server's address means another machine, or none, inside a container.
+#[must_use]
+pub fn is_host_only(server: IpAddr) -> bool {
+    server.is_loopback() || matches!(server, IpAddr::V6(v6) if v6.is_unicast_link_local())
+}

@@ -19,7 +19,7 @@ const LIMITS: Limits = Limits { forwards: 128, connections: 32 };
 /// The upstream for queries that are not answered here.
 pub trait Upstream: Names + Send + Sync + 'static {
     /// The name servers; none means that nothing is asked elsewhere, and other names do not exist.
-    fn servers(&self) -> Vec<IpAddr>;
+    fn servers(&self) -> Vec<SocketAddr>;
 
     /// Returns whether the name servers are asked from the container's network namespace, by its
     /// routes and from its address. It is read once, when the resolver starts.
@@ -126,7 +126,7 @@ impl Handler for View {
     }
 
     fn servers(&self) -> Vec<SocketAddr> {
-        self.upstream.servers().into_iter().map(|address| SocketAddr::new(address, 53)).collect()
+        self.upstream.servers()
     }
 }
 

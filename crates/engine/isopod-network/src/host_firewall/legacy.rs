@@ -2,7 +2,7 @@
 //!
 //! These tables can only be replaced whole, under a lock file, so we run the host's own program.
 
-use super::{Exemption, Target, find_program, run};
+use super::{Exemption, Target, find_program, run, user_chain};
 use crate::error::{Error, Result};
 use std::path::PathBuf;
 
@@ -33,6 +33,21 @@ impl ForwardChain {
         self.rules().any(|rule| rule == "-j DROP" || rule.starts_with("-j REJECT"))
     }
 
+    /// Whether a rule sends every packet to a chain.
+    pub(super) fn jumps_to(&self, chain: &str) -> bool {
+        let ours = format!("-m comment --comment \"{}\" ", user_chain::COMMENT);
+        self.rules().any(|rule| rule.trim_start_matches(&ours).strip_prefix("-j ") == Some(chain))
+    }
+
+    pub(super) fn has_comment(&self, comment: &str) -> bool {
+        self.listing.contains(&format!("--comment \"{comment}\""))
+    }
+
+    /// Runs this family's program, and returns its output.
+    pub(super) fn run(&self, arguments: &[&str]) -> Result<String> {
+        run(&self.program, &[&["-w", LOCK_WAIT], arguments].concat())
+    }
+
     fn rules(&self) -> impl Iterator<Item = &str> {
         self.listing.lines().filter_map(|line| line.strip_prefix("-A FORWARD")).map(str::trim)
     }
@@ -43,12 +58,12 @@ impl ForwardChain {
 
     pub(super) fn change(&self, operation: &str, exemption: &Exemption) -> Result<()> {
         let comment = exemption.to_string();
-        let mut arguments = vec!["-w", LOCK_WAIT, operation, "FORWARD"];
+        let mut arguments = vec![operation, "FORWARD"];
         let [from, to] = if exemption.cidr().is_some() { ["-s", "-d"] } else { ["-i", "-o"] };
         arguments.extend(exemption.input().into_iter().flat_map(|bridge| [from, bridge]));
         arguments.extend(exemption.output().into_iter().flat_map(|bridge| [to, bridge]));
         arguments.extend(["-m", "comment", "--comment", &comment, "-j", "ACCEPT"]);
-        run(&self.program, &arguments).map(drop)
+        self.run(&arguments).map(drop)
     }
 }
 

@@ -7,9 +7,11 @@
 //! never changed, since a drop policy there is the administrator's own choice.
 
 pub(crate) mod firewalld;
+pub(crate) mod input;
 pub(crate) mod legacy;
 mod nftables;
 mod removal;
+pub(crate) mod user_chain;
 
 pub(crate) use removal::{HostRule, own_rules};
 
@@ -169,7 +171,7 @@ impl HostFirewall {
         let failures: Vec<_> =
             errors.iter().map(|error| isopod_base::chain(error).to_string()).collect();
         for error in failures.iter().filter(|failure| !self.failures.contains(failure)) {
-            tracing::warn!(%error, "the host's firewall may block containers; run `isopod doctor`");
+            tracing::warn!(%error, "cannot update the host's firewall; run `isopod doctor`");
         }
         self.failures = failures;
     }
@@ -184,13 +186,21 @@ impl HostFirewall {
         foreign.retain(|name| zones.iter().all(|zone| zone.bridge != *name));
         let target = Target { zones, cluster, mode, foreign };
         let chains = ruleset::chains()?;
+
+        // The administrator's restrictions must hold before any exemption does.
+        let mut errors = Vec::new();
+        if mode == FirewallMode::Cooperative && cluster.is_none() {
+            errors = user_chain::update(&chains);
+        }
+
         let forward = chains.iter().filter(|chain| chain.is_iptables_forward());
         let mut outcomes: Vec<_> = forward.map(|chain| nftables::update(chain, &target)).collect();
         outcomes.extend(legacy::families().map(|v6| legacy::update(v6, &target)));
         if mode == FirewallMode::Cooperative {
             outcomes.push(self.firewalld.update(&chains, &target));
         }
-        Ok(outcomes.into_iter().filter_map(Result::err).collect())
+        errors.extend(outcomes.into_iter().filter_map(Result::err));
+        Ok(errors)
     }
 }
 

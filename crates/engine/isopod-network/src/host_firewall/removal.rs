@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::{Exemption, FirewallMode, MARKER, Target, firewalld, legacy};
+use super::{Exemption, FirewallMode, MARKER, Target, firewalld, legacy, user_chain};
 use crate::error::Result;
 use crate::nft::ruleset::{self, Chain};
-use crate::nft::{Batch, INET, Subnet};
+use crate::nft::{Batch, INET, IPV6, Subnet};
 
 /// The start of the comment of a node's rule in iptables' `INPUT` chain.
 const NODE_MARKER: &str = "isopod-kube:";
@@ -28,6 +28,15 @@ enum Place {
         v6: bool,
         exemption: Exemption,
     },
+    /// The jump to `DOCKER-USER` in iptables-nft.
+    UserJump {
+        family: u8,
+        handle: u64,
+    },
+    /// The same in iptables-legacy.
+    LegacyUserJump {
+        v6: bool,
+    },
     /// An `interface` or a `source` in firewalld's trusted zone.
     Firewalld {
         kind: &'static str,
@@ -36,18 +45,23 @@ enum Place {
 }
 
 /// Lists the rules for `bridges`, for the pod CIDRs of `cluster`, and for every other interface that
-/// is not `foreign`.
+/// is not `foreign`. The jumps to `DOCKER-USER` serve all engines, and go with the last one.
 pub(crate) fn own_rules(
     bridges: &[&str],
     foreign: BTreeSet<String>,
     cluster: Option<&[Subnet]>,
+    is_last_engine: bool,
 ) -> Result<Vec<HostRule>> {
     let target = Target { zones: &[], cluster, mode: FirewallMode::Strict, foreign };
     let chains = ruleset::chains()?;
     let mut places = Vec::new();
+    let mut jumps = Vec::new();
 
     for chain in chains.iter().filter(|chain| is_of_iptables(chain)) {
         for rule in ruleset::rules(chain.family, &chain.table, Some(&chain.name))? {
+            if rule.find_text(user_chain::COMMENT).is_some() {
+                jumps.push(Place::UserJump { family: chain.family, handle: rule.handle });
+            }
             let is_ours = |text: &String| {
                 Exemption::from_comment(text).is_some_and(|exemption| target.owns(&exemption))
             };
@@ -70,6 +84,12 @@ pub(crate) fn own_rules(
         let Ok(chain) = legacy::ForwardChain::read(v6) else { continue };
         let ours = chain.exemptions().filter(|exemption| target.owns(exemption));
         places.extend(ours.map(|exemption| Place::Legacy { v6, exemption }));
+        if chain.has_comment(user_chain::COMMENT) {
+            jumps.push(Place::LegacyUserJump { v6 });
+        }
+    }
+    if is_last_engine {
+        places.extend(jumps);
     }
 
     if firewalld::find(&chains).is_some() && !bridges.is_empty() {
@@ -99,6 +119,10 @@ impl HostRule {
             Place::Legacy { v6, exemption } => {
                 legacy::ForwardChain::read(*v6)?.change("-D", exemption)
             }
+            Place::UserJump { family, handle } => {
+                user_chain::remove_from_nftables(*family, *handle)
+            }
+            Place::LegacyUserJump { v6 } => user_chain::remove_from_legacy(*v6),
             Place::Firewalld { kind, value } => firewalld::unbind(kind, value),
         }
     }
@@ -109,6 +133,14 @@ impl fmt::Display for HostRule {
         match &self.0 {
             Place::Nftables { chain, comment, .. } => write!(f, "rule {comment} in {chain}"),
             Place::Legacy { exemption, .. } => write!(f, "rule {exemption} in legacy FORWARD"),
+            Place::UserJump { family, .. } => {
+                let version = if *family == IPV6 { 6 } else { 4 };
+                write!(f, "the IPv{version} jump to {}", user_chain::CHAIN)
+            }
+            Place::LegacyUserJump { v6 } => {
+                let version = if *v6 { 6 } else { 4 };
+                write!(f, "the legacy IPv{version} jump to {}", user_chain::CHAIN)
+            }
             Place::Firewalld { kind, value } => {
                 write!(f, "{kind} {value} from firewalld's trusted zone")
             }
