@@ -98,7 +98,11 @@ impl Directory {
                     std::thread::sleep(Duration::from_millis(10));
                 }
                 Err(TryLockError::WouldBlock) => {
-                    bail!("another proxy runs with {}", self.0.display())
+                    bail!(
+                        "another proxy runs with {}; one of version 0.1 cannot be replaced: \
+                         upgrade to 0.3 first, or reboot",
+                        self.0.display()
+                    )
                 }
                 locked => return locked.map(|()| file).with_context(context),
             }

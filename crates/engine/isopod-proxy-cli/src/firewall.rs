@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use isopod_client::api::proxy::ProxyFirewall;
-use isopod_proxy::parent::firewall::closed_ports;
+use isopod_client::api::proxy::{FirewallKind, ProxyFirewall};
+use isopod_proxy::parent::firewall as ufw;
 use isopod_proxy::{Middleware, Port, Route};
 
 use crate::plan::Plan;
@@ -42,16 +42,35 @@ impl PublicPorts {
             return None;
         }
 
-        let closed = match tokio::task::spawn_blocking(move || closed_ports(&all)).await {
-            Ok(closed) => closed,
+        let closed = match tokio::task::spawn_blocking(move || find_closed(&all)).await {
+            Ok(closed) => closed?,
             Err(error) => {
                 tracing::warn!("cannot examine the host's firewall: {error}");
                 return None;
             }
         };
-        let is_blocked = needed.iter().any(|port| closed.contains(port));
-        is_blocked.then_some(ProxyFirewall { closed_ports: closed })
+        let is_blocked = needed.iter().any(|port| closed.closed_ports.contains(port));
+        is_blocked.then_some(closed)
     }
+}
+
+/// ufw is asked first, since it may use iptables-legacy, or have rules that are not loaded yet.
+fn find_closed(ports: &[u16]) -> Option<ProxyFirewall> {
+    let closed_ports = ufw::closed_ports(ports);
+    if !closed_ports.is_empty() {
+        return Some(ProxyFirewall { closed_ports, kind: FirewallKind::Ufw });
+    }
+
+    let closed = isopod_network::closed_ports(ports).unwrap_or_else(|error| {
+        // A rootless engine may not read the rules.
+        tracing::debug!(error = %isopod_base::chain(&error), "cannot read the host's firewall");
+        None
+    })?;
+    let kind = match closed.is_firewalld {
+        true => FirewallKind::Firewalld,
+        false => FirewallKind::Chain(closed.chain),
+    };
+    Some(ProxyFirewall { closed_ports: closed.ports, kind })
 }
 
 /// Returns whether a route's requests come from other machines. Requests from a tunnel or a proxy

@@ -22,7 +22,6 @@ mod health;
 mod own_certificates;
 mod plan;
 mod ports;
-mod predecessor;
 mod serve;
 mod settings;
 mod status;

@@ -17,7 +17,7 @@ use crate::directory::Directory;
 use crate::engine::{self, Engine};
 use crate::ports::Ports;
 use crate::settings::Settings;
-use crate::{certificates, control, predecessor};
+use crate::{certificates, control};
 
 /// The things that must be had before the engine is told that the proxy runs.
 struct Started {
@@ -61,10 +61,11 @@ async fn start(data: &Path, run: &Path) -> Result<Started> {
             ports,
         })
     };
-    let settings = load(Ports::new())?.settings;
+    // Invalid settings must fail this start before the proxy that runs gives up its sockets.
+    load(Ports::new())?;
 
     let mut ports = Ports::new();
-    ports.adopt(predecessor::replace(&short, &settings.addresses).await);
+    ports.adopt(sockets::inherit(&short).await);
     let lock = directory.lock()?;
     let inheritance = load(ports)?;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_client::api::ProxyRequest;
+use isopod_client::api::proxy::ProxyCall;
 use isopod_kube_addons::orders;
 use isopod_kube_client::Client;
 use isopod_proxy::issuer::{DnsProvider, Issued};
@@ -58,13 +58,13 @@ pub(super) async fn set_proxy_ports(
     engine: &isopod_client::Client,
     (http, https): (u16, u16),
 ) -> Result<()> {
-    let mut request = ProxyRequest::default();
+    let mut request = ProxyCall::default();
     request.settings.http_port = Some(http);
     request.settings.https_port = Some(https);
 
     // The proxy refuses a port that the cluster has not released yet.
     let began = Instant::now();
-    while let Err(error) = engine.proxy().update(&request).await {
+    while let Err(error) = engine.proxy().call(&request).await {
         if began.elapsed() > PORT_PATIENCE {
             return Err(error).context("cannot set the ports of the engine's proxy");
         }

@@ -19,7 +19,7 @@ pub use containers::{Containers, LogOptions, RemoveOptions};
 pub use exec::Execs;
 pub use images::{BuildOptions, Images};
 pub use networks::Networks;
-pub use proxy::{Proxy, ProxyCertificate, ProxyRequest, ProxyRoute, ProxySettings, ProxyStatus};
+pub use proxy::{Proxy, ProxyCertificate, ProxyRoute, ProxySettings, ProxyStatus};
 pub use streams::{Documents, Output, OutputStream, Progress};
 pub use volumes::Volumes;
 

@@ -13,16 +13,6 @@ const PATH: &str = "/isopod/proxy";
 #[derive(Clone, Copy)]
 pub struct Proxy<'a>(pub(super) &'a Client);
 
-/// The body of `POST /isopod/proxy`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
-pub struct ProxyRequest {
-    /// The settings to change.
-    pub settings: ProxySettings,
-    /// Whether a port that is taken is an error even if no container needs the proxy yet.
-    pub check_ports: bool,
-}
-
 /// The proxy's settings, named as the flags of `isopod proxy set`. In a request, one that is absent
 /// keeps its value, and an empty text resets it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,8 +102,7 @@ pub struct ProxyCertificate {
     pub failure: Option<String>,
 }
 
-/// A [`ProxyRequest`] with the parts that later releases have added. An engine of the first release
-/// answers 400 to any of them.
+/// The body of `POST /isopod/proxy`.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
 pub struct ProxyCall {
@@ -185,7 +174,7 @@ pub enum ProxyAction {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct ProxyReport {
-    /// The part that every release has.
+    /// The settings and the routes.
     #[serde(flatten)]
     pub status: ProxyStatus,
     /// The health of each of the routes, in their order.
@@ -214,8 +203,22 @@ pub struct ProxyReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct ProxyFirewall {
-    /// The proxy's TCP ports that ufw closes.
+    /// The proxy's TCP ports that it closes.
     pub closed_ports: Vec<u16>,
+    /// The firewall.
+    pub kind: FirewallKind,
+}
+
+/// A host's firewall, which decides how a port is opened.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FirewallKind {
+    /// ufw.
+    #[default]
+    Ufw,
+    /// firewalld.
+    Firewalld,
+    /// Rules of nftables or iptables in the chain with this name.
+    Chain(String),
 }
 
 /// The projects that may have routes on a domain.
@@ -281,12 +284,30 @@ pub struct ProxyLogCursor {
 impl ProxyFirewall {
     /// Returns the fault as a sentence.
     pub fn message(&self) -> String {
-        format!("ufw keeps visitors from the sites on TCP {}", self.port_list())
+        let firewall = match &self.kind {
+            FirewallKind::Ufw => "ufw".to_owned(),
+            FirewallKind::Firewalld => "firewalld".to_owned(),
+            FirewallKind::Chain(chain) => format!("the firewall's chain `{chain}`"),
+        };
+        format!("{firewall} keeps visitors from the sites on TCP {}", self.port_list())
     }
 
     /// Returns the remedy.
     pub fn advice(&self) -> String {
-        format!("on the server, run `ufw allow {}/tcp`", self.port_list())
+        let ports = self.port_list();
+        match &self.kind {
+            FirewallKind::Ufw => format!("on the server, run `ufw allow {ports}/tcp`"),
+            FirewallKind::Firewalld => {
+                let options = self.closed_ports.iter().map(|it| format!(" --add-port={it}/tcp"));
+                let options = String::from_iter(options);
+                format!(
+                    "on the server, run `firewall-cmd --permanent{options} && firewall-cmd --reload`"
+                )
+            }
+            FirewallKind::Chain(_) => {
+                format!("on the server, accept TCP {ports} in that chain, and save the rules")
+            }
+        }
     }
 
     fn port_list(&self) -> String {
@@ -295,7 +316,7 @@ impl ProxyFirewall {
 }
 
 impl Proxy<'_> {
-    /// Like [`Self::update`], with the fields that later releases have added to the request.
+    /// Starts the proxy, changes and saves its settings, and performs the action.
     pub async fn call(self, call: &ProxyCall) -> Result<ProxyReport> {
         self.0.post(PATH, call).await
     }
@@ -319,8 +340,8 @@ impl Proxy<'_> {
             Ok(self.call(&call).await?.firewall)
         };
         match ask.await {
-            // An earlier isopod refuses the action, a limited socket the route, and dockerd lacks it.
-            Err(error) if matches!(error.status(), Some(400 | 403 | 404)) => Ok(None),
+            // A limited socket refuses the route, and dockerd lacks it.
+            Err(error) if matches!(error.status(), Some(403 | 404)) => Ok(None),
             result => result,
         }
     }
@@ -330,13 +351,8 @@ impl Proxy<'_> {
         self.0.get(PATH).await
     }
 
-    /// Like [`Self::status`], with the fields that later releases have added to the answer.
+    /// Like [`Self::status`], with the rest of the report.
     pub async fn report(self) -> Result<ProxyReport> {
         self.0.get(PATH).await
-    }
-
-    /// Like [`Self::status`], after starting the proxy, and changing and saving its settings.
-    pub async fn update(self, request: &ProxyRequest) -> Result<ProxyStatus> {
-        self.0.post(PATH, request).await
     }
 }

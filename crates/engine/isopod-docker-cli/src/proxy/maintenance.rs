@@ -40,7 +40,7 @@ async fn maintenance(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         ("off", ..) => bail!("--message and --page need `on`"),
         ("on", Some(_), Some(_)) => bail!("--message and --page are incompatible"),
         ("on", None, Some(path)) => {
-            let html = read_text(path)?.trim_start_matches('\u{feff}').to_owned();
+            let html = read_text(path)?;
             ensure!(
                 html.trim_start().starts_with('<'),
                 "{path} is not HTML; use --message for text"

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use isopod_client::api::proxy::{
     ProxyAction, ProxyCall, ProxyExternalAccount, ProxyHealth, ProxyReport,
 };
-use isopod_client::api::{ProxyRequest, ProxyRoute, ProxySettings, ProxyStatus};
+use isopod_client::api::{ProxyRoute, ProxySettings, ProxyStatus};
 use isopod_command::output::sanitize;
 
 use crate::args::{Flag, Parsed, boolean, text, typed};
@@ -129,26 +129,20 @@ pub fn acme_call(flags: &Parsed) -> Result<ProxyCall> {
 }
 
 fn read_text(path: &str) -> Result<String> {
-    std::fs::read_to_string(path).map_err(|error| open_error("open", path, &error))
+    isopod_base::text::read(path).map_err(|error| open_error("open", path, &error))
 }
 
-/// Sends a call to the proxy. An older engine gets the part that it knows, if the rest is optional.
+/// Sends a call to the proxy.
 pub async fn call(session: &Session, call: &ProxyCall) -> Result<ProxyReport> {
     let endpoint = &session.client.endpoint;
-    let is_optional =
-        call.external_account.is_none() && matches!(call.action, None | Some(ProxyAction::Health));
     match session.client.proxy().call(call).await {
-        Err(error) if error.is_not_found() => Err(error).context(format!(
-            "the engine at {endpoint} is Docker or an older isopod, without a proxy"
-        )),
+        Err(error) if error.is_not_found() => {
+            Err(error).context(format!("the engine at {endpoint} is not isopod, and has no proxy"))
+        }
         Err(error)
             if answered(&error, BAD_REQUEST) && error.to_string().contains("unknown field") =>
         {
-            ensure!(is_optional, "the engine at {endpoint} is too old for this; upgrade it");
-            let request =
-                ProxyRequest { settings: call.settings.clone(), check_ports: call.check_ports };
-            let status = session.client.proxy().update(&request).await?;
-            Ok(ProxyReport { status, ..ProxyReport::default() })
+            bail!("the engine at {endpoint} is too old for this: upgrade isopod on its machine")
         }
         result => Ok(result?),
     }

@@ -283,10 +283,11 @@ impl<'a> Controller<'a> {
     }
 
     fn demand(&self) -> Demand {
-        let mut demand = Demand::default();
-        demand.hosts = self.authorities.hosts(&self.settings, &self.plan);
-        demand.supplied_wildcards = self.own_certificates.wildcards();
-        demand
+        Demand {
+            hosts: self.authorities.hosts(&self.settings, &self.plan),
+            supplied_wildcards: self.own_certificates.wildcards(),
+            ..Demand::default()
+        }
     }
 
     /// Records the owners of the domains. A full disk must not stop the sites, so it only warns.
