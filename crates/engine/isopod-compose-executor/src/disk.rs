@@ -55,8 +55,7 @@ impl Source for Disk {
                 FILE_LIMIT_BYTES >> 20
             )));
         }
-        let text =
-            decode(&bytes).map_err(|reason| io::Error::new(ErrorKind::InvalidData, reason))?;
+        let text = isopod_base::text::decode_with_comments(&bytes)?.into_owned();
         self.cache.borrow_mut().insert(path.to_owned(), text.clone());
         Ok(text)
     }
@@ -85,27 +84,6 @@ impl Source for Disk {
     fn variables(&self) -> BTreeMap<String, String> {
         self.variables.clone()
     }
-}
-
-/// Decodes UTF-8, or UTF-16 with a byte order mark. Comment lines may be in any encoding.
-fn decode(bytes: &[u8]) -> std::result::Result<String, String> {
-    let unit = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return decode_utf8(bytes),
-    };
-    let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-    String::from_utf16(&units).map_err(|_| "invalid UTF-16: save the file as UTF-8".to_owned())
-}
-
-fn decode_utf8(bytes: &[u8]) -> std::result::Result<String, String> {
-    for (index, line) in bytes.split(|byte| *byte == b'\n').enumerate() {
-        let is_comment = line.trim_ascii_start().starts_with(b"#");
-        if !is_comment && str::from_utf8(line).is_err() {
-            return Err(format!("line {} is not valid UTF-8: save the file as UTF-8", index + 1));
-        }
-    }
-    Ok(String::from_utf8_lossy(bytes).into_owned())
 }
 
 /// Returns the working directory as the shell has it, with symbolic links unresolved.
@@ -145,8 +123,13 @@ mod tests {
 
     #[test]
     fn encodings() {
-        assert_eq!(decode(b"\xff\xfeA\0=\0\xe9\0").as_deref(), Ok("\u{feff}A=é"));
-        assert_eq!(decode(b"# caf\xe9\nA=1").as_deref(), Ok("# caf\u{fffd}\nA=1"));
-        assert!(decode(b"A=1\nB=caf\xe9").is_err_and(|reason| reason.starts_with("line 2 ")));
+        let read = |bytes: &[u8]| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, bytes).unwrap();
+            Disk::new().read(file.path()).map_err(|error| error.to_string())
+        };
+        assert_eq!(read(b"\xff\xfeA\0=\0\xe9\0").as_deref(), Ok("A=é"));
+        assert_eq!(read(b"# caf\xe9\nA=1").as_deref(), Ok("# caf\u{fffd}\nA=1"));
+        assert!(read(b"A=1\nB=caf\xe9").is_err_and(|reason| reason.starts_with("line 2 ")));
     }
 }

@@ -169,7 +169,7 @@ fn security_options(project: &Project, service: &Service) -> Result<Vec<String>>
             if !matches!(path, "unconfined" | "builtin") && !path.starts_with('{') =>
         {
             let path = project.directory.join(path);
-            let profile = std::fs::read_to_string(&path)
+            let profile = isopod_base::text::read(&path)
                 .map_err(Error::io(format!("read the seccomp profile {}", path.display())))?;
             Ok(format!("seccomp={profile}"))
         }

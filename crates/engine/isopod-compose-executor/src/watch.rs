@@ -178,7 +178,7 @@ impl<'a> Rule<'a> {
             IgnoreList::new(&all).map_err(|error| fail(format!("{field}: {error}")))
         };
         let context = service.text("build.context").map(PathBuf::from).and_then(|context| {
-            let text = std::fs::read_to_string(context.join(".dockerignore")).ok()?;
+            let text = isopod_base::text::read(context.join(".dockerignore")).ok()?;
             Some((context, IgnoreList::parse(&text).ok()?))
         });
         let (ignore, include) = (patterns("ignore", &ALWAYS_IGNORED)?, patterns("include", &[])?);

@@ -22,7 +22,7 @@ pub(crate) fn parse(
     context: &mut Context,
 ) -> Result<()> {
     let line_end = if text.contains('\n') { "\r\n" } else { "\r" };
-    let text = text.trim_start_matches('\u{feff}').replace(line_end, "\n");
+    let text = text.replace(line_end, "\n");
     let mut place = Place { file: path.display().to_string().into(), line: 1 };
     let mut rest = text.as_str();
     loop {
@@ -49,7 +49,7 @@ pub(crate) fn parse(
 
 /// Adds the variables of a file with `format: raw`: no quotes, and no interpolation.
 pub(crate) fn parse_raw(text: &str, outer: &Lookup<'_>, values: &mut Environment) {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_start);
+    let lines = text.lines().map(str::trim_start);
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
         values.extend(match line.split_once('=') {
             Some((name, value)) => Some((name.to_owned(), value.to_owned())),

@@ -26,7 +26,7 @@ const FILE_COST_BYTES: usize = 32 << 10;
 
 /// The source of a project's files.
 pub trait Source {
-    /// The text of a file.
+    /// The text of a file, without a byte order mark.
     fn read(&self, path: &Path) -> io::Result<String>;
     /// Whether a file is there.
     fn exists(&self, path: &Path) -> bool;

@@ -158,7 +158,7 @@ fn security_options(security: &Security) -> Result<Vec<String>> {
         None | Some((ProfileType::Unconfined, _)) => options.push("seccomp=unconfined".into()),
         Some((ProfileType::RuntimeDefault, _)) => {}
         Some((ProfileType::Localhost, path)) => {
-            let profile = std::fs::read_to_string(path).map_err(|error| {
+            let profile = isopod_base::text::read(path).map_err(|error| {
                 Status::invalid_argument(format!("cannot load seccomp profile {path:?}: {error}"))
             })?;
             options.push(format!("seccomp={profile}"));

@@ -116,21 +116,14 @@ fn parse_time(text: &str) -> Option<Timestamp> {
 /// Undoes percent-encoding; in a query `+` is a space.
 pub(crate) fn decode(text: &str, query: bool) -> ApiResult<String> {
     let bad = || ApiError::bad_request(format!("invalid URL escape in \"{text}\""));
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'+' if query => b' ',
-            b'%' => {
-                let mut digit = || rest.next().and_then(|b| char::from(b).to_digit(16));
-                let high = digit().ok_or_else(bad)?;
-                let low = digit().ok_or_else(bad)?;
-                u8::try_from(high * 16 + low).expect("two hexadecimal digits fit a byte")
-            }
-            other => other,
-        });
+
+    // The library leaves a broken escape as it is, and Docker refuses it.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err(bad());
     }
-    String::from_utf8(bytes).map_err(|_| bad())
+    let text = if query { text.replace('+', " ") } else { text.to_owned() };
+    Ok(percent_encoding::percent_decode_str(&text).decode_utf8().map_err(|_| bad())?.into_owned())
 }
 
 #[cfg(test)]

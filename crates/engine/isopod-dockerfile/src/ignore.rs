@@ -39,7 +39,6 @@ struct Rule {
 impl IgnoreList {
     /// Reads the file's text.
     pub fn parse(text: &str) -> Result<Self, IgnoreError> {
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let mut list = Self::default();
         for (index, line) in text.lines().enumerate() {
             if line.starts_with('#') {

@@ -1,7 +1,6 @@
 //! Instructions as they were written: words are not expanded yet.
 
 use crate::error::Place;
-use crate::mount::Mount;
 
 /// One instruction and its place.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -227,11 +226,4 @@ pub struct Health {
     pub start_interval_ns: Option<i64>,
     /// `--retries`.
     pub retries: Option<i64>,
-}
-
-impl Run {
-    /// The mounts, parsed as they are written (nothing expanded).
-    pub fn parsed_mounts(&self) -> Result<Vec<Mount>, String> {
-        self.mounts.iter().map(|text| crate::parse_mount(text)).collect()
-    }
 }

@@ -54,7 +54,6 @@ pub(crate) struct Scanned {
 
 impl<'a> Source<'a> {
     pub(crate) fn new(file: &'a str, text: &'a str) -> Self {
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         Self { file, lines: text.lines().collect() }
     }
 

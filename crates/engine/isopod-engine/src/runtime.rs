@@ -107,7 +107,9 @@ impl RuntimeService {
     /// Kills a container's processes and deletes its runtime state.
     pub(crate) fn remove(&self, id: &str) {
         let outcome = match self.runtime.load(id) {
-            Ok(loaded) => loaded.delete(true),
+            Ok(loaded) => loaded.delete(true).map(|warnings| {
+                warnings.iter().for_each(|warning| tracing::warn!(warning, "a hook has failed"));
+            }),
             Err(_) => self.runtime.delete_remains(id).map(|_| ()),
         };
         if let Err(error) = outcome {

@@ -29,16 +29,10 @@ pub fn parse(text: &str) -> Result<Timestamp> {
     }
 }
 
-/// Seconds since 1970 of a date as HTTP writes it: `Sun, 06 Nov 1994 08:49:37 GMT`.
+/// Returns the seconds since 1970 of a date in an HTTP header.
 pub(crate) fn http_date(text: &str) -> Option<i64> {
-    const MONTHS: [&str; 12] =
-        ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-    let words: Vec<&str> = text.split_whitespace().collect();
-    let [_, day, month, year, time, "GMT"] = words[..] else { return None };
-    let month = MONTHS.iter().position(|name| *name == month)? + 1;
-    let day: u8 = day.parse().ok()?;
-    let rfc3339 = format!("{year}-{month:02}-{day:02}T{time}Z");
-    Timestamp::parse(&rfc3339).ok().map(Timestamp::seconds)
+    let time = httpdate::parse_http_date(text).ok()?;
+    time.duration_since(std::time::UNIX_EPOCH).ok()?.as_secs().try_into().ok()
 }
 
 fn unix(text: &str) -> Option<Timestamp> {

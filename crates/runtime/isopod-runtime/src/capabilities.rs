@@ -54,16 +54,6 @@ pub fn known_capabilities() -> Vec<String> {
     NAMES.iter().map(|name| format!("CAP_{name}")).collect()
 }
 
-/// Returns the highest capability number that both this code and the running kernel know.
-#[must_use]
-pub fn last_capability() -> u32 {
-    let known = NAMES.len() as u32 - 1;
-    std::fs::read_to_string("/proc/sys/kernel/cap_last_cap")
-        .ok()
-        .and_then(|text| text.trim().parse().ok())
-        .map_or(known, |kernel: u32| kernel.min(known))
-}
-
 /// The five capability sets of a process (`capabilities(7)`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sets {

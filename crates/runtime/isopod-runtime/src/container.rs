@@ -177,14 +177,9 @@ impl Container {
 
     /// Deletes a stopped or created container. With `force`, a running one is killed first.
     ///
-    /// Use [`Container::delete_with_warnings`] if the container may have `poststop` hooks.
-    pub fn delete(self, force: bool) -> Result<()> {
-        self.delete_with_warnings(force).map(drop)
-    }
-
-    /// Like [`Container::delete`], and returns a warning for each `poststop` hook that failed. The
-    /// specification requires the caller to log them.
-    pub fn delete_with_warnings(self, force: bool) -> Result<Vec<String>> {
+    /// Returns a warning for each `poststop` hook that failed. The specification requires the caller
+    /// to log them.
+    pub fn delete(self, force: bool) -> Result<Vec<String>> {
         lifecycle::delete(self, force)
     }
 

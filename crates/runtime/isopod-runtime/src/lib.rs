@@ -42,7 +42,7 @@ mod rlimits;
 mod seccomp;
 mod state;
 
-pub use capabilities::{known_capabilities, last_capability};
+pub use capabilities::known_capabilities;
 pub use container::{Container, Runtime};
 pub use error::{Error, ErrorKind, Result};
 pub use features::{mount_option_names, namespace_names};

@@ -89,7 +89,7 @@ impl Container {
             loaded => loaded.map_err(failure)?,
         };
 
-        for warning in container.delete_with_warnings(true).map_err(failure)? {
+        for warning in container.delete(true).map_err(failure)? {
             log_error(&self.id, &warning);
         }
         Ok(())

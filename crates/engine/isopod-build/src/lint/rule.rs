@@ -4,6 +4,7 @@ use crate::export::{OptionError, boolean_option};
 
 /// A build check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "`summary` describes each rule")]
 pub enum Rule {
     ConsistentInstructionCasing,
     CopyIgnoredFile,

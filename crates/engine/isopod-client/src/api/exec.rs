@@ -1,6 +1,5 @@
 //! Calls on exec sessions.
 
-use http::Method;
 use isopod_docker_types::{ExecCreateRequest, ExecInspect, ExecStartRequest, IdResponse};
 
 use super::Output;
@@ -22,13 +21,6 @@ impl Execs<'_> {
         let request = Payload::json(&ExecStartRequest { tty, ..ExecStartRequest::default() })?;
         let stream = self.0.hijack(&format!("/exec/{}/start", segment(id)), request).await?;
         Ok(Output::from_connection(stream, tty))
-    }
-
-    /// Starts a session in the background.
-    pub async fn start_detached(self, id: &str) -> Result<()> {
-        let request =
-            Payload::json(&ExecStartRequest { detach: true, ..ExecStartRequest::default() })?;
-        self.0.call(Method::POST, &format!("/exec/{}/start", segment(id)), request).await
     }
 
     /// Returns a session's state and exit code.

@@ -96,7 +96,9 @@ struct Files<'a> {
 
 impl isopod_compose::Source for Files<'_> {
     fn read(&self, path: &Path) -> io::Result<String> {
-        let text = self.source.texts.get(path).cloned();
+        // Releases that were stored by version 0.3 have their files' byte order marks.
+        let text =
+            self.source.texts.get(path).map(|it| isopod_base::text::without_bom(it).to_owned());
         text.ok_or_else(|| io::Error::other("it was not sent with the release"))
     }
 

@@ -120,7 +120,9 @@ impl Texts {
                     while let Some(piece) = files.data().await? {
                         bytes.extend_from_slice(&piece);
                     }
-                    Ok(String::from_utf8_lossy(&bytes).into_owned())
+                    let text = isopod_base::text::decode_with_comments(&bytes)
+                        .map_err(|error| SessionError::Unread(file.path.clone(), error.into()))?;
+                    Ok(text.into_owned())
                 }
                 _ => continue,
             };

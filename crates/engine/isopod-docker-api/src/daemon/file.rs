@@ -21,13 +21,12 @@ pub(crate) fn read(path: &Path, optional: bool) -> Result<Values, DaemonError> {
         Ok(metadata) if metadata.len() > LIMIT_BYTES => {
             return Err(fail(io::Error::new(io::ErrorKind::FileTooLarge, "larger than 1 MiB")));
         }
-        Ok(_) => std::fs::read_to_string(path).map_err(fail)?,
+        Ok(_) => isopod_base::text::read(path).map_err(fail)?,
     };
     parse(&text, path)
 }
 
 fn parse(text: &str, path: &Path) -> Result<Values, DaemonError> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     if text.trim().is_empty() {
         return Ok(Values::new());
     }
@@ -179,7 +178,7 @@ mod tests {
     fn field_names_are_read_in_any_case() {
         let text = r#"{"default-ulimits":{"nofile":{"hard":2,"SOFT":1},"core":{"Name":"core"}},
                        "default-address-pools":[{"Base":"10.0.0.0/8","Size":24}]}"#;
-        let mut values = check(&format!("\u{feff}{text}")).expect("valid");
+        let mut values = check(text).expect("valid");
         values.values_mut().for_each(|texts| texts.sort());
         assert_eq!(values["default-ulimit"], ["core=0:0", "nofile=1:2"]);
         assert_eq!(values["default-address-pool"], ["base=10.0.0.0/8,size=24"]);

@@ -276,7 +276,7 @@ fn seccomp_profile(flag: &str, value: &str) -> Result<Option<String>, DaemonErro
     match value {
         "" | "builtin" => Ok(None),
         "unconfined" => Ok(Some(value.to_owned())),
-        path => std::fs::read_to_string(path)
+        path => isopod_base::text::read(path)
             .map(Some)
             .map_err(|error| invalid(flag, path, format!("cannot read the file: {error}"))),
     }

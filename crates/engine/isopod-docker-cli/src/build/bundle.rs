@@ -109,7 +109,7 @@ pub(super) fn pack_definition(inputs: &Inputs) -> Result<Vec<u8>> {
 pub(super) fn ignore_list(directory: &Path, dockerfile: Option<&str>) -> Result<IgnoreList> {
     let own = dockerfile.map(|file| directory.join(format!("{file}.dockerignore")));
     let path = own.filter(|path| path.is_file()).unwrap_or_else(|| directory.join(".dockerignore"));
-    match std::fs::read_to_string(&path) {
+    match isopod_base::text::read(&path) {
         Ok(text) => IgnoreList::parse(&text).with_context(|| format!("read {}", path.display())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(IgnoreList::default()),
         Err(error) => Err(error).with_context(|| format!("read {}", path.display())),

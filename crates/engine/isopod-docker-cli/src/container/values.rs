@@ -166,14 +166,16 @@ const FILE_MAX: u64 = 16 << 20;
 /// The lines of a file that are not empty and not comments.
 fn lines(path: &str) -> Result<Vec<String>> {
     use std::io::Read;
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     std::fs::File::open(path)
         .map_err(|error| open_error("open", path, &error))?
         .take(FILE_MAX)
-        .read_to_string(&mut text)
+        .read_to_end(&mut bytes)
         .map_err(|error| open_error("read", path, &error))?;
+    let text = isopod_base::text::decode_with_comments(&bytes)
+        .map_err(|error| open_error("read", path, &error.into()))?;
     let mut found = vec![];
-    for (at, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
+    for (at, line) in text.lines().enumerate() {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
@@ -241,7 +243,7 @@ pub(super) fn security_options(arguments: &[String]) -> Result<SecurityOptions> 
         match (key, value) {
             ("seccomp", "unconfined" | "builtin") => options.push(argument.clone()),
             ("seccomp", path) => {
-                let text = std::fs::read_to_string(path).map_err(|error| {
+                let text = isopod_base::text::read(path).map_err(|error| {
                     let error = open_error("open", path, &error);
                     anyhow!("opening seccomp profile ({path}) failed: {error}")
                 })?;

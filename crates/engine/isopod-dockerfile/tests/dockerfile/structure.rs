@@ -125,8 +125,7 @@ fn health_checks() {
 
 #[test]
 fn windows_line_ends_and_marks() {
-    let file =
-        Dockerfile::parse("Dockerfile", "\u{feff}FROM a\r\nRUN a \\\r\n  b\r\n").expect("valid");
+    let file = Dockerfile::parse("Dockerfile", "FROM a\r\nRUN a \\\r\n  b\r\n").expect("valid");
     assert_eq!(file.stages[0].instructions[0].text, "RUN a   b");
 }
 

@@ -279,14 +279,9 @@ fn text_of(file: std::fs::File, shown: &str) -> Result<String> {
     if bytes.len() as u64 > FILE_BYTES {
         return Err(Error::invalid(format_args!("{shown} is larger than {FILE_BYTES} bytes")));
     }
-    // A comment in another encoding does no harm.
-    let is_readable = |line: &[u8]| {
-        std::str::from_utf8(line).is_ok() || line.trim_ascii_start().starts_with(b"#")
-    };
-    match bytes.split(|byte| *byte == b'\n').position(|line| !is_readable(line)) {
-        Some(index) => Err(Error::invalid(format_args!("{shown}:{}: invalid UTF-8", index + 1))),
-        None => Ok(String::from_utf8_lossy(&bytes).into_owned()),
-    }
+    let text = isopod_base::text::decode_with_comments(&bytes)
+        .map_err(|error| Error::invalid(format_args!("{shown}: {error}")))?;
+    Ok(text.into_owned())
 }
 
 /// Removes what `.dockerignore` leaves out; clients do not all heed it.

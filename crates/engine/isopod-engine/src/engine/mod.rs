@@ -97,16 +97,6 @@ impl Engine {
         Self::open_with(config, OpenOptions::default()).await
     }
 
-    /// Like [`Self::open`], with directories of CDI specifications. An empty list means the defaults.
-    ///
-    /// # Errors
-    ///
-    /// As [`Self::open`].
-    pub async fn open_with_cdi(config: Config, directories: Vec<PathBuf>) -> Result<Arc<Self>> {
-        let options = OpenOptions { cdi_directories: directories, ..OpenOptions::default() };
-        Self::open_with(config, options).await
-    }
-
     /// Like [`Self::open`], with further settings.
     pub async fn open_with(config: Config, options: OpenOptions) -> Result<Arc<Self>> {
         let as_dockerd = options.as_dockerd;

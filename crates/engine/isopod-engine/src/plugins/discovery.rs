@@ -100,7 +100,7 @@ fn places(directory: &Path, name: &str, ending: &str) -> [PathBuf; 2] {
 fn read(path: &Path) -> Result<Option<String>> {
     match std::fs::metadata(path) {
         Ok(metadata) if metadata.is_file() && metadata.len() <= LIMIT_BYTES => {
-            let text = std::fs::read_to_string(path);
+            let text = isopod_base::text::read(path);
             text.map(Some).map_err(Error::io(format_args!("read {}", path.display())))
         }
         _ => Ok(None),

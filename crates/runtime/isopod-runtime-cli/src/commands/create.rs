@@ -71,7 +71,7 @@ pub(crate) fn run_container(invocation: &Invocation, globals: &Globals) -> Resul
     let status = foreground.wait(created.pid, created.terminal, notify, &globals.log);
 
     if !invocation.is_on("keep") {
-        match container.and_then(|container| container.delete_with_warnings(true)) {
+        match container.and_then(|container| container.delete(true)) {
             Ok(warnings) => warnings.iter().for_each(|warning| globals.log.warn(warning)),
             Err(error) => globals.log.warn(&isopod_base::chain(&error).to_string()),
         }

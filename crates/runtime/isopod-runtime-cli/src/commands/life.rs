@@ -59,7 +59,7 @@ pub(crate) fn delete(invocation: &Invocation, globals: &Globals) -> Result<i32, 
     };
     // A container that was never started may be deleted as it is.
     let force = force || container.status()? == Status::Created;
-    for warning in container.delete_with_warnings(force)? {
+    for warning in container.delete(force)? {
         globals.log.warn(&warning);
     }
     notify::clean_up(globals.runtime.root(), id);

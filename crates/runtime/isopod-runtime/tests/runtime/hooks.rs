@@ -122,7 +122,7 @@ fn failing_poststop_warns() {
     let created = fixture.start();
 
     let container = fixture.runtime.load(&fixture.id).unwrap();
-    let warnings = container.delete_with_warnings(true).unwrap();
+    let warnings = container.delete(true).unwrap();
     crate::fixture::wait(&created.pidfd);
 
     let [first, last] = &warnings[..] else { panic!("{warnings:?}") };

@@ -163,6 +163,6 @@ impl Registry {
 
 /// JSON is YAML, so one parser reads both.
 fn read_file(path: &Path) -> Result<Specification, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
+    let text = isopod_base::text::read(path).map_err(|error| error.to_string())?;
     isopod_yaml::from_str(&text).map_err(|error| error.to_string())
 }
