@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use tokio::sync::{broadcast, mpsc};
 
-/// The number of events retained, which is also a listener's maximum lag.
+/// The number of events retained of each [`Class`], which is also a listener's maximum lag.
 const REMEMBERED: usize = 1024;
 
 /// Events that wait for a slow subscriber before it misses some.
@@ -24,15 +24,40 @@ pub(crate) struct EventService {
 
 #[derive(Debug)]
 struct Inner {
-    past: VecDeque<Arc<Event>>,
+    /// The retained events, each with its serial number.
+    past: BTreeMap<Class, VecDeque<(u64, Arc<Event>)>>,
+    next_serial: u64,
     sender: Option<broadcast::Sender<Arc<Event>>>,
+}
+
+/// Events that displace only each other, so that routine does not erase the record of a crash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Class {
+    /// Every health check adds three of these.
+    Exec,
+    /// A container has failed, run out of memory, or become unhealthy.
+    Failure,
+    Other,
+}
+
+impl Class {
+    fn of(event: &Event) -> Self {
+        let has_failed = event.attributes.get("exitCode").is_some_and(|code| code != "0");
+        match event.action.as_str() {
+            action if action.starts_with("exec_") => Self::Exec,
+            "die" if has_failed => Self::Failure,
+            "oom" | "health_status: unhealthy" => Self::Failure,
+            _ => Self::Other,
+        }
+    }
 }
 
 impl Default for EventService {
     fn default() -> Self {
         Self {
             inner: Mutex::new(Inner {
-                past: VecDeque::new(),
+                past: BTreeMap::new(),
+                next_serial: 0,
                 sender: Some(broadcast::channel(REMEMBERED).0),
             }),
             pod_events: broadcast::Sender::new(POD_EVENT_BACKLOG),
@@ -66,10 +91,14 @@ impl EventService {
             time: Timestamp::now(),
         });
 
-        if inner.past.len() == REMEMBERED {
-            inner.past.pop_front();
+        let serial = inner.next_serial;
+        inner.next_serial += 1;
+        let past = inner.past.entry(Class::of(&event)).or_default();
+        if past.len() == REMEMBERED {
+            past.pop_front();
         }
-        inner.past.push_back(Arc::clone(&event));
+        past.push_back((serial, Arc::clone(&event)));
+
         if let Some(sender) = &inner.sender {
             // Nobody listening is no error.
             let _ = sender.send(event);
@@ -93,10 +122,11 @@ impl EventService {
         since: Option<Timestamp>,
     ) -> (Vec<Arc<Event>>, Option<broadcast::Receiver<Arc<Event>>>) {
         let inner = lock(&self.inner);
-        let past = match since {
-            Some(since) => inner.past.iter().filter(|event| event.time >= since).cloned().collect(),
-            None => Vec::new(),
-        };
+        let is_wanted = |event: &Event| since.is_some_and(|since| event.time >= since);
+        let mut past = Vec::from_iter(inner.past.values().flatten().filter(|it| is_wanted(&it.1)));
+        past.sort_by_key(|(serial, _)| *serial);
+
+        let past = past.into_iter().map(|(_, event)| Arc::clone(event)).collect();
         (past, inner.sender.as_ref().map(broadcast::Sender::subscribe))
     }
 
@@ -250,6 +280,25 @@ mod tests {
             ]),
             time: Timestamp::now(),
         }
+    }
+
+    #[test]
+    fn routine_does_not_displace_a_crash() {
+        let service = EventService::default();
+        let emit = |action: &str, code: &str| {
+            let attributes = BTreeMap::from([("exitCode".to_owned(), code.to_owned())]);
+            service.emit(EventType::Container, action, "id", attributes);
+        };
+        let past = || service.listen(Some(Timestamp::default())).0;
+
+        emit("start", "0");
+        emit("die", "137");
+        (0..2 * REMEMBERED).for_each(|_| emit("exec_die", "1"));
+        assert_eq!([&past()[0].action, &past()[1].action], ["start", "die"]);
+
+        (0..2 * REMEMBERED).for_each(|_| emit("die", "0"));
+        assert_eq!(past()[0].attributes["exitCode"], "137");
+        assert_eq!(past().len(), 1 + 2 * REMEMBERED);
     }
 
     #[test]
