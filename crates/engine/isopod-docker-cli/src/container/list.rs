@@ -59,6 +59,7 @@ pub(crate) const CONTAINER_COLUMNS: Columns = Columns {
         ("Ports", "PORTS"),
         ("State", "STATE"),
         ("Status", "STATUS"),
+        ("HealthStatus", "HEALTH STATUS"),
         ("Size", "SIZE"),
         ("Labels", "LABELS"),
         ("Mounts", "MOUNTS"),
@@ -160,7 +161,16 @@ pub fn container_row(container: &ContainerSummary, short: bool) -> Value {
     let at = row.iter().position(|(name, _)| name == "Ports").unwrap_or(0);
     row.insert(at, ("Platform".to_owned(), Value::Null));
     row.push(("Label".to_owned(), Value::Lookup(lookup)));
+    let health = Value::text(health_status(&container.status));
+    row.push(("HealthStatus".to_owned(), Value::Omitted(Box::new(health))));
     Value::Map(row)
+}
+
+/// Returns the health in a status such as `Up 5 seconds (health: starting)`, or nothing.
+fn health_status(status: &str) -> &str {
+    let note = status.strip_suffix(')').and_then(|rest| rest.rsplit_once('('));
+    let health = note.map_or("", |(_, note)| note.trim_start_matches("health: "));
+    if ["starting", "healthy", "unhealthy"].contains(&health) { health } else { "" }
 }
 
 /// Names without their slash; names of links (`/other/alias`) are left out.
@@ -223,6 +233,18 @@ fn ports(ports: &[Port]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn health_is_read_from_the_status() {
+        for (status, health) in [
+            ("Up 5 seconds (health: starting)", "starting"),
+            ("Up 1 minute (unhealthy)", "unhealthy"),
+            ("Up 1 minute (Paused)", ""),
+            ("Exited (0) 2 hours ago", ""),
+        ] {
+            assert_eq!(health_status(status), health);
+        }
+    }
 
     #[test]
     fn ports_are_put_together() {

@@ -5,7 +5,7 @@ use std::io::Write;
 use anyhow::{Context, Result, anyhow};
 use serde_json::value::RawValue;
 
-use super::{stderr, stdout};
+use super::{stderr, stdout, typed};
 use crate::template::{Mode, Template, Value};
 
 /// The result of a lookup: the documents, and a message for each missing name.
@@ -36,8 +36,9 @@ pub(crate) fn print_found(found: &Lookup, format: Option<&str>) -> Result<i32> {
             let template = Template::parse(&source)
                 .map_err(|error| anyhow!("template parsing error: {error}"))?;
             for document in &found.documents {
-                let value: Value = serde_json::from_str(document.get())
+                let mut value: Value = serde_json::from_str(document.get())
                     .context("the engine's answer is not JSON")?;
+                typed::complete(&mut value);
                 match template.render(&value, "", Mode::Data) {
                     Ok(text) => writeln!(out, "{text}").context("write to standard output")?,
                     Err(error) => {

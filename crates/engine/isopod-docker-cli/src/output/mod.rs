@@ -2,6 +2,7 @@
 
 mod inspect;
 mod progress;
+mod typed;
 
 pub(crate) use inspect::{Lookup, print_found};
 pub use isopod_command::output::{
