@@ -13,6 +13,7 @@ pub(crate) mod sent;
 pub(crate) mod stats;
 pub(crate) mod status;
 pub(crate) mod system;
+pub(crate) mod v1_52;
 pub(crate) mod volume;
 
 use isopod_base::times::Timestamp;

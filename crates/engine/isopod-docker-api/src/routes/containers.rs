@@ -2,6 +2,7 @@
 
 use crate::call::{Call, Reply};
 use crate::convert::sent::Sent;
+use crate::convert::v1_52;
 use crate::convert::{container, create as request, host};
 use crate::error::{ApiError, ApiResult};
 use crate::query::Query;
@@ -48,6 +49,11 @@ pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
         containers.iter().map(|details| container::summary(details, now)).collect();
     if call.version < ApiVersion::new(1, 46) {
         list.iter_mut().for_each(|summary| summary.host_config.annotations.clear());
+    }
+    if call.version >= ApiVersion::new(1, 52) {
+        let pairs = list.into_iter().zip(&containers);
+        let list = pairs.map(|(summary, it)| v1_52::ContainerSummary::new(summary, &it.state));
+        return Reply::ok(&Vec::from_iter(list));
     }
     Reply::ok(&list)
 }

@@ -2,6 +2,7 @@
 
 use crate::body::Output;
 use crate::call::{Call, Reply};
+use crate::convert::v1_52;
 use crate::convert::{container, stats as samples};
 use crate::detach::DetachKeys;
 use crate::error::{ApiError, ApiResult};
@@ -170,10 +171,14 @@ pub(crate) async fn stats(call: Call) -> ApiResult<Reply> {
     if stream && one_shot {
         return Err(ApiError::bad_request("cannot have stream=true and one-shot=true"));
     }
+    let has_os_type = call.version >= ApiVersion::new(1, 52);
     let mut taken = call.api.engine.container_stats(&call.name, stream, one_shot).await?;
     Reply::stream("application/json", move |output| async move {
         while let Some(sample) = taken.recv().await {
             match sample {
+                Ok(sample) if has_os_type => {
+                    output.send_line(&v1_52::ContainerStats::new(samples::sample(sample))).await?;
+                }
                 Ok(sample) => output.send_line(&samples::sample(sample)).await?,
                 Err(error) => {
                     output.fail(std::io::Error::other(error)).await;

@@ -3,7 +3,7 @@
 use crate::body::Body;
 use crate::call::{Call, Reply};
 use crate::convert::system::{self, Counted};
-use crate::convert::{event, registry, signed};
+use crate::convert::{event, registry, signed, v1_52};
 use crate::error::{ApiError, ApiResult};
 use crate::version::ApiVersion;
 use http::{HeaderValue, Response, header};
@@ -145,6 +145,9 @@ pub(crate) async fn disk_usage(call: Call) -> ApiResult<Reply> {
     let mut document = system::disk_usage(usage, budgets, counted, call.version);
     if cached {
         document.build_cache = Some(super::build::records(call.api.engine.build_cache().await?));
+    }
+    if call.version >= ApiVersion::new(1, 52) {
+        return Reply::ok(&v1_52::DiskUsage::new(document, call.query.switch("verbose")));
     }
     Reply::ok(&document)
 }
