@@ -12,7 +12,7 @@ use crate::hooks;
 use crate::observe::{Labeled, containers};
 use crate::release;
 use crate::request::{Surroundings, endpoints, request};
-use crate::secrets::copy_texts;
+use crate::secrets::{copy_texts, text_mounts};
 
 const FORCE: RemoveOptions = RemoveOptions { force: true, volumes: false };
 
@@ -67,6 +67,8 @@ pub async fn container_spec(
         executor.default_environment.iter().filter(|variable| !declared(variable)).cloned(),
     );
     if let Some(host) = &mut request.host_config {
+        host.mounts.extend(text_mounts(executor, service, &around.image).await?);
+
         let record = release::record(project, service, &around.image, executor.deployed_at_ns);
         if record.is_none() {
             let name = &service.name;

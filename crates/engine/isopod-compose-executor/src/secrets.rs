@@ -1,4 +1,7 @@
-//! Secrets and configurations: files of the host are mounted, texts are copied in.
+//! Secrets and configurations: files of the host are mounted, and texts are copied in unless a tmpfs
+//! would hide them.
+
+use std::path::Path;
 
 use isopod_client::{Client, Payload};
 use isopod_compose::{Node, Project, Service};
@@ -7,6 +10,8 @@ use isopod_tar::{Entry, Kind, Writer};
 
 use crate::copies;
 use crate::error::{Error, Result};
+use crate::execute::Executor;
+use crate::observe::text;
 
 /// A secret or config that a service is given.
 struct Grant<'a> {
@@ -57,14 +62,16 @@ pub(crate) fn file_mounts(
     Ok(())
 }
 
-/// Copies the others into a container that has not been started.
-pub(crate) async fn copy_texts(
-    client: &Client,
-    project: &Project,
-    service: &Service,
-    container: &str,
-) -> Result<()> {
-    let mut archive = Writer::new(Vec::new());
+/// A secret or config whose content is in the compose file or in a variable.
+struct Text {
+    target: String,
+    content: String,
+    /// Its path in the container, its owner and its mode.
+    entry: Entry,
+}
+
+fn texts(project: &Project, service: &Service) -> Result<Vec<Text>> {
+    let mut texts = Vec::new();
     for Grant { target, resource, grant } in grants(project, service) {
         let content = match (resource.get("content"), resource.get("environment")) {
             (Some(content), _) => content.as_str().unwrap_or_default().to_owned(),
@@ -99,9 +106,52 @@ pub(crate) async fn copy_texts(
             gid: id("gid")?,
             ..Entry::plain(path.trim_start_matches('/').as_bytes(), Kind::File, mode)
         };
-        archive
-            .copy(&entry, &mut content.as_bytes())
-            .map_err(Error::io(format!("archive {target}")))?;
+        texts.push(Text { target: path, content, entry });
+    }
+    Ok(texts)
+}
+
+/// Reports whether a tmpfs of the service covers a path. It is mounted anew at each start, over
+/// whatever was copied there.
+fn is_under_tmpfs(service: &Service, target: &str) -> bool {
+    let short = service.words("tmpfs");
+    let short = short.iter().map(|entry| entry.split(':').next().unwrap_or_default().to_owned());
+    let long = service.items("volumes").iter().filter(|mount| text(mount, "type") == "tmpfs");
+    let mut directories = short.chain(long.map(|mount| text(mount, "target")));
+    directories.any(|directory| Path::new(target).starts_with(isopod_base::path::clean(&directory)))
+}
+
+/// Stores the texts that a tmpfs would hide in volumes, and returns the mounts that put them on top
+/// of it. `image` is any image on the engine.
+pub(crate) async fn text_mounts(
+    executor: &Executor<'_>,
+    service: &Service,
+    image: &str,
+) -> Result<Vec<Mount>> {
+    let mut mounts = Vec::new();
+    for Text { target, content, entry } in texts(executor.project, service)? {
+        if is_under_tmpfs(service, &target) {
+            let volume = copies::store_text(executor, service, image, entry, &content).await?;
+            mounts.push(copies::mount_volume(&volume, &target));
+        }
+    }
+    Ok(mounts)
+}
+
+/// Copies the other texts into a container that has not been started.
+pub(crate) async fn copy_texts(
+    client: &Client,
+    project: &Project,
+    service: &Service,
+    container: &str,
+) -> Result<()> {
+    let mut archive = Writer::new(Vec::new());
+    for Text { target, content, entry } in texts(project, service)? {
+        if !is_under_tmpfs(service, &target) {
+            archive
+                .copy(&entry, &mut content.as_bytes())
+                .map_err(Error::io(format!("archive {target}")))?;
+        }
     }
     if archive.written() == 0 {
         return Ok(());

@@ -23,7 +23,7 @@ use crate::observe::{Labeled, containers, text};
 pub use relay::{relay_copy, uncopied_files};
 use tree::Tree;
 pub use volume::remove_copies;
-pub(crate) use volume::{Uploads, remove_unused};
+pub(crate) use volume::{Uploads, remove_unused, store_text};
 
 /// The field of a bind mount, secret or config that names its copy.
 const FIELD: &str = "x-isopod-copy";
@@ -213,9 +213,14 @@ impl Namer {
 
 /// Returns the mount of the copy that a bind mount, secret or config names, if it names one.
 pub(crate) fn mount(node: &Node, target: &str) -> Option<Mount> {
-    Some(Mount {
+    Some(mount_volume(name_in(node)?, target))
+}
+
+/// Returns the mount of the copy in a volume.
+pub(crate) fn mount_volume(volume: &str, target: &str) -> Mount {
+    Mount {
         kind: "volume".to_owned(),
-        source: name_in(node)?.to_owned(),
+        source: volume.to_owned(),
         target: target.to_owned(),
         read_only: true,
         volume_options: Some(VolumeOptions {
@@ -224,7 +229,7 @@ pub(crate) fn mount(node: &Node, target: &str) -> Option<Mount> {
             ..VolumeOptions::default()
         }),
         ..Mount::default()
-    })
+    }
 }
 
 /// Returns the volume of the copy that a bind mount, secret or config names.

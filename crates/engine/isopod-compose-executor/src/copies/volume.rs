@@ -21,8 +21,8 @@ use isopod_docker_types::{
 use isopod_tar::{Entry, Kind, Writer};
 use tokio::sync::Mutex;
 
-use super::FIELD;
 use super::tree::Tree;
+use super::{CONTENT, FIELD, INFIX};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::execute::Executor;
@@ -74,6 +74,32 @@ impl Uploads {
         }
         Ok(())
     }
+}
+
+/// Stores a text as a copy, with the owner and mode of `entry`, and returns the volume's name.
+///
+/// That name is random, since a digest would let anyone who lists volumes test guesses of a secret.
+pub(crate) async fn store_text(
+    executor: &Executor<'_>,
+    service: &Service,
+    image: &str,
+    entry: Entry,
+    content: &str,
+) -> Result<String> {
+    let mut archive = Writer::new(Vec::new());
+    let entry = Entry { path: CONTENT.as_bytes().into(), ..entry };
+    archive.copy(&entry, &mut content.as_bytes()).map_err(Error::io("archive a secret"))?;
+    let bytes = archive.finish().map_err(Error::io("archive a secret"))?;
+
+    let volume = format!("{}{INFIX}{}", executor.project.name, &isopod_base::id::full()[..32]);
+    let container = create_uploader(executor, service, image, &volume).await?;
+    let containers = executor.client.containers();
+    let payload = Payload::read_from(io::Cursor::new(bytes));
+    let filled = containers.upload(&container, MOUNT_POINT, payload).await;
+    let removed = containers.remove(&container, DISCARD).await;
+    filled?;
+    removed?;
+    Ok(volume)
 }
 
 /// Creates the volume, and a container that has it. Returns the container's name.
