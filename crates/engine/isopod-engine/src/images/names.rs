@@ -32,12 +32,10 @@ pub(crate) fn find(store: &Images, text: &str, platform: Option<&Platform>) -> R
         Error::not_found(format_args!("No such image: {}", reference.with_default_tag().familiar()))
     };
     match store.resolve(&canonical(&reference), platform) {
-        Ok(image) => return Ok(image),
+        Ok(image) if is_in_repository(&image, &reference) => return Ok(image),
+        Ok(_) => return Err(missing()),
         Err(ImageError::NotFound { .. }) => {}
         Err(error) => return Err(error.into()),
-    }
-    if let Some(digest) = reference.digest() {
-        return by_digest(store, &reference, &digest.to_string(), platform)?.ok_or_else(missing);
     }
     if !is_id_prefix(text) {
         return Err(missing());
@@ -49,22 +47,11 @@ pub(crate) fn find(store: &Images, text: &str, platform: Option<&Platform>) -> R
     }
 }
 
-/// `name@digest`: an image of that digest that has the name under any tag.
-fn by_digest(
-    store: &Images,
-    reference: &Reference,
-    digest: &str,
-    platform: Option<&Platform>,
-) -> Result<Option<Image>> {
-    let image = match store.resolve(digest, platform) {
-        Ok(image) => image,
-        Err(ImageError::NotFound { .. }) => return Ok(None),
-        Err(error) => return Err(error.into()),
-    };
-    let same = |name: &String| {
-        Reference::parse(name).is_ok_and(|own| own.repository() == reference.repository())
-    };
-    Ok(image.names.iter().any(same).then_some(image))
+/// The store finds `name@digest` by the digest alone. As in Docker, the image must also have that
+/// name under some tag. One that has lost all its names counts, since it may have had this one.
+fn is_in_repository(image: &Image, reference: &Reference) -> bool {
+    let mut names = image.names.iter().flat_map(|name| Reference::parse(name));
+    image.names.is_empty() || names.any(|own| own.repository() == reference.repository())
 }
 
 fn is_full_id(text: &str) -> bool {

@@ -6,7 +6,6 @@ use crate::error::{Error, Result};
 use crate::filters::{check_filters, has_label};
 use crate::images::find_image;
 use crate::{ContainerDetails, Filters, HealthStatus, ListContainers, Status};
-use isopod_registry::Reference;
 use std::collections::HashMap;
 
 const FILTERS: [&str; 14] = [
@@ -168,16 +167,7 @@ impl InspectService {
     /// Whether a container's image is that one, or was made of it.
     fn descends_from(&self, details: &ContainerDetails, ancestor: &str) -> bool {
         let find = |name| find_image(self.images.store(), name, None);
-        let pinned = Reference::parse(ancestor).ok().filter(|name| name.digest().is_some());
         let Ok(ancestor) = find(ancestor) else { return false };
-
-        // A lookup finds a digest under any name, but a filter means the repository that it names.
-        if let Some(pinned) = pinned.filter(|_| !ancestor.names.is_empty()) {
-            let mut names = ancestor.names.iter().flat_map(|name| Reference::parse(name));
-            if !names.any(|name| name.repository() == pinned.repository()) {
-                return false;
-            }
-        }
 
         ancestor.id.to_string() == details.image_id
             || find(&details.image_id).is_ok_and(|image| {

@@ -235,3 +235,15 @@ async fn pruning_keeps_the_digest_by_which_a_container_names_its_image() {
     bench.engine.prune_images(&filters(&[("dangling", "false")])).await.unwrap();
     assert!(store.list().unwrap()[0].names.contains(&pinned));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_digest_finds_an_image_only_under_its_own_name() {
+    skip_unless_possible!("a_digest_finds_an_image_only_under_its_own_name");
+    let bench = Bench::new().await;
+    let digest = bench.engine.images_store().list().unwrap().remove(0).target.digest;
+
+    for (name, is_found) in [("box", true), ("box:other-tag", true), ("other", false)] {
+        let found = bench.engine.image(&format!("{name}@{digest}"), None).await;
+        assert_eq!(found.is_ok(), is_found, "{name}");
+    }
+}
