@@ -13,7 +13,7 @@ use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use super::dns::{DnsError, DnsProvider, Record};
 use super::options::RouteChoice;
 use super::shared::{Providers, Shared};
-use super::state::{self, Penalty};
+use super::state::{self, Penalty, PendingOrder};
 use super::transport::Transport;
 use super::{AcmeOptions, Issued, Store};
 use crate::{Cause, Certificate, Challenge, lock};
@@ -22,6 +22,10 @@ const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::f
 const NO_DOMAIN: &str = "only domain names get certificates; use one, such as app.localhost";
 const ACCOUNT_IS_UNKNOWN: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
 const RATE_LIMITED: &str = "urn:ietf:params:acme:error:rateLimited";
+const BAD_NONCE: &str = "urn:ietf:params:acme:error:badNonce";
+const ORDER_NOT_READY: &str = "urn:ietf:params:acme:error:orderNotReady";
+/// Let's Encrypt's orders last a week.
+const ORDER_LIFE_S: i64 = 7 * 24 * 3600;
 
 /// An order that gave no certificate.
 pub(super) struct Failed {
@@ -233,10 +237,8 @@ impl Session {
         job: &Job<'_>,
         error: &Cause,
     ) -> Failed {
-        let problem = match error.downcast_ref() {
-            Some(Error::Api(problem)) => problem.r#type.as_deref(),
-            _ => None,
-        };
+        let problem = error.downcast_ref().and_then(problem_type);
+        let is_pending = lock(&shared.state).orders.contains_key(&job.failure_key);
         let penalty = match (self.transport.penalty(), problem) {
             // The CA has just answered for the account, so it may fail for this name alone.
             (Some(Penalty::Outage(asked)), _) => Penalty::Transient(asked),
@@ -246,6 +248,8 @@ impl Session {
                 lock(&shared.state).accounts.remove(&job.options.directory);
                 Penalty::Outage(None)
             }
+            // The next attempt only asks for the same order again.
+            (None, _) if is_pending => Penalty::Transient(None),
             // The CA has validated nothing, so no failure counts against its limits.
             (None, _) if error.is::<DnsError>() => Penalty::Transient(None),
             (None, _) => Penalty::Order,
@@ -260,8 +264,12 @@ impl Session {
         proof: &mut Proof,
         replaced: Option<String>,
     ) -> Result<(String, String), Cause> {
+        if let Some((mut order, key)) = self.resume(shared, job).await? {
+            return self.complete(shared, job, &mut order, &key).await;
+        }
+
         let mut order = self.new_order(job, replaced).await?;
-        answer_challenge(shared, &mut order, job.host, proof).await?;
+        answer_challenge(shared, &self.transport, &mut order, job.host, proof).await?;
 
         let status = order.poll_ready(&POLLING).await;
         if !matches!(status, Ok(OrderStatus::Ready)) {
@@ -273,16 +281,75 @@ impl Session {
         }
 
         let key = KeyPair::generate()?;
-        let mut parameters = CertificateParams::new([job.host.to_owned()])?;
-        parameters.distinguished_name = DistinguishedName::new();
-        order.finalize_csr(parameters.serialize_request(&key)?.der()).await?;
-        let chain = order.poll_certificate(&POLLING).await?;
+        let pending = PendingOrder {
+            directory: job.options.directory.clone(),
+            url: order.url().to_owned(),
+            key: key.serialize_pem(),
+            expires_s: shared.now_s() + ORDER_LIFE_S,
+        };
+        // From here on the CA may issue, and the certificate is useless without its key.
+        lock(&shared.state).orders.insert(job.failure_key.clone(), pending);
+        shared.save_state().await?;
+        self.complete(shared, job, &mut order, &key).await
+    }
 
-        let certificate = Certificate::new(Vec::new(), chain, key.serialize_pem());
-        certificate
-            .check()
-            .map_err(|error| format!("the CA's certificate is unusable: {error}"))?;
-        Ok((certificate.chain, certificate.key))
+    /// Returns the stored order and its key, unless it can no longer give a new certificate.
+    async fn resume<S: Store>(
+        &self,
+        shared: &Shared<'_, S>,
+        job: &Job<'_>,
+    ) -> Result<Option<(Order, KeyPair)>, Cause> {
+        let pending = lock(&shared.state).orders.get(&job.failure_key).cloned();
+        let Some(PendingOrder { directory, url, key, expires_s }) = pending else {
+            return Ok(None);
+        };
+
+        // A crash may have come between storing the certificate and forgetting its order.
+        let is_stored = job.current.as_ref().is_some_and(|it| it.certificate.key == key);
+        if !is_stored && directory == job.options.directory && expires_s > shared.now_s() {
+            match self.account.order(url).await {
+                Ok(mut order) => match order.state().status {
+                    OrderStatus::Ready | OrderStatus::Processing | OrderStatus::Valid => {
+                        tracing::debug!(host = job.host, "resuming an order");
+                        return Ok(Some((order, KeyPair::from_pem(&key)?)));
+                    }
+                    OrderStatus::Pending | OrderStatus::Invalid => {}
+                },
+                Err(error) if self.may_pass(&error) => return Err(error.into()),
+                Err(error) => tracing::debug!(host = job.host, "an order is gone: {error}"),
+            }
+        }
+        lock(&shared.state).orders.remove(&job.failure_key);
+        Ok(None)
+    }
+
+    /// Gets the certificate of the stored order. The order is forgotten if the CA refuses it.
+    async fn complete<S: Store>(
+        &self,
+        shared: &Shared<'_, S>,
+        job: &Job<'_>,
+        order: &mut Order,
+        key: &KeyPair,
+    ) -> Result<(String, String), Cause> {
+        let refusal: Cause = match fetch_chain(order, job.host, key).await {
+            Ok(chain) => {
+                let certificate = Certificate::new(Vec::new(), chain, key.serialize_pem());
+                match certificate.check().map(drop) {
+                    Ok(()) => return Ok((certificate.chain, certificate.key)),
+                    Err(error) => format!("the CA's certificate is unusable: {error}").into(),
+                }
+            }
+            Err(Error::Timeout(_)) => return Err("the CA is still issuing the certificate".into()),
+            Err(error) if self.may_pass(&error) => return Err(error.into()),
+            Err(error) => error.into(),
+        };
+        lock(&shared.state).orders.remove(&job.failure_key);
+        Err(refusal)
+    }
+
+    /// Returns whether the last request's error says nothing about the order itself.
+    fn may_pass(&self, error: &Error) -> bool {
+        self.transport.penalty().is_some() || problem_type(error) == Some(BAD_NONCE)
     }
 
     async fn new_order(&self, job: &Job<'_>, replaced: Option<String>) -> Result<Order, Error> {
@@ -315,6 +382,7 @@ impl Session {
 
 async fn answer_challenge<S: Store>(
     shared: &Shared<'_, S>,
+    transport: &Transport,
     order: &mut Order,
     host: &str,
     proof: &mut Proof,
@@ -351,7 +419,36 @@ async fn answer_challenge<S: Store>(
             provider.publish(record).await?;
         }
     }
-    Ok(challenge.set_ready().await?)
+
+    // If the answer to this request was lost, the CA may refuse the repetition. The order tells.
+    let repetitions = transport.repetitions();
+    match challenge.set_ready().await {
+        Err(Error::Api(_)) if transport.repetitions() > repetitions => Ok(()),
+        result => Ok(result?),
+    }
+}
+
+/// Finalizes an order unless that has been done, and returns its chain.
+async fn fetch_chain(order: &mut Order, host: &str, key: &KeyPair) -> Result<String, Error> {
+    if order.state().status == OrderStatus::Ready {
+        let request = CertificateParams::new([host.to_owned()]).and_then(|mut parameters| {
+            parameters.distinguished_name = DistinguishedName::new();
+            parameters.serialize_request(key)
+        });
+        let request = request.map_err(|error| Error::Other(error.into()))?;
+
+        match order.finalize_csr(request.der()).await {
+            // The CA has acted on a request whose answer was lost.
+            Err(error) if problem_type(&error) == Some(ORDER_NOT_READY) => {}
+            result => result?,
+        }
+    }
+    order.poll_certificate(&POLLING).await
+}
+
+fn problem_type(error: &Error) -> Option<&str> {
+    let Error::Api(problem) = error else { return None };
+    problem.r#type.as_deref()
 }
 
 /// Returns the CA's reason for a failed challenge. If that cannot be fetched, the caller reports

@@ -138,6 +138,11 @@ impl<S: Store> Turn<'_, '_, S> {
     async fn keep_ordered(&mut self, job: &Job<'_>, issued: &Issued) -> Result<(), Cause> {
         let kept = self.keep(issued).await;
         self.restore_failure(job, None);
+        if kept.is_ok() {
+            let orders = &mut lock(&self.shared.state).orders;
+            orders.remove(job.host);
+            orders.remove(&fallback_key(job.host));
+        }
         kept.inspect_err(|error| {
             self.penalize(job, Penalty::Order, format!("cannot store it: {}", chain(&**error)));
         })

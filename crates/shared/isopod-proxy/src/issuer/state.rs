@@ -1,4 +1,4 @@
-//! The issuer's stored state: its ACME accounts, its private CA, and its back-off.
+//! The issuer's stored state: its ACME accounts, its private CA, its open orders, and its back-off.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -42,6 +42,21 @@ pub struct State {
     pub(super) renewals: BTreeMap<String, Renewal>,
     /// The hosts whose certificates the user wants replaced.
     pub(super) forced: BTreeSet<String>,
+    /// By the same keys as the failures.
+    pub(super) orders: BTreeMap<String, PendingOrder>,
+}
+
+/// An order whose certificate the CA may have issued, and which is not stored yet. A CA issues only
+/// a few for a name in a week, so this one is fetched instead of ordering another.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct PendingOrder {
+    pub(super) directory: String,
+    pub(super) url: String,
+    /// The certificate's private key, in PEM.
+    pub(super) key: String,
+    /// The time after which the order is given up.
+    pub(super) expires_s: i64,
 }
 
 /// The fields of a release that knew only one CA.
@@ -177,8 +192,13 @@ impl State {
     /// Forgets the hosts that are gone, except for limits that still hold. Accounts stay, since a CA
     /// may be used again. Returns whether anything changed.
     pub(super) fn forget_others(&mut self, hosts: &Hosts, now_s: i64) -> bool {
-        let size =
-            |it: &Self| it.failures.len() + it.outages.len() + it.renewals.len() + it.forced.len();
+        let size = |it: &Self| {
+            it.failures.len()
+                + it.outages.len()
+                + it.renewals.len()
+                + it.forced.len()
+                + it.orders.len()
+        };
         let before = size(self);
         let is_used = |url: &String| {
             hosts.values().flatten().flat_map(AcmeOptions::directories).any(|it| it == url)
@@ -189,6 +209,8 @@ impl State {
         self.outages.retain(|url, it| is_used(url) || it.earliest_s > now_s);
         self.renewals.retain(|host, _| hosts.contains_key(host));
         self.forced.retain(|host| hosts.contains_key(host));
+        // A host that is gone may be back soon, as after `down` and `up`.
+        self.orders.retain(|_, order| order.expires_s > now_s);
         size(self) != before
     }
 
