@@ -29,6 +29,16 @@ pub const PROBE_TIMEOUT: Duration = Duration::from_secs(60);
 const PAGE_BYTES_MAX: usize = 16 << 10;
 /// The time that those bytes may take.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A WebSocket handshake (RFC 6455, section 4.1). Brokers refuse one without their subprotocol, and
+/// other servers ignore the offer.
+const WEBSOCKET_HEADERS: &[(&str, &str)] = &[
+    ("connection", "Upgrade"),
+    ("upgrade", "websocket"),
+    ("sec-websocket-version", "13"),
+    ("sec-websocket-key", "aXNvcG9kJ3MgcHJvYmUuLg=="),
+    ("sec-websocket-protocol", "mqtt"),
+];
+const UPGRADE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The header with the proxy's secret. A request that has it is neither held, counted nor logged.
 /// Like any untrusted `X-Forwarded-*` header, it is removed before the backend.
 pub(crate) const MARK: HeaderName = HeaderName::from_static("x-forwarded-probe");
@@ -71,7 +81,7 @@ impl Proxy {
 }
 
 impl Probe {
-    /// Returns the status of the last response. The maintenance page counts as 200.
+    /// Returns the status of the last response. The maintenance page and a WebSocket count as 200.
     ///
     /// `secret` marks the request as a probe for the proxy. `connect` is called for each request.
     ///
@@ -98,7 +108,7 @@ impl Probe {
         let visit = async {
             loop {
                 let stream = connect().await?;
-                let response = self.send(&path, secret, stream).await.map_err(|cause| {
+                let response = self.send(&path, secret, &[], stream).await.map_err(|cause| {
                     tracing::debug!(address = %self.address, "a probe failed: {cause}");
                     Fault::BadResponse
                 })?;
@@ -116,9 +126,25 @@ impl Probe {
                 }
             }
         };
-        let response =
-            tokio::time::timeout(PROBE_TIMEOUT, visit).await.or(Err(Fault::Timeout))??;
-        self.judge(response).await
+        let response = tokio::time::timeout(PROBE_TIMEOUT, visit).await.or(Err(Fault::Timeout))?;
+
+        // A program that speaks only WebSocket, as MQTT brokers do, hangs up on a plain request.
+        let has_hung_up = match &response {
+            Ok(response) => self.is_through_proxy && response.status() == StatusCode::BAD_GATEWAY,
+            Err(fault) => *fault == Fault::BadResponse,
+        };
+        if has_hung_up && !self.protocol.is_http2() {
+            let upgrade = async {
+                let stream = connect().await.ok()?;
+                Some(self.send(&path, secret, WEBSOCKET_HEADERS, stream).await.ok()?.status())
+            };
+            // If this fails too, the first failure is the one to report.
+            let status = tokio::time::timeout(UPGRADE_TIMEOUT, upgrade).await.ok().flatten();
+            if status == Some(StatusCode::SWITCHING_PROTOCOLS) {
+                return Ok(StatusCode::OK);
+            }
+        }
+        self.judge(response?).await
     }
 
     /// Returns the status that the last response counts as.
@@ -140,6 +166,7 @@ impl Probe {
         &self,
         path: &str,
         secret: Option<&str>,
+        headers: &[(&str, &str)],
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     ) -> Result<Response<Incoming>, Cause> {
         let mut request = Request::builder()
@@ -147,6 +174,9 @@ impl Probe {
             .header(X_FORWARDED_PROTO, if self.is_tls { "https" } else { "http" });
         if let Some(secret) = secret {
             request = request.header(MARK, secret);
+        }
+        for (name, value) in headers {
+            request = request.header(*name, *value);
         }
         let stream = TokioIo::new(stream);
 
@@ -180,4 +210,47 @@ async fn read_beginning(mut body: Incoming) -> String {
     };
     tokio::time::timeout(PAGE_TIMEOUT, read).await.ok();
     String::from_utf8_lossy(&page).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    /// Probes a server with one answer to a plain request, and another to an upgrade.
+    async fn probe(is_through_proxy: bool, answers: [&'static str; 2]) -> Result<u16, Fault> {
+        let probe = Probe {
+            address: ([127, 0, 0, 1], 80).into(),
+            protocol: Protocol::default(),
+            host: "a.test".into(),
+            path: "/".into(),
+            is_tls: false,
+            is_through_proxy,
+        };
+        let connect = || async {
+            let (near, mut far) = tokio::io::duplex(4096);
+            tokio::spawn(async move {
+                let mut head = Vec::with_capacity(4096);
+                far.read_buf(&mut head).await.unwrap();
+                let is_upgrade = String::from_utf8_lossy(&head).contains("Upgrade: websocket");
+                let status = answers[usize::from(is_upgrade)];
+                if !status.is_empty() {
+                    far.write_all(format!("HTTP/1.1 {status} X\r\n\r\n").as_bytes()).await.unwrap();
+                }
+            });
+            Ok(near)
+        };
+        probe.run(None, false, connect).await.map(|status| status.as_u16())
+    }
+
+    #[tokio::test]
+    async fn a_program_that_speaks_only_websocket_answers() {
+        assert_eq!(probe(false, ["", "101"]).await, Ok(200));
+        assert_eq!(probe(true, ["502", "101"]).await, Ok(200));
+
+        assert_eq!(probe(false, ["", ""]).await, Err(Fault::BadResponse));
+        assert_eq!(probe(true, ["502", "200"]).await, Ok(502));
+        assert_eq!(probe(true, ["500", "101"]).await, Ok(500));
+    }
 }

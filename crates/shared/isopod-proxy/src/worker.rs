@@ -206,6 +206,7 @@ pub fn run_worker() -> io::Result<()> {
 
 async fn serve(mut channel: Channel, threads: usize) -> io::Result<()> {
     let proxy = Proxy::with_threads(threads)?;
+    tokio::spawn(release_memory());
     let mut listeners = JoinSet::new();
     while let Some(message) = channel.receive::<Message<'static>>().await? {
         match message {
@@ -243,6 +244,16 @@ async fn serve(mut channel: Channel, threads: usize) -> io::Result<()> {
         tracing::warn!("the proxy's old worker cuts off connections that are open after an hour");
     }
     Ok(())
+}
+
+/// Gives the pages of closed connections and finished requests back to the system. The C library
+/// would keep a burst's memory for good, wherever one allocation outlives it.
+async fn release_memory() {
+    const PAUSE: Duration = Duration::from_secs(20);
+    loop {
+        tokio::time::sleep(PAUSE).await;
+        isopod_sys::allocator::release_unused();
+    }
 }
 
 /// Waits for the parent's signal, runs a probe, and writes the answer to [`Message::Probe`].
