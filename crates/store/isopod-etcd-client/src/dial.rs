@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use isopod_http::RequestError;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -64,11 +65,7 @@ impl Dialer {
 
     async fn dial(self) -> io::Result<Box<dyn Connection>> {
         let connection: Box<dyn Connection> = match &self.address {
-            Address::Tcp(address) => {
-                let stream = TcpStream::connect(address).await?;
-                stream.set_nodelay(true)?;
-                Box::new(stream)
-            }
+            Address::Tcp(address) => Box::new(connect(address).await?),
             Address::Unix(path) => Box::new(UnixStream::connect(path).await?),
         };
         match self.tls {
@@ -97,6 +94,18 @@ impl Service<Uri> for Dialer {
             }
         })
     }
+}
+
+/// Connects to `HOST:PORT`, at any of the host's addresses.
+async fn connect(authority: &str) -> io::Result<TcpStream> {
+    let Some((host, Some(port))) = isopod_http::split_authority(authority) else {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "expected HOST:PORT"));
+    };
+    isopod_http::connect(&host, port).await.map_err(|error| match error {
+        RequestError::Dial { source, .. } => source.0,
+        RequestError::Lookup(error) => io::Error::other(error),
+        other => io::Error::other(other),
+    })
 }
 
 /// The address in an endpoint, and whether TLS is spoken there.

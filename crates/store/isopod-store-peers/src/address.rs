@@ -8,6 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 pub struct Address {
     /// `HOST:PORT`.
     pub(crate) authority: String,
+    pub(crate) port: u16,
     /// Whether the scheme is `https`.
     pub(crate) secure: bool,
 }
@@ -27,8 +28,8 @@ impl Address {
                 _ => return None,
             };
             let (host, port) = authority.rsplit_once(':')?;
-            let valid = !host.is_empty() && port.parse::<u16>().is_ok();
-            valid.then(|| Self { authority: authority.to_owned(), secure })
+            let port = port.parse().ok()?;
+            (!host.is_empty()).then(|| Self { authority: authority.to_owned(), port, secure })
         });
         parsed.ok_or_else(|| NotAnAddress(url.to_owned()))
     }
@@ -40,9 +41,8 @@ impl Address {
     }
 
     /// Returns the same port at another IP address.
-    pub(crate) fn at(&self, ip: IpAddr) -> Option<Self> {
-        let port = self.authority.rsplit_once(':')?.1.parse().ok()?;
-        Some(Self { authority: SocketAddr::new(ip, port).to_string(), secure: self.secure })
+    pub(crate) fn at(&self, ip: IpAddr) -> Self {
+        Self { authority: SocketAddr::new(ip, self.port).to_string(), ..*self }
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use isopod_base::chain;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -92,7 +93,8 @@ pub(crate) async fn connect(
     hello: Hello,
 ) -> Result<Stream, PeerError> {
     let connecting = async {
-        let socket = TcpStream::connect(&address.authority).await?;
+        let socket = isopod_http::connect(address.host(), address.port).await;
+        let socket = socket.map_err(|error| io::Error::other(chain(&error).to_string()))?;
         set_up(&socket)?;
         let mut stream: Stream = match address.secure {
             false => Box::new(socket),

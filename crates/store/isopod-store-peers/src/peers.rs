@@ -152,7 +152,7 @@ impl Inner {
             }
         }
 
-        let moved = caller.and_then(|ip| addresses.first()?.at(ip));
+        let moved = caller.and_then(|ip| Some(addresses.first()?.at(ip)));
         addresses.extend(moved.filter(|moved| !addresses.contains(moved)));
         addresses
     }

@@ -3,7 +3,7 @@
 
 mod pool;
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,6 +13,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
+use isopod_http::RequestError;
 use isopod_tls::Identity;
 use isopod_yaml::lenient::{items, text};
 
@@ -21,7 +22,6 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
-use tokio::net::TcpStream;
 use url::{Position, Url};
 
 use self::pool::{Destination, Pool};
@@ -108,18 +108,14 @@ impl Target {
     /// Opens a connection. `method` is only for the error.
     async fn connect(&self, method: &http::Method) -> Result<isopod_streams::Connection> {
         let (host, port) = &self.address;
-        let addresses: Vec<_> = isopod_http::lookup(host)
-            .await?
-            .into_iter()
-            .map(|ip| SocketAddr::new(ip, *port))
-            .collect();
-        let stream = TcpStream::connect(&addresses[..]).await;
-        let stream = stream.map_err(|source| OutboundError::Connect {
-            method: method.clone(),
-            url: self.url.to_string(),
-            source,
+        let stream = isopod_http::connect(host, *port).await.map_err(|error| {
+            let source = match error {
+                RequestError::Lookup(error) => return error.into(),
+                RequestError::Dial { source, .. } => source.0,
+                other => std::io::Error::other(other),
+            };
+            OutboundError::Connect { method: method.clone(), url: self.url.to_string(), source }
         })?;
-        stream.set_nodelay(true)?;
         let mut stream: isopod_streams::Connection = Box::new(stream);
         if self.url.scheme() != "http" {
             let name = ServerName::try_from(bare_host(&self.url))?;

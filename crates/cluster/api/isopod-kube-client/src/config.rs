@@ -86,6 +86,12 @@ fn local_kubeconfig() -> Result<PathBuf, ConfigError> {
     Err(ConfigError::new(path.display(), &Problem::Missing { advice }))
 }
 
+/// Returns `~/.kube/config`. As in kubectl only `$HOME` counts, so the C library looks up no user.
+pub fn home_kubeconfig() -> Option<PathBuf> {
+    let home = std::env::var_os("HOME").filter(|home| !home.is_empty())?;
+    Some(Path::new(&home).join(".kube/config"))
+}
+
 impl Config {
     /// Reads the first that exists of: the named file, the files in `$KUBECONFIG`,
     /// `~/.kube/config`, the pod's service account, and the local server's kubeconfig.
@@ -100,7 +106,7 @@ impl Config {
             paths.retain(|path| path.exists());
         }
         if paths.is_empty() {
-            let home = std::env::home_dir().map(|home| home.join(".kube/config"));
+            let home = home_kubeconfig();
             match (home.filter(|path| path.exists()), Self::in_cluster()) {
                 (None, Some(config)) if !overrides.changes_context() => return Ok(config),
                 (home, _) => paths.push(home.map_or_else(local_kubeconfig, Ok)?),

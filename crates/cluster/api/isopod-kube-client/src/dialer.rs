@@ -1,10 +1,9 @@
 //! The servers and the TLS settings of a client, which may follow a kubeconfig.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use isopod_http::{Scheme, Url};
+use isopod_http::{RequestError, Scheme, Url};
 use isopod_tls::{Followed, TlsError};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -100,11 +99,12 @@ impl Dialer {
             Protocols::Any => &self.any,
         };
         let connect = async {
-            let addresses = isopod_http::lookup(endpoint.url.host()).await?.into_iter();
-            let addresses: Vec<_> =
-                addresses.map(|ip| SocketAddr::new(ip, endpoint.url.port())).collect();
-            let stream = TcpStream::connect(&addresses[..]).await?;
-            stream.set_nodelay(true)?;
+            let stream = isopod_http::connect(endpoint.url.host(), endpoint.url.port()).await;
+            let stream = stream.map_err(|error| match error {
+                RequestError::Lookup(error) => TransportError::Lookup(error),
+                RequestError::Dial { source, .. } => TransportError::Io(source.0),
+                other => TransportError::Io(std::io::Error::other(other)),
+            })?;
             Ok(connector.connect(endpoint.name.clone(), stream).await?)
         };
         tokio::time::timeout(CONNECT_TIMEOUT, connect).await?

@@ -49,7 +49,9 @@ use isopod_base::lock;
 
 pub use cache::TypedChange;
 pub use client::{Client, Patch};
-pub use config::{Config, ConfigError, SERVERS_EXTENSION, Source, default_data_directory};
+pub use config::{
+    Config, ConfigError, SERVERS_EXTENSION, Source, default_data_directory, home_kubeconfig,
+};
 pub use discovery::{Discovered, Discovery};
 pub use election::{Leadership, LeaseTerm};
 pub use error::Error;

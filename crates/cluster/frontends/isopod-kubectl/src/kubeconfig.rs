@@ -108,10 +108,12 @@ fn paths(flags: &Parsed) -> Result<Vec<PathBuf>> {
         return Ok(listed);
     }
 
-    let home = std::env::home_dir().context("there is no home directory; set KUBECONFIG")?;
-    let own = home.join(".kube/config");
+    let own = isopod_kube_client::home_kubeconfig();
     let local_server = default_data_directory().join("kubeconfig");
-    Ok(vec![if !own.exists() && local_server.exists() { local_server } else { own }])
+    if !own.as_deref().is_some_and(Path::exists) && local_server.exists() {
+        return Ok(vec![local_server]);
+    }
+    Ok(vec![own.context("HOME is not set; set it or KUBECONFIG")?])
 }
 
 impl File {

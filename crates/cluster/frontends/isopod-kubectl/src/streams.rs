@@ -76,19 +76,39 @@ async fn port_forward(session: Session) -> Result<()> {
         } else {
             local.parse().context("invalid local port")?
         };
-        let address = session.flags.get("address").unwrap_or("127.0.0.1");
-        let listener = TcpListener::bind((address, local))
-            .await
-            .with_context(|| format!("unable to listen on port {local}"))?;
-        say(format!("Forwarding from {} -> {port}", listener.local_addr()?))?;
+        let host = session.flags.get("address").unwrap_or("127.0.0.1");
+        let bound = listen(host, local).await;
+        for listener in bound.with_context(|| format!("unable to listen on port {local}"))? {
+            say(format!("Forwarding from {} -> {port}", listener.local_addr()?))?;
+            listeners.spawn(serve(
+                listener,
+                session.client.clone(),
+                format!("{}/portforward?ports={port}", Resource::PODS.path(&pod.key())),
+            ));
+        }
         stdout().flush()?;
-        listeners.spawn(serve(
-            listener,
-            session.client.clone(),
-            format!("{}/portforward?ports={port}", Resource::PODS.path(&pod.key())),
-        ));
     }
     listeners.join_next().await.context("no port is forwarded")??
+}
+
+/// Listens at each address of a host that this machine has, all on one port.
+async fn listen(host: &str, mut port: u16) -> Result<Vec<TcpListener>> {
+    let mut listeners = Vec::new();
+    let mut failure = None;
+    for ip in isopod_http::lookup(host).await? {
+        match TcpListener::bind((ip, port)).await {
+            Ok(listener) => {
+                port = listener.local_addr()?.port();
+                listeners.push(listener);
+            }
+            // `localhost` may mean an address of a family that the machine does not have.
+            Err(error) => failure = Some(error),
+        }
+    }
+    match failure {
+        Some(error) if listeners.is_empty() => Err(error.into()),
+        _ => Ok(listeners),
+    }
 }
 
 /// Returns the number of the named object's port, and of the pod's port behind it.

@@ -295,8 +295,10 @@ async fn reach(managers: &[String]) -> Result<SocketAddr> {
     let mut failure = Error::new(400, "at least 1 RemoteAddr is required to join");
     for manager in managers {
         let (host, port) = addresses::split(manager)?;
-        let connecting =
-            tokio::net::TcpStream::connect((host, port.unwrap_or(addresses::DEFAULT_PORT)));
+        let connecting = async {
+            let stream = isopod_http::connect(host, port.unwrap_or(addresses::DEFAULT_PORT)).await;
+            stream.map_err(|error| std::io::Error::other(isopod_base::chain(&error).to_string()))
+        };
         let outcome = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
         match outcome.unwrap_or_else(|late| Err(late.into())).and_then(|it| it.peer_addr()) {
             Ok(address) => return Ok(address),

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use http::header::{ACCEPT, CONNECTION, HeaderName, HeaderValue, LOCATION};
 use http::uri::PathAndQuery;
-use isopod_http::{Request, Url};
+use isopod_http::{Request, RequestError, Url};
 use isopod_kube_types::core::{HTTPGetAction, HTTPHeader, UriScheme};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::Outcome;
@@ -68,21 +69,20 @@ struct HealthCheckResponse {
 }
 
 pub(super) async fn tcp_connect(address: &str, limit: Duration) -> Result<Outcome, Error> {
-    let connect = async {
-        let (host, port) = isopod_http::split_authority(address).ok_or(Error::Address)?;
-        let ips = match host.trim_matches(['[', ']']).parse() {
-            Ok(ip) => vec![ip],
-            Err(_) => isopod_http::lookup(&host).await?,
-        };
-        let targets =
-            Vec::from_iter(ips.into_iter().map(|ip| SocketAddr::new(ip, port.unwrap_or(0))));
-        tokio::net::TcpStream::connect(&targets[..]).await.map_err(Error::Connect)
-    };
-
-    match timeout(limit, connect).await.unwrap_or(Err(Error::DialTimeout)) {
+    match timeout(limit, dial(address)).await.unwrap_or(Err(Error::DialTimeout)) {
         Ok(_) => Ok(Outcome::Success),
         Err(error) => Err(Error::Dial { address: address.to_owned(), source: Box::new(error) }),
     }
+}
+
+/// Connects to `HOST:PORT`, at any of the host's addresses.
+async fn dial(address: &str) -> Result<TcpStream, Error> {
+    let (host, port) = isopod_http::split_authority(address).ok_or(Error::Address)?;
+    isopod_http::connect(&host, port.unwrap_or(0)).await.map_err(|error| match error {
+        RequestError::Lookup(error) => Error::Lookup(error),
+        RequestError::Dial { source, .. } => Error::Connect(source.0),
+        other => Error::Request(Box::new(other)),
+    })
 }
 
 /// Returns an error if there was no response. `address` stands for the action's host and port.
@@ -157,8 +157,13 @@ pub(super) async fn grpc_check(
 /// Returns the `ServingStatus` of gRPC's health checking protocol.
 async fn grpc_status(address: &str, service: &str) -> Result<i32, Error> {
     let unreachable = |source| Error::GrpcConnect { address: address.to_owned(), source };
-    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{address}"))
-        .map_err(unreachable)?;
+    // tonic would look a name up through the C library, so it gets an address that accepts.
+    let target = match address.parse::<SocketAddr>() {
+        Ok(target) => target,
+        Err(_) => dial(address).await?.peer_addr().map_err(Error::Connect)?,
+    };
+    let endpoint =
+        tonic::transport::Endpoint::from_shared(format!("http://{target}")).map_err(unreachable)?;
     let mut grpc = tonic::client::Grpc::new(endpoint.connect().await.map_err(unreachable)?);
     grpc.ready().await.map_err(unreachable)?;
 

@@ -7,7 +7,6 @@ use http_body_util::{BodyExt, Empty};
 use hyper_util::rt::TokioIo;
 use isopod_cri::v1;
 use isopod_kube_pods::State;
-use tokio::net::TcpStream;
 
 use super::{Parameters, Refusal, Request, Response, respond};
 use crate::describe;
@@ -34,7 +33,7 @@ enum ForwardError {
     #[error(transparent)]
     Host(#[from] http::header::InvalidHeaderValue),
     #[error(transparent)]
-    Connect(#[from] std::io::Error),
+    Connect(#[from] isopod_http::RequestError),
     #[error(transparent)]
     Http(#[from] hyper::Error),
 }
@@ -115,9 +114,8 @@ async fn forward(url: &str, mut request: Request) -> Result<Response, ForwardErr
         .authority()
         .filter(|_| url.scheme_str() == Some("http"))
         .ok_or(ForwardError::NotPlain)?;
-    let stream = TcpStream::connect(authority.as_str()).await?;
-    // Without it, the stream is only slower.
-    stream.set_nodelay(true).ok();
+    let host = authority.host().trim_matches(['[', ']']);
+    let stream = isopod_http::connect(host, authority.port_u16().unwrap_or(80)).await?;
 
     let mut outgoing = http::Request::new(Empty::<bytes::Bytes>::new());
     *outgoing.method_mut() = request.method().clone();
