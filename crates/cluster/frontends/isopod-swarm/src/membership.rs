@@ -201,6 +201,9 @@ async fn prepare(
     manager: Option<SocketAddr>,
 ) -> Result<Member> {
     let NodeSettings { listen_addr, advertise_addr, data_path_addr, availability } = settings;
+    if listen_addr.is_empty() {
+        return Err(Error::new(400, r#"invalid ListenAddr "": invalid empty address"#));
+    }
     check_inactive(daemon)?;
     check_free(&daemon.paths).await?;
 
