@@ -1,8 +1,8 @@
 //! Kubernetes requests: any bytes as the protobuf of a resource, a selector and a quantity.
 #![no_main]
 
-use isopod_kube_kinds::{FieldSelector, LabelSelector, Resource};
-use isopod_kube_schema::{Quantity, protobuf};
+use isopod_kube_kinds::Resource;
+use isopod_kube_schema::{FieldSelector, LabelSelector, Quantity, protobuf};
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     let Some((choice, bytes)) = data.split_first() else { return };

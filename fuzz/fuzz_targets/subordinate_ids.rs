@@ -1,7 +1,7 @@
 //! `/etc/subuid`: whatever it holds, a pod never gets the IDs of the node's own users.
 #![no_main]
 
-use isopod_kube_pods::typed::{IDS_PER_POD, IdPool};
+use isopod_kube_pods::{IDS_PER_POD, IdPool};
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
     let first =

@@ -3,36 +3,28 @@
 use std::ffi::OsString;
 
 use isopod_kube_cli::{Mesos, MesosMaster, MesosNode};
-use isopod_offers_server::{
-    ExtraOptions, NodeOptions, Options, PodDirectories, run_master_with, run_node_with,
-};
+use isopod_offers_server::{NodeOptions, Options, PodDirectories, run_master, run_node};
 
 /// Runs `isopod agent` or `isopod kube-offers`.
 pub(crate) fn main(arguments: Vec<OsString>) -> i32 {
     let mesos = Mesos {
         master: |client, flags| {
-            let (options, extra) = master_options(flags);
-            Box::pin(async { Ok(run_master_with(client, options, extra).await?) })
+            let options = master_options(flags);
+            Box::pin(async { Ok(run_master(client, options).await?) })
         },
         node: |client, node| {
             let MesosNode { name, address, kubeconfig, engine, root_directory, log_directory } =
                 node;
             let options = NodeOptions { name, address, kubeconfig, engine };
             let directories = PodDirectories { root: root_directory, logs: log_directory };
-            Box::pin(run_node_with(client, options, Some(directories)))
+            Box::pin(run_node(client, options, directories))
         },
     };
     mesos.command_main(arguments)
 }
 
-fn master_options(flags: MesosMaster) -> (Options, ExtraOptions) {
-    let mut extra = ExtraOptions::default();
-    extra.plain_http = flags.plain_http;
-    extra.trusted_users = flags.trusted_users;
-    extra.anonymous_networks = flags.anonymous_networks;
-    extra.host_network = flags.host_network;
-
-    let options = Options {
+fn master_options(flags: MesosMaster) -> Options {
+    Options {
         listen: flags.listen,
         relay_listen: flags.relay_listen,
         advertise_address: flags.advertise_address,
@@ -42,6 +34,9 @@ fn master_options(flags: MesosMaster) -> (Options, ExtraOptions) {
         client_ca: flags.client_ca,
         default_image: flags.default_image,
         host_paths: flags.host_paths,
-    };
-    (options, extra)
+        plain_http: flags.plain_http,
+        trusted_users: flags.trusted_users,
+        anonymous_networks: flags.anonymous_networks,
+        host_network: flags.host_network,
+    }
 }

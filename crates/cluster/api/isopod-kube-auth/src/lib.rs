@@ -14,7 +14,6 @@
 mod addons;
 mod audit;
 mod bootstrap_token;
-mod compat;
 mod defaults;
 mod escalation;
 mod keys;

@@ -185,10 +185,8 @@ impl Enrollment {
         let (proof, claimant) =
             authenticate_node(server, request, &authorities, &node.name, proof, mark.as_deref())
                 .await?;
-        if !offer.follows_rotations && authorities.stage() < Stage::Finished {
-            return Err(conflict(
-                "the CA is being rotated, which needs a newer isopod on this machine",
-            ));
+        if !offer.follows_rotations {
+            return Err(conflict("this machine runs isopod 0.1; upgrade it to 0.3 first"));
         }
         nodes::check_name(&node.name)?;
 
@@ -203,7 +201,7 @@ impl Enrollment {
         let lifetime_s = lifetime.as_secs();
         let settings = self.options.settings.clone();
         let grant = NodeGrant { certificates, lifetime_s, settings, servers };
-        let content = NodeAnswer { grant, trust: Some(authorities.trust.clone()) };
+        let content = NodeAnswer { grant, trust: authorities.trust.clone() };
         encode(&Proven { proof, content })
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use isopod_base::units::go_duration;
 use isopod_cri::{Request, Status, v1};
-use isopod_kube_pods::typed::{ContainerSpec, Pod, Reason, backoff};
+use isopod_kube_pods::{ContainerSpec, Pod, Reason, backoff};
 use isopod_kube_types::core::PullPolicy;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;

@@ -2,7 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use isopod_cri::v1;
-use isopod_kube_pods::typed::{Pod, SourceKind};
+use isopod_kube_pods::{Pod, SourceKind};
 use isopod_kube_types::{Map, decode_lossy, message};
 
 use crate::sources::{self, Data};
