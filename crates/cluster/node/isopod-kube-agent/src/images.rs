@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
 
+use self::credentials::Login;
 use self::error::Error;
 use self::intents::Intents;
 use self::markers::Markers;
@@ -103,7 +104,7 @@ struct Pulled {
     /// The image's ID.
     id: String,
     /// The login that the registry accepted.
-    login: Option<v1::AuthConfig>,
+    login: Option<Login>,
     /// The time spent waiting for other pulls.
     waited: Duration,
 }
@@ -227,7 +228,7 @@ impl Search<'_> {
         Reason::new("ErrImagePull", error)
     }
 
-    async fn logins(&self) -> Vec<v1::AuthConfig> {
+    async fn logins(&self) -> Vec<Login> {
         credentials::for_image(self.worker, self.pod, &repository(&self.reference)).await
     }
 
@@ -266,7 +267,10 @@ impl Search<'_> {
         if !satisfies_policy {
             return Ok(None);
         }
-        if markers.is_private(&image.id) && !markers.admits(&image.id, &self.logins().await) {
+        if markers.is_private(&image.id)
+            && !self.has_run(&image)
+            && !markers.admits(&image.id, &self.logins().await)
+        {
             return Ok(None);
         }
         markers.touch(&image.id);
@@ -276,6 +280,15 @@ impl Search<'_> {
         );
         self.worker.normal(self.container, "Pulled", &message);
         Ok(Some(image))
+    }
+
+    /// Returns whether this pod has run the image before. A restart then needs no registry, even if
+    /// the pod's Secret is gone. Only the runtime's containers count, and not the pod's status.
+    fn has_run(&self, image: &v1::Image) -> bool {
+        self.worker.observation().containers.iter().any(|run| {
+            let is_same = run.image_ref == image.id || image.repo_digests.contains(&run.image_ref);
+            is_same && !run.sandbox_id.is_empty()
+        })
     }
 
     /// Returns whether the image was built, tagged or loaded in this node's isopod engine. That
@@ -418,7 +431,7 @@ impl Search<'_> {
     async fn pull(
         &self,
         sandbox: &v1::PodSandboxConfig,
-        logins: Vec<v1::AuthConfig>,
+        logins: Vec<Login>,
     ) -> Result<Pulled, Error> {
         let mut logins = Vec::from_iter(logins.into_iter().map(Some));
         if logins.is_empty() {
@@ -434,7 +447,7 @@ impl Search<'_> {
         for login in logins {
             let request = v1::PullImageRequest {
                 image: Some(image_spec(&self.reference)),
-                auth: login.clone(),
+                auth: login.as_ref().map(|login| login.auth.clone()),
                 sandbox_config: Some(sandbox.clone()),
             };
             match agent.runtime.images().pull_image(pull_request(&agent.options, request)).await {

@@ -28,6 +28,7 @@ type Name = (SourceKind, Key);
 /// The keys of one object.
 #[derive(Clone)]
 struct Content {
+    uid: String,
     data: Data,
     /// A ConfigMap's `binaryData`, which is for volumes alone.
     binary_data: Data,
@@ -64,15 +65,15 @@ fn resource(kind: SourceKind) -> Resource {
 fn decoder(kind: SourceKind) -> fn(Value) -> Content {
     match kind {
         SourceKind::ConfigMap => |json| {
-            let ConfigMap { data, binary_data, .. } = api::decode(json);
+            let ConfigMap { metadata, data, binary_data, .. } = api::decode(json);
             let texts = data.into_iter().map(|(key, text)| (key, text.into_bytes()));
             let binary_data = binary_data.into_iter().map(|(key, bytes)| (key, bytes.0)).collect();
-            Content { data: texts.collect(), binary_data }
+            Content { uid: metadata.uid, data: texts.collect(), binary_data }
         },
         SourceKind::Secret => |json| {
-            let Secret { data, .. } = api::decode(json);
+            let Secret { metadata, data, .. } = api::decode(json);
             let data = data.into_iter().map(|(key, bytes)| (key, bytes.0)).collect();
-            Content { data, binary_data: Data::new() }
+            Content { uid: metadata.uid, data, binary_data: Data::new() }
         },
     }
 }
@@ -85,6 +86,15 @@ pub(crate) async fn read(
 ) -> Result<Option<Data>, Error> {
     let content = read_content(worker, kind, name).await?;
     Ok(content.map(|content| content.data.into_iter().chain(content.binary_data).collect()))
+}
+
+/// Returns the UID and the data of a Secret, as [`read`] does.
+pub(crate) async fn read_secret(
+    worker: &Worker,
+    name: &str,
+) -> Result<Option<(String, Data)>, Error> {
+    let content = read_content(worker, SourceKind::Secret, name).await?;
+    Ok(content.map(|content| (content.uid, content.data)))
 }
 
 /// Returns those keys of [`read`] that can become environment variables.

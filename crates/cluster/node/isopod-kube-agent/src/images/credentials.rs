@@ -2,8 +2,8 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use isopod_cri::v1;
-use isopod_kube_pods::{Pod, SourceKind};
-use isopod_kube_types::{Map, decode_lossy, message};
+use isopod_kube_pods::Pod;
+use isopod_kube_types::{Map, Meta, decode_lossy, message};
 
 use crate::sources::{self, Data};
 use crate::worker::Worker;
@@ -26,19 +26,35 @@ message! {
     }
 }
 
+/// A login, and the Secret that holds it.
+#[derive(Clone, Default)]
+pub(super) struct Login {
+    pub(super) auth: v1::AuthConfig,
+    /// `NAMESPACE/NAME/UID`, which stays the same when the Secret gets a new token.
+    pub(super) secret: String,
+}
+
 /// Returns the logins that apply to a repository, the most specific first.
-pub(super) async fn for_image(worker: &Worker, pod: &Pod, repository: &str) -> Vec<v1::AuthConfig> {
+pub(super) async fn for_image(worker: &Worker, pod: &Pod, repository: &str) -> Vec<Login> {
     let mut logins = Vec::new();
     let mut missing = Vec::new();
     let names = pod.spec().image_pull_secrets.iter().map(|secret| secret.name.as_str());
     for name in Vec::from_iter(names.filter(|name| !name.is_empty())) {
-        let data = sources::read(worker, SourceKind::Secret, name).await.ok().flatten();
-        let Some(entries) = data.as_ref().and_then(entries) else {
+        let found = sources::read_secret(worker, name).await.unwrap_or_else(|error| {
+            tracing::warn!(secret = name, "cannot read a pull secret: {}", crate::describe(&error));
+            None
+        });
+        let Some((uid, entries)) = found.and_then(|(uid, data)| Some((uid, entries(&data)?)))
+        else {
             missing.push(name);
             continue;
         };
+
+        let secret = format!("{}/{name}/{uid}", pod.meta().namespace);
         for (pattern, entry) in entries.into_iter().filter(|(it, _)| matches(it, repository)) {
-            logins.extend(logins_of(entry).into_iter().map(|login| (pattern.len(), login)));
+            for auth in logins_of(entry) {
+                logins.push((pattern.len(), Login { auth, secret: secret.clone() }));
+            }
         }
     }
 

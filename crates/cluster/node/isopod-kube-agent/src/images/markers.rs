@@ -1,7 +1,8 @@
 //! A file for each image that the agent has pulled or copied, with the time of its last use.
 //!
-//! The file of a private image lists a hash of each login that has pulled it, one in a line. That
-//! of any other image is empty. A second file lists the names under which the agent got the image.
+//! The file of a private image lists a hash of each login that has pulled it, and of each Secret
+//! that has held such a login, one in a line. That of any other image is empty. A second file lists
+//! the names under which the agent got the image.
 
 use std::fs;
 use std::io::{self, Write};
@@ -12,6 +13,7 @@ use std::time::SystemTime;
 use isopod_base::{Digest, files};
 use isopod_cri::v1::AuthConfig;
 
+use super::credentials::Login;
 use super::reference::full_name;
 
 /// A line that makes an image private, and is the hash of no login.
@@ -77,19 +79,17 @@ impl Markers {
 
     /// Records that an image was obtained, with a login or without. `is_new` says that the node
     /// did not have the image before.
-    pub(super) fn record(
-        &self,
-        id: &str,
-        login: Option<&AuthConfig>,
-        is_new: bool,
-    ) -> io::Result<()> {
+    pub(super) fn record(&self, id: &str, login: Option<&Login>, is_new: bool) -> io::Result<()> {
         let known = self.logins(id)?;
         let has_marker = self.last_use(id).is_some();
         // A later pull with a login does not make a public image private. An image is public if
         // its marker is empty, or if the node had it before the agent first pulled it.
         let is_public = known.is_empty() && (has_marker || !is_new);
-        let is_known_login = login.is_some_and(|login| known.contains(&hash(id, login)));
-        if is_public || is_known_login {
+        let new_lines = login.map(|login| {
+            let lines = proofs(id, login).into_iter().filter(|line| !known.contains(line));
+            String::from_iter(lines.map(|line| line + "\n"))
+        });
+        if is_public || new_lines.as_deref() == Some("") {
             self.touch(id);
             return Ok(());
         }
@@ -97,8 +97,8 @@ impl Markers {
         fs::create_dir_all(&self.0)?;
         let mut file =
             fs::File::options().create(true).append(true).mode(0o600).open(self.path(id))?;
-        match login {
-            Some(login) => writeln!(file, "{}", hash(id, login)).and_then(|()| file.sync_all()),
+        match new_lines {
+            Some(lines) => file.write_all(lines.as_bytes()).and_then(|()| file.sync_all()),
             // An image that was obtained without a login is public, whoever has pulled it before.
             None => file.set_len(0),
         }
@@ -119,15 +119,25 @@ impl Markers {
         !self.logins(id).is_ok_and(|known| known.is_empty())
     }
 
-    /// Returns whether one of these logins has pulled the image.
-    pub(super) fn admits(&self, id: &str, logins: &[AuthConfig]) -> bool {
-        match self.logins(id) {
-            Ok(known) => logins.iter().any(|login| known.contains(&hash(id, login))),
+    /// Returns whether one of these logins, or an earlier one of its Secret, has pulled the image.
+    /// The kubelet has the same rule (KEP-2535).
+    pub(super) fn admits(&self, id: &str, logins: &[Login]) -> bool {
+        let known = match self.logins(id) {
+            Ok(known) => known,
             Err(error) => {
                 tracing::warn!(%error, image = id, "cannot read who may use the image");
-                false
+                return false;
             }
+        };
+        let Some(login) = logins.iter().find(|login| known.contains(&hash(id, &login.auth))) else {
+            return logins.iter().any(|login| known.contains(&secret_hash(id, login)));
+        };
+
+        // The Secret may be another than the one that pulled, and get a new token later.
+        if let Err(error) = self.record(id, Some(login), false) {
+            tracing::warn!(%error, image = id, "cannot record that a Secret may use the image");
         }
+        true
     }
 
     fn logins(&self, id: &str) -> io::Result<Vec<String>> {
@@ -150,6 +160,16 @@ fn if_present<T>(id: &str, result: io::Result<T>) -> Option<T> {
             None
         }
     }
+}
+
+/// Returns the lines that a pull with a login adds to the image's marker.
+fn proofs(id: &str, login: &Login) -> [String; 2] {
+    [hash(id, &login.auth), secret_hash(id, login)]
+}
+
+/// The prefix keeps a crafted login from having the line of a Secret.
+fn secret_hash(id: &str, login: &Login) -> String {
+    format!("secret:{}", Digest::sha256(format!("{id}\0{}", login.secret).as_bytes()))
 }
 
 fn hash(id: &str, login: &AuthConfig) -> String {
@@ -196,7 +216,10 @@ mod tests {
     fn a_login_is_known_by_its_password_or_its_token() {
         let directory = tempfile::tempdir().unwrap();
         let markers = Markers(directory.path().into());
-        let token = |text: &str| AuthConfig { identity_token: text.into(), ..Default::default() };
+        let token = |text: &str| Login {
+            auth: AuthConfig { identity_token: text.into(), ..Default::default() },
+            secret: format!("shop/{text}/1"),
+        };
         markers.record("a", Some(&token("secret")), true).unwrap();
         assert!(markers.admits("a", &[token("secret")]));
         assert!(!markers.admits("a", &[token("guess"), token("")]));
@@ -209,7 +232,7 @@ mod tests {
     fn a_restricted_image_admits_only_those_who_pull_it() {
         let directory = tempfile::tempdir().unwrap();
         let markers = Markers(directory.path().into());
-        let logins = [AuthConfig { username: "u".into(), ..Default::default() }];
+        let logins = [Login::default()];
         markers.restrict("a").unwrap();
         assert!(markers.is_private("a") && !markers.admits("a", &logins));
 
@@ -229,5 +252,29 @@ mod tests {
 
         fs::create_dir(markers.path("a")).unwrap();
         assert!(markers.is_private("a"));
+    }
+
+    #[test]
+    fn a_secret_stays_admitted_when_it_gets_a_new_token() {
+        let directory = tempfile::tempdir().unwrap();
+        let markers = Markers(directory.path().into());
+        let login = |secret: &str, password: &str| Login {
+            auth: AuthConfig { password: password.into(), ..Default::default() },
+            secret: secret.into(),
+        };
+        markers.record("a", Some(&login("shop/logins/1", "one")), true).unwrap();
+        markers.record("b", Some(&login("bank/logins/9", "nine")), true).unwrap();
+
+        for (image, secret, password, is_admitted) in [
+            ("a", "shop/logins/1", "two", true),
+            ("b", "shop/logins/1", "two", false),
+            ("a", "shop/logins/2", "two", false),
+            ("a", "blog/logins/3", "two", false),
+            ("a", "blog/logins/3", "one", true),
+            ("a", "blog/logins/3", "two", true),
+        ] {
+            let logins = [login(secret, password)];
+            assert_eq!(markers.admits(image, &logins), is_admitted, "{image} {secret} {password}");
+        }
     }
 }
