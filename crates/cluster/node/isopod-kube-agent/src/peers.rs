@@ -67,14 +67,25 @@ impl Peers {
 
     /// Returns a client of a node's API. The credentials are read each time, since they are renewed.
     pub(crate) fn connect(&self, node: &Node) -> Result<Client, ConnectError> {
-        let address = NodeView::from(node).addresses(NodeAddressType::InternalIp).first().copied();
-        let address = SocketAddr::new(address.ok_or(ConnectError::NoAddress)?, kubelet_port(node));
+        let address = api_address(node).ok_or(ConnectError::NoAddress)?;
 
         let Config { ca, identity, .. } = Config::load(Some(&self.kubeconfig), None)?;
         let config =
             Config { server: format!("https://{address}"), ca, identity, ..Config::default() };
         Ok(Client::new(&config, USER_AGENT)?)
     }
+}
+
+/// Returns whether a node's machine answers within a limit. Its kernel does that under any load,
+/// and also by a refusal.
+pub(crate) async fn is_reachable(node: &Node, limit: Duration) -> bool {
+    let Some(address) = api_address(node) else { return false };
+    tokio::time::timeout(limit, tokio::net::TcpStream::connect(address)).await.is_ok()
+}
+
+fn api_address(node: &Node) -> Option<SocketAddr> {
+    let address = *NodeView::from(node).addresses(NodeAddressType::InternalIp).first()?;
+    Some(SocketAddr::new(address, kubelet_port(node)))
 }
 
 pub(crate) fn kubelet_port(node: &Node) -> u16 {

@@ -22,12 +22,14 @@ use tokio::time::timeout;
 use super::error::{CopyError, Error, PeerError};
 use crate::agent::Agent;
 use crate::describe;
-use crate::peers::{Peers, SERVER_LABEL};
+use crate::peers::{Peers, SERVER_LABEL, is_reachable};
 use crate::runtime::call;
 
 /// A kubelet cannot set a label with this prefix.
 pub(super) const BUILDER_LABEL: &str = "node-restriction.kubernetes.io/image-builder";
 const ASK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time that a machine has to accept a connection, if this node has the image already.
+const REACH_TIMEOUT: Duration = Duration::from_millis(500);
 /// The time for which a node that did not answer is asked only as a last resort.
 const SILENCE: Duration = Duration::from_secs(30);
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -137,6 +139,12 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
     if own.is_none() && stage == Stage::BeforeRegistry {
         return Ok(Outcome::Unshared);
     }
+    // No node can have a better image for a name that states the ID.
+    if let Some(own) =
+        own.as_ref().filter(|own| own.is_trusted && names_id(reference, &own.image.id))
+    {
+        return Ok(if own.is_copy() { Outcome::Current } else { Outcome::Unshared });
+    }
 
     let accepts_untrusted = match &own {
         Some(own) => !own.is_trusted,
@@ -147,6 +155,9 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
         candidates(&peers.nodes().await, agent, reference, own.as_ref(), accepts_untrusted);
     if !is_last_resort {
         agent.images.sharing.remove_silent(&mut nodes);
+        if !nodes.is_empty() && (own.is_some() || is_present(agent, reference).await) {
+            nodes = reachable(nodes).await;
+        }
     }
 
     let (mut offers, lacking) = ask_all(agent, peers, &nodes, reference).await;
@@ -166,6 +177,33 @@ pub(super) async fn update(agent: &Agent, reference: &str, stage: Stage) -> Resu
 
     let own = own.as_ref().filter(|own| !is_withdrawn(own));
     take_best(agent, peers, reference, offers, own).await
+}
+
+/// Returns whether a name has the tag `id-PREFIX`, by which `isopod up` pins the image with this ID.
+fn names_id(reference: &str, id: &str) -> bool {
+    const DIGITS_MIN: usize = 12;
+
+    let Some((_, prefix)) = reference.rsplit_once(":id-") else { return false };
+    prefix.len() >= DIGITS_MIN && id.trim_start_matches("sha256:").starts_with(prefix)
+}
+
+/// Returns whether the runtime has an image of this name. "No" only costs a longer wait.
+async fn is_present(agent: &Agent, reference: &str) -> bool {
+    let request =
+        v1::ImageStatusRequest { image: Some(super::image_spec(reference)), verbose: false };
+    call(agent.runtime.images().image_status(request)).await.is_ok_and(|it| it.image.is_some())
+}
+
+/// Leaves out the machines that are off. A failover must not wait for the one that it replaces.
+async fn reachable(nodes: Vec<Arc<Node>>) -> Vec<Arc<Node>> {
+    let probes = nodes.into_iter().map(|node| async move {
+        let is_up = is_reachable(&node, REACH_TIMEOUT).await;
+        if !is_up {
+            tracing::info!(node = node.name(), "passing over a node that does not answer");
+        }
+        is_up.then_some(node)
+    });
+    join_all(probes).await.into_iter().flatten().collect()
 }
 
 /// Copies the best offer if it replaces this node's `own` image. Trust counts first, then age.
@@ -353,4 +391,18 @@ async fn copy_from(
     let mut images = agent.runtime.images();
     let (downloaded, stored) = tokio::join!(download, images.isopod_copy_image(chunks));
     downloaded.and(stored.map(drop).map_err(|status| PeerError::Runtime(status.into())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_tag_with_the_images_own_id_pins_it() {
+        let id = "sha256:0123456789abcdef";
+        assert!(names_id("r.test:5000/web:id-0123456789ab", id));
+        for other in ["web:id-ffffffffffff", "web:id-0", "web:id-", "web:0123456789ab"] {
+            assert!(!names_id(other, id), "{other}");
+        }
+    }
 }
