@@ -6,7 +6,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::Method;
 use isopod_base::chain;
-use isopod_kube_client::{Client, Config, Error, Object, Query, Resource};
+use isopod_base::times::Timestamp;
+use isopod_kube_client::{Client, Config, Error, Key, Object, Query, Resource};
+use isopod_kube_types::core;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -18,6 +20,8 @@ const URL_ANNOTATION: &str = "isopod.io/url";
 const VERSION_ANNOTATION: &str = "isopod.io/version";
 const ROLE_ANNOTATION: &str = "isopod.io/role";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The age at which a node's Lease has missed a renewal. An agent renews it every 10 s or sooner.
+const LEASE_OVERDUE_S: i64 = 12;
 
 /// The part that a server plays in the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +59,7 @@ pub struct Server {
 pub struct Node {
     /// Its name.
     pub name: String,
-    /// Whether it is Ready.
+    /// Whether it is Ready, and has not fallen silent.
     pub ready: bool,
     /// Whether it is not cordoned.
     pub schedulable: bool,
@@ -109,13 +113,32 @@ impl Node {
         Ok(client.list(&Resource::NODES, &Query::default()).await?.iter().map(Self::of).collect())
     }
 
+    /// Lists the nodes. One whose server is down and whose Lease is overdue is lost, although its
+    /// condition says so only after 50 s.
+    pub async fn list_among(client: &Client, members: &Members) -> Result<Vec<Self>, Error> {
+        let mut nodes = Self::list(client).await?;
+        let is_down = |name: &str| members.servers.iter().any(|it| it.name == name && !it.healthy);
+        for node in nodes.iter_mut().filter(|node| node.ready && is_down(&node.name)) {
+            match client.find(&Resource::LEASES, &Key::new("kube-node-lease", &node.name)).await {
+                Ok(lease) => node.ready = lease.is_some_and(|it| is_renewed(&it, Timestamp::now())),
+                // The server is reported either way.
+                Err(error) => {
+                    tracing::warn!(node = node.name, "cannot read the Lease: {}", chain(&error))
+                }
+            }
+        }
+        Ok(nodes)
+    }
+
     fn of(node: &Value) -> Self {
         let addresses = node["status"]["addresses"].items();
         let internal = addresses.iter().find(|address| address["type"] == "InternalIP");
         let kubelet = node["status"]["nodeInfo"]["kubeletVersion"].text();
+        let taints = node["spec"]["taints"].items();
+        let is_silent = taints.iter().any(|taint| taint["key"] == core::Node::SILENT_TAINT);
         Self {
             name: node.name().into(),
-            ready: node.is_condition_true("Ready"),
+            ready: node.is_condition_true("Ready") && !is_silent,
             schedulable: node["spec"]["unschedulable"] != true,
             role: node.annotation(ROLE_ANNOTATION).unwrap_or_default().into(),
             address: internal.map_or("", |address| address["address"].text()).into(),
@@ -123,6 +146,11 @@ impl Node {
             simulated: node.label(SIMULATED).is_some(),
         }
     }
+}
+
+fn is_renewed(lease: &Value, now: Timestamp) -> bool {
+    let renewed = Timestamp::parse(lease["spec"]["renewTime"].text());
+    renewed.is_ok_and(|time| now.seconds() - time.seconds() < LEASE_OVERDUE_S)
 }
 
 /// Combines the store's members with the servers' Leases, and probes the other servers.
@@ -213,9 +241,9 @@ async fn is_up(server: &Server, access: &Config) -> bool {
 async fn probe(server: &Server, access: &Config) -> Result<(), String> {
     // A witness serves no API, so only its Raft port can be tried.
     if server.role == Role::Witness {
-        let address = server.address.split_once("://").map_or("", |(_, address)| address);
-        let connection = tokio::net::TcpStream::connect(address).await;
-        return connection.map(drop).map_err(|error| error.to_string());
+        let url = isopod_http::Url::parse(&server.address).map_err(|error| error.to_string())?;
+        let connection = isopod_http::connect(url.host(), url.port()).await;
+        return connection.map(drop).map_err(|error| chain(&error).to_string());
     }
 
     let config = Config { server: server.address.clone(), ..access.clone() };
@@ -229,8 +257,6 @@ async fn probe(server: &Server, access: &Config) -> Result<(), String> {
     match client.send(Method::GET, &format!("{PREFIX}{SERVER_NAME}"), &Value::Null).await {
         Ok(name) if name == server.name.as_str() => Ok(()),
         Ok(name) => Err(format!("the server {name} has its address")),
-        // Earlier releases lack the route.
-        Err(error) if error.is_not_found() => Ok(()),
         Err(error) => Err(chain(&error).to_string()),
     }
 }
@@ -238,4 +264,28 @@ async fn probe(server: &Server, access: &Config) -> Result<(), String> {
 /// Returns a member's name, or its ID if it has never started.
 pub(crate) fn member_name(member: &isopod_store::Member) -> String {
     if member.name.is_empty() { format!("{:x}", member.id) } else { member.name.clone() }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_silent_node_is_not_ready() {
+        for (taint, is_ready) in [("other", true), (core::Node::SILENT_TAINT, false)] {
+            let node = json!({"spec": {"taints": [{"key": taint}]},
+                "status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+            assert_eq!(Node::of(&node).ready, is_ready);
+        }
+    }
+
+    #[test]
+    fn a_lease_is_overdue_after_a_missed_renewal() {
+        let lease = json!({"spec": {"renewTime": "2026-01-01T00:00:00.250000Z"}});
+        let at = |second| Timestamp::parse(&format!("2026-01-01T00:00:{second}Z")).unwrap();
+        assert!(is_renewed(&lease, at(11)));
+        assert!(!is_renewed(&lease, at(15)));
+    }
 }

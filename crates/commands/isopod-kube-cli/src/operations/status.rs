@@ -49,7 +49,7 @@ async fn status(flags: &Parsed) -> Result<()> {
     let (is_json, client) = (wants_json(flags)?, connect(flags)?);
     let members = super::members(&client).await?;
     let (nodes, overview) = match members.has_quorum {
-        true => (Node::list(&client).await?, Overview::fetch(&client).await?),
+        true => (Node::list_among(&client, &members).await?, Overview::fetch(&client).await?),
         false => Default::default(),
     };
     let mut problems = members.problems();
