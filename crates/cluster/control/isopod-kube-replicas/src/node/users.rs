@@ -58,7 +58,7 @@ pub(super) fn kill_pods(device: &str) -> Result<()> {
 /// A process whose namespace cannot be read counts as in another, so that no writer is spared.
 fn has_own_mounts(process: &str) -> bool {
     let namespace = |process| fs::read_link(format!("/proc/{process}/ns/mnt")).ok();
-    namespace(process) != namespace("self")
+    namespace(process).is_none_or(|theirs| Some(theirs) != namespace("self"))
 }
 
 /// Reads a file of a process. The text is empty if the process has ended.
