@@ -21,6 +21,7 @@ use serde_json::json;
 use tokio::sync::Notify;
 
 pub use self::objects::storage_class;
+use crate::failover::excluded;
 use crate::group::{self, Groups, Record};
 use crate::report::{health, obstacle};
 use crate::{Error, Group, Result, decode, is_replicated};
@@ -149,13 +150,14 @@ impl Controller<'_> {
         // Every standby gets a time here. The next pass forgets it again unless it is degraded.
         let standby = (group.id().to_owned(), record.roles.standby.seat);
         let since = *self.degraded_since.entry(standby).or_insert_with(Instant::now);
-        let mut spares = self.candidates();
+        let pods = self.pods_of(group);
+        let mut spares = self.candidates(&pods);
         spares.retain(|node| record.roles.member(node).is_none());
         let report = record.reports.get(group.primary());
         let survey = Survey {
-            primary: self.health(group.primary()),
+            primary: self.health_for(group.primary(), &pods),
             is_primary_sound: report.is_some_and(|it| it.is_complete && it.problem.is_none()),
-            standby: self.health(group.standby()),
+            standby: self.health_for(group.standby(), &pods),
             spare: spares.first().map(String::as_str),
             are_pods_settled: self.are_pods_settled(group),
             degraded_for: since.elapsed(),
@@ -190,12 +192,26 @@ impl Controller<'_> {
         health(self.nodes.get(&Key::new("", node)).as_deref())
     }
 
-    /// Returns the nodes that can take a copy, those with the least replicated data first.
-    fn candidates(&self) -> Vec<String> {
+    /// A node on which the pods may not run counts as cordoned. So the volumes are not handed over to
+    /// it, and they leave it when the other node can run the pods.
+    fn health_for(&self, node: &str, pods: &[Arc<Pod>]) -> Health {
+        match self.health(node) {
+            Health::Open if !self.can_run(node, pods) => Health::Cordoned,
+            health => health,
+        }
+    }
+
+    fn can_run(&self, node: &str, pods: &[Arc<Pod>]) -> bool {
+        self.nodes.get(&Key::new("", node)).is_some_and(|node| excluded(&node, pods).is_none())
+    }
+
+    /// Returns the nodes that can take a copy: first those that can run the pods, and among them
+    /// those with the least replicated data. A copy elsewhere still keeps the data safe.
+    fn candidates(&self, pods: &[Arc<Pod>]) -> Vec<String> {
         let groups = self.readable_groups();
         let load = |node: &String| {
             let own = groups.iter().filter(|group| group.record.roles.member(node).is_some());
-            (own.map(Group::size_bytes).sum::<u64>(), node.clone())
+            (!self.can_run(node, pods), own.map(Group::size_bytes).sum::<u64>(), node.clone())
         };
         let nodes = self.nodes.list().into_iter().filter(|node| obstacle(node).is_none());
         let mut names = Vec::from_iter(nodes.map(|node| node.name().to_owned()));

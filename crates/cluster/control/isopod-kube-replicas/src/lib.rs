@@ -1,7 +1,6 @@
 //! Replicated volumes: the storage class `replicated`, on the kernel's DRBD.
 //!
 //! `isopod-replication` makes the decisions, and its DESIGN.md has the promises and the formats.
-//! The items are plumbing between isopod's crates, and no stable interface.
 //!
 //! ```no_run
 //! # async fn example(client: isopod_kube_client::Client) -> Result<(), isopod_kube_replicas::Error> {
@@ -12,6 +11,7 @@
 //! ```
 
 mod controller;
+mod failover;
 mod group;
 mod node;
 mod program;

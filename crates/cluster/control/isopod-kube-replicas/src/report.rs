@@ -112,7 +112,7 @@ impl Group {
         self.record.roles.state == State::Syncing
     }
 
-    /// Returns a sentence for each thing that is wrong.
+    /// Returns a sentence for each thing that is wrong in the record. [`Self::examine`] finds more.
     pub fn problems(&self) -> Vec<String> {
         let subject = format!("the volumes of {}", self.title());
         let [primary, standby] = [self.primary(), self.standby()];

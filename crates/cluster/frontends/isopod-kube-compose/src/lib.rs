@@ -268,7 +268,10 @@ impl<'a> Converter<'a> {
         self.add_image_volumes(&mut workload)?;
         self.keep_one_writer(&mut workload);
         if !workload.placement.constraints.is_empty() && self.project.is_replicated()? {
-            self.warn("deploy.placement", "does not steer the copies, and may block a failover");
+            self.warn(
+                "deploy.placement",
+                "must admit two nodes with DRBD, or there is no failover",
+            );
         }
 
         if let Some(node) = self.required_node() {

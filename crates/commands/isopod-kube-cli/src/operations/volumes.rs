@@ -49,18 +49,18 @@ pub(super) static PROMOTE: Action = Action {
 
 async fn list(flags: &Parsed) -> Result<()> {
     let is_json = wants_json(flags)?;
-    let groups = Group::list(&connect(flags)?).await?;
+    let groups = examine(&connect(flags)?).await?;
     if is_json {
-        let describe = |group: &Group| {
+        let describe = |(group, problems): &(Group, Vec<String>)| {
             json!({"name": group.title(), "copies": group.copies(), "primary": group.primary(),
                 "standby": group.standby(), "sizeBytes": group.size_bytes(), "port": group.port(),
-                "isCatchingUp": group.is_catching_up(), "problems": group.problems()})
+                "isCatchingUp": group.is_catching_up(), "problems": problems})
         };
         return Ok(print_json(&groups.iter().map(describe).collect::<serde_json::Value>())?);
     }
 
     let mut table = "GROUP\tCOPIES\tPRIMARY\tSTANDBY\tSIZE\tPORT\n".to_owned();
-    for group in &groups {
+    for (group, _) in &groups {
         let [title, primary, standby] =
             [&*group.title(), group.primary(), group.standby()].map(sanitize);
         let size = human_size(group.size_bytes());
@@ -71,7 +71,10 @@ async fn list(flags: &Parsed) -> Result<()> {
         );
     }
     stdout().write_all(align(&table).as_bytes())?;
-    groups.iter().flat_map(Group::problems).try_for_each(|it| say(&format!("Problem: {it}")))
+    groups
+        .iter()
+        .flat_map(|(_, problems)| problems)
+        .try_for_each(|it| say(&format!("Problem: {it}")))
 }
 
 async fn promote(flags: &Parsed) -> Result<()> {
@@ -91,10 +94,20 @@ async fn promote(flags: &Parsed) -> Result<()> {
     say(&format!("Recorded. `isopod cluster volumes list` says if {node} cannot use its copy."))
 }
 
+/// Returns each group with its problems.
+async fn examine(client: &Client) -> Result<Vec<(Group, Vec<String>)>, Error> {
+    let mut examined = Vec::new();
+    for group in Group::list(client).await? {
+        let problems = group.examine(client).await?;
+        examined.push((group, problems));
+    }
+    Ok(examined)
+}
+
 /// Returns the problems of all groups.
 pub(super) async fn problems(client: &Client) -> Result<Vec<String>> {
-    match Group::list(client).await {
-        Ok(groups) => Ok(groups.iter().flat_map(Group::problems).collect()),
+    match examine(client).await {
+        Ok(groups) => Ok(groups.into_iter().flat_map(|(_, problems)| problems).collect()),
         Err(Error::Api(error)) if error.code() == 403 => {
             // A user who sees no replicated claim has no reason to hear about the refusal.
             if !has_visible_claim(client).await? {

@@ -16,6 +16,7 @@ use serde_json::json;
 
 use super::objects::{self, volume_name};
 use super::{Controller, log};
+use crate::failover::users;
 use crate::group::{MAX_BYTES, PORTS, Record, VolumeState};
 use crate::{Error, Group, Result, check_nodes, decode, is_replicated};
 
@@ -71,7 +72,7 @@ impl Controller<'_> {
             return Err(Error::Refused(format!("a replicated volume does not support {field}")));
         }
 
-        let name = GROUP_LABELS.iter().find_map(|label| claim.label(label)).unwrap_or_default();
+        let name = group_name(claim);
         let existing = in_namespace.find(|group| group.record.name == name);
         let mut record = match existing {
             Some(group) => group.record.clone(),
@@ -100,7 +101,11 @@ impl Controller<'_> {
     /// Chooses the nodes and the port of a new group. The scheduler's choice becomes the primary.
     fn place(&self, claim: &PersistentVolumeClaim, name: &str, groups: &[Group]) -> Result<Record> {
         check_nodes(self.nodes.list().iter().map(Arc::as_ref))?;
-        let mut nodes = self.candidates();
+        let is_in_group = |other: &str| {
+            let other = self.claims.get(&Key::new(claim.namespace(), other));
+            other.is_some_and(|other| is_replicated(&*other) && group_name(&other) == name)
+        };
+        let mut nodes = self.candidates(&users(self.pods.list_in(claim.namespace()), is_in_group));
         // The selected node comes first, and the others keep their order.
         nodes.sort_by_key(|node| claim.annotation(SELECTED_NODE) != Some(node));
         let [primary, standby, ..] = &nodes[..] else {
@@ -228,6 +233,11 @@ impl Controller<'_> {
         let key = Key::new("", claim.spec.storage_class_name.as_deref().unwrap_or_default());
         Ok(decode(self.client.get(&Resource::STORAGE_CLASSES, &key).await?))
     }
+}
+
+/// Returns the name of a claim's group within its namespace, which may be empty.
+fn group_name(claim: &PersistentVolumeClaim) -> &str {
+    GROUP_LABELS.iter().find_map(|label| claim.label(label)).unwrap_or_default()
 }
 
 /// Fails with a group's problems if one of its members reports any.

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::Controller;
 use super::objects::PRIMARY;
+use crate::failover::users;
 use crate::group::{self, PRIMARY_LABEL_PREFIX};
 use crate::{Group, Result};
 
@@ -119,14 +120,12 @@ impl Controller<'_> {
     }
 
     /// Returns the pods that have not ended, and use a volume of the group.
-    fn pods_of(&self, group: &Group) -> Vec<Arc<Pod>> {
+    pub(super) fn pods_of(&self, group: &Group) -> Vec<Arc<Pod>> {
         let namespace = &group.record.namespace;
         let is_in_group = |name: &str| {
             let claim = self.claims.get(&Key::new(namespace, name));
             claim.is_some_and(|claim| group.has_volume(&claim.spec.volume_name))
         };
-        let mut pods = self.pods.list_in(namespace);
-        pods.retain(|pod| !pod.is_terminal() && pod.claims().any(|it| is_in_group(&it.name)));
-        pods
+        users(self.pods.list_in(namespace), is_in_group)
     }
 }
