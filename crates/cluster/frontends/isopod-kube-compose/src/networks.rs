@@ -202,8 +202,18 @@ impl Converter<'_> {
         };
         let address = address.filter(|address| !address.is_unspecified());
         if let Some(address) = address {
-            self.needs_local_node |= !self.is_global();
-            if self.target.local_node.is_none() {
+            let is_bound = !self.is_global() && self.target.local_node.is_some();
+            let follows_copies = is_bound && self.project.is_replicated()?;
+            // Every node has the loopback addresses.
+            if follows_copies && !address.is_loopback() {
+                let reason = format!(
+                    "only one machine has the address {address}, so the port could not follow a \
+                     second copy; publish it on 127.0.0.1, or without an address"
+                );
+                return Err(self.refusal(field, &reason));
+            }
+            self.needs_local_node |= is_bound && !follows_copies;
+            if follows_copies || self.target.local_node.is_none() {
                 let text = format!("opens only on {address} of the node that runs the pod");
                 self.warn(field, &text);
             }

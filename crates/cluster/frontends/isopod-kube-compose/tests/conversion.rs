@@ -580,3 +580,20 @@ fn volumes_from_follows_a_chain() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn only_a_port_on_loopback_follows_a_second_copy() {
+    let convert = |port: &str| {
+        let text = format!(
+            "{{x-isopod: {{copies: 2}}, services: {{a: {{image: i, ports: ['{port}']}}}}}}"
+        );
+        converted(&text, |target| target.local_node = Some("here".into()))
+    };
+    for port in ["127.0.0.1:5432:5432", "[::1]:5432:5432"] {
+        let warnings = convert(port).unwrap().warnings;
+        assert!(warnings.iter().any(|it| it.message.contains("node that runs the pod")), "{port}");
+    }
+
+    let error = convert("192.0.2.7:5432:5432").err().unwrap().to_string();
+    assert!(error.contains("ports") && error.contains("192.0.2.7"), "{error}");
+}
