@@ -66,13 +66,18 @@ impl Exchange {
     }
 
     /// Reads a request for an added route. Its body may hold credentials, so it is not audited.
-    async fn route_request(&mut self, user: User) -> Result<RouteRequest> {
+    async fn route_request(
+        &mut self,
+        user: User,
+        certificate: &ClientCertificate,
+    ) -> Result<RouteRequest> {
         Ok(RouteRequest {
             method: self.parts.method.clone(),
             path: self.info.path[ROUTES_PATH.len()..].to_owned(),
             query: self.parts.uri.query().unwrap_or_default().to_owned(),
             body: read(&mut self.body).await?,
             user,
+            certificate_expiry_s: certificate.subject().map(|subject| subject.not_after_s),
             peer: self.peer,
         })
     }
@@ -180,7 +185,7 @@ impl Pipeline {
             let _seat = self.flow_control.seat(&lane, &exchange.info).await?;
             return self
                 .added_routes
-                .respond(server, Some(routes), &exchange.route_request(user).await?)
+                .respond(server, Some(routes), &exchange.route_request(user, certificate).await?)
                 .await;
         }
 
@@ -194,7 +199,7 @@ impl Pipeline {
         if exchange.info.path.starts_with(ROUTES_PATH) {
             return self
                 .added_routes
-                .respond(server, None, &exchange.route_request(user).await?)
+                .respond(server, None, &exchange.route_request(user, certificate).await?)
                 .await;
         }
 

@@ -29,6 +29,8 @@ pub struct RouteRequest {
     pub body: Bytes,
     /// The caller.
     pub user: User,
+    /// The end of the validity of the connection's client certificate, in Unix seconds.
+    pub certificate_expiry_s: Option<i64>,
     /// The address that the connection came from.
     pub peer: IpAddr,
 }

@@ -135,7 +135,7 @@ pub(crate) struct Subject {
     /// The alternative names that are DNS names.
     pub(crate) dns_names: Vec<String>,
     pub(crate) not_before_s: i64,
-    not_after_s: i64,
+    pub(crate) not_after_s: i64,
 }
 
 impl Subject {

@@ -182,9 +182,17 @@ impl Enrollment {
         let authorities = self.authorities(server).await?;
         // Deleting a Node revokes its certificates. Later ones carry this mark to tell them apart.
         let mark = server.node_certificate_mark(&node.name);
-        let (proof, claimant) =
-            authenticate_node(server, request, &authorities, &node.name, proof, mark.as_deref())
-                .await?;
+        let lifetime = self.options.lifetime;
+        let (proof, claimant) = authenticate_node(
+            server,
+            request,
+            &authorities,
+            &node.name,
+            proof,
+            mark.as_deref(),
+            lifetime,
+        )
+        .await?;
         if !offer.follows_rotations {
             return Err(conflict("this machine runs isopod 0.1; upgrade it to 0.3 first"));
         }
@@ -193,7 +201,6 @@ impl Enrollment {
         let servers = server.server_urls().borrow().clone();
         let reserved = self.reserved_names(&servers);
         let names = nodes::kubelet_names(&node, request.peer, &reserved)?;
-        let lifetime = self.options.lifetime;
         let certificates = nodes::certify(&authorities, &node, names, mark, lifetime)?;
         nodes::claim(server.storage(), &node.name, &node.password, claimant).await?;
         tracing::info!(node = node.name, peer = %request.peer, "issued a node's certificates");
@@ -350,10 +357,15 @@ async fn authenticate_node(
     name: &str,
     proof: Option<String>,
     mark: Option<&str>,
+    lifetime: Duration,
 ) -> Result<(Option<String>, Claimant)> {
     // The caller's certificate may have been revoked while it held back the request's body.
     if request.user.node() == Some(name) && server.was_checked_in_epoch(&request.user, mark) {
-        return Ok((None, Claimant::Trusted));
+        // Certificates are backdated, so only their end tells when they were issued.
+        let claimant = request.certificate_expiry_s.map_or(Claimant::Trusted, |expiry_s| {
+            Claimant::Certified { issued_s: expiry_s.saturating_sub_unsigned(lifetime.as_secs()) }
+        });
+        return Ok((None, claimant));
     }
     if proof.is_none() && mark.is_some() {
         let message = "this machine has no valid certificate, because it expired or the \

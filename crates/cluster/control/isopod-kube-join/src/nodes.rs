@@ -25,10 +25,26 @@ const NETWORK_GROUP: &str = "system:isopod-network";
 pub(crate) enum Claimant {
     /// It has only a token.
     Newcomer,
-    /// It has the node's certificate or the server's token, so a Node without a password is its own.
+    /// It has the server's token, so a Node without a password is its own.
     Trusted,
+    /// It has the node's certificate, which was issued at this time.
+    Certified { issued_s: i64 },
     /// It is this server.
     Owner,
+}
+
+impl Claimant {
+    /// Returns whether it may take a name that another password has had since `claimed_s`, if any.
+    fn is_entitled(self, claimed_s: Option<i64>) -> bool {
+        match self {
+            Self::Owner => true,
+            Self::Trusted => claimed_s.is_none(),
+            // A restored snapshot can bring back the password of the machine's predecessor. The
+            // holder of an older certificate has lost the name, and must not take it back.
+            Self::Certified { issued_s } => claimed_s.is_none_or(|time_s| time_s < issued_s),
+            Self::Newcomer => false,
+        }
+    }
 }
 
 pub(crate) fn check_name(name: &str) -> Result<(), ApiError> {
@@ -67,13 +83,9 @@ pub(crate) async fn claim(
             return Ok(());
         }
 
-        let is_entitled = match claimant {
-            Claimant::Owner => true,
-            Claimant::Trusted => stored.is_none(),
-            Claimant::Newcomer => false,
-        };
-        if !is_entitled {
-            check_free(name, has_node, stored.as_ref().map(|stored| stored.written_s))?;
+        let claimed_s = stored.as_ref().map(|stored| stored.written_s);
+        if !claimant.is_entitled(claimed_s) {
+            check_free(name, has_node, claimed_s)?;
         }
 
         let write = Write::new(&key, stored.map_or(0, |stored| stored.revision), WRITER);
@@ -198,6 +210,15 @@ mod tests {
             ("a", "127.0.0.1", "192.0.2.7", "refused"),
         ] {
             assert_eq!(names(name, address, peer), expected, "{name} {address}");
+        }
+    }
+
+    #[test]
+    fn only_a_later_certificate_replaces_a_password() {
+        let certified = |issued_s| Claimant::Certified { issued_s };
+        assert!(certified(101).is_entitled(Some(100)) && certified(99).is_entitled(None));
+        for claimant in [certified(100), certified(99), Claimant::Trusted, Claimant::Newcomer] {
+            assert!(!claimant.is_entitled(Some(100)));
         }
     }
 }
