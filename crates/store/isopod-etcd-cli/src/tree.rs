@@ -92,6 +92,7 @@ const GET: &[Flag] = &[
     Flag::switch("keys-only", "Get only the keys"),
     Flag::switch("count-only", "Get only the count"),
     Flag::switch("print-value-only", "omit the keys from \"simple\" output"),
+    Flag::switch("stream", "Get the keys in pieces, which spares the server's memory"),
 ];
 
 #[rustfmt::skip]
@@ -295,7 +296,11 @@ pub(crate) static KV: Program = Program {
     commands: KV_COMMANDS,
 };
 
-const ADMIN_FLAGS: &[Flag] = &[OUTPUT, HEX];
+const ADMIN_FLAGS: &[Flag] = &[
+    OUTPUT,
+    HEX,
+    Flag::new(Kind::Duration, "timeout", "10s", "no effect: no command waits for a file's lock"),
+];
 const DATA_DIR: &[Flag] =
     &[Flag::text("data-dir", "data directory to defragment; no server may be using it (required)")];
 

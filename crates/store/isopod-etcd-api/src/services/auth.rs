@@ -25,10 +25,10 @@ pub(crate) async fn disable(
     Ok(AuthDisableResponse { header: Some(call.header(done.revision)) })
 }
 
+/// As from etcd 3.7, anybody may ask, so that a client can find out whether it must log in.
 pub(crate) async fn status(call: Call, _: AuthStatusRequest) -> Result<AuthStatusResponse, Status> {
-    call.require_admin()?;
     let (enabled, auth_revision) =
-        call.read(|state, _| Ok((state.auth().is_enabled(), state.auth().revision())))?;
+        call.api.store.with_state(|state| (state.auth().is_enabled(), state.auth().revision()));
     Ok(AuthStatusResponse { header: Some(call.header_now()), enabled, auth_revision })
 }
 

@@ -4,6 +4,7 @@
 #![allow(clippy::print_stderr, reason = "what a test went through is for whoever reads its output")]
 
 mod apart;
+mod auth_status;
 mod cluster;
 mod range_stream;
 mod set_ups;

@@ -8,6 +8,7 @@ use isopod_etcd_client::proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
     RangeRequest, RangeResponse,
 };
+use isopod_etcd_client::{Client, Error};
 
 use super::{past, range};
 use crate::context::Context;
@@ -28,7 +29,10 @@ pub(crate) async fn get(context: &Context) -> Result<(), Failure> {
         request.revision =
             past::revision_at(context, &client, context.flags.text("at-time")).await?;
     }
-    let response = past::read(context, &client, &request).await?;
+    let response = match context.flags.is_on("stream") {
+        true => context.call(|| read_in_pieces(&client, &request)).await?,
+        false => past::read(context, &client, &request).await?,
+    };
     let mut output = context.output;
     if request.count_only && output.format != Format::Fields {
         return Err(Failure::arguments("--count-only is only for `--write-out=fields`"));
@@ -38,6 +42,18 @@ pub(crate) async fn get(context: &Context) -> Result<(), Failure> {
         return Err(Failure::arguments("print-value-only is only for `--write-out=simple`"));
     }
     show_range(output, &response)
+}
+
+/// Joins the pieces of a `RangeStream`. The last one has the header and the count.
+async fn read_in_pieces(client: &Client, request: &RangeRequest) -> Result<RangeResponse, Error> {
+    let mut stream = client.range_stream(request.clone()).await?;
+    let mut whole = RangeResponse::default();
+    while let Some(answer) = stream.message().await? {
+        let piece = answer.range_response.unwrap_or_default();
+        whole.kvs.extend(piece.kvs);
+        whole = RangeResponse { kvs: whole.kvs, ..piece };
+    }
+    Ok(whole)
 }
 
 pub(crate) fn show_range(output: Output, response: &RangeResponse) -> Result<(), Failure> {
