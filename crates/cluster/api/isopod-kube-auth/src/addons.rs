@@ -12,6 +12,13 @@ pub const INGRESS_LABEL: &str = "node-restriction.kubernetes.io/ingress";
 /// The namespace of automatic certificates and pending challenges.
 pub const CERTIFICATES_NAMESPACE: &str = "isopod-certificates";
 
+/// The annotation of the Service `kube-system/traefik` that holds the controller's settings as JSON.
+pub const INGRESS_SETTINGS_ANNOTATION: &str = "isopod.io/ingress-settings-v1";
+/// The controller of ingress-nginx's IngressClasses.
+pub const NGINX_CONTROLLER: &str = "k8s.io/ingress-nginx";
+/// The class by which an annotation asks for ingress-nginx.
+pub const NGINX_CLASS: &str = "nginx";
+
 impl User {
     /// Returns the node's name, if these are the add-ons of a node.
     pub fn addons_node(&self) -> Option<&str> {
@@ -73,15 +80,28 @@ pub fn reads_ingress_secret(cluster: &dyn Cluster, node: &str, action: &Attribut
     }
     let controller = IngressClass(&builtin).spec().controller();
     let is_served = |ingress: Ingress<'_>| match ingress.spec().class() {
-        Some(class) => (cluster.get("IngressClass", "", class))
-            .is_some_and(|class| IngressClass(&class).spec().controller() == controller),
-        None => ["", CLASS].contains(&annotation(ingress, "kubernetes.io/ingress.class")),
+        Some(class) => cluster.get("IngressClass", "", class).is_some_and(|class| {
+            let own = IngressClass(&class).spec().controller();
+            own == controller || own == NGINX_CONTROLLER && serves_nginx(cluster)
+        }),
+        None => match annotation(ingress, "kubernetes.io/ingress.class") {
+            NGINX_CLASS => serves_nginx(cluster),
+            class => ["", CLASS].contains(&class),
+        },
     };
     let stored = cluster.get("Secret", namespace, name);
     let secret = stored.as_ref().map(|secret| Secret(secret));
     let ingresses = cluster.list("Ingress", namespace);
     let mut ingresses = ingresses.iter().map(|ingress| Ingress(ingress));
     ingresses.any(|ingress| needs(ingress, namespace, name, secret) && is_served(ingress))
+}
+
+/// Returns whether the administrator has given the add-on ingress-nginx's Ingresses too.
+fn serves_nginx(cluster: &dyn Cluster) -> bool {
+    let Some(service) = cluster.get("Service", "kube-system", CLASS) else { return false };
+    let text = Object(&service).metadata().annotations().get(INGRESS_SETTINGS_ANNOTATION);
+    let settings = serde_json::from_str::<Value>(text.unwrap_or_default());
+    settings.is_ok_and(|settings| settings["servesNginx"] == true)
 }
 
 /// Returns whether an Ingress needs a Secret. Its keys must fit the use, or whoever writes
@@ -175,5 +195,19 @@ mod tests {
             }
             assert!(!reads(&cluster(labels), "a", "kube-system", "isopod-certificate-issuer"));
         }
+    }
+
+    #[test]
+    fn the_keys_of_ingress_nginx_are_read_only_once_its_ingresses_are_served() {
+        let mut objects = cluster([None, None]);
+        objects[3]["spec"]["ingressClassName"] = "edge".into();
+        objects.push(json!({"kind": "IngressClass", "metadata": {"name": "edge"},
+            "spec": {"controller": NGINX_CONTROLLER}}));
+        assert!(!reads(&objects, "a", "shop", "tls"));
+
+        let annotations = json!({INGRESS_SETTINGS_ANNOTATION: r#"{"servesNginx": true}"#});
+        objects.push(json!({"kind": "Service",
+            "metadata": {"namespace": "kube-system", "name": CLASS, "annotations": annotations}}));
+        assert!(reads(&objects, "a", "shop", "tls"));
     }
 }

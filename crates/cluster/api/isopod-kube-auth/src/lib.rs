@@ -32,9 +32,9 @@ use serde_json::Value;
 
 use crate::views::{NodeBound, Object};
 
-pub use addons::reads_ingress_secret;
 pub use addons::{
-    CERTIFICATES_NAMESPACE, INGRESS_LABEL, serves_ingresses, serves_ingresses_by_label,
+    CERTIFICATES_NAMESPACE, INGRESS_LABEL, INGRESS_SETTINGS_ANNOTATION, NGINX_CLASS,
+    NGINX_CONTROLLER, reads_ingress_secret, serves_ingresses, serves_ingresses_by_label,
 };
 pub use audit::{AuditDecision, AuditLevel, AuditPolicy, AuditPolicyError, AuditStage};
 pub use bootstrap_token::bootstrap_user;

@@ -22,6 +22,11 @@ pub trait Cluster {
     /// Returns a Secret.
     fn secret(&self, key: &Key) -> Option<Arc<Secret>>;
 
+    /// Returns whether an Ingress has a class of ingress-nginx, and so gets that controller's defaults.
+    fn is_for_nginx(&self, _ingress: &Ingress) -> bool {
+        false
+    }
+
     /// Returns Traefik's `Middleware` objects.
     fn middlewares(&self) -> Vec<Arc<TraefikMiddleware>> {
         Vec::new()

@@ -1,5 +1,6 @@
 //! From Ingresses to the proxy's configuration. It does no IO.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -22,6 +23,8 @@ const METACHARACTERS: [char; 11] = ['(', ')', '[', '\\', '.', '*', '?', '+', '{'
 /// The quantifiers that can make the character before them optional.
 const OPTIONAL_QUANTIFIERS: [char; 3] = ['*', '?', '{'];
 const HIGHEST_PRIORITY: i64 = i64::MAX;
+/// The paths that ingress-nginx never redirects by default, so that cert-manager's solvers work.
+const ACME_CHALLENGES: &str = "/.well-known/acme-challenge";
 
 /// A fault in an Ingress, to be reported as an Event.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,10 +53,14 @@ impl Routes {
         let mut ingresses = Vec::from_iter(ingresses);
         ingresses.sort_by_key(|ingress| ingress.created());
 
+        // In nginx, all Ingresses of a host share one server block, and so its certificate.
+        let for_nginx = ingresses.iter().filter(|ingress| cluster.is_for_nginx(ingress));
+        let tls_hosts = BTreeSet::from_iter(for_nginx.flat_map(|ingress| tls_hosts(ingress)));
+
         let mut routes = Self::default();
         for ingress in ingresses {
             let spec = Spec::of(ingress);
-            match routes.routes_of(ingress, &spec, cluster) {
+            match routes.routes_of(ingress, &spec, &tls_hosts, cluster) {
                 Ok(own) => routes.config.routes.extend(own),
                 Err(fault) => routes.refuse(ingress, &spec, &fault),
             }
@@ -105,6 +112,7 @@ impl Routes {
         &mut self,
         ingress: &Ingress,
         spec: &Spec<'_>,
+        tls_hosts: &BTreeSet<String>,
         cluster: &dyn Cluster,
     ) -> Result<Vec<Route>, Fault> {
         let settings = annotations::of_ingress(ingress, cluster)?;
@@ -130,7 +138,12 @@ impl Routes {
             route.protocol = settings.protocol.unwrap_or(route.protocol);
             route.sticky = settings.sticky.clone().or(service.sticky);
 
-            route.middlewares.extend(settings.redirect.clone());
+            let redirects = settings.redirects_tls_hosts
+                && covers(tls_hosts, path.host)
+                && !path.text.starts_with(ACME_CHALLENGES);
+            route
+                .middlewares
+                .extend(settings.redirect.clone().or(redirects.then_some(annotations::TO_HTTPS)));
             settings.options.apply(&mut route, HTTPS_PORT);
             route.set_authenticator_endpoints(authenticators.as_deref().unwrap_or_default());
             route.middlewares.extend(settings.middlewares.iter().cloned());
@@ -285,6 +298,22 @@ impl Routes {
             }
         }
     }
+}
+
+/// Returns the hosts under an Ingress's `tls`. An entry without any stands for those of its rules.
+fn tls_hosts(ingress: &Ingress) -> Vec<String> {
+    let Spec { paths, certificates, ignored: _ } = Spec::of(ingress);
+    let mut hosts = Vec::from_iter(ingress.spec.tls.iter().flat_map(|tls| tls.hosts.clone()));
+    if certificates.iter().any(|certificate| certificate.hosts.is_empty()) {
+        hosts.extend(paths.iter().map(|path| path.host.to_owned()));
+    }
+    hosts
+}
+
+/// Returns whether a host is listed, by itself or by a wildcard.
+fn covers(hosts: &BTreeSet<String>, host: &str) -> bool {
+    let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}"));
+    hosts.contains(host) || wildcard.is_some_and(|wildcard| hosts.contains(&wildcard))
 }
 
 fn path_match(path: &Path<'_>, has_patterns: bool, is_exact: bool) -> Result<PathMatch, Fault> {

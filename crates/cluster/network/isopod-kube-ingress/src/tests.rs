@@ -22,6 +22,10 @@ fn typed<T: Json>(json: Value) -> Arc<T> {
 struct Shop;
 
 impl Cluster for Shop {
+    fn is_for_nginx(&self, ingress: &Ingress) -> bool {
+        ingress.metadata.namespace == "nginx"
+    }
+
     fn service(&self, key: &Key) -> Option<(Arc<Service>, Vec<Arc<EndpointSlice>>)> {
         // A Service is shared with the namespace that has its name.
         let annotations = json!({"proxy.isopod.io/share-with": format!("x, {}", key.name)});
@@ -373,5 +377,34 @@ fn each_part_of_a_spec_is_served_or_reported() {
         let reported = String::from_iter(routes.problems.iter().map(|it| it.message.as_str()));
         assert!(reported.contains(message), "{reported}");
         assert_eq!(reported.is_empty(), message.is_empty(), "{reported}");
+    }
+}
+
+#[test]
+fn ingresses_for_nginx_get_its_defaults() {
+    let with_tls = |namespace, host| {
+        let mut other = Arc::unwrap_or_clone(ingress(namespace, "/other", ""));
+        other
+            .spec
+            .tls
+            .push(Json::from_json(&json!({"hosts": [host], "secretName": "tls"})).unwrap());
+        Arc::new(other)
+    };
+    for (namespace, tls_host, path, annotations, expected) in [
+        ("nginx", "shop.test", "/", "", "RedirectToHttps BodyLimit"),
+        ("nginx", "*.test", "/", "", "RedirectToHttps BodyLimit"),
+        ("nginx", "blog.test", "/", "", "BodyLimit"),
+        ("nginx", "shop.test", "/", "nginx/ssl-redirect=false nginx/proxy-body-size=0", ""),
+        ("nginx", "shop.test", "/.well-known/acme-challenge/a", "", "BodyLimit"),
+        ("nginx", "shop.test", "/", "nginx/auth-url=http://sso", "Refuse"),
+        ("shop", "shop.test", "/", "", ""),
+    ] {
+        let routes = build(&[ingress(namespace, path, annotations), with_tls(namespace, tls_host)]);
+        let steps = routes.into_config().routes.remove(0).middlewares;
+        let name = |step| {
+            String::from_iter(format!("{step:?}").chars().take_while(char::is_ascii_alphabetic))
+        };
+        let names = Vec::from_iter(steps.iter().map(name));
+        assert_eq!(names.join(" "), expected, "{namespace} {tls_host} {path} {annotations}");
     }
 }

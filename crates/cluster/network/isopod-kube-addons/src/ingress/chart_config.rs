@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use isopod_kube_auth::{NGINX_CLASS, NGINX_CONTROLLER};
 use isopod_kube_ingress::Problem;
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Key, message};
@@ -76,6 +77,8 @@ pub(super) struct Settings {
     /// The status with which all plain HTTP is sent to HTTPS.
     redirect_status: Option<u16>,
     logs_requests: bool,
+    /// Whether ingress-nginx's Ingresses are served too. The authorizer of nodes reads this as well.
+    pub(super) serves_nginx: bool,
     /// The peers whose `X-Forwarded-*` headers are believed.
     trusted_proxies: Vec<Subnet>,
     /// The peers that may name the client with the PROXY protocol.
@@ -117,6 +120,7 @@ impl HelmChartConfig {
         let mut settings = Settings {
             redirect_status: values.take_redirect(),
             logs_requests: access_log.contains(&Some(true)),
+            serves_nginx: values.take_nginx_provider(),
             trusted_proxies: values.take_trusted("forwardedHeaders"),
             proxy_protocol: values.take_trusted("proxyProtocol"),
             ..Settings::default()
@@ -259,6 +263,29 @@ impl Values {
         trusted
     }
 
+    /// Returns whether Traefik's provider for ingress-nginx is on. With an option that may choose
+    /// among its Ingresses or guard them, it stays off, and all its values are reported.
+    fn take_nginx_provider(&mut self) -> bool {
+        let mut switches = Vec::new();
+        for (path, value) in &self.0 {
+            // The chart's versions differ in the case of the name.
+            let lowercase = path.trim_start_matches('-').to_ascii_lowercase();
+            let Some(option) = lowercase.strip_prefix("providers.kubernetesingressnginx") else {
+                continue;
+            };
+            match option {
+                "" | ".enabled" if switch(value) == Some(true) => switches.push(path.clone()),
+                _ if is_harmless_nginx_option(option, value) => {}
+                _ => return false,
+            }
+        }
+
+        for path in &switches {
+            self.0.remove(path);
+        }
+        !switches.is_empty()
+    }
+
     /// Returns the status of a redirect from the entry point `web` to `websecure`.
     fn take_redirect(&mut self) -> Option<u16> {
         let is_https = |to: &Value| matches!(to.as_str()?, "websecure" | ":443").then_some(());
@@ -275,6 +302,19 @@ impl Values {
             }
         }
         status
+    }
+}
+
+/// Returns whether an option of that provider, such as `.ingressclass`, restricts nothing.
+fn is_harmless_nginx_option(option: &str, value: &Value) -> bool {
+    const TUNING: [&str; 5] = ["buffer", "publish", "throttle", "timeout", "upstream"];
+
+    match option {
+        "" | ".enabled" => false,
+        ".controllerclass" => value == NGINX_CONTROLLER,
+        ".ingressclass" => value == NGINX_CLASS,
+        _ if value == "" || switch(value) == Some(false) => true,
+        _ => TUNING.iter().any(|word| option.contains(word)),
     }
 }
 
@@ -409,5 +449,31 @@ mod tests {
             assert_eq!(reading.settings.logs_requests, content.contains("access"));
         }
         assert!(read("ports: [").is_err() && read("text").is_err());
+    }
+
+    #[test]
+    fn ingress_nginx_is_served_only_without_an_unknown_restriction() {
+        for (options, is_served) in [
+            ("enabled: true", true),
+            ("enabled: true, ingressClass: nginx, watchNamespace: '', proxyReadTimeout: 9", true),
+            ("enabled: false", false),
+            ("ingressClass: nginx", false),
+            ("enabled: true, watchNamespace: shop", false),
+            ("enabled: true, globalAuthURL: 'http://sso'", false),
+            ("enabled: true, controllerClass: example.com/internal", false),
+        ] {
+            let content = format!("providers: {{kubernetesIngressNGINX: {{{options}}}}}");
+            let Reading { settings, ignored } = read(&content).unwrap();
+            assert_eq!(
+                settings,
+                Settings { serves_nginx: is_served, ..Settings::default() },
+                "{options}"
+            );
+            assert!(is_served || !ignored.is_empty(), "{options}");
+        }
+
+        let settings =
+            read("additionalArguments: [--providers.kubernetesIngressNGINX]").unwrap().settings;
+        assert_eq!(serde_json::json!(settings)["servesNginx"], true);
     }
 }

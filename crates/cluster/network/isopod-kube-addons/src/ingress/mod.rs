@@ -99,12 +99,6 @@ pub(crate) async fn run(
     placement::report_ignored_fields(&context);
     let on_node = queue.clone();
     context.on_node_change(move || on_node.add(()));
-    let on_settings = queue.clone();
-    context.informers.services().on_change(move |change| {
-        if change.object().key() == service::key() {
-            on_settings.add(());
-        }
-    });
     let sources = Sources::start(&context, &queue).await;
     // No request may pass before the NetworkPolicies are known.
     policies.wait_for(Option::is_some).await.map_err(|_| Error::PoliciesUnknown)?;

@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 
-use isopod_kube_auth::{INGRESS_LABEL, serves_ingresses_by_label};
+use isopod_kube_auth::{
+    INGRESS_LABEL, INGRESS_SETTINGS_ANNOTATION, NGINX_CLASS, NGINX_CONTROLLER,
+    serves_ingresses_by_label,
+};
 use isopod_kube_client::{Key, TypedChange};
 use isopod_kube_network::{NodeView, unknown_fields};
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::networking::{Ingress, IngressClass, IngressClassSpec};
 use isopod_kube_types::{Kind, Meta};
 
+use super::service;
 use crate::context::Context;
 
 const CLASS: &str = "traefik";
@@ -22,17 +26,40 @@ pub(crate) fn class() -> IngressClass {
     IngressClass { metadata, spec, ..IngressClass::default() }
 }
 
-/// Returns the Ingresses of our classes, and those without a class.
+/// Returns the Ingresses of our classes, those without a class, and on request ingress-nginx's.
 pub(crate) fn served(context: &Context) -> Vec<Arc<Ingress>> {
-    let classes = context.informers.ingress_classes();
+    let serves_nginx = service::settings(context).serves_nginx;
     let mut ingresses = context.informers.ingresses().list();
-    ingresses.retain(|ingress| match &ingress.spec.ingress_class_name {
-        Some(name) => {
-            classes.get(&Key::new("", name)).is_some_and(|it| it.spec.controller == CONTROLLER)
-        }
-        None => ingress.annotation(CLASS_ANNOTATION).is_none_or(|class| class == CLASS),
+    ingresses.retain(|ingress| match controller_of(context, ingress) {
+        Controller::Traefik => true,
+        Controller::Nginx => serves_nginx,
+        Controller::Other => false,
     });
     ingresses
+}
+
+/// The controller that an Ingress was written for.
+#[derive(PartialEq, Eq)]
+pub(super) enum Controller {
+    Traefik,
+    Nginx,
+    Other,
+}
+
+pub(super) fn controller_of(context: &Context, ingress: &Ingress) -> Controller {
+    let Some(name) = &ingress.spec.ingress_class_name else {
+        return match ingress.annotation(CLASS_ANNOTATION) {
+            None | Some(CLASS) => Controller::Traefik,
+            Some(NGINX_CLASS) => Controller::Nginx,
+            Some(_) => Controller::Other,
+        };
+    };
+    let class = context.informers.ingress_classes().get(&Key::new("", name));
+    match class.as_ref().map(|class| class.spec.controller.as_str()) {
+        Some(CONTROLLER) => Controller::Traefik,
+        Some(NGINX_CONTROLLER) => Controller::Nginx,
+        _ => Controller::Other,
+    }
 }
 
 pub(crate) fn serves_here(context: &Context) -> bool {
@@ -49,7 +76,8 @@ pub(crate) fn serving_nodes(context: &Context) -> Vec<Arc<NodeView>> {
     nodes.iter().filter(is_serving).cloned().collect()
 }
 
-/// Calls `changed` when an Ingress, a class or a node's label changes, and waits for their lists.
+/// Calls `changed` when an Ingress, a class, the settings or a node's label changes, and waits for
+/// their lists.
 ///
 /// An Ingress's status does not count. Each node writes it, and a call costs a pass over all Ingresses.
 pub(crate) async fn on_placement_change(
@@ -65,6 +93,14 @@ pub(crate) async fn on_placement_change(
     });
     let on_class = changed.clone();
     informers.ingress_classes().on_change(move |_| on_class());
+    let on_settings = changed.clone();
+    informers.services().on_change(move |change| {
+        let [old, new] = [&change.old, &change.new]
+            .map(|service| service.as_ref()?.annotation(INGRESS_SETTINGS_ANNOTATION));
+        if old != new && change.object().key() == service::key() {
+            on_settings();
+        }
+    });
     informers.nodes().on_change(move |change| {
         let [old, new] = [&change.old, &change.new].map(|node| label(node.as_ref()?));
         if old != new {
@@ -74,6 +110,7 @@ pub(crate) async fn on_placement_change(
 
     informers.ingresses().synced().await;
     informers.ingress_classes().synced().await;
+    informers.services().synced().await;
     informers.nodes().synced().await;
 }
 

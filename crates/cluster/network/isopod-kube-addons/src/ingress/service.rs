@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_base::Backoff;
-use isopod_kube_auth::INGRESS_LABEL;
+use isopod_kube_auth::{INGRESS_LABEL, INGRESS_SETTINGS_ANNOTATION};
 use isopod_kube_client::{Client, Key, Patch, Query, Resource, TypedInformer, WorkQueue};
 use isopod_kube_network::{Node, NodeView};
 use isopod_kube_types::core::{
@@ -26,7 +26,6 @@ use crate::informers::decode;
 
 const CHART_CONFIGS: Resource =
     Resource::fixed("helm.cattle.io/v1", "HelmChartConfig", "helmchartconfigs", true);
-const SETTINGS_ANNOTATION: &str = "isopod.io/ingress-settings-v1";
 /// Keeps load balancers away from the Service. The proxy has the nodes' ports itself.
 const BALANCER_CLASS: &str = "isopod.io/ingress";
 const PORTS: [(&str, u16); 2] = [("web", HTTP_PORT), ("websecure", HTTPS_PORT)];
@@ -41,9 +40,12 @@ pub(super) fn key() -> Key {
 /// Returns the settings that a server has published.
 pub(super) fn settings(context: &Context) -> Settings {
     let service = context.informers.services().get(&key());
-    let text = service.as_ref().and_then(|service| service.annotation(SETTINGS_ANNOTATION));
+    let text = service.as_ref().and_then(|service| service.annotation(INGRESS_SETTINGS_ANNOTATION));
     serde_json::from_str(text.unwrap_or("{}")).unwrap_or_else(|error| {
-        tracing::warn!("cannot read the annotation {SETTINGS_ANNOTATION} of {}: {error}", key());
+        tracing::warn!(
+            "cannot read the annotation {INGRESS_SETTINGS_ANNOTATION} of {}: {error}",
+            key()
+        );
         Settings::closed("the settings")
     })
 }
@@ -229,8 +231,8 @@ async fn annotate(context: &Context, client: &Client, settings: &Settings) -> Re
     let mut updated = Service::clone(&service);
     let annotations = &mut updated.metadata.annotations;
     match serde_json::to_string(settings).ok().filter(|_| *settings != Settings::default()) {
-        Some(text) => annotations.insert(SETTINGS_ANNOTATION, text),
-        None => drop(annotations.remove(SETTINGS_ANNOTATION)),
+        Some(text) => annotations.insert(INGRESS_SETTINGS_ANNOTATION, text),
+        None => drop(annotations.remove(INGRESS_SETTINGS_ANNOTATION)),
     }
 
     if let Some(patch) = merge_patch(&*service, &updated) {

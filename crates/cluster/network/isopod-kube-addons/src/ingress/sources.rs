@@ -20,6 +20,7 @@ use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Kind, Meta};
 use isopod_proxy::Config;
 
+use super::placement::{Controller, controller_of};
 use crate::certificates::secrets;
 use crate::context::Context;
 use crate::informers::{decode, slices_of};
@@ -196,6 +197,10 @@ impl View<'_> {
 }
 
 impl Cluster for View<'_> {
+    fn is_for_nginx(&self, ingress: &Ingress) -> bool {
+        controller_of(&self.sources.context, ingress) == Controller::Nginx
+    }
+
     fn service(&self, key: &Key) -> Option<(Arc<Service>, Vec<Arc<EndpointSlice>>)> {
         let informers = &self.sources.context.informers;
         Some((informers.services().get(key)?, slices_of(informers.slices(), key)))

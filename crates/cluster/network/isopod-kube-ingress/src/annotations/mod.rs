@@ -14,6 +14,7 @@ use isopod_kube_types::{Key, Meta};
 use isopod_proxy::settings::{self, MiddlewareError, RouteOptions};
 use isopod_proxy::{Middleware, Protocol, SettingError, StickyCookie};
 
+pub(crate) use self::nginx::TO_HTTPS;
 use crate::{Cluster, middlewares};
 
 const OWN: &str = "proxy.isopod.io/";
@@ -77,6 +78,8 @@ pub(crate) struct Settings {
     pub(crate) refuses_https: bool,
     /// The redirect of ingress-nginx, which precedes everything else.
     pub(crate) redirect: Option<Middleware>,
+    /// Whether the hosts that have TLS get that redirect, as by ingress-nginx's default.
+    pub(crate) redirects_tls_hosts: bool,
     pub(crate) options: RouteOptions,
     pub(crate) middlewares: Vec<Middleware>,
     pub(crate) rewrite_target: Option<String>,

@@ -7,6 +7,11 @@ use isopod_proxy::{Middleware, SettingError, StickyCookie, User};
 use super::{Annotations, Fault, NGINX, Settings, auth_secret};
 use crate::{Cluster, secret_text};
 
+/// The redirect of `ssl-redirect`.
+pub(crate) const TO_HTTPS: Middleware = Middleware::RedirectToHttps { status: 308, port: 443 };
+/// ingress-nginx's default for `proxy-body-size`.
+const DEFAULT_BODY_SIZE: &str = "1m";
+
 /// The starts of the names that restrict nothing. Some only adjust a guard such as `auth-url`, which
 /// closes the Ingress by itself.
 const HARMLESS: [&str; 67] = [
@@ -115,10 +120,18 @@ pub(super) fn read(
     settings: &mut Settings,
 ) -> Result<(), Fault> {
     let has_tls = !ingress.spec.tls.is_empty() || settings.options.has_automatic_tls;
-    let redirects = annotations.take(NGINX, "ssl-redirect", switch)? == Some(true) && has_tls;
+    let is_for_nginx = cluster.is_for_nginx(ingress);
+    let ssl_redirect = annotations.take(NGINX, "ssl-redirect", switch)?;
+    let redirects = ssl_redirect == Some(true) && has_tls;
     if annotations.take(NGINX, "force-ssl-redirect", switch)? == Some(true) || redirects {
-        settings.redirect = Some(Middleware::RedirectToHttps { status: 308, port: 443 });
+        settings.redirect = Some(TO_HTTPS);
     }
+    settings.redirects_tls_hosts = is_for_nginx && ssl_redirect != Some(false);
+
+    let body_size = match annotations.take(NGINX, "proxy-body-size", body_limit)? {
+        None if is_for_nginx => body_limit(DEFAULT_BODY_SIZE).expect("the default is valid"),
+        given => given.flatten(),
+    };
 
     // nginx returns a redirect before it checks access.
     let steps = [
@@ -127,7 +140,7 @@ pub(super) fn read(
         annotations.take(NGINX, "allowlist-source-range", ranges)?.map(Middleware::Allow),
         annotations.take(NGINX, "whitelist-source-range", ranges)?.map(Middleware::Allow),
         basic_auth(annotations, ingress, cluster)?,
-        annotations.take(NGINX, "proxy-body-size", body_limit)?.flatten(),
+        body_size,
         annotations.take_tuning(NGINX, "x-forwarded-prefix", settings, forwarded_prefix),
     ];
     settings.middlewares.extend(steps.into_iter().flatten());
