@@ -140,9 +140,11 @@ impl AccessFlags {
 
     /// Returns the settings that are stricter than the defaults.
     pub(crate) fn hardening(&self) -> Result<Hardening> {
-        let mut hardening = Hardening::default();
-        hardening.refuses_anonymous = self.switch(ANONYMOUS)? == Some(false);
-        hardening.keeps_token_expiration = self.switch(EXTEND_TOKENS)? == Some(false);
+        let mut hardening = Hardening {
+            refuses_anonymous: self.switch(ANONYMOUS)? == Some(false),
+            keeps_token_expiration: self.switch(EXTEND_TOKENS)? == Some(false),
+            ..Hardening::default()
+        };
 
         let name = "service-account-max-token-expiration";
         let longest = self.get(name).map(isopod_base::units::parse_duration).transpose();
@@ -258,7 +260,7 @@ impl AccessFlags {
             return Ok(None);
         };
         let read_policy = || {
-            let policy = isopod_yaml::from_str(&std::fs::read_to_string(policy_file)?)?;
+            let policy = isopod_yaml::from_str(&isopod_base::text::read(policy_file)?)?;
             anyhow::Ok(AuditPolicy::parse(policy)?)
         };
         let policy =
@@ -306,7 +308,7 @@ impl AccessFlags {
 
     fn certificates(&self, name: &str) -> Result<Option<String>> {
         let Some(path) = self.get(name) else { return Ok(None) };
-        let pem = std::fs::read_to_string(path)
+        let pem = isopod_base::text::read(path)
             .with_context(|| format!("--{name}: cannot read {path}"))?;
         ensure!(
             pem.contains("-----BEGIN CERTIFICATE-----"),

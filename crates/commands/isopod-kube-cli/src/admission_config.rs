@@ -81,7 +81,7 @@ fn configure(plugin: Plugin, file: &Path, hardening: &mut Hardening) -> Result<(
 
 fn read<T: DeserializeOwned>(file: &Path) -> Result<T> {
     let context = || format!("cannot read {}", file.display());
-    let text = std::fs::read_to_string(file).with_context(context)?;
+    let text = isopod_base::text::read(file).with_context(context)?;
     isopod_yaml::from_str(&text).with_context(context)
 }
 

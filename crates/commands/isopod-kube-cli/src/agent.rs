@@ -202,7 +202,6 @@ pub(crate) fn options(flags: &Parsed) -> Result<Options> {
     options.cluster_cidrs = crate::process::cluster_cidrs(flags)?;
     options.network_backend =
         flags.given("flannel-backend").then(|| crate::network::backend(flags)).transpose()?;
-    options.wireguard = crate::network::is_wireguard(flags);
     options.peer_kubeconfig = path(flags, "peer-kubeconfig");
     options.resolv_conf = path(flags, "resolv-conf");
     options.listen.set_port(flags.int("kubelet-port").unwrap_or(10250) as u16);

@@ -160,7 +160,7 @@ fn read(file: &Path) -> Result<BTreeMap<String, Vec<String>>> {
 
     let mut settings = BTreeMap::new();
     for file in files {
-        let text = std::fs::read_to_string(&file)
+        let text = isopod_base::text::read(&file)
             .with_context(|| format!("cannot read {}", file.display()))?;
         merge(&mut settings, &text).with_context(|| file.display().to_string())?;
     }

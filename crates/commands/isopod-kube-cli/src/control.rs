@@ -8,8 +8,9 @@ use std::time::Duration;
 use anyhow::Result;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
 use isopod_kube_client::{Client, Config, Resource, SharedReflector};
-use isopod_kube_controllers::{Extensions, HelmOptions, Limits};
-use isopod_kube_scheduler::WatchedPod;
+use isopod_kube_controllers::Options;
+use isopod_kube_planner::WatchedPod;
+use isopod_kube_reconcile::{HelmOptions, Limits};
 use isopod_tls::Followed;
 
 use self::endpoint::PortOptions;
@@ -32,7 +33,7 @@ pub(crate) const FLAGS: &[Flag] = &[
     ),
     list("kube-controller-manager-arg", ' ', "A kube-controller-manager flag, as NAME=VALUE")
         .check(|argument| {
-            apply(&mut Extensions::default(), &mut PortOptions::default(), argument)
+            apply(&mut Options::default(), &mut PortOptions::default(), argument)
                 .map_err(|error| error.to_string())
         }),
     list("kube-scheduler-arg", ' ', "A kube-scheduler flag, as NAME=VALUE; a few are accepted")
@@ -76,12 +77,13 @@ fn start(
     let random = || format!("{}-{}", host::hostname(), &isopod_base::id::full()[..12]);
     let identity = flags.get("identity").map_or_else(random, str::to_owned);
     let ca_changed = await_other_cas(config, flags);
-    let controllers = isopod_kube_controllers::Options {
+    let controllers = Options {
         identity: identity.clone(),
         cluster_cidrs: process::cluster_cidrs(flags)?,
         root_ca: String::from_utf8_lossy(config.ca.as_deref().unwrap_or_default()).into_owned(),
         signing_ca: path(flags, "cluster-signing-cert-file")
             .zip(path(flags, "cluster-signing-key-file")),
+        ..Options::default()
     };
     let scheduler = isopod_kube_scheduler::Options { identity };
     let has_controllers = !flags.on("disable-controller-manager");
@@ -135,29 +137,28 @@ fn await_other_cas(config: &Config, flags: &Parsed) -> impl Future<Output = ()> 
 
 fn run_controllers(
     client: Client,
-    options: isopod_kube_controllers::Options,
+    mut options: Options,
     pods: Arc<SharedReflector<WatchedPod>>,
     flags: &Parsed,
 ) -> Result<impl Future<Output = Outcome> + use<>> {
-    let mut extensions = Extensions::default();
-    extensions.pods = Some(pods);
+    options.pods = Some(pods);
     let mut port = PortOptions::default();
     for argument in flags.list("kube-controller-manager-arg") {
-        apply(&mut extensions, &mut port, argument)?;
+        apply(&mut options, &mut port, argument)?;
     }
     if !flags.on("disable-helm-controller") {
-        extensions.helm = Some(helm_options(flags, client.server())?);
+        options.helm = Some(helm_options(flags, client.server())?);
     }
 
     let endpoint = port.endpoint(CONTROLLERS_PORT)?;
     Ok(async move {
         let Some(endpoint) = endpoint else {
-            return isopod_kube_controllers::run_extended(client, options, extensions).await;
+            return isopod_kube_controllers::run(client, options).await;
         };
-        let metrics = Arc::clone(extensions.metrics.get_or_insert_default());
+        let metrics = Arc::clone(options.metrics.get_or_insert_default());
         let observed = endpoint.observe(&client);
         tokio::select! {
-            outcome = isopod_kube_controllers::run_extended(observed, options, extensions) => outcome,
+            outcome = isopod_kube_controllers::run(observed, options) => outcome,
             never = endpoint.serve(client, move |text| metrics.write(text)) => match never {},
         }
     })
@@ -178,11 +179,10 @@ fn run_scheduler(
     Ok(async move {
         let metrics = Arc::new(isopod_kube_scheduler::Metrics::default());
         let Some(endpoint) = endpoint else {
-            match isopod_kube_scheduler::run_extended(client, options, &pods, metrics).await {}
+            match isopod_kube_scheduler::run(client, options, &pods, metrics).await {}
         };
         let observed = endpoint.observe(&client);
-        let scheduler =
-            isopod_kube_scheduler::run_extended(observed, options, &pods, metrics.clone());
+        let scheduler = isopod_kube_scheduler::run(observed, options, &pods, metrics.clone());
         tokio::select! {
             never = scheduler => match never {},
             never = endpoint.serve(client, move |text| metrics.write(text)) => match never {},
@@ -224,7 +224,7 @@ enum InvalidArgument {
 
 /// Applies one of kube-controller-manager's flags.
 fn apply(
-    extensions: &mut Extensions,
+    options: &mut Options,
     port: &mut PortOptions,
     argument: &str,
 ) -> Result<(), InvalidArgument> {
@@ -233,17 +233,17 @@ fn apply(
         return Ok(());
     }
 
-    let periods = &mut extensions.periods;
+    let periods = &mut options.periods;
     let (period_ms, least_s) = match name {
         "terminated-pod-gc-threshold" => {
             let invalid = |_| InvalidArgument::Value(name.into(), "a whole number");
             let count: i64 = value.parse().map_err(invalid)?;
             // As in Kubernetes, zero or less keeps all pods.
-            extensions.limits.terminated_pods_max = usize::try_from(count).unwrap_or(0);
+            options.limits.terminated_pods_max = usize::try_from(count).unwrap_or(0);
             return Ok(());
         }
         "node-cidr-mask-size" | "node-cidr-mask-size-ipv4" | "node-cidr-mask-size-ipv6" => {
-            return set_mask_size(&mut extensions.limits, name, value);
+            return set_mask_size(&mut options.limits, name, value);
         }
         // Nodes send a heartbeat every 10 seconds.
         "node-monitor-grace-period" => (&mut periods.node_grace_period_ms, 15),

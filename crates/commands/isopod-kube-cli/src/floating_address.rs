@@ -8,11 +8,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use isopod_announce::Announcer;
 use isopod_base::times::Timestamp;
 use isopod_command::{Flag, Parsed, list};
 use isopod_kube_client::{Client, Key, Resource};
 use isopod_kube_operations::objects;
-use isopod_kube_overlay::floating::{self, Announcer};
+use isopod_kube_overlay::floating;
 use isopod_kube_types::coordination::Lease;
 use isopod_kube_types::core::Node;
 use isopod_kube_types::meta::ObjectMeta;

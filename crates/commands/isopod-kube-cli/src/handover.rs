@@ -3,13 +3,11 @@
 
 use std::fs::DirBuilder;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::Duration;
 
 use isopod_handover::{ServerSocket, Transport};
-use isopod_proxy::Port;
 use isopod_proxy::parent::sockets::{self, Sockets};
 
 /// The time that a successor may take to ask for the sockets.
@@ -25,12 +23,8 @@ pub(crate) struct HeldPorts {
 impl HeldPorts {
     /// Takes the sockets of the add-ons with this process ID, whose Ingress uses `directory`.
     pub(crate) async fn take(pid: u32, directory: &Path) -> Self {
-        let (dns, others) = separate_dns(copy_from_workers(pid));
-        let mut ingress = sockets::inherit(directory).await;
-        if ingress.is_empty() {
-            // Version 0.1.0 offers none.
-            ingress = others.into_iter().filter_map(as_ingress_port).collect();
-        }
+        let dns = dns_sockets(copy_from_workers(pid));
+        let ingress = sockets::inherit(directory).await;
         Self { ingress, dns }
     }
 
@@ -70,20 +64,10 @@ fn copy_from_workers(pid: u32) -> Vec<ServerSocket> {
     sockets
 }
 
-/// Returns the sockets of DNS, and the others. Only DNS serves UDP, on addresses of its own.
-fn separate_dns(all: Vec<ServerSocket>) -> (Vec<ServerSocket>, Vec<ServerSocket>) {
+/// Returns the sockets of DNS. Only DNS serves UDP, on addresses of its own.
+fn dns_sockets(all: Vec<ServerSocket>) -> Vec<ServerSocket> {
     let udp = all.iter().filter(|socket| socket.transport == Transport::Udp);
     let mut addresses = Vec::from_iter(udp.map(|socket| socket.address.ip()));
     addresses.retain(|address| !address.is_unspecified());
-    all.into_iter().partition(|socket| addresses.contains(&socket.address.ip()))
-}
-
-fn as_ingress_port(socket: ServerSocket) -> Option<(Port, (SocketAddr, TcpListener))> {
-    let port = match (socket.transport, socket.address.port()) {
-        (Transport::Tcp, 80) => Port::Http,
-        (Transport::Tcp, 443) => Port::Https,
-        _ => return None,
-    };
-    let asked_for = SocketAddr::from((Ipv4Addr::UNSPECIFIED, socket.address.port()));
-    Some((port, (asked_for, socket.descriptor.into())))
+    all.into_iter().filter(|socket| addresses.contains(&socket.address.ip())).collect()
 }

@@ -106,7 +106,7 @@ async fn import(flags: &Parsed, path: &Path) -> Result<()> {
 
 async fn pull_listed(flags: &Parsed, list: &Path) -> Result<()> {
     let options = agent::options(flags)?;
-    let text = std::fs::read_to_string(list)?;
+    let text = isopod_base::text::read(list)?;
     let names =
         text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
 

@@ -44,8 +44,8 @@ pub(crate) fn token(flags: &Parsed, name: &str, has_joined: bool) -> Result<Opti
 
 pub(crate) fn read_token(path: &Path) -> Result<Token> {
     let context = || format!("cannot use the token file {}", path.display());
-    let text = std::fs::read_to_string(path).with_context(context)?;
-    text.trim_start_matches('\u{feff}').parse().with_context(context)
+    let text = isopod_base::text::read(path).with_context(context)?;
+    text.parse().with_context(context)
 }
 
 /// Returns the URL of `--server`.

@@ -252,7 +252,7 @@ impl Node<'_> {
         let known = saved.as_ref().filter(|saved| saved.url == self.url);
         let urls = known.map_or_else(|| vec![self.url.clone()], Credentials::servers);
         let (request, keys) = self.request()?;
-        let (trust, grant) = self.joiner(saved.as_ref()).join_trusting(&urls, &request).await?;
+        let (trust, grant) = self.joiner(saved.as_ref()).join_node(&urls, &request).await?;
         Ok(self.credentials(trust, keys, grant))
     }
 
@@ -260,7 +260,7 @@ impl Node<'_> {
         let (request, keys) = self.request()?;
         let mut failure = JoinError::Unavailable("no server is known".into());
         for url in old.servers() {
-            match self.joiner(Some(old)).renew_trusting(url, &old.trust(), &request).await {
+            match self.joiner(Some(old)).renew(url, &old.trust(), &request).await {
                 Ok((trust, grant)) => return Ok(self.credentials(trust, keys, grant)),
                 Err(error @ JoinError::Unavailable(_)) => failure = error,
                 Err(error) => return Err(error.into()),

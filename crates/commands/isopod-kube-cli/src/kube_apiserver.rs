@@ -80,16 +80,17 @@ async fn start(flags: &Parsed) -> Result<()> {
     let client_ca = flags.get("client-ca-file").map(Path::new);
     let tls = Tls::from_files(&certificate, &key, client_ca)?;
     config.client_ca = client_ca
-        .map(std::fs::read_to_string)
+        .map(isopod_base::text::read)
         .transpose()
         .context("--client-ca-file")?
         .unwrap_or_default();
     let listener = process::listen(bind)?;
     config.port = listener.address().port();
     let storage =
-        Storage::open(Box::new(process::connect(flags, "etcd", endpoints).await?), None).await?;
+        Storage::open(Box::new(process::connect(flags, "etcd", endpoints).await?), Vec::new())
+            .await?;
     let end = process::until_signal(std::future::pending())?;
-    let server = Server::start_hardened(config, hardening, storage)
+    let server = Server::start(config, hardening, storage)
         .await
         .context("cannot create the system objects")?;
     process::serve(server, listener, tls, end).await

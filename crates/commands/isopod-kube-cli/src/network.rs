@@ -74,8 +74,7 @@ pub(crate) static COMMAND: Action = Action {
     operands: Operands::None,
     run: |(), flags| {
         component::run(&flags, "isopod-addons", |client, _| {
-            let addons =
-                isopod_kube_addons::run_with(client, options(&flags)?, edge_options(&flags)?);
+            let addons = isopod_kube_addons::run(client, options(&flags)?, edge_options(&flags)?);
             let has_node = !flags.on("disable-agent");
             Ok(async move {
                 // Of the node's processes, only this one outlives a stopped server as the pods do.
@@ -107,19 +106,17 @@ pub(crate) static DNS_WORKER: Action = Action {
 
 pub(crate) fn edge_options(flags: &Parsed) -> Result<EdgeOptions> {
     let address = flags.get("ingress-metrics-address").map(metrics_address).transpose();
-    let mut edge = EdgeOptions::default();
-    edge.confines = true;
-    edge.logs_requests = flags.on("ingress-access-log");
-    edge.metrics_address =
-        address.map_err(|error| anyhow!("--ingress-metrics-address: {error}"))?;
-    edge.acme = AcmeOptions::from_flags(flags)?;
-    edge.wireguard = is_wireguard(flags);
-    edge.uses_external_ips = flags.on("flannel-external-ip");
-    edge.directory = Some(data_directory(flags)?.join(INGRESS_DIRECTORY));
-    edge.engine_exec_root = Some(crate::agent::engine_exec_root());
-    // Only a server or an agent, which supervises this process, passes a pid file.
-    edge.dns_holder = flags.given("pid-file").then(std::os::unix::process::parent_id);
-    Ok(edge)
+    Ok(EdgeOptions {
+        confines: true,
+        logs_requests: flags.on("ingress-access-log"),
+        metrics_address: address.map_err(|error| anyhow!("--ingress-metrics-address: {error}"))?,
+        acme: AcmeOptions::from_flags(flags)?,
+        uses_external_ips: flags.on("flannel-external-ip"),
+        directory: Some(data_directory(flags)?.join(INGRESS_DIRECTORY)),
+        engine_exec_root: Some(crate::agent::engine_exec_root()),
+        // Only a server or an agent, which supervises this process, passes a pid file.
+        dns_holder: flags.given("pid-file").then(std::os::unix::process::parent_id),
+    })
 }
 
 fn metrics_address(text: &str) -> Result<SocketAddr, String> {
@@ -176,21 +173,14 @@ fn server_options(flags: &Parsed, data: &Path) -> Result<Option<ServerOptions>> 
 
 pub(crate) fn backend(flags: &Parsed) -> Result<Backend> {
     let name = flags.get("flannel-backend").unwrap_or("vxlan");
-    // `Backend` is released and cannot grow, so WireGuard is an option of its tunnel.
-    if is_wireguard(flags) {
-        return Ok(Backend::Vxlan);
-    }
     // A machine that joins may inherit the backend.
     ensure!(
         !flags.on("flannel-external-ip")
+            || is_wireguard(flags)
             || flags.given("server") && !flags.given("flannel-backend"),
         "--flannel-external-ip needs --flannel-backend wireguard-native"
     );
-    name.parse().map_err(|_| {
-        anyhow!(
-            "invalid --flannel-backend {name:?}: expected vxlan, wireguard-native, host-gw or none"
-        )
-    })
+    name.parse().map_err(|expected| anyhow!("invalid --flannel-backend {name:?}: {expected}"))
 }
 
 pub(crate) fn is_wireguard(flags: &Parsed) -> bool {

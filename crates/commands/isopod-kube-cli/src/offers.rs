@@ -6,8 +6,8 @@ pub(crate) mod process;
 use std::net::SocketAddr;
 
 use anyhow::{Result, anyhow, ensure};
+use isopod_base::Cidr;
 use isopod_command::{Flag, Parsed, boolean, list, text, typed};
-use isopod_http::Cidr;
 
 /// The flags that `isopod server` passes on.
 pub(crate) const FLAGS: &[Flag] = &[
@@ -82,7 +82,7 @@ fn host_paths(flags: &Parsed) -> Result<Vec<String>> {
 
 fn anonymous_networks(flags: &Parsed) -> Result<Vec<Cidr>> {
     let parse = |text: &String| {
-        text.parse().map_err(|()| {
+        text.parse().map_err(|_| {
             anyhow!("--offers-anonymous-from: {text:?} is not a network such as 192.0.2.0/24")
         })
     };

@@ -175,7 +175,7 @@ async fn start(flags: &Parsed) -> Result<()> {
     // Running pods keep their tokens when `service-account-issuer` names another issuer.
     hardening.other_issuers.push(config.service_account_issuer.clone());
     let tls = credentials.configure(&mut config, &authorities)?;
-    let server = Server::start_hardened(config, hardening, storage)
+    let server = Server::start(config, hardening, storage)
         .await
         .context("cannot create the system objects")?;
     let enrollment = credentials.accept_joins(&server, member.clone()).await?;
@@ -280,14 +280,13 @@ async fn open_storage(membership: &Membership<'_>) -> Result<(Storage, Option<Ar
     if endpoints.is_empty() {
         let member = membership.open_member().await?;
         let backend = Embedded::new(member.store().clone());
-        let open =
-            async || anyhow::Ok(Storage::open_with_keys(Box::new(backend.clone()), keys()?).await?);
+        let open = async || anyhow::Ok(Storage::open(Box::new(backend.clone()), keys()?).await?);
         return Ok((outage::outlast(open).await?, Some(Arc::new(member))));
     }
     let backend = process::connect(membership.flags, "datastore", endpoints).await?;
     membership.join_external().await?;
     let own_ca = state::read_bytes(&directory.join(CA))?;
-    let storage = match Storage::open_with_keys(Box::new(backend), keys()?).await {
+    let storage = match Storage::open(Box::new(backend), keys()?).await {
         Err(StorageError::Unreadable { .. }) if own_ca.is_none() => {
             bail!(FOREIGN_DATASTORE)
         }

@@ -73,7 +73,7 @@ impl Connection {
         let given_url =
             given.map(|url| if url.contains("://") { url } else { format!("http://{url}") });
         let token = flags.get("token-file").map(|path| {
-            std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))
+            isopod_base::text::read(path).with_context(|| format!("cannot read {path}"))
         });
         let transport =
             Transport::Plain(Box::new(isopod_http::Client::new(&isopod_http::Options::default())?));

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
+use isopod_base::Cidr;
 use isopod_base::Digest;
-use isopod_http::Cidr;
 use isopod_http::listener::ServerTls;
 use isopod_kube_client::{Client, Resource};
 use isopod_offers_master::{API_GROUP, Account, Permission, User, Viewer};
@@ -18,7 +18,7 @@ use serde_json::json;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::web::{Exchange, Failure};
-use crate::{ExtraOptions, Options, local_user, lock};
+use crate::{Options, local_user, lock};
 
 const CACHE_TIME: Duration = Duration::from_secs(10);
 const CACHED_MAX: usize = 4096;
@@ -124,7 +124,7 @@ pub(crate) struct Authenticator {
 }
 
 impl Authenticator {
-    pub(crate) fn new(client: Client, options: &ExtraOptions) -> Self {
+    pub(crate) fn new(client: Client, options: &Options) -> Self {
         Self {
             client,
             is_plain_allowed: options.plain_http,

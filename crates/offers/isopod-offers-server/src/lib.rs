@@ -25,12 +25,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use isopod_base::lock;
-use isopod_http::Cidr;
+use isopod_base::{Cidr, lock};
 use isopod_http::listener::{Listener, ServerTls};
-use isopod_kube_client::{Client, Leadership};
+use isopod_kube_client::{Client, Leadership, LeaseTerm};
 use isopod_offers_master::{RecordError, Settings};
-pub use node::{NodeOptions, PodDirectories, run_node, run_node_with};
+pub use node::{NodeOptions, PodDirectories, run_node};
 
 use crate::auth::Authenticator;
 use crate::frontend::Frontend;
@@ -56,11 +55,6 @@ pub struct Options {
     pub default_image: Option<String>,
     /// The host's directories that tasks on a node's task image see.
     pub host_paths: Vec<String>,
-}
-
-/// The settings by which an operator opens the master to more callers, or tasks to their nodes.
-#[derive(Debug, Clone, Default)]
-pub struct ExtraOptions {
     /// Whether the APIs are plain HTTP even off loopback.
     pub plain_http: bool,
     /// The local users, by name or ID, that count as authenticated.
@@ -97,17 +91,8 @@ pub enum Error {
 
 /// Serves the Mesos API: as the master while this process holds the Lease, and else by redirects.
 pub async fn run_master(client: Client, options: Options) -> Result<(), Error> {
-    run_master_with(client, options, ExtraOptions::default()).await
-}
-
-/// The same as [`run_master`], with further settings.
-pub async fn run_master_with(
-    client: Client,
-    options: Options,
-    extra: ExtraOptions,
-) -> Result<(), Error> {
     let tls = auth::server_tls(&options)?;
-    let is_plain = extra.plain_http || options.listen.ip().is_loopback();
+    let is_plain = options.plain_http || options.listen.ip().is_loopback();
     let public = listen(options.listen, (!is_plain).then(|| tls.clone()))?;
     let relay = listen(options.relay_listen, Some(tls))?;
     let advertised = |listener: &Listener| match listener.address() {
@@ -127,7 +112,7 @@ pub async fn run_master_with(
     };
     tracing::info!(%url, "serving the Mesos API");
 
-    let authenticator = Authenticator::new(client.clone(), &extra);
+    let authenticator = Authenticator::new(client.clone(), &options);
     let frontend = Arc::new(Frontend::new(client.clone(), url.clone(), authenticator));
     let lead = async {
         loop {
@@ -136,11 +121,12 @@ pub async fn run_master_with(
                 &client,
                 &frontend::lease(),
                 &format!("{}@{url}", options.identity),
+                LeaseTerm::default(),
             )
             .await;
             tokio::select! {
                 _ = leadership.hold() => {}
-                result = driver::lead(&client, settings.clone(), extra.host_network, &frontend) => result?,
+                result = driver::lead(&client, settings.clone(), options.host_network, &frontend) => result?,
             }
             tracing::warn!("the Mesos master lost its lease and waits for it");
         }

@@ -48,13 +48,13 @@ pub(crate) fn for_peers(settings: &Settings) -> Result<PeerTls> {
             let authorities = peers.authorities;
             let revoked = peers.revoked;
             let client_certificate = peers.client_certificate.zip(peers.client_key);
-            PeerTls::by_files_with(
+            PeerTls::by_files(
                 TlsFiles { certificate, key, authorities, required, revoked },
                 TlsOptions { policy, client_certificate },
             )?
         }
         _ if peers.auto => {
-            PeerTls::unverified_with(self_signed(settings.listen_peer_urls.iter())?, &policy)?
+            PeerTls::unverified(self_signed(settings.listen_peer_urls.iter())?, &policy)?
         }
         _ => PeerTls::without_certificate()?,
     })

@@ -1,7 +1,6 @@
 //! Tokens, which replace a user's password once it has been checked.
 
 mod jwt;
-mod jwt_key;
 mod simple;
 
 use std::sync::Arc;
@@ -11,8 +10,8 @@ use isopod_mvcc::Auth;
 use isopod_store::Store;
 
 use crate::grpc::Status;
+use isopod_jwt::Key;
 use jwt::JsonWebTokens;
-use jwt_key::Key;
 use simple::SimpleTokens;
 
 /// The default lifetime of a JSON Web Token.

@@ -44,12 +44,7 @@ struct Sides {
 
 impl PeerTls {
     /// Reads the certificate, key and CAs from files.
-    pub fn by_files(files: TlsFiles) -> Result<Self, TlsError> {
-        Self::by_files_with(files, TlsOptions::default())
-    }
-
-    /// Like [`Self::by_files`], with further settings.
-    pub fn by_files_with(files: TlsFiles, options: TlsOptions) -> Result<Self, TlsError> {
+    pub fn by_files(files: TlsFiles, options: TlsOptions) -> Result<Self, TlsError> {
         let TlsFiles { certificate, key, authorities, revoked, .. } = files.clone();
         let paths = [Some(certificate), Some(key), authorities, revoked].into_iter().flatten();
         let paths =
@@ -69,12 +64,7 @@ impl PeerTls {
     }
 
     /// Uses a self-signed certificate: connections are encrypted, and no peer is verified.
-    pub fn unverified(identity: Identity) -> Result<Self, TlsError> {
-        Self::unverified_with(identity, &Policy::default())
-    }
-
-    /// Like [`Self::unverified`], with the versions and cipher suites of a policy.
-    pub fn unverified_with(identity: Identity, policy: &Policy) -> Result<Self, TlsError> {
+    pub fn unverified(identity: Identity, policy: &Policy) -> Result<Self, TlsError> {
         Ok(Self(Followed::fixed(Sides {
             server: Some(Arc::new(isopod_tls::server_with(identity, None, policy)?)),
             client: Arc::new(isopod_tls::client_of_any_with(None, policy)?),

@@ -6,7 +6,7 @@
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use isopod_kube_planner::{Action, Planner};
+use isopod_kube_planner::{Action, Observed, Planner};
 use serde_json::json;
 
 fn main() -> std::io::Result<()> {
@@ -18,8 +18,10 @@ fn main() -> std::io::Result<()> {
     for node in 0..nodes {
         let name = format!("node-{node}");
         let labels = json!({"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": format!("zone-{}", node % 3)});
-        planner.observe(json!({"kind": "Node", "metadata": {"name": name, "labels": labels},
-            "status": {"allocatable": {"cpu": "32", "memory": "128Gi", "pods": "110"}}}));
+        planner.apply(Observed::decode(
+            &json!({"kind": "Node", "metadata": {"name": name, "labels": labels},
+            "status": {"allocatable": {"cpu": "32", "memory": "128Gi", "pods": "110"}}}),
+        ));
     }
     let mut spent = Duration::ZERO;
     for pod in 0..pods {
@@ -31,7 +33,7 @@ fn main() -> std::io::Result<()> {
         let object =
             json!({"kind": "Pod", "metadata": metadata, "spec": {"containers": [container]}});
         let start = Instant::now();
-        planner.observe(object);
+        planner.apply(Observed::decode(&object));
         let action = planner.poll(0).map(|decision| decision.action);
         spent += start.elapsed();
         assert!(matches!(action, Some(Action::Bind { .. })), "pod {pod}: {action:?}");

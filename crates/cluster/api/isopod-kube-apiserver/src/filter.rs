@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use isopod_kube_kinds::{FieldSelector, FieldTerm, LabelSelector};
+use isopod_kube_schema::{FieldSelector, FieldTerm, LabelSelector};
 use isopod_kube_storage::{Object, Pairs};
 
 use crate::call::Call;

@@ -10,9 +10,9 @@
 //! use isopod_kube_apiserver::{Config, Server};
 //! use isopod_kube_storage::{Embedded, Storage};
 //!
-//! let storage = Storage::open(Box::new(Embedded::open("db".as_ref()).await?), None).await?;
+//! let storage = Storage::open(Box::new(Embedded::open("db".as_ref()).await?), Vec::new()).await?;
 //! let listener = isopod_http::listener::Listener::bind("127.0.0.1:6443".parse()?, None)?;
-//! let server = Server::start(Config::default(), storage).await?;
+//! let server = Server::start(Config::default(), Default::default(), storage).await?;
 //! server.serve(listener, tls, std::future::pending()).await;
 //! # Ok(()) }
 //! ```

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use http::Method;
 use isopod_kube_auth::Attributes;
-use isopod_kube_kinds::FieldSelector;
+use isopod_kube_schema::FieldSelector;
 
 use crate::{ApiError, Result};
 
@@ -150,15 +150,7 @@ fn non_resource_verb(method: &Method) -> &'static str {
 }
 
 pub(crate) fn percent_decode(path: &str) -> Cow<'_, str> {
-    if !path.contains('%') {
-        return path.into();
-    }
-    // The form decoder also treats these three specially.
-    let escaped = path.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
-    url::form_urlencoded::parse(escaped.as_bytes())
-        .map(|(text, _)| text.into_owned())
-        .collect::<String>()
-        .into()
+    percent_encoding::percent_decode_str(path).decode_utf8_lossy()
 }
 
 #[cfg(test)]

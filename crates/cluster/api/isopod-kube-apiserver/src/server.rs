@@ -33,12 +33,7 @@ pub struct Server {
 
 impl Server {
     /// Creates the objects that every cluster has, and starts the background tasks.
-    pub async fn start(config: Config, storage: Storage) -> Result<Arc<Self>> {
-        Self::start_hardened(config, Hardening::default(), storage).await
-    }
-
-    /// Like [`Self::start`], with stricter settings.
-    pub async fn start_hardened(
+    pub async fn start(
         config: Config,
         hardening: Hardening,
         storage: Storage,

@@ -172,7 +172,9 @@ impl From<PatchError> for ApiError {
         let message = error.to_string();
         match error {
             PatchError::Malformed(_) => Self::bad_request(message),
-            PatchError::Failed(_) | PatchError::Schema(_) => Self::new(500, "", message),
+            PatchError::Failed(_) | PatchError::TestFailed { .. } | PatchError::Schema(_) => {
+                Self::new(500, "", message)
+            }
             PatchError::TooLarge(_) => Self::new(
                 413,
                 "RequestEntityTooLarge",

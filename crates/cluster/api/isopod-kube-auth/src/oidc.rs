@@ -1,13 +1,11 @@
 //! OpenID Connect ID tokens: their signatures, and the user that their claims describe.
 
-use base64::Engine;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use isopod_jwt::Key;
 use isopod_yaml::lenient::{items, text};
-use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde_json::Value;
 
 use crate::User;
-use crate::views::{Claims, Header, Jwk, JwkSet};
+use crate::views::Claims;
 
 /// The signature algorithms that can be accepted.
 pub const OIDC_ALGORITHMS: [&str; 8] =
@@ -51,21 +49,18 @@ pub struct OidcProvider {
 impl OidcProvider {
     /// Returns whether a token claims to be from this provider. Nothing is verified.
     pub fn is_issuer_of(&self, token: &str) -> bool {
-        Claims(&part(token, 1)).issuer() == Some(&self.issuer)
+        let claims = isopod_jwt::unverified_claims(token);
+        claims.is_some_and(|claims| Claims(&claims).issuer() == Some(&self.issuer))
     }
 
     /// Returns a token's user. `keys` is the provider's JSON Web Key Set.
     pub fn authenticate(&self, token: &str, keys: &Value, now_s: i64) -> Result<User, OidcError> {
         // Only a configured algorithm counts, so a token cannot choose `none`.
-        let header = part(token, 0);
-        let algorithm = Header(&header).algorithm();
-        let is_signed = self.algorithms.iter().any(|accepted| accepted == algorithm)
-            && JwkSet(keys).keys().iter().any(|key| verify(key, algorithm, token).is_some());
-        if !is_signed {
-            return Err(OidcError::Signature);
-        }
+        let verify = |algorithm: &String| {
+            items(&keys["keys"]).iter().find_map(|jwk| Key::from_jwk(algorithm, jwk)?.claims(token))
+        };
+        let claims = self.algorithms.iter().find_map(verify).ok_or(OidcError::Signature)?;
 
-        let claims = part(token, 1);
         self.check_validity(Claims(&claims), now_s as f64)?;
         self.user(&claims)
     }
@@ -109,48 +104,10 @@ fn require(claim: &str, is_acceptable: bool) -> Result<(), OidcError> {
     if is_acceptable { Ok(()) } else { Err(OidcError::Claim(claim.into())) }
 }
 
-/// Returns a token's header or claims; null if they are malformed.
-fn part(token: &str, index: usize) -> Value {
-    let json = token.split('.').nth(index).and_then(|part| BASE64.decode(part).ok());
-    json.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
-}
-
 fn one_or_many(claim: &Value) -> &[Value] {
     match claim {
         Value::Null | Value::Array(_) => items(claim),
         _ => std::slice::from_ref(claim),
-    }
-}
-
-fn verify(key: Jwk<'_>, algorithm: &str, token: &str) -> Option<()> {
-    let (message, signed) = token.rsplit_once('.')?;
-    let message = message.as_bytes();
-    let signed = BASE64.decode(signed).ok()?;
-
-    let number = |encoded: Option<&str>| BASE64.decode(encoded?.trim_end_matches('=')).ok();
-    let rsa = |parameters| {
-        let mut modulus = number(key.modulus())?;
-        modulus.drain(..modulus.iter().take_while(|byte| **byte == 0).count());
-        RsaPublicKeyComponents { n: modulus, e: number(key.exponent())? }
-            .verify(parameters, message, &signed)
-            .ok()
-    };
-
-    let ecdsa = |curve: &'static signature::EcdsaVerificationAlgorithm| {
-        let point = [vec![4], number(key.x())?, number(key.y())?].concat();
-        UnparsedPublicKey::new(curve, point).verify(message, &signed).ok()
-    };
-
-    match algorithm {
-        "RS256" => rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
-        "RS384" => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
-        "RS512" => rsa(&signature::RSA_PKCS1_2048_8192_SHA512),
-        "PS256" => rsa(&signature::RSA_PSS_2048_8192_SHA256),
-        "PS384" => rsa(&signature::RSA_PSS_2048_8192_SHA384),
-        "PS512" => rsa(&signature::RSA_PSS_2048_8192_SHA512),
-        "ES256" => ecdsa(&signature::ECDSA_P256_SHA256_FIXED),
-        "ES384" => ecdsa(&signature::ECDSA_P384_SHA384_FIXED),
-        _ => None,
     }
 }
 

@@ -85,18 +85,8 @@ impl Issuer {
 
     /// Returns a token's user, and those of `audiences` that it is valid for. Without any, it must
     /// be valid for the API server.
+    /// `own` has all the names that the API server goes by.
     pub fn authenticate(
-        &self,
-        cluster: &dyn Cluster,
-        token: &str,
-        audiences: &[String],
-        now_s: i64,
-    ) -> Result<(User, Vec<String>), TokenError> {
-        self.authenticate_as(std::slice::from_ref(&self.name), cluster, token, audiences, now_s)
-    }
-
-    /// Like [`Self::authenticate`], for an API server that goes by all of the names in `own`.
-    pub fn authenticate_as(
         &self,
         own: &[String],
         cluster: &dyn Cluster,
@@ -224,6 +214,8 @@ fn legacy_user(cluster: &dyn Cluster, claims: Claims<'_>, token: &str) -> Option
 
 #[cfg(test)]
 mod tests {
+    use std::slice::from_ref;
+
     use super::*;
 
     fn object(kind: &str, uid: &str) -> Value {
@@ -266,7 +258,7 @@ mod tests {
         ] {
             let cluster: Vec<_> = objects.into_iter().cloned().collect();
             assert_eq!(
-                issuer.authenticate(&cluster, &token, &[], now_s).err(),
+                issuer.authenticate(from_ref(&issuer.name), &cluster, &token, &[], now_s).err(),
                 expected,
                 "{cluster:?} at {now_s}"
             );
@@ -274,7 +266,13 @@ mod tests {
 
         let renamed = Issuer { name: "other".into(), ..issuer };
         assert_eq!(
-            renamed.authenticate(&vec![account, pod], &token, audiences, 1000),
+            renamed.authenticate(
+                from_ref(&renamed.name),
+                &vec![account, pod],
+                &token,
+                audiences,
+                1000
+            ),
             Err(TokenError::Invalid)
         );
     }
@@ -295,7 +293,9 @@ mod tests {
             let mut secret = object("Secret", uid);
             secret["type"] = "kubernetes.io/service-account-token".into();
             secret["data"]["token"] = BASE64_STANDARD.encode(held).into();
-            issuer.authenticate(&vec![account.clone(), secret], token, &[], 0).is_ok()
+            issuer
+                .authenticate(from_ref(&issuer.name), &vec![account.clone(), secret], token, &[], 0)
+                .is_ok()
         };
 
         let lasting = issue(60 * 365 * 24 * 3600);
@@ -323,10 +323,13 @@ mod tests {
 
         let token = issuer.keys.sign(&claims).unwrap();
         let mut cluster = vec![object("ServiceAccount", "1"), object("Secret", "2")];
-        assert_eq!(issuer.authenticate(&cluster, &token, &[], 0), Err(TokenError::Invalidated));
+        assert_eq!(
+            issuer.authenticate(from_ref(&issuer.name), &cluster, &token, &[], 0),
+            Err(TokenError::Invalidated)
+        );
         cluster[1]["data"]["token"] = BASE64_STANDARD.encode(&token).into();
         assert_eq!(
-            issuer.authenticate(&cluster, &token, &[], 0).unwrap().0.name,
+            issuer.authenticate(from_ref(&issuer.name), &cluster, &token, &[], 0).unwrap().0.name,
             "system:serviceaccount:n:a"
         );
     }

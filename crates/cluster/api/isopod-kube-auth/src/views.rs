@@ -283,10 +283,6 @@ views! {
         csi: CsiSource<'a> = "csi",
     }
 
-    /// The header of a JSON Web Signature (RFC 7515).
-    Header {
-        algorithm: &'a str = "alg",
-    }
     /// The claims of a JSON Web Token (RFC 7519), with those of OpenID Connect and Kubernetes.
     Claims {
         issuer: Option<&'a str> = "iss",
@@ -311,17 +307,6 @@ views! {
     ObjectClaim {
         name: &'a str = "name",
         uid: &'a str = "uid",
-    }
-    /// A JSON Web Key Set (RFC 7517).
-    JwkSet {
-        keys: List<'a, Jwk<'a>> = "keys",
-    }
-    /// The numbers of a public key, in base64url (RFC 7518, section 6).
-    Jwk {
-        modulus: Option<&'a str> = "n",
-        exponent: Option<&'a str> = "e",
-        x: Option<&'a str> = "x",
-        y: Option<&'a str> = "y",
     }
 }
 

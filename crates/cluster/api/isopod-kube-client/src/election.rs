@@ -86,12 +86,8 @@ struct Observation {
 impl Leadership {
     /// Waits until `identity` holds the Lease. It takes over its own Lease at once, so an identity
     /// that is stable across restarts must never run twice.
-    pub async fn acquire(client: &Client, key: &Key, identity: &str) -> Self {
-        Self::acquire_for(client, key, identity, LeaseTerm::default()).await
-    }
-
-    /// Like [`Self::acquire`], with the term that [`Self::hold`] returned.
-    pub async fn acquire_for(client: &Client, key: &Key, identity: &str, term: LeaseTerm) -> Self {
+    /// `term` is the one that [`Self::hold`] returned, or at first the default.
+    pub async fn acquire(client: &Client, key: &Key, identity: &str, term: LeaseTerm) -> Self {
         let mut seen = Observation { revision: 0, duration: Duration::ZERO, since: Instant::now() };
         loop {
             let renewed = Instant::now();

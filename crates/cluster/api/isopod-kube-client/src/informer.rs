@@ -6,9 +6,7 @@ use std::sync::{Arc, Mutex};
 use isopod_base::lock;
 use serde_json::Value;
 
-use crate::{Client, Key, Object, Query, Resource, TypedInformer};
-
-const OWNER_INDEX: &str = "owner";
+use crate::{Client, Key, Query, Resource, TypedInformer};
 
 /// Returns the values under which an index files an object.
 pub type IndexFunction = fn(&Value) -> Vec<String>;
@@ -84,15 +82,6 @@ impl Informer {
     /// Returns the objects that an index files under a value.
     pub fn indexed(&self, name: &str, value: &str) -> Vec<Arc<Value>> {
         self.0.indexed(name, value)
-    }
-
-    /// Returns the objects that have an owner reference to this UID.
-    pub fn owned_by(&self, uid: &str) -> Vec<Arc<Value>> {
-        self.add_index(OWNER_INDEX, |object| {
-            let owners = object["metadata"]["ownerReferences"].items().iter();
-            owners.map(|owner| owner["uid"].text().to_owned()).collect()
-        });
-        self.indexed(OWNER_INDEX, uid)
     }
 
     /// Calls `handler` for each existing object, and then after each change. It may read any

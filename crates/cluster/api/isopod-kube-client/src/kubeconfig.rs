@@ -345,7 +345,7 @@ fn listed_servers(cluster: &Cluster) -> Result<Option<Servers>, Problem> {
 }
 
 fn parse(path: &Path) -> Result<Value, Problem> {
-    let text = std::fs::read_to_string(path)?;
+    let text = isopod_base::text::read(path)?;
     Ok(isopod_yaml::parse_one(&text, &isopod_yaml::Options::kubernetes())?.to_json()?)
 }
 

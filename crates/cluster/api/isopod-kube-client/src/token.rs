@@ -24,7 +24,7 @@ impl BearerToken {
     /// Sets the `Authorization` header, if there is a token.
     pub(crate) fn authorize(&self, headers: &mut HeaderMap) -> Result<(), TransportError> {
         let read = |path: &PathBuf| {
-            std::fs::read_to_string(path)
+            isopod_base::text::read(path)
                 .map_err(|source| TransportError::TokenFile { path: path.clone(), source })
         };
         let rotated = self.file.as_ref().map(read).transpose()?;

@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
-use isopod_kube_kinds::{Resource, names, validate_conversion_webhook};
-use isopod_kube_schema::{FieldError, FieldPath};
+use isopod_kube_kinds::{Resource, validate_conversion_webhook};
+use isopod_kube_schema::{FieldError, FieldPath, names};
 use serde_json::Value;
 
 use crate::pattern::Patterns;

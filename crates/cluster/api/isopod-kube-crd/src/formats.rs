@@ -3,8 +3,8 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use base64::Engine;
-use isopod_kube_kinds::{is_cidr, names};
-use isopod_kube_schema::parse_time;
+use isopod_kube_kinds::is_cidr;
+use isopod_kube_schema::{names, parse_time};
 
 /// Formats that Kubernetes checks and this crate does not. A definition with one gets a warning.
 pub(crate) const UNCHECKED: &[&str] =

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use isopod_kube_kinds::{names, validate_metadata};
-use isopod_kube_schema::{DecodeError, FieldError, FieldPath};
+use isopod_kube_kinds::validate_metadata;
+use isopod_kube_schema::{DecodeError, FieldError, FieldPath, names};
 use serde_json::Value;
 
 use crate::pattern::Patterns;

@@ -3,11 +3,6 @@
 use isopod_kube_schema::{Message, Quantity, Shape, Type};
 use serde_json::Value;
 
-/// Returns whether two normalized values of a type differ at most in how they spell quantities.
-pub fn is_same_by_value(message: &Message, a: &Value, b: &Value) -> bool {
-    a == b || respelled(message, a, b) == *b
-}
-
 /// Returns `old` with `new`'s spelling of each quantity that is equal in both. The result can be
 /// compared with `new` as plain JSON.
 pub(crate) fn respelled(message: &Message, old: &Value, new: &Value) -> Value {
@@ -68,8 +63,9 @@ mod tests {
         let message = Message::named("core.v1.PodSpec").unwrap();
         let base = spec("1Gi", "1Gi");
 
-        assert!(is_same_by_value(message, &base, &spec("1073741824", "1Gi")));
-        assert!(!is_same_by_value(message, &base, &spec("1G", "1Gi")));
-        assert!(!is_same_by_value(message, &base, &spec("1Gi", "1073741824")));
+        let is_same = |other: Value| respelled(message, &base, &other) == other;
+        assert!(is_same(spec("1073741824", "1Gi")));
+        assert!(!is_same(spec("1G", "1Gi")));
+        assert!(!is_same(spec("1Gi", "1073741824")));
     }
 }

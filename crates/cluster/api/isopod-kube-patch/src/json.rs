@@ -28,7 +28,7 @@ pub fn json_patch(object: &mut Value, patch: Value) -> Result<(), PatchError> {
 
     let mut copied_bytes = 0;
     for (index, operation) in operations.into_iter().enumerate() {
-        apply(object, operation, &mut copied_bytes).map_err(|error| match error {
+        apply(object, index, operation, &mut copied_bytes).map_err(|error| match error {
             PatchError::Failed(cause) => PatchError::Failed(format!("operation {index}: {cause}")),
             other => other,
         })?;
@@ -47,6 +47,7 @@ pub fn merge_patch(object: &mut Value, patch: &Value) -> Result<(), PatchError> 
 
 fn apply(
     document: &mut Value,
+    index: usize,
     mut operation: Value,
     copied_bytes: &mut usize,
 ) -> Result<(), PatchError> {
@@ -82,7 +83,7 @@ fn apply(
                 "" => *document == value,
                 _ => *Slot::find(document, path)?.get()? == value,
             };
-            let failure = || PatchError::Failed(format!("testing value {path} failed"));
+            let failure = || PatchError::TestFailed { index, path: path.to_owned() };
             is_equal.then_some(()).ok_or_else(failure)
         }
         other => Err(PatchError::Failed(format!("{other:?} is not an operation"))),

@@ -42,6 +42,14 @@ pub enum PatchError {
     /// The patch does not fit the object.
     #[error("{0}")]
     Failed(String),
+    /// A `test` of a JSON patch has found another value.
+    #[error("operation {index}: testing value {path} failed")]
+    TestFailed {
+        /// The operation's position in the patch.
+        index: usize,
+        /// The tested path.
+        path: String,
+    },
     /// The patch exceeds a limit. The API answers 413.
     #[error("{0}")]
     TooLarge(String),

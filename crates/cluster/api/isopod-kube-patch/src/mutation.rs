@@ -19,16 +19,6 @@ pub enum MergeError {
     Atomic(Vec<String>),
 }
 
-impl PatchError {
-    /// Returns whether a JSON patch stopped at a `test` that found another value.
-    pub fn is_failed_test(&self) -> bool {
-        // A new variant would break users of the released enum, so this matches the text that
-        // `json_patch` writes: `operation 0: testing value …`.
-        let Self::Failed(text) = self else { return false };
-        text.split_once(": ").is_some_and(|(_, cause)| cause.starts_with("testing value "))
-    }
-}
-
 /// Merges a configuration into an object. After an error, the object is unchanged.
 pub fn merge_configuration(
     schema: Schema<'_>,

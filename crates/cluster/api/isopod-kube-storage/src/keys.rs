@@ -35,6 +35,7 @@ pub enum KeyStage {
 /// The stored state of the latest rotation. It holds the IDs of keys, never a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRotation {
+    /// The step that the rotation has reached.
     pub stage: KeyStage,
     /// The key that encrypts.
     pub active: String,

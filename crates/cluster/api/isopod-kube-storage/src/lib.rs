@@ -10,7 +10,7 @@
 //! # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
 //! # let directory = isopod_testkit::temp_dir("storage")?;
 //! let backend = Embedded::open(directory.path()).await?;
-//! let storage = Storage::open(Box::new(backend), None).await?;
+//! let storage = Storage::open(Box::new(backend), Vec::new()).await?;
 //! let key = Key::new("configmaps", "default", "settings");
 //! let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "settings"}});
 //! let stored = storage.put(Write::new(&key, 0, "alice"), &object).await?;

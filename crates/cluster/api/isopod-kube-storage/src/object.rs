@@ -146,11 +146,6 @@ impl Object {
         self.json.get_or_init(|| self.to_json().into())
     }
 
-    /// Returns the JSON after its opening brace, `kind` and `apiVersion`, for an item of a list.
-    pub fn json_members(&self) -> &[u8] {
-        &self.json()[self.metadata_offset..]
-    }
-
     /// Returns the number of bytes that [`Self::write_json`] appends.
     pub fn json_len(&self) -> usize {
         self.json_len
@@ -290,7 +285,7 @@ mod tests {
 
             let mut item = Vec::new();
             object.write_item(&mut item);
-            assert_eq!(item[1..], *object.json_members());
+            assert_eq!(item[1..], object.json()[object.metadata_offset..]);
             assert_eq!((object.json_len(), object.item_len()), (object.json().len(), item.len()));
         }
     }

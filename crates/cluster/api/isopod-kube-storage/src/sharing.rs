@@ -82,7 +82,7 @@ mod tests {
     async fn only_current_plain_objects_hold_the_stores_bytes() -> anyhow::Result<()> {
         let directory = isopod_testkit::temp_dir("sharing")?;
         let backend = Box::new(Embedded::open(directory.path()).await?);
-        let storage = Storage::open(backend, Some(EncryptionKey::new(&[1; 32]))).await?;
+        let storage = Storage::open(backend, vec![EncryptionKey::new(&[1; 32])]).await?;
         let put = async |key: &Key, expected, data: &str| {
             let object = json!({"apiVersion": "v1", "kind": "Thing", "metadata": {}, "data": data});
             storage.put(Write::new(key, expected, "tester"), &object).await

@@ -63,15 +63,8 @@ pub(crate) struct Mirror {
 
 impl Storage {
     /// Loads the cache and starts to follow the backend. With a key, Secrets are encrypted.
-    pub async fn open(backend: Box<dyn Backend>, cipher: Option<EncryptionKey>) -> Result<Self> {
-        Self::open_with_keys(backend, Vec::from_iter(cipher)).await
-    }
-
-    /// Like [`Self::open`], with all the keys that a server holds during a rotation.
-    pub async fn open_with_keys(
-        backend: Box<dyn Backend>,
-        keys: Vec<EncryptionKey>,
-    ) -> Result<Self> {
+    /// A server holds several during a rotation.
+    pub async fn open(backend: Box<dyn Backend>, keys: Vec<EncryptionKey>) -> Result<Self> {
         let keys = RwLock::new(keys.into());
         let sharing = Sharing::default();
         let mirror = Arc::new(Mirror { backend, keys, cache: Arc::default(), sharing });

@@ -77,25 +77,6 @@ impl OtherFields {
     pub fn insert(&mut self, name: &str, value: Value) {
         self.0.get_or_insert_default().insert(name.to_owned(), value);
     }
-
-    /// Reads a member. A missing one has its zero value.
-    pub fn field<T: Json + Default>(&self, name: &str) -> Result<T, DecodeError> {
-        match self.0.as_ref().and_then(|members| members.get(name)) {
-            Some(value) => T::from_json(value).map_err(|error| error.in_field(name)),
-            None => Ok(T::default()),
-        }
-    }
-
-    /// Sets a member, or removes it if Go's `omitempty` would leave the value out.
-    pub fn set_field(&mut self, name: &str, value: &dyn Json) {
-        if !value.is_omitted() {
-            return self.insert(name, value.to_json());
-        }
-        if let Some(members) = &mut self.0 {
-            members.remove(name);
-        }
-        self.0.take_if(|members| members.is_empty());
-    }
 }
 
 /// A field that can be read into.

@@ -3,8 +3,7 @@
 //! Fields that a type does not know stay in its `other`, and an unknown value in an enum's `Other`.
 //! To save memory, all types drop `managedFields`, and the views in [`lean`] drop more. Quantities
 //! are written in their canonical form. The structs are exhaustive, so that programs can build them
-//! and name every field. A released struct therefore gains no field: what Kubernetes adds later
-//! stays in `other`, behind accessors such as [`core::NodeStatus::declared_features`].
+//! and name every field.
 //!
 //! | in Go | here |
 //! | --- | --- |
@@ -42,6 +41,7 @@ mod pod;
 mod scalars;
 mod selectors;
 mod silence;
+mod sysctls;
 
 pub use conditions::{Condition, ConditionStatus, ConditionType, Conditions};
 pub use generated::{
@@ -57,6 +57,7 @@ pub use object::{HasStatus, Kind, Meta, PartialObject};
 pub use patch::merge_patch;
 pub use pod::ClaimUse;
 pub use scalars::{Bytes, CronSchedule, Indexes, IntOrString, MicroTime, Rounding, Time};
+pub use sysctls::{SAFE_SYSCTLS, is_safe_sysctl};
 
 /// The items that the macros expand to.
 pub mod private {

@@ -106,24 +106,6 @@ macro_rules! message {
     };
 }
 
-/// Defines the getter and the setter of a field that lives in a struct's `other`.
-macro_rules! added_field {
-    ($owner:ident::$getter:ident, $setter:ident: $type:ty = $json:literal) => {
-        impl $owner {
-            #[doc = concat!("Returns `", $json, "`.")]
-            pub fn $getter(&self) -> Result<$type, $crate::DecodeError> {
-                self.other.field($json)
-            }
-
-            #[doc = concat!("Sets `", $json, "`.")]
-            pub fn $setter(&mut self, value: $type) {
-                self.other.set_field($json, &value);
-            }
-        }
-    };
-}
-pub(crate) use added_field;
-
 /// Defines an enum for a closed set of strings. It keeps any further value in the variant `Other`.
 #[macro_export]
 macro_rules! string_enum {

@@ -10,8 +10,9 @@ use isopod_kube_client::{
     Client, Decoded, Event, Recorder, Resource, SharedReflector, SharedUpdate, Update,
     reflect_unmanaged,
 };
+use isopod_kube_planner::WatchedPod;
 use isopod_kube_reconcile::{
-    Answer, Collection, Manager, Millis, Observed, Query, Task, WatchedPod, Work, Write,
+    Answer, Collection, Manager, Millis, Observed, Query, Task, Work, Write,
 };
 use isopod_kube_types::Kind;
 use isopod_kube_types::lean::Pod;

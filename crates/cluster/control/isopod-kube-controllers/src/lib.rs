@@ -11,12 +11,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder, Resource, SharedReflector};
-pub use isopod_kube_reconcile::{HelmOptions, Limits, Settings, next_time};
-use isopod_kube_reconcile::{Manager, WatchedPod};
+use isopod_kube_planner::WatchedPod;
+use isopod_kube_reconcile::{HelmOptions, Limits, Manager, Settings};
 pub use metrics::Metrics;
 
 /// The settings of the controllers.
-#[derive(Debug, Clone)]
+#[derive(Debug, Default)]
 pub struct Options {
     /// This process's identity in leader election. It is stable across restarts.
     pub identity: String,
@@ -26,11 +26,6 @@ pub struct Options {
     pub root_ca: String,
     /// The CA certificate and key that sign CSRs.
     pub signing_ca: Option<(PathBuf, PathBuf)>,
-}
-
-/// Further settings. [`Options`] is released, and so cannot gain fields.
-#[derive(Debug, Default)]
-pub struct Extensions {
     /// The periods of the controllers.
     pub periods: Settings,
     /// Their limits.
@@ -48,52 +43,29 @@ pub async fn run(
     client: Client,
     options: Options,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    run_with(client, options, Settings::default()).await
-}
-
-/// The same as [`run`], with the periods of `periods`.
-pub async fn run_with(
-    client: Client,
-    options: Options,
-    periods: Settings,
-) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    run_with_limits(client, options, periods, Limits::default()).await
-}
-
-/// The same as [`run_with`], with other limits.
-pub async fn run_with_limits(
-    client: Client,
-    options: Options,
-    periods: Settings,
-    limits: Limits,
-) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    run_extended(client, options, Extensions { periods, limits, ..Extensions::default() }).await
-}
-
-/// The same as [`run`], with all settings.
-pub async fn run_extended(
-    client: Client,
-    options: Options,
-    extensions: Extensions,
-) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    let Extensions { periods, limits, helm, metrics, pods } = extensions;
+    let Options {
+        identity,
+        cluster_cidrs,
+        root_ca,
+        signing_ca,
+        periods,
+        limits,
+        helm,
+        metrics,
+        pods,
+    } = options;
     let pods = pods.unwrap_or_else(|| Arc::new(SharedReflector::new(&client, Resource::PODS)));
-    let signer = options
-        .signing_ca
+    let signer = signing_ca
         .map(|(certificate, key)| signer::Signer::load(&certificate, &key))
         .transpose()?;
-    let settings = Settings {
-        cluster_cidrs: options.cluster_cidrs,
-        root_ca: options.root_ca,
-        signs_certificates: signer.is_some(),
-        ..periods
-    };
+    let settings =
+        Settings { cluster_cidrs, root_ca, signs_certificates: signer.is_some(), ..periods };
     let recorder = Recorder::start(&client, "kube-controller-manager", "");
     let executor = Arc::new(requests::Executor::new(client.clone(), signer));
     let lease = Key::new("kube-system", "kube-controller-manager");
     let mut term = LeaseTerm::default();
     loop {
-        let leadership = Leadership::acquire_for(&client, &lease, &options.identity, term).await;
+        let leadership = Leadership::acquire(&client, &lease, &identity, term).await;
         // A task of its own, so that a long computation here cannot delay a renewal.
         let mut holding = tokio::task::JoinSet::new();
         holding.spawn(leadership.hold());

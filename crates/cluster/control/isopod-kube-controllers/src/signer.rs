@@ -5,8 +5,6 @@
 
 use std::path::{Path, PathBuf};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use isopod_base::times::Timestamp;
 use isopod_kube_types::certificates::CertificateSigningRequestSpec;
 use isopod_kube_types::{Bytes, DecodeError};
@@ -91,7 +89,7 @@ pub(crate) struct Signer {
 impl Signer {
     pub(crate) fn load(certificate: &Path, key: &Path) -> Result<Self, LoadError> {
         let read = |path: &Path| {
-            std::fs::read_to_string(path)
+            isopod_base::text::read(path)
                 .map_err(|cause| LoadError::Read { path: path.into(), cause })
         };
         let invalid =
@@ -163,14 +161,9 @@ impl Signer {
         );
 
         let signature = self.key.sign(&unsigned)?;
-        let encoded = STANDARD
-            .encode(der(SEQUENCE, &[&unsigned, &self.algorithm, &der(3, &[&[0], &signature])]));
-        let lines: Vec<_> = encoded.as_bytes().chunks(64).map(String::from_utf8_lossy).collect();
-        let pem = format!(
-            "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
-            lines.join("\n")
-        );
-        Ok(Bytes(pem.into_bytes()))
+        let signed = der(SEQUENCE, &[&unsigned, &self.algorithm, &der(3, &[&[0], &signature])]);
+        let config = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
+        Ok(Bytes(pem::encode_config(&pem::Pem::new("CERTIFICATE", signed), config).into_bytes()))
     }
 
     /// Of the requested extensions, only the alternative names are copied.
@@ -282,6 +275,8 @@ fn time(seconds: i64) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
     use isopod_kube_types::Json;
     use rcgen::{CertificateParams, DistinguishedName, DnType};
     use serde_json::json;

@@ -75,19 +75,10 @@ impl Joiner {
         &self,
         urls: &[String],
         request: &NodeRequest,
-    ) -> Result<(Cluster, NodeGrant)> {
-        self.join(urls, "node", request).await
-    }
-
-    /// Like [`Self::join_node`], for a machine that follows rotations of the CA.
-    pub async fn join_trusting(
-        &self,
-        urls: &[String],
-        request: &NodeRequest,
     ) -> Result<(Trust, NodeGrant)> {
         let offer = NodeOffer { request, follows_rotations: true };
-        let (cluster, NodeAnswer { grant, trust }) = self.join(urls, "node", &offer).await?;
-        Ok((trust.unwrap_or_else(|| Trust::of(&cluster.ca)), grant))
+        let (_, NodeAnswer { grant, trust }) = self.join(urls, "node", &offer).await?;
+        Ok((trust, grant))
     }
 
     /// Joins as a server. It waits until the cluster can take one.
@@ -97,12 +88,7 @@ impl Joiner {
 
     /// Asks one server of a known cluster for new certificates, once. Versions and clocks are not
     /// compared: a node that has joined must not lose its certificate over them.
-    pub async fn renew(&self, cluster: &Cluster, request: &NodeRequest) -> Result<NodeGrant> {
-        self.ask(cluster, &cluster.ca, "node", request).await
-    }
-
-    /// Like [`Self::renew`], for a machine that follows rotations of the CA.
-    pub async fn renew_trusting(
+    pub async fn renew(
         &self,
         url: String,
         known: &Trust,
@@ -111,7 +97,7 @@ impl Joiner {
         let cluster = Cluster { url, ca: known.ca.clone() };
         let offer = NodeOffer { request, follows_rotations: true };
         let NodeAnswer { grant, trust } = self.ask(&cluster, &known.bundle, "node", &offer).await?;
-        Ok((trust.unwrap_or_else(|| known.clone()), grant))
+        Ok((trust, grant))
     }
 
     async fn join<T: DeserializeOwned>(

@@ -96,13 +96,16 @@ impl Member {
     /// names, or else as a group of one.
     pub fn open(options: MemberOptions, joins: Option<(PeerPort, &[u8])>) -> Result<Self> {
         let file = |name: &str| options.directory.join(name);
-        let tls = PeerTls::by_files(TlsFiles {
-            certificate: file("pki/peer/member.crt"),
-            key: file("pki/peer/member.key"),
-            authorities: Some(file(PEER_CA)),
-            required: true,
-            revoked: None,
-        })?;
+        let tls = PeerTls::by_files(
+            TlsFiles {
+                certificate: file("pki/peer/member.crt"),
+                key: file("pki/peer/member.key"),
+                authorities: Some(file(PEER_CA)),
+                required: true,
+                revoked: None,
+            },
+            Default::default(),
+        )?;
         let peers = Peers::new(tokio::runtime::Handle::current(), tls);
         peers.follow_moves();
         let mut config = StoreConfig {

@@ -87,7 +87,7 @@ pub struct NodeGrant {
 pub(crate) struct NodeOffer<T> {
     #[serde(flatten)]
     pub(crate) request: T,
-    /// Whether the machine follows rotations of the CA, which earlier releases do not.
+    /// Whether the machine follows rotations of the CA, which isopod 0.1 does not.
     #[serde(default)]
     pub(crate) follows_rotations: bool,
 }
@@ -97,8 +97,8 @@ pub(crate) struct NodeOffer<T> {
 pub(crate) struct NodeAnswer {
     #[serde(flatten)]
     pub(crate) grant: NodeGrant,
-    /// The CAs that belong to the certificates. Earlier releases send none.
-    pub(crate) trust: Option<Trust>,
+    /// The CAs that belong to the certificates.
+    pub(crate) trust: Trust,
 }
 
 /// The body of `POST join/server`.

@@ -25,6 +25,7 @@ use crate::upgrade::records::{CHUNK_BYTES, Records};
 pub const PREFIX: &str = "/v1-isopod/";
 /// The start of the paths, after [`PREFIX`], whose callers are checked here.
 pub const MACHINE_ROUTES: &str = "machine/";
+/// The route that lists the servers.
 pub const MEMBERS: &str = "members";
 /// The route at which a server gives its own name.
 pub(crate) const SERVER_NAME: &str = "server-name";
@@ -238,6 +239,7 @@ impl From<snapshot::Error> for Refusal {
     }
 }
 
+/// Returns a refusal with an HTTP status.
 pub fn refusal(code: u16, message: String) -> Refusal {
     Refusal { code, message }
 }
@@ -246,6 +248,7 @@ fn unavailable(error: StorageError) -> Refusal {
     refusal(503, error.to_string())
 }
 
+/// Returns the refusal of an unknown path.
 pub fn no_route() -> Refusal {
     refusal(404, "the server could not find the requested resource".into())
 }
@@ -254,10 +257,12 @@ fn parse<T: std::str::FromStr>(segment: &str) -> Result<T, Refusal> {
     segment.parse().map_err(|_| refusal(400, format!("{segment:?} is not valid in this path")))
 }
 
+/// Reads a request's JSON body.
 pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
     serde_json::from_slice(body).map_err(|error| refusal(400, format!("invalid body: {error}")))
 }
 
+/// Returns a reply in JSON.
 pub fn encode(value: &impl Serialize) -> Reply {
     serde_json::to_vec(value).map(Bytes::from).map_err(|error| refusal(500, error.to_string()))
 }

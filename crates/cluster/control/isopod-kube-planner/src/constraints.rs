@@ -99,10 +99,7 @@ pub(crate) struct NodeTraits {
 impl NodeTraits {
     pub(crate) fn of(node: &core::Node) -> Self {
         let labels = node.metadata.labels.clone();
-        let features = node.status.declared_features().unwrap_or_else(|error| {
-            tracing::error!(node = node.metadata.name, "the scheduler ignores a field: {error}");
-            Vec::new()
-        });
+        let features = &node.status.declared_features;
         Self {
             metadata: ObjectMeta { labels, ..ObjectMeta::named("", &node.metadata.name) },
             taints: node.spec.taints.clone(),

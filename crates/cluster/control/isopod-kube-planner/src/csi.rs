@@ -57,13 +57,9 @@ enum Attachment<'a> {
 
 impl Driver {
     pub(crate) fn of(driver: &CSIDriver) -> Self {
-        let is_required = driver.spec.prevent_pod_scheduling_if_missing().unwrap_or_else(|error| {
-            tracing::error!(driver = driver.name(), "the scheduler ignores a field: {error}");
-            None
-        });
         Self {
             tracks_capacity: driver.spec.storage_capacity == Some(true),
-            is_required: is_required == Some(true),
+            is_required: driver.spec.prevent_pod_scheduling_if_missing == Some(true),
         }
     }
 }

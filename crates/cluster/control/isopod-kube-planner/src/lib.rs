@@ -4,18 +4,19 @@
 //! pod: pods that are alike share one class, and nodes are counters and indexes.
 //!
 //! ```
-//! use isopod_kube_planner::{Action, Planner};
+//! use isopod_kube_planner::{Action, Observed, Planner};
 //! use serde_json::json;
 //!
 //! let mut planner = Planner::new("default-scheduler");
-//! planner.observe(json!({"kind": "Node", "metadata": {"name": "a"}, "status": {"allocatable": {"pods": "110"}}}));
-//! planner.observe(json!({"kind": "Pod", "metadata": {"namespace": "shop", "name": "web"}}));
+//! let node = json!({"kind": "Node", "metadata": {"name": "a"}, "status": {"allocatable": {"pods": "110"}}});
+//! planner.apply(Observed::decode(&node));
+//! let pod = json!({"kind": "Pod", "metadata": {"namespace": "shop", "name": "web"}});
+//! planner.apply(Observed::decode(&pod));
 //! assert_eq!(planner.poll(0).map(|decision| decision.action), Some(Action::Bind { node: "a".into() }));
 //! ```
 
 mod class;
 mod cluster;
-mod compat;
 mod constraints;
 mod csi;
 mod devices;
@@ -34,11 +35,7 @@ mod topology;
 mod volumes;
 mod watched;
 
-pub use compat::{
-    capacity, claim_names, is_available_for, is_reserved_for, matches_node_affinity, mismatch,
-    pinned_node, pod_requests, storage_class, tolerates, trim, untolerated,
-};
-pub use constraints::{NodeRules, pinned_node as node_pinned_by};
+pub use constraints::{NodeRules, pinned_node};
 use isopod_kube_schema::Key;
 pub use observed::Observed;
 pub use planner::Planner;

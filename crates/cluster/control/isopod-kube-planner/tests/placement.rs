@@ -1,6 +1,8 @@
 //! The planner's decisions in a cluster of three nodes in two zones.
 
-use isopod_kube_planner::{Action, Planner, RESERVED_ANNOTATION, VolumeWrite, WEIGHT_ANNOTATION};
+use isopod_kube_planner::{
+    Action, Observed, Planner, RESERVED_ANNOTATION, VolumeWrite, WEIGHT_ANNOTATION,
+};
 use isopod_kube_schema::Key;
 use serde_json::{Value, json};
 
@@ -13,8 +15,8 @@ fn cluster() -> Planner {
         ("b", "1", json!([])),
         ("c", "2", json!([{"key": "gpu", "effect": "NoSchedule"}])),
     ] {
-        planner.observe(json!({"kind": "Node", "metadata": {"name": name, "labels": {"host": name, "zone": zone}},
-            "spec": {"taints": taints}, "status": {"allocatable": {"cpu": "2", "memory": "1Gi", "pods": "9"}}}));
+        planner.apply(Observed::decode(&json!({"kind": "Node", "metadata": {"name": name, "labels": {"host": name, "zone": zone}},
+            "spec": {"taints": taints}, "status": {"allocatable": {"cpu": "2", "memory": "1Gi", "pods": "9"}}})));
     }
     planner
 }
@@ -80,7 +82,7 @@ fn filters_and_scores() {
         ),
     ] {
         let mut planner = cluster();
-        ["p", "q", "r"].iter().for_each(|name| planner.observe(pod(name, &spec)));
+        ["p", "q", "r"].iter().for_each(|name| planner.apply(Observed::decode(&pod(name, &spec))));
         let found = outcomes(&mut planner, 0);
         let agrees = |(found, expected): (&String, &str)| {
             // Nodes have names of one letter. Anything longer is part of a message.
@@ -95,16 +97,16 @@ fn filters_and_scores() {
 fn preemption_takes_the_lowest_priority_and_keeps_the_room() {
     let mut planner = cluster();
     for (name, node, priority) in [("low", "b", 1), ("middle", "a", 5)] {
-        planner.observe(pod(
+        planner.apply(Observed::decode(&pod(
             name,
             &json!({"nodeName": node, "priority": priority, "containers": cpu("2")}),
-        ));
+        )));
     }
-    planner.observe(pod("high", &json!({"priority": 9, "containers": cpu("2")})));
-    planner.observe(pod("gated", &json!({"schedulingGates": [{"name": "g"}]})));
+    planner.apply(Observed::decode(&pod("high", &json!({"priority": 9, "containers": cpu("2")}))));
+    planner.apply(Observed::decode(&pod("gated", &json!({"schedulingGates": [{"name": "g"}]}))));
     assert_eq!(outcomes(&mut planner, 0), ["preempt low"]);
     planner.forget("Pod", Key::new("n", "low"));
-    planner.observe(pod("late", &json!({"containers": cpu("1")})));
+    planner.apply(Observed::decode(&pod("late", &json!({"containers": cpu("1")}))));
     let found = outcomes(&mut planner, 1);
     assert!(found[0] == "b" && found[1].contains("2 Insufficient cpu"), "{found:?}");
 }
@@ -112,11 +114,12 @@ fn preemption_takes_the_lowest_priority_and_keeps_the_room() {
 #[test]
 fn a_gang_is_placed_whole_or_not_at_all() {
     let mut planner = cluster();
-    planner.observe(pod("other", &json!({"nodeName": "a", "containers": cpu("2")})));
+    planner
+        .apply(Observed::decode(&pod("other", &json!({"nodeName": "a", "containers": cpu("2")}))));
     for name in ["p", "q", "r"] {
         let mut member = pod(name, &json!({"containers": cpu("1")}));
         member["metadata"]["labels"] = json!({"pod-group.scheduling.sigs.k8s.io/name": "g", "pod-group.scheduling.sigs.k8s.io/min-available": "3"});
-        planner.observe(member);
+        planner.apply(Observed::decode(&member));
     }
     assert_eq!(
         outcomes(&mut planner, 0)
@@ -133,15 +136,19 @@ fn a_gang_is_placed_whole_or_not_at_all() {
 fn a_pod_is_bound_after_its_volume_is_provisioned() {
     let mut planner = cluster();
     let mut claim = json!({"kind": "PersistentVolumeClaim", "metadata": {"namespace": "n", "name": "d"}, "spec": {"storageClassName": "s"}});
-    planner.observe(json!({"kind": "StorageClass", "metadata": {"name": "s"}, "volumeBindingMode": "WaitForFirstConsumer"}));
-    planner.observe(claim.clone());
-    planner.observe(pod("p", &json!({"volumes": [{"persistentVolumeClaim": {"claimName": "d"}}]})));
+    planner.apply(Observed::decode(&json!({"kind": "StorageClass", "metadata": {"name": "s"}, "volumeBindingMode": "WaitForFirstConsumer"})));
+    planner.apply(Observed::decode(&claim));
+    planner.apply(Observed::decode(&pod(
+        "p",
+        &json!({"volumes": [{"persistentVolumeClaim": {"claimName": "d"}}]}),
+    )));
     assert_eq!(outcomes(&mut planner, 0), ["provision"]);
     claim["spec"]["volumeName"] = "v".into();
     claim["metadata"]["annotations"][isopod_kube_planner::BIND_COMPLETED] = "yes".into();
-    planner.observe(claim);
+    planner.apply(Observed::decode(&claim));
     assert!(outcomes(&mut planner, 0).is_empty());
-    planner.observe(json!({"kind": "PersistentVolume", "metadata": {"name": "v"}}));
+    planner
+        .apply(Observed::decode(&json!({"kind": "PersistentVolume", "metadata": {"name": "v"}})));
     assert_eq!(outcomes(&mut planner, 0), ["a"]);
 }
 
@@ -149,9 +156,10 @@ fn a_pod_is_bound_after_its_volume_is_provisioned() {
 fn reserved_room_is_kept_for_the_pods_that_draw_on_it() {
     let mut planner = Planner::new("default-scheduler");
     let reserved = |amount: &str| json!({RESERVED_ANNOTATION: json!({"cpu": amount}).to_string()});
-    planner
-        .observe(json!({"kind": "Node", "metadata": {"name": "a", "annotations": reserved("3")},
-        "status": {"allocatable": {"cpu": "5", "pods": "9"}}}));
+    planner.apply(Observed::decode(
+        &json!({"kind": "Node", "metadata": {"name": "a", "annotations": reserved("3")},
+        "status": {"allocatable": {"cpu": "5", "pods": "9"}}}),
+    ));
     for (name, requested, drawn, fits) in [
         ("plain", "1", "0", true),
         ("large", "2", "0", false),
@@ -162,7 +170,7 @@ fn reserved_room_is_kept_for_the_pods_that_draw_on_it() {
     ] {
         let mut object = pod(name, &json!({"containers": cpu(requested)}));
         object["metadata"]["annotations"] = reserved(drawn);
-        planner.observe(object);
+        planner.apply(Observed::decode(&object));
         assert_eq!(outcomes(&mut planner, 0) == ["a"], fits, "{name}");
     }
 }
@@ -172,13 +180,13 @@ fn namespace_weights_divide_the_room_between_pending_pods() {
     for (annotations, expected) in [(json!({}), [8, 0]), (json!({WEIGHT_ANNOTATION: "3"}), [2, 6])]
     {
         let mut planner = cluster();
-        planner.observe(
-            json!({"kind": "Namespace", "metadata": {"name": "late", "annotations": annotations}}),
-        );
+        planner.apply(Observed::decode(
+            &json!({"kind": "Namespace", "metadata": {"name": "late", "annotations": annotations}}),
+        ));
         for index in 0..20 {
             let mut object = pod(&index.to_string(), &json!({"containers": cpu("500m")}));
             object["metadata"]["namespace"] = if index < 10 { "early" } else { "late" }.into();
-            planner.observe(object);
+            planner.apply(Observed::decode(&object));
         }
         let mut bound = [0, 0];
         for decision in std::iter::from_fn(|| planner.poll(0)) {
@@ -195,16 +203,17 @@ fn a_pod_that_is_being_evicted_does_not_draw_on_its_budget_again() {
         [(json!({}), "preempt middle"), (json!({"low": "2026-01-01T00:00:00Z"}), "preempt low")]
     {
         let mut planner = cluster();
-        planner.observe(json!({"kind": "PodDisruptionBudget", "metadata": {"namespace": "n", "name": "b"},
-            "spec": {"selector": {"matchLabels": {"app": "low"}}}, "status": {"disruptedPods": disrupted}}));
+        planner.apply(Observed::decode(&json!({"kind": "PodDisruptionBudget", "metadata": {"namespace": "n", "name": "b"},
+            "spec": {"selector": {"matchLabels": {"app": "low"}}}, "status": {"disruptedPods": disrupted}})));
         for (name, node, priority) in [("low", "b", 1), ("middle", "a", 5)] {
             let spec = json!({"nodeName": node, "priority": priority, "containers": cpu("2")});
             let mut placed = pod(name, &spec);
             placed["metadata"]["labels"]["app"] = name.into();
-            planner.observe(placed);
+            planner.apply(Observed::decode(&placed));
         }
 
-        planner.observe(pod("high", &json!({"priority": 9, "containers": cpu("2")})));
+        planner
+            .apply(Observed::decode(&pod("high", &json!({"priority": 9, "containers": cpu("2")}))));
         assert_eq!(outcomes(&mut planner, 0), [expected]);
     }
 }
@@ -213,10 +222,14 @@ fn a_pod_that_is_being_evicted_does_not_draw_on_its_budget_again() {
 fn a_lost_claim_does_not_give_a_pod_the_volume_of_another() {
     let mut planner = cluster();
     let annotations = json!({isopod_kube_planner::BIND_COMPLETED: "yes"});
-    planner.observe(json!({"kind": "PersistentVolume", "metadata": {"name": "v"}}));
-    planner.observe(json!({"kind": "PersistentVolumeClaim", "spec": {"volumeName": "v"}, "status": {"phase": "Lost"},
-        "metadata": {"namespace": "n", "name": "d", "annotations": annotations}}));
-    planner.observe(pod("p", &json!({"volumes": [{"persistentVolumeClaim": {"claimName": "d"}}]})));
+    planner
+        .apply(Observed::decode(&json!({"kind": "PersistentVolume", "metadata": {"name": "v"}})));
+    planner.apply(Observed::decode(&json!({"kind": "PersistentVolumeClaim", "spec": {"volumeName": "v"}, "status": {"phase": "Lost"},
+        "metadata": {"namespace": "n", "name": "d", "annotations": annotations}})));
+    planner.apply(Observed::decode(&pod(
+        "p",
+        &json!({"volumes": [{"persistentVolumeClaim": {"claimName": "d"}}]}),
+    )));
 
     let found = outcomes(&mut planner, 0);
     assert!(found[0].contains("bound to non-existent persistentvolume"), "{found:?}");
@@ -225,10 +238,11 @@ fn a_lost_claim_does_not_give_a_pod_the_volume_of_another() {
 #[test]
 fn a_pod_that_cannot_be_decoded_keeps_its_room_and_stops_no_other() {
     let mut planner = cluster();
-    planner.observe(pod("big", &json!({"nodeName": "a", "containers": cpu("2")})));
+    planner.apply(Observed::decode(&pod("big", &json!({"nodeName": "a", "containers": cpu("2")}))));
     let broken = pod("big", &json!({"nodeName": "a", "containers": cpu("1e40")}));
     let pending = ["p", "q"].map(|name| pod(name, &json!({"containers": cpu("2")})));
-    planner.observe_list("Pod", std::iter::once(broken).chain(pending));
+    let listed = std::iter::once(broken).chain(pending);
+    planner.replace("Pod", listed.map(|pod| Observed::decode(&pod)));
 
     let found = outcomes(&mut planner, 0);
     assert!(found[0] == "b" && found[1].contains("2 Insufficient cpu"), "{found:?}");
@@ -236,23 +250,28 @@ fn a_pod_that_cannot_be_decoded_keeps_its_room_and_stops_no_other() {
 
 /// Adds a claim of the class `disks`, which is bound if it has a volume handle.
 fn add_claim(planner: &mut Planner, name: &str, size: &str, handle: Option<&str>) {
-    planner.observe(json!({"kind": "StorageClass", "metadata": {"name": "disks"},
-        "provisioner": "disks.test", "volumeBindingMode": "WaitForFirstConsumer"}));
+    planner.apply(Observed::decode(&json!({"kind": "StorageClass", "metadata": {"name": "disks"},
+        "provisioner": "disks.test", "volumeBindingMode": "WaitForFirstConsumer"})));
     let mut claim = json!({"kind": "PersistentVolumeClaim", "metadata": {"namespace": "n", "name": name},
         "spec": {"storageClassName": "disks", "resources": {"requests": {"storage": size}}}});
     if let Some(handle) = handle {
         claim["metadata"]["annotations"] = json!({"pv.kubernetes.io/bind-completed": "yes"});
         claim["spec"]["volumeName"] = name.into();
-        planner.observe(json!({"kind": "PersistentVolume", "metadata": {"name": name},
-            "spec": {"csi": {"driver": "disks.test", "volumeHandle": handle}}}));
+        planner.apply(Observed::decode(
+            &json!({"kind": "PersistentVolume", "metadata": {"name": name},
+            "spec": {"csi": {"driver": "disks.test", "volumeHandle": handle}}}),
+        ));
     }
-    planner.observe(claim);
+    planner.apply(Observed::decode(&claim));
 }
 
 /// Returns the outcome for a new pod that wants the node `a` and a claim.
 fn place_on_a(planner: &mut Planner, name: &str, claim: &str) -> String {
     let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": claim}}]);
-    planner.observe(pod(name, &json!({"nodeSelector": {"host": "a"}, "volumes": volumes})));
+    planner.apply(Observed::decode(&pod(
+        name,
+        &json!({"nodeSelector": {"host": "a"}, "volumes": volumes}),
+    )));
     outcomes(planner, 0).concat()
 }
 
@@ -260,9 +279,9 @@ fn place_on_a(planner: &mut Planner, name: &str, claim: &str) -> String {
 fn a_node_takes_no_more_volumes_than_its_driver_can_attach() {
     let mut planner = cluster();
     let drivers = json!([{"name": "disks.test", "allocatable": {"count": 2}}, {"name": "other", "allocatable": {"count": 0}}]);
-    planner.observe(
-        json!({"kind": "CSINode", "metadata": {"name": "a"}, "spec": {"drivers": drivers}}),
-    );
+    planner.apply(Observed::decode(
+        &json!({"kind": "CSINode", "metadata": {"name": "a"}, "spec": {"drivers": drivers}}),
+    ));
     for (name, handle) in
         [("one", Some("1")), ("alias", Some("1")), ("new", None), ("three", Some("3"))]
     {
@@ -293,11 +312,11 @@ fn a_volume_is_provisioned_only_where_its_driver_reports_room() {
         (false, json!({"nodeTopology": on_a, "capacity": "4Gi"}), true),
     ] {
         let mut planner = cluster();
-        planner.observe(json!({"kind": "CSIDriver", "metadata": {"name": "disks.test"}, "spec": {"storageCapacity": is_tracked}}));
+        planner.apply(Observed::decode(&json!({"kind": "CSIDriver", "metadata": {"name": "disks.test"}, "spec": {"storageCapacity": is_tracked}})));
         report["kind"] = "CSIStorageCapacity".into();
         report["metadata"] = json!({"namespace": "csi", "name": "c"});
         report["storageClassName"] = "disks".into();
-        planner.observe(report.clone());
+        planner.apply(Observed::decode(&report));
         add_claim(&mut planner, "data", "5Gi", None);
 
         let expected = if fits { "provision" } else { "did not have enough free storage" };
@@ -314,25 +333,30 @@ fn assert_refused(planner: &mut Planner, reason: &str) {
 fn a_rule_that_restarts_all_containers_needs_a_node_that_declares_it() {
     let mut planner = cluster();
     let rules = json!([{"action": "RestartAllContainers"}]);
-    planner.observe(pod("p", &json!({"initContainers": [{"restartPolicyRules": rules}]})));
+    planner.apply(Observed::decode(&pod(
+        "p",
+        &json!({"initContainers": [{"restartPolicyRules": rules}]}),
+    )));
     assert_refused(&mut planner, "2 node(s) didn't match Pod's required features");
 
-    planner.observe(json!({"kind": "Node", "metadata": {"name": "b"},
-        "status": {"allocatable": {"pods": "9"}, "declaredFeatures": ["RestartAllContainersOnContainerExits"]}}));
+    planner.apply(Observed::decode(&json!({"kind": "Node", "metadata": {"name": "b"},
+        "status": {"allocatable": {"pods": "9"}, "declaredFeatures": ["RestartAllContainersOnContainerExits"]}})));
     assert_eq!(outcomes(&mut planner, 1000), ["b"]);
 }
 
 #[test]
 fn a_resource_of_a_device_class_is_refused_unless_a_node_offers_it() {
     let mut planner = cluster();
-    planner.observe(json!({"kind": "DeviceClass", "metadata": {"name": "gpu"}, "spec": {"extendedResourceName": "x.org/gpu"}}));
+    planner.apply(Observed::decode(&json!({"kind": "DeviceClass", "metadata": {"name": "gpu"}, "spec": {"extendedResourceName": "x.org/gpu"}})));
     for name in ["deviceclass.resource.kubernetes.io/gpu", "x.org/gpu"] {
-        planner
-            .observe(pod("p", &json!({"containers": [{"resources": {"requests": {name: "1"}}}]})));
+        planner.apply(Observed::decode(&pod(
+            "p",
+            &json!({"containers": [{"resources": {"requests": {name: "1"}}}]}),
+        )));
         assert_refused(&mut planner, "needs a device of the DeviceClass \"gpu\"");
     }
 
-    planner.observe(json!({"kind": "Node", "metadata": {"name": "b"}, "status": {"allocatable": {"pods": "9", "x.org/gpu": "1"}}}));
+    planner.apply(Observed::decode(&json!({"kind": "Node", "metadata": {"name": "b"}, "status": {"allocatable": {"pods": "9", "x.org/gpu": "1"}}})));
     assert_eq!(outcomes(&mut planner, 1000), ["b"]);
 }
 
@@ -345,8 +369,11 @@ fn a_pod_that_is_resized_as_a_whole_holds_the_larger_size() {
         let mut planner = cluster();
         let mut resized = pod("resized", &json!({"nodeName": "a", "resources": requests(desired)}));
         resized["status"] = json!({"resources": requests(applied), "conditions": [{"type": "PodResizePending", "reason": reason}]});
-        planner.observe(resized);
-        planner.observe(pod("p", &json!({"nodeSelector": {"host": "a"}, "containers": cpu("1")})));
+        planner.apply(Observed::decode(&resized));
+        planner.apply(Observed::decode(&pod(
+            "p",
+            &json!({"nodeSelector": {"host": "a"}, "containers": cpu("1")}),
+        )));
         assert_eq!(outcomes(&mut planner, 0) == ["a"], has_room, "{desired} {applied}");
     }
 }
@@ -354,14 +381,18 @@ fn a_pod_that_is_resized_as_a_whole_holds_the_larger_size() {
 /// Returns a cluster with the pod `p`, whose claim the driver `disk` is to provision.
 fn cluster_with_driver(spec: &Value) -> Planner {
     let mut planner = cluster();
-    planner.observe(json!({"kind": "CSIDriver", "metadata": {"name": "disk"}, "spec": spec}));
-    planner.observe(json!({"kind": "StorageClass", "metadata": {"name": "s"}, "provisioner": "disk", "volumeBindingMode": "WaitForFirstConsumer"}));
-    planner.observe(
-        json!({"kind": "PersistentVolumeClaim", "metadata": {"namespace": "n", "name": "data"},
+    planner.apply(Observed::decode(
+        &json!({"kind": "CSIDriver", "metadata": {"name": "disk"}, "spec": spec}),
+    ));
+    planner.apply(Observed::decode(&json!({"kind": "StorageClass", "metadata": {"name": "s"}, "provisioner": "disk", "volumeBindingMode": "WaitForFirstConsumer"})));
+    planner.apply(Observed::decode(
+        &json!({"kind": "PersistentVolumeClaim", "metadata": {"namespace": "n", "name": "data"},
         "spec": {"storageClassName": "s", "resources": {"requests": {"storage": "1Gi"}}}}),
-    );
-    planner
-        .observe(pod("p", &json!({"volumes": [{"persistentVolumeClaim": {"claimName": "data"}}]})));
+    ));
+    planner.apply(Observed::decode(&pod(
+        "p",
+        &json!({"volumes": [{"persistentVolumeClaim": {"claimName": "data"}}]}),
+    )));
     planner
 }
 
@@ -370,7 +401,7 @@ fn a_driver_can_keep_pods_off_the_nodes_that_lack_it() {
     let mut planner = cluster_with_driver(&json!({"preventPodSchedulingIfMissing": true}));
     assert_refused(&mut planner, "2 disk CSI driver is not installed on the node");
 
-    planner.observe(json!({"kind": "CSINode", "metadata": {"name": "b"}, "spec": {"drivers": [{"name": "disk"}]}}));
+    planner.apply(Observed::decode(&json!({"kind": "CSINode", "metadata": {"name": "b"}, "spec": {"drivers": [{"name": "disk"}]}})));
     assert_eq!(outcomes(&mut planner, 1000), ["provision"]);
     assert_eq!(planner.expected_node(&Key::new("n", "p")), Some("b"));
 }
@@ -379,8 +410,8 @@ fn a_driver_can_keep_pods_off_the_nodes_that_lack_it() {
 fn a_new_volume_goes_where_most_space_is_left() {
     let mut planner = cluster_with_driver(&json!({"storageCapacity": true}));
     for (node, capacity) in [("a", "2Gi"), ("b", "9Gi")] {
-        planner.observe(json!({"kind": "CSIStorageCapacity", "metadata": {"namespace": "n", "name": node},
-            "storageClassName": "s", "capacity": capacity, "nodeTopology": {"matchLabels": {"host": node}}}));
+        planner.apply(Observed::decode(&json!({"kind": "CSIStorageCapacity", "metadata": {"namespace": "n", "name": node},
+            "storageClassName": "s", "capacity": capacity, "nodeTopology": {"matchLabels": {"host": node}}})));
     }
     assert_eq!(outcomes(&mut planner, 0), ["provision"]);
     assert_eq!(planner.expected_node(&Key::new("n", "p")), Some("b"));
@@ -391,8 +422,10 @@ fn a_pod_waits_for_a_reserved_volume_even_if_it_is_too_small() {
     for size in ["5Gi", "1Gi"] {
         let mut planner = cluster();
         add_claim(&mut planner, "data", "5Gi", None);
-        planner.observe(json!({"kind": "PersistentVolume", "metadata": {"name": "v"}, "spec":
-            {"capacity": {"storage": size}, "claimRef": {"namespace": "n", "name": "data"}}}));
+        planner.apply(Observed::decode(
+            &json!({"kind": "PersistentVolume", "metadata": {"name": "v"}, "spec":
+            {"capacity": {"storage": size}, "claimRef": {"namespace": "n", "name": "data"}}}),
+        ));
         assert_eq!(place_on_a(&mut planner, "p", "data"), "", "{size}");
     }
 }
@@ -416,10 +449,10 @@ fn an_empty_topology_term_allows_no_node() {
         [(json!([]), Some("a")), (json!([{}]), None), (json!([{}, on_b]), Some("b"))]
     {
         let mut planner = cluster_with_driver(&json!({}));
-        planner.observe(
-            json!({"kind": "StorageClass", "metadata": {"name": "s"}, "provisioner": "disk",
+        planner.apply(Observed::decode(
+            &json!({"kind": "StorageClass", "metadata": {"name": "s"}, "provisioner": "disk",
             "volumeBindingMode": "WaitForFirstConsumer", "allowedTopologies": terms}),
-        );
+        ));
         outcomes(&mut planner, 0);
         assert_eq!(planner.expected_node(&Key::new("n", "p")), expected, "{terms}");
     }
@@ -433,9 +466,9 @@ fn a_parked_pod_takes_the_room_of_one_whose_volume_is_overdue() {
     let mut with_claim = plain.clone();
     with_claim["volumes"] = json!([{"persistentVolumeClaim": {"claimName": "data"}}]);
 
-    planner.observe(pod("p", &with_claim));
+    planner.apply(Observed::decode(&pod("p", &with_claim)));
     assert_eq!(outcomes(&mut planner, 0), ["provision"]);
-    planner.observe(pod("q", &plain));
+    planner.apply(Observed::decode(&pod("q", &plain)));
     assert_refused(&mut planner, "Insufficient cpu");
 
     assert_eq!(outcomes(&mut planner, 600_000), ["a"]);

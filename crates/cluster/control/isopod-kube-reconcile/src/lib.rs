@@ -4,14 +4,12 @@
 //! [`Manager`] decides which one runs when, and a driver executes the writes.
 //!
 //! ```
-//! use std::sync::Arc;
-//!
-//! use isopod_kube_reconcile::{Manager, Settings, Work};
+//! use isopod_kube_reconcile::{Manager, Observed, Settings, Work};
 //! use serde_json::json;
 //!
 //! let mut manager = Manager::new(Settings::default());
 //! let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}});
-//! manager.observe(Arc::new(namespace), false);
+//! manager.apply(Observed::decode(&namespace), false);
 //! let Some((_, Work::Writes(writes, _))) = manager.poll(0) else { panic!("no work") };
 //! assert_eq!(writes[0].path, "/api/v1/namespaces/shop/serviceaccounts");
 //! ```
@@ -21,7 +19,6 @@ mod cache;
 mod change;
 mod cluster;
 mod collection;
-mod compat;
 mod controller;
 mod helm;
 mod manager;
@@ -37,9 +34,7 @@ mod workloads;
 pub use action::{Answer, Event, Failure, Query, Verb, Write};
 pub use cache::Cache;
 pub use collection::{Collection, Key};
-pub use compat::trim;
 pub use helm::HelmOptions;
-pub use isopod_kube_planner::WatchedPod;
 pub use manager::{Manager, Task, Work};
 pub use object::Observed;
 pub use queue_log::{QueueEvent, QueueLog};

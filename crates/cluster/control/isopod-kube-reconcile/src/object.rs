@@ -23,9 +23,6 @@ use crate::cluster::trust_bundle;
 use crate::helm::{HelmChart, HelmChartConfig};
 use crate::storage::attribute_classes::VolumeAttributesClass;
 
-/// The member in which [`crate::trim`] leaves the digest of the data that it removes.
-pub(crate) const DIGEST_MEMBER: &str = "contentDigest";
-
 /// The bounds of a value that the manager holds behind `dyn`.
 pub(crate) trait Data: Any + Debug + Send + Sync + UnwindSafe + RefUnwindSafe {}
 
@@ -98,8 +95,6 @@ pub struct Observed {
     pub(crate) object: Arc<dyn Object>,
     /// The digest of a ConfigMap's or Secret's data.
     pub(crate) digest: Option<Box<str>>,
-    /// The JSON, if it was passed to [`crate::Manager::observe`].
-    pub(crate) source: Option<Arc<Value>>,
 }
 
 impl Observed {
@@ -114,18 +109,16 @@ impl Observed {
         });
         let digest = has_digest(&key.kind).then(|| content_digest(json).into());
         let object = typed.unwrap_or_else(|| Arc::new(Opaque::decode(key, json)));
-        Self { object, digest, source: None }
+        Self { object, digest }
     }
 
     /// Takes a pod that is already decoded.
     pub fn of_pod(pod: Arc<lean::Pod>) -> Self {
-        Self { object: pod, digest: None, source: None }
+        Self { object: pod, digest: None }
     }
 
     pub(crate) fn equals(&self, other: &Self) -> bool {
-        self.object.equals(&*other.object)
-            && self.digest == other.digest
-            && self.source == other.source
+        self.object.equals(&*other.object) && self.digest == other.digest
     }
 }
 
@@ -216,17 +209,14 @@ fn decode_typed(key: &Key, json: &Value) -> Result<Option<Arc<dyn Object>>, Deco
     }))
 }
 
-pub(crate) fn has_digest(kind: &str) -> bool {
+fn has_digest(kind: &str) -> bool {
     kind == core::ConfigMap::KIND || kind == core::Secret::KIND
 }
 
 /// Returns the digest of a ConfigMap's or Secret's data.
 ///
 /// Workloads store this digest, so a change of the formula would roll them all out.
-pub(crate) fn content_digest(json: &Value) -> String {
-    if let Some(digest) = member(json, DIGEST_MEMBER).as_str() {
-        return digest.to_owned();
-    }
+fn content_digest(json: &Value) -> String {
     // The UID salts the digest, which ends up in a pod template that more users can read.
     let content = json!([json.uid(), member(json, "data"), member(json, "binaryData")]);
     Digest::sha256(content.to_string().as_bytes()).hex()[..16].to_owned()

@@ -8,8 +8,8 @@ mod requests;
 
 use std::sync::Arc;
 
-use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder, Resource, SharedReflector};
-pub use isopod_kube_planner::WatchedPod;
+use isopod_kube_client::{Client, Key, Leadership, LeaseTerm, Recorder, SharedReflector};
+use isopod_kube_planner::WatchedPod;
 pub use metrics::Metrics;
 
 /// The `schedulerName` of the pods that this scheduler places.
@@ -23,25 +23,8 @@ pub struct Options {
 }
 
 /// Schedules pods whenever this process holds the scheduler's Lease. The future is not `Send`.
+/// `pods` is shared with the controllers.
 pub async fn run(
-    client: Client,
-    options: Options,
-) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    match run_with_metrics(client, options, Arc::default()).await {}
-}
-
-/// The same as [`run`], and records its work in `metrics`.
-pub async fn run_with_metrics(
-    client: Client,
-    options: Options,
-    metrics: Arc<Metrics>,
-) -> std::convert::Infallible {
-    let pods = SharedReflector::new(&client, Resource::PODS);
-    run_extended(client, options, &pods, metrics).await
-}
-
-/// The same as [`run`], but shares `pods` with the controllers, and records its work in `metrics`.
-pub async fn run_extended(
     client: Client,
     options: Options,
     pods: &SharedReflector<WatchedPod>,
@@ -52,7 +35,7 @@ pub async fn run_extended(
     let lease = Key::new("kube-system", "kube-scheduler");
     let mut term = LeaseTerm::default();
     loop {
-        let leadership = Leadership::acquire_for(&client, &lease, &options.identity, term).await;
+        let leadership = Leadership::acquire(&client, &lease, &options.identity, term).await;
         // A task of its own, so that a long computation here cannot delay a renewal.
         let mut holding = tokio::task::JoinSet::new();
         holding.spawn(leadership.hold());

@@ -110,11 +110,11 @@ impl Converter<'_> {
     /// `kind` is `Store::Secret` or `Store::ConfigMap`.
     pub(crate) fn store(&mut self, kind: fn(String) -> Store, data: &[(&str, &[u8])]) -> Store {
         let namespace = &self.target.namespace;
-        let content = kind(String::new()).object(namespace, data).to_string();
+        let content = kind(String::new()).object(namespace, data).encode().to_string();
         let digest = digest(content.as_bytes(), STORE_DIGEST_DIGITS);
 
         let store = kind(format!("{}-{digest}", object_name(&self.service.name)));
-        let object = store.typed_object(namespace, data);
+        let object = store.object(namespace, data);
         if !self.stores.contains(&object) {
             self.stores.push(object);
         }

@@ -18,7 +18,6 @@
 //! assert!(translation.omissions.is_empty());
 //! ```
 
-mod compat;
 mod container;
 mod controller;
 mod encoding;
@@ -36,8 +35,6 @@ use isopod_kube_types::Map;
 use isopod_kube_types::meta::{LabelSelector, ObjectMeta};
 use serde_json::Value;
 
-#[allow(deprecated, reason = "it is released")]
-pub use compat::claim;
 pub use model::{
     Attachment, Container, Dns, EndpointMode, File, HealthCheck, InitContainer, Mode, Mount,
     MountSource, Pairs, Placement, Port, Protocol, PublishMode, PullPolicy, Resources,

@@ -9,8 +9,8 @@ use isopod_kube_types::core::{
     self, HostAlias, LocalObjectReference, PodDNSConfig, PodDNSConfigOption, PodSecurityContext,
     PodSpec, PodTemplateSpec, Sysctl,
 };
+use isopod_kube_types::is_safe_sysctl;
 use isopod_kube_types::meta::ObjectMeta;
-use isopod_oci::defaults::is_safe_sysctl;
 
 use crate::container::{self, literals, numeric_id, seconds};
 use crate::extension::{STOP_SIGNAL, USER};

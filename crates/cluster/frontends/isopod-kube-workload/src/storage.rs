@@ -7,7 +7,7 @@ use isopod_kube_types::core::{
     Volume, VolumeMount,
 };
 use isopod_kube_types::meta::ObjectMeta;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::container::quantity;
 use crate::extension::{FILE_OWNERS, POPULATE};
@@ -21,13 +21,7 @@ pub const STORE_LIMIT_BYTES: usize = 1024 * 1024;
 impl Store {
     /// Returns the Secret or ConfigMap with these keys and contents.
     #[must_use]
-    pub fn object(&self, namespace: &str, entries: &[(&str, &[u8])]) -> Value {
-        self.typed_object(namespace, entries).encode()
-    }
-
-    /// Returns [`Self::object`] as a type.
-    #[must_use]
-    pub fn typed_object(&self, namespace: &str, entries: &[(&str, &[u8])]) -> Object {
+    pub fn object(&self, namespace: &str, entries: &[(&str, &[u8])]) -> Object {
         match self {
             Self::Secret(name) => {
                 let metadata = ObjectMeta::named(namespace, name);

@@ -144,9 +144,10 @@ fn what_is_not_honoured_is_named() {
 }
 
 #[test]
-#[allow(deprecated, reason = "the released adapters cover the new functions too")]
 fn constraints_select_nodes() {
-    let node = json!({"metadata": {"labels": {"kubernetes.io/hostname": "a", "kubernetes.io/arch": "amd64", "Zone": "East"}}});
+    let labels =
+        [("kubernetes.io/hostname", "a"), ("kubernetes.io/arch", "amd64"), ("Zone", "East")];
+    let labels = isopod_kube_types::Map::from(labels);
     for (expression, expected) in [
         ("node.hostname == A", Ok(true)),
         ("node.role==worker", Ok(true)),
@@ -158,9 +159,10 @@ fn constraints_select_nodes() {
         ("node.color==red", Err(())),
         ("node.role", Err(())),
     ] {
-        let admits = |it| Placement { constraints: vec![it], ..Placement::default() }.admits(&node);
+        let admits =
+            |it| Placement { constraints: vec![it], ..Placement::default() }.admits_labels(&labels);
         assert_eq!(
-            Constraint::parse(expression).map(admits).map_err(drop),
+            expression.parse::<Constraint>().map(admits).map_err(drop),
             expected,
             "{expression}"
         );

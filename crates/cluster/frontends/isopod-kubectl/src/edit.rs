@@ -47,7 +47,7 @@ async fn edit(session: Session) -> Result<()> {
 }
 
 async fn submit(session: &Session, target: &Target, original: &Value, file: &Path) -> Result<()> {
-    let edited = manifests::parse_one(&std::fs::read_to_string(file)?)
+    let edited = manifests::parse_one(&isopod_base::text::read(file)?)
         .context("the edited file is invalid")?;
     if edited.is_null() || edited == *original {
         notice("Edit cancelled, no changes made.");

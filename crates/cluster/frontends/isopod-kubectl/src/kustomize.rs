@@ -30,7 +30,7 @@ fn gather(directory: &Path, depth: usize, objects: &mut Vec<Value>) -> Result<()
     let place = || format!("cannot use {}", path.display());
     ensure!(depth < DEPTH_MAX, "{}: its resources form a cycle", place());
 
-    let text = std::fs::read_to_string(&path).with_context(place)?;
+    let text = isopod_base::text::read(&path).with_context(place)?;
     let kustomization = manifests::parse_one(&text).with_context(place)?;
     let fields = kustomization.as_object().context("it is not a map").with_context(place)?;
     if let Some(name) = fields.keys().find(|name| !SUPPORTED.contains(&name.as_str())) {

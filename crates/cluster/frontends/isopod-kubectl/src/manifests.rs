@@ -79,13 +79,16 @@ pub(crate) fn read(path: &Path, is_recursive: bool, objects: &mut Vec<Value>) ->
         }
         return Ok(());
     }
-    let text = if path == Path::new("-") {
-        std::io::read_to_string(std::io::stdin())
-    } else {
-        std::fs::read_to_string(path)
-    };
+    let text =
+        if path == Path::new("-") { read_standard_input() } else { isopod_base::text::read(path) };
     objects.extend(parse(&text.with_context(place)?).with_context(place)?);
     Ok(())
+}
+
+fn read_standard_input() -> std::io::Result<String> {
+    let mut bytes = Vec::new();
+    std::io::copy(&mut std::io::stdin(), &mut bytes)?;
+    Ok(isopod_base::text::decode(&bytes)?.into_owned())
 }
 
 fn download(url: &str) -> Result<String> {

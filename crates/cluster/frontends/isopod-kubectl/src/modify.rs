@@ -80,7 +80,7 @@ async fn patch(session: Session) -> Result<()> {
     let text = match (flags.get("patch"), flags.get("patch-file")) {
         (Some(text), None) => text.to_owned(),
         (None, Some(path)) => {
-            std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?
+            isopod_base::text::read(path).with_context(|| format!("cannot read {path}"))?
         }
         _ => bail!("must specify --patch or --patch-file containing the contents of the patch"),
     };

@@ -34,7 +34,7 @@ impl Printer {
         let (name, text) = match name.strip_suffix("-file") {
             Some(name) => (
                 name,
-                std::fs::read_to_string(text).with_context(|| format!("cannot read {text:?}"))?,
+                isopod_base::text::read(text).with_context(|| format!("cannot read {text:?}"))?,
             ),
             None => (name, text.to_owned()),
         };

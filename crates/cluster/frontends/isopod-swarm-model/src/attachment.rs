@@ -18,7 +18,6 @@ use isopod_kube_workload::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-pub use crate::compat::detach;
 use crate::document::Home;
 use crate::json::{edit, parse, read_object, view};
 use crate::labels::{self, ATTACHMENT, NAMESPACE};
@@ -37,16 +36,21 @@ const SHORT_ID_DIGITS: usize = 12;
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct NetworkChoice {
+    /// The part of `HostConfig` that names a network.
     pub host_config: Option<NetworkMode>,
+    /// The further networks.
     pub networking_config: Option<Endpoints>,
 }
 
+/// The part of `HostConfig` that names a network.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct NetworkMode {
+    /// The first network, or a mode such as `host`.
     pub network_mode: Option<String>,
 }
 
+/// Docker's `NetworkingConfig`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Endpoints {

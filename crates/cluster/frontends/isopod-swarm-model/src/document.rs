@@ -3,6 +3,8 @@
 //! Each field is read and written by itself. One that a newer version has added or changed
 //! therefore survives an update, and hides no other.
 
+#![expect(missing_docs, reason = "Docker's API defines the fields")]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 

@@ -15,7 +15,6 @@
 pub mod assignment;
 pub mod attachment;
 pub mod cluster;
-mod compat;
 mod container;
 pub mod document;
 mod engine_settings;
@@ -42,8 +41,6 @@ mod task;
 mod translate;
 mod validation;
 
-#[allow(deprecated, reason = "it is released")]
-pub use compat::{check_references, own_labels};
 pub use error::{Error, Result};
 pub use filters::Filters;
 pub use node::{Node, node_id};

@@ -74,6 +74,7 @@ struct ModeOnly {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct UpdateStatus {
+    /// The stage of the update.
     pub state: UpdateState,
     pub(crate) started_at: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -81,6 +82,7 @@ pub struct UpdateStatus {
     pub(crate) message: String,
 }
 
+/// The stage of a service's update or rollback.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UpdateState {
@@ -88,11 +90,17 @@ pub enum UpdateState {
     #[default]
     #[serde(skip)]
     None,
+    /// Tasks are being replaced.
     Updating,
+    /// Too many new tasks have failed.
     Paused,
+    /// All tasks are replaced.
     Completed,
+    /// Tasks return to the previous spec.
     RollbackStarted,
+    /// Too many of those have failed.
     RollbackPaused,
+    /// All tasks have the previous spec.
     RollbackCompleted,
 }
 

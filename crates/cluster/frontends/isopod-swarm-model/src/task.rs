@@ -259,18 +259,8 @@ impl Task {
         record
     }
 
-    /// Returns the document that clients see.
-    pub fn describe(&self, service: Service<'_>, networks: &[Record]) -> Value {
-        self.describe_with(service, networks, &Table::default())
-    }
-
-    /// Returns [`Self::describe`] with the task's addresses in its networks' subnets.
-    pub fn describe_with(
-        &self,
-        service: Service<'_>,
-        networks: &[Record],
-        leases: &Table,
-    ) -> Value {
+    /// Returns the document that clients see, with the task's addresses in its networks' subnets.
+    pub fn describe(&self, service: Service<'_>, networks: &[Record], leases: &Table) -> Value {
         let changed = self.ended.or(self.started).map_or(self.created, |it| it.max(self.created));
         let mut status = self.status.clone();
         let holder = Holder::task(&self.id);

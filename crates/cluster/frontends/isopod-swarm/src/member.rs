@@ -159,7 +159,7 @@ impl Member {
         ];
 
         // A flag on the command line hides the same key of the file, and the last value wins.
-        let file = std::fs::read_to_string(format!("/etc/isopod/{command}.yaml"));
+        let file = isopod_base::text::read(format!("/etc/isopod/{command}.yaml"));
         let configured = Configuration::parse(&file.unwrap_or_default());
         let arguments = after_defaults(&AGENT_DEFAULTS, &configured.kubelet_arg);
         flags.extend(arguments.map(|argument| ("kubelet-arg", argument)));

@@ -69,8 +69,13 @@ pub(crate) fn lease() -> Key {
 pub(crate) async fn run(session: Arc<Session>) {
     let store = session.store().await;
     loop {
-        let leadership =
-            Leadership::acquire(&store.client, &lease(), &session.member.node_name).await;
+        let leadership = Leadership::acquire(
+            &store.client,
+            &lease(),
+            &session.member.node_name,
+            isopod_kube_client::LeaseTerm::default(),
+        )
+        .await;
         tokio::select! {
             _ = leadership.hold() => tracing::warn!("this manager is no longer the leader"),
             () = lead(store.clone()) => {}

@@ -7,7 +7,7 @@
 //! # async fn example(options: isopod_kube_addons::Options) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
 //! use isopod_kube_client::{Client, Config};
 //!
-//! isopod_kube_addons::run(Client::new(&Config::load(None, None)?, "example")?, options).await
+//! isopod_kube_addons::run(Client::new(&Config::load(None, None)?, "example")?, options, Default::default()).await
 //! # }
 //! ```
 
@@ -54,7 +54,7 @@ use crate::events::Events;
 use crate::informers::Informers;
 pub use crate::ingress::{INGRESS_SOCKET, IngressQuestion};
 
-/// The result of the public functions, whose signatures are released.
+/// The result of the public functions.
 type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
 type Addon = Pin<Box<dyn Future<Output = error::Result<()>> + Send>>;
 
@@ -112,8 +112,6 @@ pub struct EdgeOptions {
     pub metrics_address: Option<SocketAddr>,
     /// The CA from which a server gets the certificates of public names.
     pub acme: Option<AcmeOptions>,
-    /// Whether the tunnel of [`Backend::Vxlan`] is WireGuard instead.
-    pub wireguard: bool,
     /// Whether WireGuard goes to the nodes' external addresses, and carries the kubelet API.
     pub uses_external_ips: bool,
     /// The directory for the proxy's access log and its unix sockets. Without it, there is no such
@@ -156,12 +154,7 @@ pub fn reset_host(service_range: Subnet, dns: IpAddr) -> Result<()> {
 
 /// Runs the add-ons in this process. `client` is that of the node's part. An add-on that fails is
 /// logged and does not stop the others, so this returns only after a panic.
-pub async fn run(client: Client, options: Options) -> Result<()> {
-    run_with(client, options, EdgeOptions::default()).await
-}
-
-/// Like [`run`], with settings for the Ingress proxy and DNS.
-pub async fn run_with(client: Client, options: Options, edge: EdgeOptions) -> Result<()> {
+pub async fn run(client: Client, options: Options, edge: EdgeOptions) -> Result<()> {
     let recorder = Recorder::start_unlimited(
         &client,
         "isopod-addons",
@@ -173,13 +166,14 @@ pub async fn run_with(client: Client, options: Options, edge: EdgeOptions) -> Re
     let dns_sockets = dns::bind(&context, edge.dns_holder);
     let dns_slices = dns_sockets.iter().flatten().flat_map(dns::Sockets::slice).collect();
     let (policy_sender, policies) = watch::channel(None);
-    let pod_network: Addon = match edge.wireguard {
+    let uses_wireguard = context.options.backend == Backend::WireGuard;
+    let pod_network: Addon = match uses_wireguard {
         true => Box::pin(wireguard::run(context.clone(), edge.uses_external_ips)),
         false => Box::pin(overlay::run(context.clone())),
     };
     let addons: [(&str, Addon); _] = [
         ("builtin", Box::pin(builtin::run(context.clone()))),
-        ("replicas", Box::pin(storage::replicate(context.clone(), edge.wireguard))),
+        ("replicas", Box::pin(storage::replicate(context.clone(), uses_wireguard))),
         ("flannel", pod_network),
         ("kube-proxy", Box::pin(services::run(context.clone(), dns_slices))),
         ("kube-proxy", Box::pin(health::run(context.clone()))),

@@ -102,7 +102,7 @@ fn connect(
     if backend == Backend::Vxlan {
         table.apply(overlay::plan(own, peers))?;
     }
-    let mut unreachable = isopod_kube_overlay::connect_only(backend, own, peers, closed)?;
+    let mut unreachable = isopod_kube_overlay::connect(backend, own, peers, closed)?;
     if backend != Backend::Vxlan {
         table.delete()?;
     }

@@ -82,10 +82,9 @@ pub(crate) async fn run(context: Arc<Context>, latest: watch::Sender<Latest>) ->
 
         let placement = placement(&context);
         let result;
-        (result, enforcer) = spawn_blocking(move || {
-            (enforcer.apply(policy::plan_with_proxy(&snapshot, &placement)), enforcer)
-        })
-        .await?;
+        (result, enforcer) =
+            spawn_blocking(move || (enforcer.apply(policy::plan(&snapshot, &placement)), enforcer))
+                .await?;
         warn_if_not_enforced(&context, &policies, &result, enforcer.is_empty());
         settle(&queue, &(), "enforce NetworkPolicies", result);
     }

@@ -14,7 +14,6 @@
 
 mod annotations;
 mod backend;
-mod compat;
 mod middlewares;
 mod proxy;
 mod references;
@@ -24,8 +23,6 @@ mod spec;
 mod tests;
 
 pub use backend::{Backend, Scheme};
-#[expect(deprecated, reason = "released names")]
-pub use compat::{Objects, secrets_of, services_of};
 pub use middlewares::TraefikMiddleware;
 pub use proxy::{Proxy, Source};
 pub use references::{Cluster, referenced_secrets, referenced_services};

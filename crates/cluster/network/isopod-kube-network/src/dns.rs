@@ -9,8 +9,6 @@ use isopod_kube_types::core::{Protocol, Service, ServiceType};
 use isopod_kube_types::discovery::EndpointSlice;
 use isopod_kube_types::{Key, Meta};
 
-#[expect(deprecated, reason = "released names")]
-pub use crate::compat::{Objects, Zone, addresses_in};
 use crate::endpoints::{addressed_endpoints, is_ready};
 use crate::{cluster_ips, owning_service, valid_port};
 

@@ -15,7 +15,6 @@
 //! # Ok::<(), isopod_kube_types::DecodeError>(())
 //! ```
 
-mod compat;
 mod decode;
 pub mod dns;
 mod endpoints;
@@ -26,10 +25,6 @@ pub mod services;
 mod table;
 pub mod wireguard;
 
-#[expect(deprecated, reason = "released names")]
-pub use compat::{
-    Shared, addresses_of, endpoints, parse_all, port_number, protocol_of, service_of,
-};
 pub use decode::{decode, unknown_fields};
 pub use endpoints::{Endpoint, SERVICE_NAME_LABEL, endpoints_of, owning_service, usable};
 pub use node::{Node, NodeView};

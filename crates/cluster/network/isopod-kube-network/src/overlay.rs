@@ -9,8 +9,6 @@ use isopod_kube_types::core::NodeAddressType;
 use isopod_netfilter::Direction::{Destination, Source};
 use isopod_netfilter::{Field, Hook, Rule, Subnet, octets};
 
-#[expect(deprecated, reason = "a released name")]
-pub use crate::compat::peers;
 use crate::table::suffix;
 use crate::{Element, NodeView, Plan, UDP};
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::IpAddr;
 
-pub use isopod_announce::Announcer;
+use isopod_announce::Announcer;
 use isopod_netfilter::{Subnet, octets};
 use isopod_netlink::{CREATE, REPLACE};
 

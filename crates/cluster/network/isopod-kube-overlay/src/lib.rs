@@ -12,7 +12,7 @@
 //!
 //! let own = Member::of(node).expect("a registered node");
 //! let peers = peers_among(&own, nodes, &["10.42.0.0/16".parse().expect("a CIDR")]);
-//! let unreachable = isopod_kube_overlay::connect(Backend::Vxlan, &own, &peers)?;
+//! let unreachable = isopod_kube_overlay::connect(Backend::Vxlan, &own, &peers, &[])?;
 //! # Ok(()) }
 //! ```
 
@@ -29,7 +29,6 @@ use std::io;
 use std::net::IpAddr;
 
 pub use links::{interface_addresses, is_relevant_event, subscribe};
-pub use routing::connect_only;
 pub use routing::{connect, disconnect};
 
 const ETHERNET_MTU: u32 = 1500;
@@ -40,6 +39,8 @@ pub enum Backend {
     /// A VXLAN tunnel to each node.
     #[default]
     Vxlan,
+    /// An encrypted tunnel to each node, which [`wireguard`] sets up.
+    WireGuard,
     /// A route through each node, which must be on the same link.
     HostGateway,
     /// A CNI plugin does it.
@@ -52,9 +53,10 @@ impl std::str::FromStr for Backend {
     fn from_str(name: &str) -> Result<Self, Self::Err> {
         match name {
             "vxlan" => Ok(Self::Vxlan),
+            "wireguard-native" => Ok(Self::WireGuard),
             "host-gw" => Ok(Self::HostGateway),
             "none" => Ok(Self::None),
-            _ => Err("expected vxlan, host-gw or none"),
+            _ => Err("expected vxlan, wireguard-native, host-gw or none"),
         }
     }
 }
@@ -68,12 +70,13 @@ impl Backend {
         Ok(link_mtu.saturating_sub(self.overhead(node_address)))
     }
 
-    /// Returns the bytes that are added to each packet: IP, UDP, VXLAN and Ethernet headers.
+    /// Returns the bytes that are added to each packet: IP, UDP and the tunnel's headers.
     fn overhead(self, node_address: IpAddr) -> u32 {
         match self {
             Self::Vxlan if node_address.is_ipv6() => 70,
             Self::Vxlan => 50,
-            _ => 0,
+            Self::WireGuard => wireguard::OVERHEAD,
+            Self::HostGateway | Self::None => 0,
         }
     }
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use isopod_kube_network::overlay::{Member, gateway};
 use serde::{Deserialize, Serialize};
 
+use crate::Backend;
 use crate::ping::{Ping, SMALL};
-use crate::{Backend, wireguard};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
@@ -61,35 +61,10 @@ pub struct PodPath {
 ///
 /// The first port must be one that every node serves, and is also tried across the pod network.
 /// The other ports are those of a server.
-pub fn probe(backend: Backend, own: &Member, peer: &Member, ports: &[u16]) -> Path {
-    let overhead = (backend != Backend::None).then(|| backend.overhead(own.addresses[0]));
-    probe_with(overhead, own, peer, ports, None)
-}
-
-/// Like [`probe`], for the WireGuard backend. A server's ports are first tried at its `advertised`
-/// address, and at its node address only if they are not open there.
-pub fn probe_wireguard(
-    own: &Member,
-    peer: &Member,
-    ports: &[u16],
-    advertised: Option<IpAddr>,
-) -> Path {
-    probe_with(Some(wireguard::OVERHEAD), own, peer, ports, advertised)
-}
-
-/// Tries a port at the address at which a peer replicates volumes: within the tunnel with WireGuard.
-pub fn probe_replication(peer: &Member, port: u16, uses_wireguard: bool) -> (u16, Port) {
-    let address = match peer.pod_cidrs.first() {
-        Some(range) if uses_wireguard => range.address(),
-        _ => peer.addresses[0],
-    };
-    (port, connect(address, port))
-}
-
-/// Probes a peer's ports and its pod network. `overhead` is the number of bytes that the tunnel adds
-/// to a packet. It is `None` with a CNI plugin, whose pod network is not probed.
-fn probe_with(
-    overhead: Option<u32>,
+/// Those are first tried at its `advertised` address, and at its node address only if they are not
+/// open there. The pod network of a CNI plugin is not probed.
+pub fn probe(
+    backend: Backend,
     own: &Member,
     peer: &Member,
     ports: &[u16],
@@ -106,7 +81,10 @@ fn probe_with(
         path.ports.push((port, state));
     }
 
-    let Some(overhead) = overhead else { return path };
+    if backend == Backend::None {
+        return path;
+    }
+    let overhead = backend.overhead(own.addresses[0]);
     let port = ports.first().copied();
     for ours in &own.pod_cidrs {
         if let Some(theirs) = peer.pod_cidrs.iter().find(|cidr| cidr.is_v6() == ours.is_v6()) {
@@ -115,6 +93,15 @@ fn probe_with(
         }
     }
     path
+}
+
+/// Tries a port at the address at which a peer replicates volumes: within the tunnel with WireGuard.
+pub fn probe_replication(peer: &Member, port: u16, uses_wireguard: bool) -> (u16, Port) {
+    let address = match peer.pod_cidrs.first() {
+        Some(range) if uses_wireguard => range.address(),
+        _ => peer.addresses[0],
+    };
+    (port, connect(address, port))
 }
 
 /// Measures the MTU between the gateways of two nodes' pod ranges, and tries a TCP port.

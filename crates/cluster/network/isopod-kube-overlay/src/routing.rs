@@ -25,16 +25,8 @@ struct NoAddress {
 
 /// Routes the pod ranges of `peers` to them, and removes the routes to other nodes. Entries that
 /// are right stay untouched. Returns the peers that cannot be reached, each with the reason.
+/// Packets for the rest of `closed` are kept from taking the default route.
 pub fn connect(
-    backend: Backend,
-    own: &Member,
-    peers: &[Member],
-) -> io::Result<BTreeMap<String, String>> {
-    connect_only(backend, own, peers, &[])
-}
-
-/// Like [`connect`], and keeps packets for the rest of `closed` from taking the default route.
-pub fn connect_only(
     backend: Backend,
     own: &Member,
     peers: &[Member],
@@ -47,7 +39,10 @@ pub fn connect_only(
     remove_device(&links, wireguard::DEVICE)?;
     let device = match backend {
         Backend::Vxlan => Some(ensure_device(&links, own)?),
-        _ => remove_device(&links, DEVICE).map(|()| None)?,
+        Backend::WireGuard => {
+            return Err(io::Error::other("WireGuard needs keys, not only routes"));
+        }
+        Backend::HostGateway | Backend::None => remove_device(&links, DEVICE).map(|()| None)?,
     };
     let mut desired = BTreeMap::new();
     let mut unreachable = BTreeMap::new();

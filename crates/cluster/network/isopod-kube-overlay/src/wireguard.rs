@@ -10,7 +10,7 @@ mod userspace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Instant;
 
 use isopod_base::times::Timestamp;
@@ -95,11 +95,6 @@ impl Tunnel {
     }
 }
 
-/// Returns the MTU for the pods of a node.
-pub fn pod_mtu(node_address: IpAddr) -> io::Result<u32> {
-    Ok(Backend::HostGateway.pod_mtu(node_address)?.saturating_sub(OVERHEAD))
-}
-
 /// Returns this node's public key, after creating the device and its key if they are missing.
 /// Only one process of a node may call this.
 pub fn ensure_key() -> io::Result<PublicKey> {
@@ -147,7 +142,7 @@ fn set_addresses(links: &Links, link: &Link, own: &Member) -> io::Result<()> {
     if own.pod_cidrs.iter().any(Subnet::is_v6) {
         enable_ipv6(DEVICE)?;
     }
-    let mtu = pod_mtu(own.addresses[0])?;
+    let mtu = Backend::WireGuard.pod_mtu(own.addresses[0])?;
     if !link.is_up || link.mtu != mtu {
         links.set_up(link.index, mtu)?;
     }

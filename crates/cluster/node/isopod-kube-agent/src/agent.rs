@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use isopod_base::lock;
 use isopod_kube_client::{Client, Key, Query, Recorder, Resource, TypedInformer};
-use isopod_kube_pods::typed::Pod;
+use isopod_kube_pods::Pod;
 use isopod_kube_types::core::{EventType, Node, Service};
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Json, Meta, PartialObject};

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use isopod_base::files::FileError;
 use isopod_cgroups::{Hierarchy, Mode};
+use isopod_kube_pods::Pod;
 use isopod_kube_pods::resources::{Amounts, CPU_PERIOD_US, CgroupLimits, Qos};
-use isopod_kube_pods::typed::Pod;
 use isopod_kube_types::Meta;
 
 pub(crate) use self::group::Group;

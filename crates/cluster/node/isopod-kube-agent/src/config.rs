@@ -17,7 +17,7 @@ use isopod_cgroups::Mode;
 use isopod_cri::v1;
 use isopod_kube_pods::names::HostnameTooLong;
 use isopod_kube_pods::resources::{CPU_PERIOD_US, CgroupLimits};
-use isopod_kube_pods::typed::{ContainerSpec, EnvironmentError, Pod};
+use isopod_kube_pods::{ContainerSpec, EnvironmentError, Pod};
 use isopod_kube_types::Meta;
 use isopod_kube_volumes::PodDirectory;
 pub(crate) use sandbox::sandbox;

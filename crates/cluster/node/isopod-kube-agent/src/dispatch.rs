@@ -10,7 +10,7 @@ use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_kube_client::Resource;
 use isopod_kube_pods::resources::{Amounts, Qos, to_amounts};
-use isopod_kube_pods::typed::{Admission, Pod, Reason, is_terminal, to_time};
+use isopod_kube_pods::{Admission, Pod, Reason, is_terminal, to_time};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{self, EventType};
 use isopod_kube_types::meta::ObjectMeta;

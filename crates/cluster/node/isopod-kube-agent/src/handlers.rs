@@ -5,7 +5,7 @@ mod network;
 use std::time::Duration;
 
 use isopod_cri::{Code, v1};
-use isopod_kube_pods::typed::{ContainerSpec, Environment};
+use isopod_kube_pods::{ContainerSpec, Environment};
 use isopod_kube_types::IntOrString;
 use isopod_kube_types::core::{
     ExecAction, GRPCAction, LifecycleHandler, Probe, SleepAction, TCPSocketAction,

@@ -15,7 +15,6 @@
 mod agent;
 mod api;
 mod cgroups;
-mod compat;
 mod config;
 mod devices;
 mod directory_watch;
@@ -43,7 +42,6 @@ use std::path::PathBuf;
 
 pub use images::pull_unless_present;
 use isopod_kube_client::Client;
-pub use isopod_kube_pods::Threshold;
 pub use kubelet_flags::FlagError;
 pub use node::watch_singletons;
 pub use options::Options;

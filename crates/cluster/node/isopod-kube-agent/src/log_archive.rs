@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use isopod_base::times::Timestamp;
-use isopod_kube_pods::typed::Container;
+use isopod_kube_pods::Container;
 use isopod_kube_types::Meta;
 use isopod_log_archive::{Archive, Log};
 use tokio::sync::mpsc;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use isopod_base::times::Timestamp;
 use isopod_cri::v1;
-use isopod_kube_pods::typed::{Container, Pod, State};
+use isopod_kube_pods::{Container, Pod, State};
 use isopod_kube_types::Meta;
 use tokio::fs::File;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncSeekExt, BufReader};

@@ -68,8 +68,6 @@ pub struct Options {
     pub cluster_cidrs: Vec<String>,
     /// The cluster's pod network, which decides the MTU of pods. `None` leaves it to the runtime.
     pub network_backend: Option<isopod_kube_overlay::Backend>,
-    /// Whether the tunnel of that network is WireGuard. The agent then makes and publishes its key.
-    pub wireguard: bool,
     /// The kubeconfig with which other nodes are listed and called, for images and probes.
     pub peer_kubeconfig: Option<PathBuf>,
     /// The resolver settings that pods inherit; by default the host's.
@@ -140,7 +138,6 @@ impl Options {
             cluster_domain: "cluster.local".into(),
             cluster_cidrs: Vec::new(),
             network_backend: None,
-            wireguard: false,
             peer_kubeconfig: None,
             resolv_conf: None,
             cgroup_root: "/".into(),

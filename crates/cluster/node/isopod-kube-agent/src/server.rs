@@ -22,7 +22,7 @@ use isopod_daemon::metrics;
 use isopod_http::listener::{self, Listener};
 use isopod_http::server::{Http, serve_forever};
 use isopod_kube_client::Key;
-use isopod_kube_pods::typed::merge_status;
+use isopod_kube_pods::merge_status;
 use isopod_kube_types::authentication::UserInfo;
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Meta, core};

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use isopod_base::lock;
 use isopod_kube_client::Resource;
-use isopod_kube_pods::typed::Pod;
+use isopod_kube_pods::Pod;
 use isopod_kube_types::core::{self, EventType, Node};
 use isopod_kube_types::meta::OwnerReference;
 use isopod_kube_types::{Json, Meta};

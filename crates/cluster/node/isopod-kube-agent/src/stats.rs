@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 pub(crate) use cadvisor::cadvisor_metrics;
 use isopod_cri::v1;
-use isopod_kube_pods::typed::{Container, State};
+use isopod_kube_pods::{Container, State};
 use isopod_kube_volumes::{Usage, disk_usage};
 pub(crate) use kubelet::{health_metrics, kubelet_metrics, probe_metrics};
 pub(crate) use summary::{CpuRates, Summary};

@@ -23,7 +23,7 @@ pub(crate) use error::Error;
 pub(crate) use expansion::{PublishedClaim, expand_volumes};
 use isopod_base::{Backoff, lock};
 use isopod_kube_client::Key;
-use isopod_kube_pods::typed::{Pod, Reason};
+use isopod_kube_pods::{Pod, Reason};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{
     self, EmptyDirVolumeSource, FsGroupChangePolicy, HostPathVolumeSource,

@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use isopod_base::times::Timestamp;
 use isopod_base::{Backoff, lock};
-use isopod_kube_pods::typed::{Health, Observation, Pod, Reason, is_terminal};
+use isopod_kube_pods::{Health, Observation, Pod, Reason, is_terminal};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{EventType, PodStatus};
 use isopod_kube_volumes::PodDirectory;

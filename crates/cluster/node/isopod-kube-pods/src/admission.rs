@@ -1,8 +1,8 @@
 //! The checks with which a node accepts or rejects a pod that is bound to it.
 
 use isopod_kube_types::core::{ContainerPort, Taint, TaintEffect};
+use isopod_kube_types::is_safe_sysctl;
 use isopod_kube_types::meta::ObjectMeta;
-use isopod_oci::defaults::is_safe_sysctl;
 
 use crate::pod::{Pod, Role};
 use crate::resources::{self, Amounts, Qos};
@@ -10,9 +10,6 @@ use crate::status::Reason;
 
 /// The prefixes of the sysctls that belong to an IPC namespace.
 const IPC_PREFIXES: [&str; 4] = ["kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."];
-/// The sysctls that are safe from Kubernetes 1.37 on, beside those of [`is_safe_sysctl`].
-const NEWER_SAFE_SYSCTLS: [&str; 2] =
-    ["net.ipv4.tcp_notsent_lowat", "net.ipv4.tcp_slow_start_after_idle"];
 
 /// The node, as admission sees it.
 #[derive(Debug, Clone, Copy)]
@@ -131,7 +128,7 @@ impl Admission<'_> {
                     .strip_suffix('*')
                     .map_or(*pattern == name, |prefix| name.starts_with(prefix))
             });
-            let is_safe = is_safe_sysctl(&name) || NEWER_SAFE_SYSCTLS.contains(&name.as_str());
+            let is_safe = is_safe_sysctl(&name);
             let is_net = name.starts_with("net.");
             let is_ipc = IPC_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
 

@@ -3,8 +3,6 @@
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{DnsPolicy, HostAlias, PodDNSConfig, PodDNSConfigOption};
 
-#[allow(deprecated)]
-pub use crate::compat::{hostname, hosts_file, uses_cluster_dns};
 use crate::pod::Pod;
 
 /// Kubernetes' limits on the name servers and the search domains of a pod.

@@ -248,15 +248,6 @@ impl Role {
             Self::Ephemeral => "ephemeralContainers",
         }
     }
-
-    /// Returns the status field that lists such containers.
-    pub fn status_field(self) -> &'static str {
-        match self {
-            Self::Init | Self::Sidecar => "initContainerStatuses",
-            Self::Regular => "containerStatuses",
-            Self::Ephemeral => "ephemeralContainerStatuses",
-        }
-    }
 }
 
 /// Returns a hash of the fields whose change replaces a running container.

@@ -55,8 +55,8 @@ impl Pod {
 
     fn reported_pod_level(&self) -> Option<ResourceRequirements> {
         let mut resources = self.spec().resources.as_deref()?.clone();
-        // Without a report that can be read, the spec is all there is to go by.
-        if let Ok(Some(mut reported)) = self.status().resources() {
+        // Without a report, the spec is all there is to go by.
+        if let Some(mut reported) = self.status().resources.clone() {
             // The status also has the containers' sums, which are no settings of the pod.
             reported.requests.retain(|name, _| resources.requests.contains_key(name));
             reported.limits.retain(|name, _| resources.limits.contains_key(name));

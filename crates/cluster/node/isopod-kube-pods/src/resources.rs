@@ -5,10 +5,6 @@ use std::collections::BTreeMap;
 use isopod_kube_types::core::{QosClass, ResourceRequirements};
 use isopod_kube_types::{Map, Quantity};
 
-#[allow(deprecated)]
-pub use crate::compat::{
-    amount, amounts, oom_score_adj, pod_limits, pod_requests, resized, with_resources,
-};
 use crate::pod::{ContainerSpec, Pod, Role};
 
 /// The CFS period of every CPU limit.

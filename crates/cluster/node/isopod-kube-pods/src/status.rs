@@ -158,12 +158,12 @@ pub fn pod_status(input: &StatusInput<'_>) -> PodStatus {
     status.container_statuses.sort_by(|a, b| a.name.cmp(&b.name));
     status.ephemeral_container_statuses.sort_by(|a, b| a.name.cmp(&b.name));
 
-    status.set_allocated_resources(to_quantities(&pod.requests()));
+    status.allocated_resources = to_quantities(&pod.requests());
     // Until a resize is complete, the status goes on showing the old resources.
-    status.set_resources(match previous.resources() {
-        Ok(Some(in_force)) if input.is_resizing() => Some(in_force),
+    status.resources = match &previous.resources {
+        Some(in_force) if input.is_resizing() => Some(in_force.clone()),
         _ => Some(Box::new(pod.total_resources())),
-    });
+    };
 
     status.conditions = conditions::owned(input, &status);
     status
@@ -176,15 +176,17 @@ pub fn merge_status(current: &PodStatus, owned: &PodStatus) -> PodStatus {
         !conditions::OWNED.contains(&condition.r#type)
             && owned.conditions.get(condition.r#type.clone()).is_none()
     });
-    let mut other = current.other.clone();
-    owned.other.iter().for_each(|(name, value)| other.insert(name, value.clone()));
+    // The status of a rejected pod has no totals.
+    let totals = if owned.resources.is_some() { owned } else { current };
 
     PodStatus {
         conditions: Conditions(foreign.chain(owned.conditions.iter()).cloned().collect()),
         qos_class: current.qos_class.clone(),
         resource_claim_statuses: current.resource_claim_statuses.clone(),
         extended_resource_claim_status: current.extended_resource_claim_status.clone(),
-        other,
+        allocated_resources: totals.allocated_resources.clone(),
+        resources: totals.resources.clone(),
+        other: current.other.clone(),
         ..owned.clone()
     }
 }
@@ -202,12 +204,9 @@ pub fn is_stored(ours: &PodStatus, stored: &PodStatus) -> bool {
         }
     }
 
-    // The pod-level `resources` and `allocatedResources` are kept as JSON in `other`, where equal
-    // amounts may be written differently. So they are compared in their parsed form.
-    let totals = |status: &PodStatus| (status.resources(), status.allocated_resources());
-    let has_totals = stored.resources() != Ok(None);
-    if !has_totals || totals(ours) == totals(stored) {
-        expected.other = stored.other.clone();
+    if stored.resources.is_none() {
+        expected.resources = None;
+        expected.allocated_resources = stored.allocated_resources.clone();
     }
 
     let init = expected.init_container_statuses.iter_mut().zip(&stored.init_container_statuses);

@@ -10,8 +10,8 @@ use std::pin::Pin;
 use std::sync::OnceLock;
 
 use anyhow::{Context, Result};
+use isopod_base::Cidr;
 use isopod_command::{Flag, Operands, Parsed, text};
-use isopod_http::Cidr;
 use isopod_kube_client::Client;
 
 use crate::Action;
@@ -32,28 +32,47 @@ pub struct Mesos {
 
 /// The flags of `isopod kube-offers`.
 pub struct MesosMaster {
+    /// The address of the scheduler and operator APIs.
     pub listen: SocketAddr,
+    /// The address at which nodes relay executors' calls.
     pub relay_listen: SocketAddr,
+    /// The address under which others reach the listeners.
     pub advertise_address: IpAddr,
+    /// The identity in leader election.
     pub identity: String,
+    /// The serving certificate.
     pub certificate: PathBuf,
+    /// Its key.
     pub key: PathBuf,
+    /// The CA of client certificates.
     pub client_ca: PathBuf,
+    /// The image of tasks that name none.
     pub default_image: Option<String>,
+    /// The host's directories that tasks see.
     pub host_paths: Vec<String>,
+    /// Whether tasks get their node's network by default.
     pub host_network: bool,
+    /// Whether the APIs are plain HTTP even off loopback.
     pub plain_http: bool,
+    /// The local users that count as authenticated.
     pub trusted_users: Vec<String>,
+    /// The networks from which a call needs no credentials.
     pub anonymous_networks: Vec<Cidr>,
 }
 
 /// The node that an agent runs.
 pub struct MesosNode {
+    /// Its name.
     pub name: String,
+    /// Its primary address.
     pub address: IpAddr,
+    /// The credentials with which it relays calls.
     pub kubeconfig: Option<PathBuf>,
+    /// Its engine, unless it has another runtime.
     pub engine: Option<isopod_client::Client>,
+    /// The agent's directory.
     pub root_directory: PathBuf,
+    /// The directory of pods' logs.
     pub log_directory: PathBuf,
 }
 

@@ -132,7 +132,7 @@ fn server_directory(flags: &Parsed) -> Result<PathBuf> {
 
 fn token(flags: &Parsed, directory: &Path) -> Result<String> {
     let read =
-        |file: &str| std::fs::read_to_string(file).with_context(|| format!("cannot read {file}"));
+        |file: &str| isopod_base::text::read(file).with_context(|| format!("cannot read {file}"));
     if let Some(token) = flags.get("token") {
         return Ok(token.to_owned());
     }

@@ -12,13 +12,13 @@ use isopod_base::times::Timestamp;
 use isopod_command::{Flag, Parsed, boolean, text, typed};
 use isopod_kube_apiserver::{ApiError, RouteRequest, RouteResult, Server};
 use isopod_kube_client::{Client, Config};
-use isopod_kube_controllers::next_time;
 use isopod_kube_join::ca::ClusterCa;
 use isopod_kube_join::{ALL_SHARED_FILES, Enrollment, SERVER_NAME};
 use isopod_kube_operations::rotation::{self, Rotations};
 use isopod_kube_operations::routes::{MACHINE_ROUTES, Refusal, Request, Routes};
 use isopod_kube_operations::snapshot::s3::Uploader;
 use isopod_kube_operations::snapshot::{DEFAULT_DIRECTORY, Snapshots, check_name};
+use isopod_kube_reconcile::next_time;
 use isopod_kube_storage::Storage;
 use isopod_store::Store;
 
@@ -157,7 +157,7 @@ fn start_schedule(
             }
         };
         tokio::select! {
-            () = snapshots.save_on_schedule_then(storage.backend(), &prefix, on_disk, next, upload) => {}
+            () = snapshots.save_on_schedule(storage.backend(), &prefix, on_disk, next, upload) => {}
             () = server.stopped() => {}
         }
     });

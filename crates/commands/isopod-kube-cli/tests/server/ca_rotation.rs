@@ -175,8 +175,8 @@ fn a_kill_in_any_stage_resumes_and_every_snapshot_restores() -> Result<()> {
     Ok(())
 }
 
-/// Joins as the agents of earlier releases do, which never report their CAs.
-fn join_as_release(server: &Cluster, name: &str) -> Result<()> {
+/// Joins as a machine that never reports its CAs.
+fn join_silently(server: &Cluster, name: &str) -> Result<()> {
     let request = || SigningRequest::generate().map(|generated| generated.request);
     let requests = NodeCertificates { node: request()?, network: request()?, kubelet: request()? };
     let request =
@@ -191,7 +191,7 @@ fn join_as_release(server: &Cluster, name: &str) -> Result<()> {
 fn old_machines_and_old_pods_hold_a_rotation_up() -> Result<()> {
     let server = Cluster::start(&flags("a", &["--token=t"]))?;
     let api = server.admin()?;
-    join_as_release(&server, "old")?;
+    join_silently(&server, "old")?;
     let message = refusal(&server, BEGIN);
     assert!(message.contains("node old runs an isopod that is too old"), "{message}");
     assert!(!server.path("server/pki/next-ca.key").exists());
@@ -212,8 +212,6 @@ fn old_machines_and_old_pods_hold_a_rotation_up() -> Result<()> {
     }
 
     server.run(isopod(), &format!("{BEGIN} --skip old"))?;
-    let error = join_as_release(&server, "other").err().context("it joined")?;
-    assert!(error.to_string().contains("needs a newer isopod"), "{error}");
     let message = refusal(&server, &format!("{FINISH} --skip old"));
     assert!(
         message.contains("default/stale") && message.matches("default/").count() == 1,

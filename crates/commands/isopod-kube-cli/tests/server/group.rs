@@ -192,7 +192,7 @@ fn certificates_renew_while_everything_runs_and_only_peers_reach_the_store() -> 
             authorities,
             ..TlsFiles::default()
         };
-        let tls = PeerTls::by_files(files).ok()?;
+        let tls = PeerTls::by_files(files, Default::default()).ok()?;
         Some(runtime.block_on(find_cluster(&peer, &tls)).ok()?.members.len())
     };
     Limited::seconds(120)

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use isopod_kube_planner::pod_requests;
+use isopod_kube_planner::effective_requests;
 use isopod_kube_schema::{Key, Object};
+use isopod_kube_types::Json;
+use isopod_kube_types::lean::Pod;
 use isopod_offers_master::{Creation, Master, Request, Settings};
 use isopod_offers_wire::{Encoding, Message};
 use serde_json::{Value, json};
@@ -121,7 +123,7 @@ impl Api {
     pub(crate) fn requested(&self, node: &str) -> i64 {
         let pods =
             self.pods.values().filter(|pod| pod["spec"]["nodeName"] == node && !has_ended(pod));
-        pods.map(|pod| pod_requests(pod)["cpu"]).sum()
+        pods.map(|pod| effective_requests(&Pod::from_json(pod).unwrap())["cpu"]).sum()
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isopod_kube_planner::{Action, Planner};
+use isopod_kube_planner::{Action, Observed, Planner};
 use isopod_kube_schema::{Key, Object};
 use isopod_offers_master::{Creation, Effect, Master, Reply, Request, User};
 use serde_json::{Value, json};
@@ -59,7 +59,7 @@ struct World {
 impl World {
     fn new(seed: u64) -> Self {
         let (api, mut planner) = (Api::new(3), Planner::new("default-scheduler"));
-        api.nodes.iter().for_each(|node| planner.observe(node.clone()));
+        api.nodes.iter().for_each(|node| planner.apply(Observed::decode(node)));
         Self {
             random: Random(seed),
             now: 0,
@@ -261,7 +261,11 @@ impl World {
 
     fn run_scheduler(&mut self) {
         for (key, pod) in self.watch(1) {
-            if pod.is_null() { self.planner.forget("Pod", key) } else { self.planner.observe(pod) }
+            if pod.is_null() {
+                self.planner.forget("Pod", key)
+            } else {
+                self.planner.apply(Observed::decode(&pod))
+            }
         }
         while let Some(decision) = self.planner.poll(self.now) {
             let pod = self.api.pods.get(&decision.pod).filter(|pod| !pod.is_terminating());

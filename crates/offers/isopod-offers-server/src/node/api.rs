@@ -27,7 +27,7 @@ const READERS_MAX: usize = 2;
 pub(super) struct AgentApi {
     relay: Arc<Relay>,
     /// Without them, no sandbox can be read.
-    directories: Option<PodDirectories>,
+    directories: PodDirectories,
     readers: Arc<Semaphore>,
 }
 
@@ -47,7 +47,7 @@ struct FileRange {
 }
 
 impl AgentApi {
-    pub(super) fn new(relay: Arc<Relay>, directories: Option<PodDirectories>) -> Self {
+    pub(super) fn new(relay: Arc<Relay>, directories: PodDirectories) -> Self {
         Self { relay, directories, readers: Arc::new(Semaphore::new(READERS_MAX)) }
     }
 
@@ -196,7 +196,7 @@ impl AgentApi {
         action: impl FnOnce(Location) -> io::Result<T> + Send + 'static,
     ) -> Result<T, Failure> {
         let sandboxes = self.sandboxes(caller).await?;
-        let location = self.directories.as_ref().and_then(|it| it.locate(&sandboxes, path));
+        let location = self.directories.locate(&sandboxes, path);
         let location = location.ok_or_else(|| {
             Failure::new(
                 StatusCode::NOT_FOUND,

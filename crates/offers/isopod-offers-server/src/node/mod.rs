@@ -51,15 +51,10 @@ struct Published {
 }
 
 /// Serves tasks and executors from the moment that the cluster has a Mesos master.
-pub async fn run_node(client: Client, options: NodeOptions) -> Infallible {
-    run_node_with(client, options, None).await
-}
-
-/// The same as [`run_node`]. With the directories, it also serves the files of sandboxes.
-pub async fn run_node_with(
+pub async fn run_node(
     client: Client,
     options: NodeOptions,
-    directories: Option<PodDirectories>,
+    directories: PodDirectories,
 ) -> Infallible {
     let key = Key::new("", &options.name);
     let nodes = Informer::start(&client, &Resource::NODES, Query::named(&key));

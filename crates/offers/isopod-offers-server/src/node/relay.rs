@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use isopod_base::Backoff;
-use isopod_http::Cidr;
+use isopod_base::Cidr;
 use isopod_kube_client::{Body, Client, Config, Informer};
 use isopod_kube_types::Json;
 use isopod_kube_types::core::Node;

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
 /// gRPC's codes, by their numbers on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(dead_code, reason = "all that the wire has, used or not")]
@@ -96,14 +98,8 @@ impl Status {
     /// The message as it stands in the trailer `grpc-message`: all but printable ASCII
     /// percent-encoded.
     pub(crate) fn encoded_message(&self) -> String {
-        let mut encoded = String::with_capacity(self.message.len());
-        for byte in self.message.bytes() {
-            match byte {
-                b' '..=b'~' if byte != b'%' => encoded.push(byte.into()),
-                _ => encoded.push_str(&format!("%{byte:02X}")),
-            }
-        }
-        encoded
+        const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+        utf8_percent_encode(&self.message, ESCAPED).to_string()
     }
 }
 

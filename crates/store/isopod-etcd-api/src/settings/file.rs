@@ -31,7 +31,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Entry>, SettingsError> {
     if fs::metadata(path).map_err(unreadable)?.len() > MAX_BYTES {
         return Err(syntax(path, 1, "the file is larger than 1 MiB"));
     }
-    let text = fs::read_to_string(path).map_err(unreadable)?;
+    let text = isopod_base::text::read(path).map_err(unreadable)?;
     parse(&text).map_err(|(line, reason)| syntax(path, line, &reason))
 }
 

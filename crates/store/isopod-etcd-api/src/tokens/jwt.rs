@@ -2,13 +2,11 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use isopod_jwt::Key;
 use isopod_mvcc::Auth;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::jwt_key::Key;
 use crate::grpc::{Code, Status};
 
 const VERIFY_ONLY: Status =
@@ -37,28 +35,14 @@ impl JsonWebTokens {
     }
 
     pub(crate) fn issue(&self, user: &str, auth: &Auth) -> Result<String, Status> {
-        let head = json!({ "alg": self.key.method_name(), "typ": "JWT" });
         let expires = now().saturating_add(self.life).as_secs();
         let claims = json!({ "username": user, "revision": auth.revision(), "exp": expires });
-        let encode = |document: serde_json::Value| URL_SAFE_NO_PAD.encode(document.to_string());
-        let signed = format!("{}.{}", encode(head), encode(claims));
-        let signature = self.key.sign(signed.as_bytes()).ok_or(VERIFY_ONLY)?;
-        Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
+        self.key.issue(json!({ "typ": "JWT" }), &claims).ok_or(VERIFY_ONLY)
     }
 
     /// Whose token it is, and as of which revision of users and roles.
     pub(crate) fn user(&self, token: &str) -> Option<(String, u64)> {
-        let (signed, signature) = token.rsplit_once('.')?;
-        let (head, claims) = signed.split_once('.')?;
-        let decode = |text: &str| URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok();
-        let head: serde_json::Value = serde_json::from_slice(&decode(head)?).ok()?;
-        if head["alg"] != self.key.method_name() {
-            return None;
-        }
-        if !self.key.verify(signed.as_bytes(), &decode(signature)?) {
-            return None;
-        }
-        let claims: Claims = serde_json::from_slice(&decode(claims)?).ok()?;
+        let claims: Claims = serde_json::from_value(self.key.claims(token)?).ok()?;
         let now = now().as_secs_f64();
         let in_time =
             claims.exp.is_none_or(|end| now < end) && claims.nbf.is_none_or(|it| it <= now);
@@ -91,8 +75,8 @@ mod tests {
 
     #[test]
     fn a_token_cannot_choose_its_method() {
-        let head = URL_SAFE_NO_PAD.encode(r#"{"alg":"none"}"#);
-        let claims = URL_SAFE_NO_PAD.encode(r#"{"username":"root","revision":1}"#);
+        let head = isopod_jwt::encode(r#"{"alg":"none"}"#);
+        let claims = isopod_jwt::encode(r#"{"username":"root","revision":1}"#);
         assert_eq!(tokens("a", 100).user(&format!("{head}.{claims}.")), None);
     }
 }

@@ -296,8 +296,11 @@ fn by_files(dir: &Path) -> PeerTls {
     }
     let key = dir.join("key.pem");
     let authorities = Some(dir.join("ca.pem"));
-    PeerTls::by_files(TlsFiles { certificate, key, authorities, required: true, revoked: None })
-        .unwrap()
+    PeerTls::by_files(
+        TlsFiles { certificate, key, authorities, required: true, revoked: None },
+        Default::default(),
+    )
+    .unwrap()
 }
 
 #[test]

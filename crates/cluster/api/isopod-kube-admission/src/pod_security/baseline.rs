@@ -1,7 +1,7 @@
 //! The checks of the baseline level, which prevents the known ways out of a container.
 
+use isopod_kube_types::SAFE_SYSCTLS;
 use isopod_kube_types::core::{AppArmorProfileType, ProcMount, SELinuxOptions, SeccompProfileType};
-use isopod_oci::defaults::SAFE_SYSCTLS;
 use serde_json::Value;
 
 use super::Level;
@@ -23,9 +23,6 @@ const CAPABILITIES: [&str; 13] = [
     "SETUID",
     "SYS_CHROOT",
 ];
-/// Further safe sysctls. The length of [`SAFE_SYSCTLS`] is part of its released type.
-const NEWER_SYSCTLS: [(&str, u32); 2] =
-    [("net.ipv4.tcp_slow_start_after_idle", 37), ("net.ipv4.tcp_notsent_lowat", 37)];
 const APP_ARMOR_ANNOTATION_PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
 
 /// Runs the checks. At the restricted level, four of them give way to stricter ones. The numbers
@@ -208,12 +205,8 @@ pub(super) fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
 }
 
 fn sysctls(pod: &Pod<'_>) -> Option<Violation> {
-    let is_safe = |name: &str| {
-        SAFE_SYSCTLS
-            .iter()
-            .chain(&NEWER_SYSCTLS)
-            .any(|(safe, since)| *safe == name && pod.minor >= *since)
-    };
+    let is_safe =
+        |name: &str| SAFE_SYSCTLS.iter().any(|(safe, since)| *safe == name && pod.minor >= *since);
     let names =
         pod.spec.security_context.as_ref()?.sysctls.iter().map(|sysctl| sysctl.name.as_str());
     let forbidden = Vec::from_iter(names.filter(|name| !is_safe(name)));

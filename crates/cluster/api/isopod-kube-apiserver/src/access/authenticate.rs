@@ -138,16 +138,11 @@ impl Authenticator {
     ) -> std::result::Result<(User, Vec<String>), TokenRefusal> {
         let issuer = &self.issuer;
         let now_s = Timestamp::now().seconds();
-        let refusal = match issuer.authenticate_as(
-            &self.issuer_names,
-            &self.objects,
-            token,
-            audiences,
-            now_s,
-        ) {
-            Ok(found) => return Ok(found),
-            Err(error) => TokenRefusal::from(error),
-        };
+        let refusal =
+            match issuer.authenticate(&self.issuer_names, &self.objects, token, audiences, now_s) {
+                Ok(found) => return Ok(found),
+                Err(error) => TokenRefusal::from(error),
+            };
 
         // The other kinds of token are meant only for the API server.
         if !audiences.is_empty() && !audiences.contains(&issuer.name) {

@@ -6,7 +6,7 @@
 
 use http::HeaderMap;
 use isopod_kube_auth::{Attributes, User};
-use isopod_kube_kinds::names;
+use isopod_kube_schema::names;
 
 use super::Authorizer;
 use super::authenticate::decode;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use isopod_kube_auth::{default_policy, reconcile};
-use isopod_kube_kinds::LabelSelector;
+use isopod_kube_schema::LabelSelector;
 use isopod_yaml::lenient::items;
 use serde_json::Value;
 

@@ -24,7 +24,7 @@ use crate::{ApiError, Config, Result};
 const NAMESPACE: &str = "kube-system";
 const NAME_LABEL: &str = "isopod.io/server";
 const URL_ANNOTATION: &str = "isopod.io/url";
-/// The minor release of Kubernetes that a server implements. isopod 0.2 does not write it.
+/// The minor release of Kubernetes that a server implements.
 const MINOR_ANNOTATION: &str = "isopod.io/kubernetes-minor";
 /// Each renewal is a synced write on every server. With the margin, this is kube-apiserver's timing.
 const LEASE_DURATION: Duration = Duration::from_secs(15);
@@ -252,7 +252,7 @@ pub(crate) fn servers_before(objects: &Objects, minor: u32) -> Vec<OlderServer> 
     let older = |lease: &Arc<Object>| {
         let name = lease.label(NAME_LABEL)?.to_owned();
         let stated = text(&lease.value()["metadata"]["annotations"][MINOR_ANNOTATION]);
-        // Earlier releases state no version, so a missing or unreadable one counts as old.
+        // A missing or unreadable version counts as old.
         let is_recent = stated.parse::<u32>().is_ok_and(|own| own >= minor);
         (!is_recent).then(|| OlderServer { name, is_up: !holder(lease).is_empty() })
     };

@@ -25,7 +25,7 @@ pub(super) enum ParameterError {
     #[error("one of name or selector must be provided")]
     NoNameOrSelector,
     #[error(transparent)]
-    Selector(#[from] isopod_kube_kinds::SelectorError),
+    Selector(#[from] isopod_kube_schema::SelectorError),
     #[error("no params found for policy binding with `Deny` parameterNotFoundAction")]
     NotFound,
     #[error(transparent)]

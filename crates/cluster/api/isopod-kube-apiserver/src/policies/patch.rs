@@ -47,7 +47,7 @@ impl Mutation {
             return match json_patch(&mut object, patch) {
                 Ok(()) => decode(call, object, MutationError::Undecodable),
                 // A `test` is the patch's condition.
-                Err(error) if error.is_failed_test() => Ok(original.clone()),
+                Err(isopod_kube_patch::PatchError::TestFailed { .. }) => Ok(original.clone()),
                 Err(error) => Err(error.into()),
             };
         }

@@ -20,7 +20,7 @@ impl Fixture {
     async fn new() -> Self {
         let directory = TempDir::new().unwrap();
         let backend = Embedded::open(&directory.path().join("db")).await.unwrap();
-        let storage = Storage::open(Box::new(backend), None).await.unwrap();
+        let storage = Storage::open(Box::new(backend), Vec::new()).await.unwrap();
         let wiring = Wiring::new(Config::default(), Hardening::default(), storage).unwrap();
         Self { admission: Arc::clone(&wiring.writer().unwrap().admission), _directory: directory }
     }

@@ -1,7 +1,7 @@
 //! The binding subresource of pods.
 
-use isopod_kube_kinds::{names, validate_annotations, validate_labels};
-use isopod_kube_schema::{FieldError, FieldPath};
+use isopod_kube_kinds::{validate_annotations, validate_labels};
+use isopod_kube_schema::{FieldError, FieldPath, names};
 use isopod_kube_types::core::Binding;
 use isopod_kube_types::{Json, Map, message};
 use serde_json::{Value, json};

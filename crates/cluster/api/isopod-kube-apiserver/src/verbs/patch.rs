@@ -152,12 +152,12 @@ fn patched(call: &Call, old: &Value, input: &Input, patch: &Value) -> Result<Val
     let mut new = old.clone();
     match input.media_type.as_str() {
         JSON_PATCH => json_patch(&mut new, patch.clone()).map_err(|error| match error {
-            PatchError::Failed(cause) => ApiError::new(
+            PatchError::Failed(_) | PatchError::TestFailed { .. } => ApiError::new(
                 422,
                 "Invalid",
                 "the server rejected our request due to an error in our request",
             )
-            .with_details(json!({"causes": [{"message": cause}]})),
+            .with_details(json!({"causes": [{"message": error.to_string()}]})),
             other => other.into(),
         })?,
         MERGE_PATCH => merge_patch(&mut new, patch)?,

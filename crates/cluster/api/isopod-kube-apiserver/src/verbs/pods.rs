@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use isopod_kube_kinds::LabelSelector;
-use isopod_kube_schema::FieldPath;
+use isopod_kube_schema::{FieldPath, LabelSelector};
 use isopod_kube_storage::Object;
 use isopod_yaml::lenient::{items, text};
 use serde_json::{Value, json};
@@ -245,7 +244,7 @@ mod tests {
 
     async fn open(directory: &tempfile::TempDir) -> Wiring {
         let backend = Embedded::open(&directory.path().join("db")).await.unwrap();
-        let storage = Storage::open(Box::new(backend), None).await.unwrap();
+        let storage = Storage::open(Box::new(backend), Vec::new()).await.unwrap();
         Wiring::new(Config::default(), Hardening::default(), storage).unwrap()
     }
 

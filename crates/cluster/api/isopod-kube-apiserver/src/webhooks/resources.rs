@@ -1,6 +1,6 @@
 //! MatchResources: the rules and selectors of a policy, a binding or a webhook.
 
-use isopod_kube_kinds::{LabelSelector, SelectorError};
+use isopod_kube_schema::{LabelSelector, SelectorError};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -14,7 +14,7 @@ async fn open(directory: &Path, key: u8) -> Result<Storage, StorageError> {
     for _ in 0..600 {
         match Embedded::open(directory).await {
             Ok(backend) => {
-                return Storage::open(Box::new(backend), Some(EncryptionKey::new(&[key; 32])))
+                return Storage::open(Box::new(backend), vec![EncryptionKey::new(&[key; 32])])
                     .await;
             }
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,

@@ -60,10 +60,9 @@ async fn a_write_that_outlasts_the_rotation_gets_the_new_key() -> Result<()> {
     let both = vec![old.clone(), new.clone()];
     let (gate, is_open) = watch::channel(false);
     let slow =
-        Storage::open_with_keys(Box::new(Gated { store: store.clone(), is_open }), both.clone())
-            .await?;
-    let rotating = Storage::open_with_keys(Box::new(store.clone()), both).await?;
-    let lacking = Storage::open(Box::new(store.clone()), Some(old)).await?;
+        Storage::open(Box::new(Gated { store: store.clone(), is_open }), both.clone()).await?;
+    let rotating = Storage::open(Box::new(store.clone()), both).await?;
+    let lacking = Storage::open(Box::new(store.clone()), vec![old]).await?;
 
     let key = Key::new("secrets", "a", "s");
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}});
@@ -82,7 +81,7 @@ async fn a_write_that_outlasts_the_rotation_gets_the_new_key() -> Result<()> {
 
     let conflict = slow.put(Write::new(&key, 0, "me"), &secret).await;
     assert_eq!(conflict.err(), Some(StorageError::Conflict));
-    assert!(Storage::open(Box::new(store), Some(new)).await?.get(&key).is_some());
+    assert!(Storage::open(Box::new(store), vec![new]).await?.get(&key).is_some());
     Ok(())
 }
 
@@ -92,7 +91,7 @@ async fn a_start_needs_no_key_of_earlier_revisions() -> Result<()> {
     let directory = temp_dir("keys")?;
     let store = Embedded::open(directory.path()).await?;
     let [old, new] = [1, 2].map(|byte| EncryptionKey::new(&[byte; 32]));
-    let rotating = Storage::open_with_keys(Box::new(store.clone()), vec![old, new.clone()]).await?;
+    let rotating = Storage::open(Box::new(store.clone()), vec![old, new.clone()]).await?;
 
     let key = Key::new("secrets", "a", "s");
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}});
@@ -104,6 +103,6 @@ async fn a_start_needs_no_key_of_earlier_revisions() -> Result<()> {
     // The replay now begins at a revision that has the Secret under the old key.
     rotating.compact(written.revision).await?;
 
-    assert!(Storage::open(Box::new(store), Some(new)).await?.get(&key).is_some());
+    assert!(Storage::open(Box::new(store), vec![new]).await?.get(&key).is_some());
     Ok(())
 }

@@ -978,12 +978,9 @@ message! {
         volumes_attached: Vec<AttachedVolume> = omit_empty("volumesAttached"),
         runtime_handlers: Vec<NodeRuntimeHandler> = omit_empty("runtimeHandlers"),
         features: Option<Box<NodeFeatures>> = omit_empty("features"),
+        declared_features: Vec<String> = omit_empty("declaredFeatures"),
         ..other
     }
-}
-
-crate::macros::added_field! {
-    NodeStatus::declared_features, set_declared_features: Vec<String> = "declaredFeatures"
 }
 
 message! {
@@ -1008,12 +1005,9 @@ message! {
         operating_system: String = always("operatingSystem"),
         architecture: String = always("architecture"),
         swap: Option<Box<NodeSwapStatus>> = omit_empty("swap"),
+        running_in_user_namespace: Option<bool> = omit_empty("runningInUserNamespace"),
         ..other
     }
-}
-
-crate::macros::added_field! {
-    NodeSystemInfo::running_in_user_namespace, set_running_in_user_namespace: Option<bool> = "runningInUserNamespace"
 }
 
 message! {
@@ -1192,12 +1186,9 @@ message! {
         credential_bundle_path: String = omit_empty("credentialBundlePath"),
         key_path: String = omit_empty("keyPath"),
         certificate_chain_path: String = omit_empty("certificateChainPath"),
+        user_annotations: Map<String> = omit_empty("userAnnotations"),
         ..other
     }
-}
-
-crate::macros::added_field! {
-    PodCertificateProjection::user_annotations, set_user_annotations: Map<String> = "userAnnotations"
 }
 
 message! {
@@ -1379,16 +1370,10 @@ message! {
         resize: String = omit_empty("resize"),
         resource_claim_statuses: Vec<PodResourceClaimStatus> = omit_empty("resourceClaimStatuses"),
         extended_resource_claim_status: Option<Box<PodExtendedResourceClaimStatus>> = omit_empty("extendedResourceClaimStatus"),
+        allocated_resources: Map<Quantity> = omit_empty("allocatedResources"),
+        resources: Option<Box<ResourceRequirements>> = omit_empty("resources"),
         ..other
     }
-}
-
-crate::macros::added_field! {
-    PodStatus::allocated_resources, set_allocated_resources: Map<Quantity> = "allocatedResources"
-}
-
-crate::macros::added_field! {
-    PodStatus::resources, set_resources: Option<Box<ResourceRequirements>> = "resources"
 }
 
 message! {
@@ -1578,12 +1563,9 @@ message! {
     pub struct ResourceHealth {
         resource_id: String = always("resourceID"),
         health: String = omit_empty("health"),
+        message: Option<String> = omit_empty("message"),
         ..other
     }
-}
-
-crate::macros::added_field! {
-    ResourceHealth::message, set_message: Option<String> = "message"
 }
 
 message! {

@@ -25,16 +25,10 @@ message! {
         requires_republish: Option<bool> = omit_empty("requiresRepublish"),
         se_linux_mount: Option<bool> = omit_empty("seLinuxMount"),
         node_allocatable_update_period_seconds: Option<i64> = omit_empty("nodeAllocatableUpdatePeriodSeconds"),
+        service_account_token_in_secrets: Option<bool> = omit_empty("serviceAccountTokenInSecrets"),
+        prevent_pod_scheduling_if_missing: Option<bool> = omit_empty("preventPodSchedulingIfMissing"),
         ..other
     }
-}
-
-crate::macros::added_field! {
-    CSIDriverSpec::service_account_token_in_secrets, set_service_account_token_in_secrets: Option<bool> = "serviceAccountTokenInSecrets"
-}
-
-crate::macros::added_field! {
-    CSIDriverSpec::prevent_pod_scheduling_if_missing, set_prevent_pod_scheduling_if_missing: Option<bool> = "preventPodSchedulingIfMissing"
 }
 
 message! {

@@ -39,7 +39,6 @@ struct Generator {
     messages: BTreeMap<String, Message>,
     roots: Vec<&'static str>,
     untyped: BTreeMap<&'static str, Vec<&'static str>>,
-    added: BTreeMap<&'static str, Vec<&'static str>>,
     parsed: BTreeMap<&'static str, &'static str>,
     enums: Vec<Enum>,
     lean: BTreeMap<&'static str, Vec<&'static str>>,
@@ -103,9 +102,6 @@ impl Generator {
                 ["type", ref names @ ..] => self.roots.extend(names),
                 ["untyped", name, ref fields @ ..] => {
                     self.untyped.entry(name).or_default().extend(fields);
-                }
-                ["added", name, ref fields @ ..] => {
-                    self.added.entry(name).or_default().extend(fields);
                 }
                 ["lean", name, ref fields @ ..] => {
                     self.lean.entry(name).or_default().extend(fields)
@@ -215,9 +211,6 @@ impl Generator {
 
         let is_lean = module == LEAN;
         let fields = self.selected_fields(full_name, is_lean);
-        let added = self.added.get(full_name).cloned().unwrap_or_default();
-        let (added, fields): (Vec<_>, Vec<_>) =
-            fields.into_iter().partition(|line| added.contains(&line[0]));
 
         let article = if is_lean { "A part of" } else { "The message" };
         let mut text = format!("message! {{\n    /// {article} `{full_name}`.\n");
@@ -247,19 +240,9 @@ impl Generator {
             text += &format!("    status: {status}\n");
         }
         text += "}\n";
-        for line in &added {
-            text += &self.accessors(module, name, line);
-        }
 
         self.import(module, "message");
         self.modules.entry(module.to_owned()).or_default().items.insert(name.to_owned(), text);
-    }
-
-    fn accessors(&mut self, module: &str, owner: &str, line: &FieldLine) -> String {
-        let rust_type = self.field_type(module, owner, line);
-        let field = field_name(line[0]);
-        let definition = format!("{owner}::{field}, set_{field}: {rust_type} = {:?}", line[0]);
-        format!("\ncrate::macros::added_field! {{\n    {definition}\n}}\n")
     }
 
     /// Returns a field's Rust type. In the table, `*` marks a pointer, `[]` a list and `{}` a map.

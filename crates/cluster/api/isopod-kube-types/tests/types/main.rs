@@ -82,20 +82,6 @@ fn an_update_keeps_unknown_fields_and_values() {
 }
 
 #[test]
-fn an_added_field_is_read_written_and_cleared() {
-    let mut status = core::NodeStatus::default();
-    status.set_declared_features(vec!["A".to_owned()]);
-    assert_eq!(status.to_json()["declaredFeatures"], json!(["A"]));
-    assert_eq!(status.declared_features().unwrap(), ["A"]);
-
-    status.set_declared_features(Vec::new());
-    assert_eq!(status, core::NodeStatus::default());
-
-    status.other.insert("declaredFeatures", json!(7));
-    assert_eq!(status.declared_features().unwrap_err().path(), "declaredFeatures");
-}
-
-#[test]
 fn an_error_names_the_field() {
     let container = json!({"resources": {"limits": {"cpu": "1e40"}}});
     for (spec, expected) in [

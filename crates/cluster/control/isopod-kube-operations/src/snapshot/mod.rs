@@ -149,18 +149,8 @@ impl Snapshots {
 
     /// Saves a snapshot at each time that `next` returns for the current one, in Unix seconds, and
     /// keeps the newest `retention` of these; all if that is 0.
-    pub async fn save_on_schedule(
-        &self,
-        backend: &dyn Backend,
-        prefix: &str,
-        retention: usize,
-        next: impl Fn(i64) -> Option<i64>,
-    ) {
-        self.save_on_schedule_then(backend, prefix, retention, next, |_| async {}).await;
-    }
-
-    /// Like [`Self::save_on_schedule`], and passes each new snapshot to `then`.
-    pub async fn save_on_schedule_then<F: Future<Output = ()>>(
+    /// Each new snapshot is passed to `then`.
+    pub async fn save_on_schedule<F: Future<Output = ()>>(
         &self,
         backend: &dyn Backend,
         prefix: &str,

@@ -60,7 +60,8 @@ async fn a_restore_brings_back_objects_and_keys_at_higher_revisions() -> Result 
     let root = isopod_testkit::temp_dir("restore")?;
     let old = root.path().join("old");
     let new = root.path().join("new");
-    let storage = Storage::open(Box::new(Embedded::open(&old.join("store")).await?), None).await?;
+    let storage =
+        Storage::open(Box::new(Embedded::open(&old.join("store")).await?), Vec::new()).await?;
     fs::write(old.join("token"), TOKEN)?;
     let put = async |name: &str| {
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}});
@@ -75,7 +76,8 @@ async fn a_restore_brings_back_objects_and_keys_at_higher_revisions() -> Result 
     assert!(matches!(Restore::prepare(&saved.path, TOKEN, &old), Err(Error::Running(_))));
     assert_eq!(Restore::prepare(&saved.path, TOKEN, &new)?.commit()?, None);
     assert_eq!(fs::read_to_string(new.join("token"))?, TOKEN);
-    let restored = Storage::open(Box::new(Embedded::open(&new.join("store")).await?), None).await?;
+    let restored =
+        Storage::open(Box::new(Embedded::open(&new.join("store")).await?), Vec::new()).await?;
     let objects = restored.all("configmaps", "");
     assert_eq!(Vec::from_iter(objects.iter().map(|object| object.name())), ["before"]);
     assert!(objects[0].revision > newest);

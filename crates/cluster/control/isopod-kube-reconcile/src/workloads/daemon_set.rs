@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use isopod_kube_planner::{NodeRules, node_pinned_by};
+use isopod_kube_planner::{NodeRules, pinned_node};
 use isopod_kube_types::apps::{ControllerRevision, DaemonSet, DaemonSetStatus, UpdateStrategyType};
 use isopod_kube_types::core::{
     self, Node, NodeSelector, NodeSelectorOperator, NodeSelectorRequirement, NodeSelectorTerm,
@@ -177,7 +177,7 @@ fn slots<'a>(cache: &'a Cache, template: &PodTemplateSpec, mut owned: Vec<&'a Po
     owned.retain(|pod| !(pod.is_terminating() && pod.is_terminal()));
     owned.sort_by_key(|pod| (pod.node_name().is_none(), pod.created()));
     for pod in owned {
-        let pinned = || node_pinned_by(pod.spec.affinity.as_ref()?.node_affinity.as_ref()?);
+        let pinned = || pinned_node(pod.spec.affinity.as_ref()?.node_affinity.as_ref()?);
         let node = pod.node_name().or_else(pinned).unwrap_or_default();
         // A Node that could not be decoded has no slot yet. It still exists, so its pod stays.
         let unlisted = || Slot { may_stay: cache.has::<Node>("", node), ..Slot::default() };

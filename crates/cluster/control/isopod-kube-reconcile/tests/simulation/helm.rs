@@ -1,8 +1,6 @@
 //! The first run of the Helm controller on a chart. The cluster suite follows a chart further.
 
-use std::sync::Arc;
-
-use isopod_kube_reconcile::{Answer, Failure, HelmOptions, Manager, Settings, Work};
+use isopod_kube_reconcile::{Answer, Failure, HelmOptions, Manager, Observed, Settings, Work};
 use serde_json::json;
 
 /// Returns the kinds that are created. `config` is the server's answer about the HelmChartConfig.
@@ -24,11 +22,11 @@ fn created_for(
             "spec": {"group": "helm.cattle.io", "scope": "Namespaced", "names": {"kind": kind, "plural": plural},
                 "versions": [{"name": "v1", "served": true, "storage": true}]},
             "status": {"conditions": [{"type": "Established", "status": "True"}]}});
-        manager.observe(Arc::new(definition), false);
+        manager.apply(Observed::decode(&definition), false);
     }
     let chart = json!({"apiVersion": "helm.cattle.io/v1", "kind": "HelmChart", "spec": {"chart": "web"},
         "metadata": {"namespace": namespace, "name": name, "uid": "1", "finalizers": ["wrangler.cattle.io/on-helm-chart-remove"]}});
-    manager.observe(Arc::new(chart), false);
+    manager.apply(Observed::decode(&chart), false);
 
     let mut kinds = Vec::new();
     while let Some((task, work)) = manager.poll(0) {

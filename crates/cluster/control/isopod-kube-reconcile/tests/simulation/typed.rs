@@ -1,8 +1,5 @@
 //! Decoding objects into types loses nothing: neither objects that do not fit, nor unknown fields.
 
-use std::sync::Arc;
-
-use isopod_kube_reconcile::trim;
 use isopod_kube_schema::Object;
 use serde_json::{Value, json};
 
@@ -74,19 +71,13 @@ fn unknown_fields_reach_new_pods_and_survive_updates() {
 fn the_digest_of_a_config_map_is_that_of_the_first_release() {
     let mut source = named("x", object("v1", "ConfigMap", Value::Null));
     source["data"] = json!({"a": "b"});
-    let mut trimmed = source.clone();
-    trim(&mut trimmed);
     let mut set = workload("StatefulSet", json!({}));
     set["metadata"]["annotations"] = json!({"isopod/reload": "true"});
 
-    for source in [source, trimmed] {
-        let mut manager = manager_with([set.clone()]);
-        manager.observe(Arc::new(source.clone()), false);
-        assert_eq!(manager.cache().get("ConfigMap", "n", "x"), Some(&source));
+    let mut manager = manager_with([set, source]);
 
-        let writes = writes(&mut manager, |path| panic!("{path}"));
-        let write = writes.iter().find(|write| write.key.kind == "StatefulSet").unwrap();
-        let seen = write.body.annotation("isopod/reload-sources");
-        assert_eq!(seen, Some(r#"{"ConfigMap/x":"5ae4f2859681e08d"}"#));
-    }
+    let writes = writes(&mut manager, |path| panic!("{path}"));
+    let write = writes.iter().find(|write| write.key.kind == "StatefulSet").unwrap();
+    let seen = write.body.annotation("isopod/reload-sources");
+    assert_eq!(seen, Some(r#"{"ConfigMap/x":"5ae4f2859681e08d"}"#));
 }

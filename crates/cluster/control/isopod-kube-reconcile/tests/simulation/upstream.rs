@@ -1,11 +1,9 @@
 //! Details in which the controllers follow kube-controller-manager.
 
-use std::num::NonZeroUsize;
-use std::sync::Arc;
-
-use isopod_kube_reconcile::{Key, Limits, Manager, Settings, Verb, Work};
+use isopod_kube_reconcile::{Key, Limits, Manager, Observed, Settings, Verb, Work};
 use isopod_kube_schema::Object;
 use serde_json::{Value, json};
+use std::num::NonZeroUsize;
 
 use crate::by_hand::{ago, manager_with, named, writes};
 use crate::world::simulate;
@@ -24,12 +22,12 @@ fn a_controller_whose_requests_hang_delays_no_other() {
         let mut set = workload("ReplicaSet", json!({"replicas": 1}));
         set["metadata"]["name"] = name.into();
         set["metadata"]["uid"] = name.into();
-        manager.observe(Arc::new(set), false);
+        manager.apply(Observed::decode(&set), false);
     }
     let (hanging, _) = manager.poll(0).expect("work for the first set");
     assert!(manager.poll(0).is_none(), "the second set waits for the worker");
 
-    manager.observe(Arc::new(cluster_object("v1", "Namespace", Value::Null)), false);
+    manager.apply(Observed::decode(&cluster_object("v1", "Namespace", Value::Null)), false);
     let (other, _) = manager.poll(0).expect("work for the namespace");
     assert_ne!(other.component(), hanging.component());
 
@@ -175,7 +173,7 @@ fn a_deeply_nested_policy_does_not_overflow_the_stack() {
     policy["metadata"]["generation"] = 1.into();
 
     let mut manager = Manager::new(Settings::default());
-    manager.observe(Arc::new(policy), false);
+    manager.apply(Observed::decode(&policy), false);
     let Some((_, Work::Writes(writes, _))) = manager.poll(0) else { panic!("no status") };
     assert_eq!(writes[0].body["status"]["observedGeneration"], 1);
 }
@@ -191,8 +189,7 @@ fn ended_pods_past_the_limit_are_deleted() {
         let anchor =
             json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "kube-system"}});
 
-        let mut limits = Limits::default();
-        limits.terminated_pods_max = most;
+        let limits = Limits { terminated_pods_max: most, ..Limits::default() };
         let mut manager = manager_with(ended.chain([anchor])).with_limits(limits);
 
         let writes = writes(&mut manager, |path| panic!("{path}"));

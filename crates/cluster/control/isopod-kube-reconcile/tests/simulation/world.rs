@@ -1,12 +1,10 @@
 //! The controllers, the server and a kubelet under a seeded order of events, with lagging
 //! watches, lost events, failed requests and restarts.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-
-use isopod_kube_reconcile::{Failure, Key, Manager, Query, Settings, Task, Work, trim};
+use isopod_kube_reconcile::{Failure, Key, Manager, Observed, Query, Settings, Task, Work};
 use isopod_kube_schema::Object;
 use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::server::Server;
 
@@ -55,12 +53,6 @@ fn manager() -> Manager {
         node_grace_period_ms: 1 << 50,
         ..Settings::default()
     })
-}
-
-fn cached(object: &Value) -> Arc<Value> {
-    let mut object = object.clone();
-    trim(&mut object);
-    Arc::new(object)
 }
 
 impl World {
@@ -123,9 +115,9 @@ impl World {
     }
 
     fn relist(&mut self, kind: &str) {
-        self.manager.observe_list(
+        self.manager.replace(
             kind,
-            self.server.list(kind).into_iter().map(cached),
+            self.server.list(kind).into_iter().map(Observed::decode).collect(),
             self.server.log.len() as u64,
         );
         self.cursors.insert(kind.into(), self.server.log.len());
@@ -142,7 +134,7 @@ impl World {
         for (object, is_deleted) in
             self.server.log[*cursor..].iter().filter(|(own, _)| own["kind"] == kind).take(count)
         {
-            self.manager.observe(cached(object), *is_deleted);
+            self.manager.apply(Observed::decode(object), *is_deleted);
             *cursor = object.revision() as usize;
         }
     }
@@ -207,7 +199,10 @@ impl World {
             phase == "Running" && pod["spec"]["containers"][0]["image"] != "broken",
         );
         let ready = json!({"type": "Ready", "status": if is_ready { "True" } else { "False" }, "lastTransitionTime": self.server.timestamp()});
-        let node = isopod_kube_planner::pinned_node(&pod["spec"]).unwrap_or("a");
+        let affinity = &pod["spec"]["affinity"]["nodeAffinity"];
+        let required = &affinity["requiredDuringSchedulingIgnoredDuringExecution"];
+        let pinned = &required["nodeSelectorTerms"][0]["matchFields"][0]["values"][0];
+        let node = pinned.as_str().unwrap_or("a");
         let address = pod["status"]["podIP"].as_str().map_or(
             format!("10.42.{}.{}", pod.revision() / 250, pod.revision() % 250),
             str::to_owned,

@@ -7,8 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::Result;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use isopod_certificates::Description;
 use isopod_diagnosis::{Certificate, Report};
 use isopod_kube_client::{Error, Key, Object, Query, Resource};
@@ -194,10 +192,9 @@ fn typed<T: Json + Default>(json: &Value) -> Arc<T> {
 
 /// Describes the first certificate of a TLS Secret.
 fn certificate(secret: &Secret) -> Option<Certificate> {
-    let pem = secret_text(secret, "tls.crt")?;
-    let body = pem.split_once("-----BEGIN CERTIFICATE-----")?.1.split('-').next()?;
-    let der = STANDARD.decode(String::from_iter(body.split_whitespace())).ok()?;
-    let description = Description::of_der(&der).ok()?;
+    let blocks = pem::parse_many(secret_text(secret, "tls.crt")?).ok()?;
+    let first = blocks.iter().find(|block| block.tag() == "CERTIFICATE")?;
+    let description = Description::of_der(first.contents()).ok()?;
     Some(Certificate {
         source: format!("secret/{} in {}", secret.name(), secret.namespace()),
         domains: description.names,

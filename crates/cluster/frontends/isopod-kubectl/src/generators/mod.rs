@@ -78,9 +78,10 @@ fn entries(flags: &Parsed) -> Result<BTreeMap<String, Vec<u8>>> {
         found.push((key.to_owned(), value.into()));
     }
     for path in flags.list("from-env-file") {
-        let text =
-            String::from_utf8(read(path)?).with_context(|| format!("{path} is not UTF-8"))?;
-        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_start);
+        let bytes = read(path)?;
+        let text = isopod_base::text::decode_with_comments(&bytes)
+            .with_context(|| format!("error reading {path}"))?;
+        let lines = text.lines().map(str::trim_start);
         for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
             found.push(match line.split_once('=') {
                 Some((key, value)) => (key.to_owned(), value.into()),

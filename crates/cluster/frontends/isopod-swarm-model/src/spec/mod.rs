@@ -4,6 +4,8 @@
 //! with `schema.txt`, so a new field there needs one here, and their users destructure these types
 //! without `..`, so that a new field here needs a decision.
 
+#![expect(missing_docs, reason = "Docker's API defines the fields")]
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

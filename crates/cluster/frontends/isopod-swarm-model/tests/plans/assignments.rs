@@ -29,7 +29,7 @@ fn world(task: &Value) -> World {
 fn planned(world: &mut World, networks: &[Record]) -> Value {
     let metadata = &mut world.pods[0]["metadata"];
     metadata["annotations"][labels::TASK_SPEC] =
-        Service(&world.service).template().to_string().into();
+        world.service.spec()["TaskTemplate"].to_string().into();
     for network in networks {
         metadata["labels"][network_label(network.name())] = "true".into();
     }

@@ -1,5 +1,4 @@
 //! The planners on hand-made pods: cases that a cluster reaches only by chance, or slowly.
-#![allow(deprecated, reason = "the tests cover the released accessors too")]
 
 mod assignments;
 mod leases;
@@ -16,6 +15,11 @@ use serde_json::{Value, json};
 
 fn at(seconds: i128) -> Timestamp {
     Timestamp::from_nanos((1_000_000 + seconds) * 1_000_000_000)
+}
+
+/// Returns the state of a service's update, or an empty string.
+fn update_state(service: &Record) -> &str {
+    service.document["UpdateStatus"]["State"].as_str().unwrap_or_default()
 }
 
 /// A service of two replicas at second 100, on the node `up` and the node `down`.
@@ -111,7 +115,7 @@ impl World {
         self.service.document["UpdateStatus"] =
             json!({"State": "updating", "StartedAt": at(0).rfc3339()});
         let rollout = self.observe(|observed| rollout::advance(observed, at(100)));
-        let state = rollout.record.as_ref().map_or("updating", |it| Service(it).update_state());
+        let state = rollout.record.as_ref().map_or("updating", update_state);
         format!("{state}, {} tolerated, wake {:?}", rollout.tolerated, rollout.wake)
     }
 }

@@ -125,7 +125,7 @@ fn replicas_that_an_update_adds_are_neither_monitored_nor_counted() {
         world.failed(failed_slot, 10..11, &[]);
         let record = world.observe(|it| rollout::advance(it, at(100))).record;
         let service = Service(record.as_ref().unwrap_or(&world.service));
-        assert_eq!(service.update_state(), expected, "{status:?} {ratio} {failed_slot}");
+        assert_eq!(crate::update_state(service.0), expected, "{status:?} {ratio} {failed_slot}");
     }
 }
 
@@ -179,7 +179,7 @@ fn a_failed_rollback_pauses() {
     world.end("new", "Unhealthy");
 
     let rollout = world.observe(|it| isopod_swarm_model::rollout::advance(it, at(100)));
-    assert_eq!(Service(&rollout.record.unwrap()).update_state(), "rollback_paused");
+    assert_eq!(crate::update_state(&rollout.record.unwrap()), "rollback_paused");
 }
 
 #[test]
@@ -191,9 +191,7 @@ fn a_rollback_with_no_slot_to_replace_monitors_no_task() {
         world.service.document["PreviousSpec"] = world.service.spec().clone();
         prepare(&mut world);
         let rollout = world.observe(|it| rollout::advance(it, at(100)));
-        rollout
-            .record
-            .map_or("rollback_started".into(), |it| Service(&it).update_state().to_owned())
+        rollout.record.map_or("rollback_started".into(), |it| crate::update_state(&it).to_owned())
     };
 
     assert_eq!(state(|_| {}), "rollback_completed");

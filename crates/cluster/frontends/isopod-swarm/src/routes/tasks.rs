@@ -62,7 +62,7 @@ pub(super) async fn list(call: &Call) -> Result<Response> {
             && filters.equals("runtime", "container")
             && filters.passes("_up-to-date", |_| task.revision == service.revision())
             && (nodes.is_empty() || nodes.contains(&task.node_id(service)));
-        is_listed.then(|| task.describe_with(service, &networks, &leases))
+        is_listed.then(|| task.describe(service, &networks, &leases))
     };
     ok(Value::from_iter(tasks.into_iter().filter_map(describe)))
 }
@@ -73,5 +73,5 @@ pub(super) async fn inspect(call: &Call, name: &str) -> Result<Response> {
     let (service, task) = find(&store, name).await?;
     let networks = store.list(Kind::Network).await?;
     let leases = leases::read(&store, &networks).await?;
-    ok(task.describe_with(Service(&service), &networks, &leases))
+    ok(task.describe(Service(&service), &networks, &leases))
 }

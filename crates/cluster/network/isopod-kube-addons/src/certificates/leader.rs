@@ -133,10 +133,9 @@ impl Leader<'_> {
         }
         lock(self.orders).retain(&hosts, marks);
 
-        let mut demand = Demand::default();
-        demand.supplied_wildcards = self.supplied_wildcards(&hosts).await;
-        demand.retries = lock(self.orders).pending(marks);
-        demand.hosts = hosts;
+        let supplied_wildcards = self.supplied_wildcards(&hosts).await;
+        let retries = lock(self.orders).pending(marks);
+        let demand = Demand { hosts, supplied_wildcards, retries };
         if self.is_stale.swap(false, Ordering::Relaxed) || self.has_changed(&demand) {
             self.demands.send_replace(Some(demand));
         }

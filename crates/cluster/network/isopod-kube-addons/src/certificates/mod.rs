@@ -48,7 +48,7 @@ pub(crate) async fn run(context: Arc<Context>, acme: Option<AcmeOptions>) -> Res
             queue.next().await;
             queue.done(&());
         }
-        let leadership = Leadership::acquire_for(client, &lease, &identity, term).await;
+        let leadership = Leadership::acquire(client, &lease, &identity, term).await;
         tokio::select! {
             next = leadership.hold() => term = next,
             () = leader::issue_while_needed(&context, client, acme.as_ref(), &queue) => {}

@@ -90,12 +90,11 @@ pub(super) fn is_disabled(file: &str, disabled: &[String]) -> bool {
 }
 
 pub(super) fn read(path: &Path) -> Result<String> {
-    let mut text = String::new();
-    if File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_string(&mut text)? as u64 > MAX_FILE_BYTES
-    {
+    let mut bytes = Vec::new();
+    if File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
         return Err(ManifestError::TooLarge);
     }
-    Ok(text)
+    Ok(isopod_base::text::decode(&bytes).map_err(std::io::Error::from)?.into_owned())
 }
 
 /// Returns the objects of a file, with lists flattened, and namespaces and CRDs first.

@@ -128,7 +128,7 @@ impl Node {
         });
         let addons = self.addons.insert(Runtime::new().unwrap());
         let options = Options { server, ..self.options.clone() };
-        addons.spawn(isopod_kube_addons::run_with(admin, options, self.edge.clone()));
+        addons.spawn(isopod_kube_addons::run(admin, options, self.edge.clone()));
     }
 
     /// Applies an object in `default`, and its status if it has one.

@@ -18,8 +18,6 @@ use isopod_kube_types::Meta;
 use isopod_netfilter::Direction::{self, Destination, Source};
 use isopod_netfilter::{Field, Hook, Rule, octets};
 
-#[expect(deprecated, reason = "released names")]
-pub use crate::compat::{Cluster, plan};
 use crate::table::{key, suffix};
 use crate::{Element, Node, Plan, TCP, UDP};
 use model::PolicyRule;
@@ -81,18 +79,11 @@ const INGRESS: Side = Side {
     chain: "to-pods",
 };
 
-impl Snapshot {
-    /// Plans the table for a node that serves no Ingress.
-    pub fn plan(&self) -> Plan {
-        plan_with_proxy(self, &ProxyPlacement::default())
-    }
-}
-
 /// Plans the table, with the rules for clients of the built-in Ingress controller.
 ///
 /// As the API defines it, a pod is isolated on a side once any policy selects it for that side, and
 /// the rules of all such policies add up. No rule denies, so their order does not matter.
-pub fn plan_with_proxy(cluster: &Snapshot, placement: &ProxyPlacement) -> Plan {
+pub fn plan(cluster: &Snapshot, placement: &ProxyPlacement) -> Plan {
     let index = select::Index::new(cluster);
     let local = Vec::from_iter(index.local_pods().flat_map(PodView::addresses));
     let mut plan = Plan::default();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use isopod_kube_types::Key;
 use serde_json::{Value, json};
 
-use super::{NamespaceView, PodView, Policy, ProxyReach, Snapshot, Verdict};
+use super::{NamespaceView, PodView, Policy, ProxyPlacement, ProxyReach, Snapshot, Verdict, plan};
 use crate::Node;
 
 /// Returns a cluster with one policy, and the pod `web` on this node.
@@ -107,7 +107,11 @@ fn a_part_that_is_not_understood_allows_nothing() {
         assert!(warning.starts_with("NotUnderstood") && warning.contains(place), "{warning}");
 
         // The table has no more rules than one that only isolates the pod.
-        let rules = |spec| cluster("shop", spec).plan().layout.chains["to-pods"].rules.len();
+        let rules = |spec| {
+            plan(&cluster("shop", spec), &ProxyPlacement::default()).layout.chains["to-pods"]
+                .rules
+                .len()
+        };
         assert_eq!(rules(spec.clone()), rules(json!({"policyTypes": ["Ingress"]})), "{spec}");
     }
 }

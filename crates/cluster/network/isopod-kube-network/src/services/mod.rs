@@ -11,8 +11,6 @@ mod rules;
 mod tests;
 mod topology;
 
-#[expect(deprecated, reason = "released names")]
-pub use crate::compat::{claims, healthy_endpoints};
 pub use claims::{Claim, Frontend, Route, claims_of, count_healthy, health_check_port};
 pub use ignored::ignored_fields;
 pub use planner::{Planner, Update};

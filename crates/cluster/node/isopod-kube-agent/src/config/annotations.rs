@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use isopod_kube_pods::typed::{ContainerSpec, Pod, container_hash};
+use isopod_kube_pods::{ContainerSpec, Pod, container_hash};
 use isopod_kube_types::Json;
 
 use crate::handlers;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use isopod_base::files::FileError;
 use isopod_cri::v1;
 use isopod_kube_client::Key;
-use isopod_kube_pods::typed::{
+use isopod_kube_pods::{
     ContainerSpec, Downward, Environment, Observation, Pod, SourceData, environment_sources,
 };
 use isopod_kube_types::Meta;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use isopod_base::signals;
 use isopod_cri::v1;
-use isopod_kube_pods::typed::{ContainerSpec, Pod};
+use isopod_kube_pods::{ContainerSpec, Pod};
 use isopod_kube_types::Meta;
 
 use super::Error;

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read};
 use std::os::fd::AsRawFd;
 use std::path::Path;
 
-use isopod_kube_pods::typed::{ContainerSpec, EnvFiles};
+use isopod_kube_pods::{ContainerSpec, EnvFiles};
 use isopod_kube_types::core::FileKeySelector;
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use isopod_cri::v1;
 use isopod_kube_pods::names::Resolver;
 use isopod_kube_pods::resources::{CgroupLimits, to_amounts};
-use isopod_kube_pods::typed::{Pod, Role, sysctl_name};
+use isopod_kube_pods::{Pod, Role, sysctl_name};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{ContainerPort, DnsPolicy, Protocol, Sysctl};
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use isopod_cri::v1::security_profile::ProfileType;
 use isopod_cri::v1::{self, Int64Value, NamespaceMode};
-use isopod_kube_pods::typed::ContainerSpec;
+use isopod_kube_pods::ContainerSpec;
 use isopod_kube_types::core::{
     AppArmorProfile, AppArmorProfileType, PodSecurityContext, PodSpec, ProcMount, SELinuxOptions,
     SeccompProfile, SeccompProfileType, SecurityContext, SupplementalGroupsPolicy,

@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use isopod_base::files::{self, FileError};
 use isopod_base::lock;
 use isopod_cri::v1;
-use isopod_kube_pods::typed::{IDS_PER_POD, IdPool, InvalidIdPool, Pod};
+use isopod_kube_pods::{IDS_PER_POD, IdPool, InvalidIdPool, Pod};
 use isopod_kube_volumes::PodDirectory;
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use isopod_base::lock;
 use isopod_kube_pods::resources::to_amounts;
-use isopod_kube_pods::typed::{ContainerSpec, Pod, Role};
+use isopod_kube_pods::{ContainerSpec, Pod, Role};
 use isopod_kube_types::Meta;
 
 use super::messages::Candidates;

@@ -167,7 +167,7 @@ pub(super) fn node_info(runtime: &isopod_cri::v1::VersionResponse) -> NodeSystem
         release.lines().find_map(|line| line.strip_prefix("PRETTY_NAME=")).unwrap_or("Linux");
     let version = runtime.runtime_version.trim_start_matches('v');
 
-    let mut info = NodeSystemInfo {
+    NodeSystemInfo {
         architecture: architecture().into(),
         boot_id: read("/proc/sys/kernel/random/boot_id"),
         container_runtime_version: format!("{}://{version}", runtime.runtime_name),
@@ -177,10 +177,9 @@ pub(super) fn node_info(runtime: &isopod_cri::v1::VersionResponse) -> NodeSystem
         operating_system: "linux".into(),
         os_image: system.trim_matches('"').into(),
         system_uuid: read("/sys/class/dmi/id/product_uuid"),
+        running_in_user_namespace: Some(isopod_cgroups::in_user_namespace()),
         ..NodeSystemInfo::default()
-    };
-    info.set_running_in_user_namespace(Some(isopod_cgroups::in_user_namespace()));
-    info
+    }
 }
 
 /// Returns an empty text for a file that cannot be read. Some machines have no DMI or machine ID.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use isopod_base::lock;
 use isopod_cri::v1;
 use isopod_kube_client::{Key, Resource};
-use isopod_kube_pods::typed::{ContainerSpec, Pod, Reason, Signal, can_run_on, eviction_victim};
+use isopod_kube_pods::{ContainerSpec, Pod, Reason, Signal, can_run_on, eviction_victim};
 use isopod_kube_types::core::{EventType, PersistentVolume, PersistentVolumeClaim, Volume};
 use isopod_kube_types::{Meta, Quantity};
 use tokio::time::{Instant, sleep, timeout};

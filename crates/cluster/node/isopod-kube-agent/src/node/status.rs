@@ -8,7 +8,7 @@ use isopod_base::times::Timestamp;
 use isopod_cri::v1;
 use isopod_kube_client::{Error, Resource};
 use isopod_kube_pods::resources::Amounts;
-use isopod_kube_pods::typed::{DECLARED_FEATURES, to_time};
+use isopod_kube_pods::{DECLARED_FEATURES, to_time};
 use isopod_kube_types::core::{
     ContainerImage, EventType, Node, NodeAddress, NodeAddressType, NodeFeatures,
     NodeRuntimeHandler, NodeRuntimeHandlerFeatures, NodeStatus,
@@ -146,8 +146,8 @@ impl Reporter {
         // and not as a conflict.
         let written = api::patch_status(&agent.client, &Resource::NODES, node, updated).await?;
         let (stored, _) = decode_lossy::<Node>(&written);
-        self.server_drops_fields = stored.status.other != updated.status.other
-            || stored.status.node_info.other != updated.status.node_info.other;
+        self.server_drops_fields = stored.status.declared_features.is_empty()
+            || stored.status.node_info.running_in_user_namespace.is_none();
         agent.nodes.observe(written);
         self.written_at = Some(Instant::now());
         Ok(())
@@ -160,8 +160,8 @@ impl Reporter {
             return ours != stored;
         }
         let mut expected = ours.clone();
-        expected.other = stored.other.clone();
-        expected.node_info.other = stored.node_info.other.clone();
+        expected.declared_features = stored.declared_features.clone();
+        expected.node_info.running_in_user_namespace = stored.node_info.running_in_user_namespace;
         expected != *stored
     }
 
@@ -216,11 +216,7 @@ impl Reporter {
 fn pod_mtu(options: &Options) -> Option<u32> {
     let backend = options.network_backend?;
     let address = *options.node_ips.first()?;
-    let mtu = if options.wireguard {
-        isopod_kube_overlay::wireguard::pod_mtu(address)
-    } else {
-        backend.pod_mtu(address)
-    };
+    let mtu = backend.pod_mtu(address);
     mtu.inspect_err(|error| tracing::warn!(%error, "cannot determine the MTU of pods")).ok()
 }
 
@@ -291,7 +287,7 @@ fn set_facts(agent: &Agent, status: &mut NodeStatus) {
     }
     status.daemon_endpoints.kubelet_endpoint.port = agent.port.into();
     status.node_info = machine::node_info(&agent.runtime.version);
-    status.set_declared_features(DECLARED_FEATURES.map(str::to_owned).into());
+    status.declared_features = DECLARED_FEATURES.map(str::to_owned).into();
     match Drivers::volumes_in_use(&agent.options.root_directory) {
         Ok(volumes) => status.volumes_in_use = Vec::from_iter(volumes),
         // The last list stays, since the controller may detach a volume that leaves it.

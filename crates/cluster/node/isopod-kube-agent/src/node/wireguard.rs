@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use isopod_kube_client::{Error, Patch, Resource};
 use isopod_kube_network::wireguard::KEY_ANNOTATION;
+use isopod_kube_overlay::Backend;
 use isopod_kube_types::core::Node;
 use serde_json::json;
 
@@ -16,7 +17,7 @@ const RETRY: Duration = Duration::from_secs(2);
 /// Waits until packets for other nodes' pods cannot leave unencrypted. After a boot, pods would
 /// otherwise race with the add-ons, which may also fail to start.
 pub(crate) async fn forbid_plaintext(options: &Options) {
-    if !options.wireguard {
+    if options.network_backend != Some(Backend::WireGuard) {
         return;
     }
     let cidrs = Vec::from_iter(options.cluster_cidrs.iter().filter_map(|text| text.parse().ok()));
@@ -28,7 +29,8 @@ pub(crate) async fn forbid_plaintext(options: &Options) {
 
 /// Returns the public key as it is published, or `None` with another backend.
 pub(super) fn public_key(agent: &Agent) -> std::io::Result<Option<String>> {
-    let key = agent.options.wireguard.then(isopod_kube_overlay::wireguard::ensure_key);
+    let is_used = agent.options.network_backend == Some(Backend::WireGuard);
+    let key = is_used.then(isopod_kube_overlay::wireguard::ensure_key);
     Ok(key.transpose()?.map(isopod_base::hex::encode))
 }
 

@@ -6,7 +6,7 @@ use http::StatusCode;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use isopod_base::times::{InvalidTime, Timestamp};
-use isopod_kube_pods::typed::{Container, State, reported_status};
+use isopod_kube_pods::{Container, State, reported_status};
 use isopod_kube_types::Meta;
 use tokio::sync::mpsc;
 

@@ -11,7 +11,7 @@ use hyper::body::Frame;
 use isopod_cri::{Code, Status, v1};
 use isopod_kube_network::NodeView;
 use isopod_kube_network::overlay::Member;
-use isopod_kube_overlay::probe::{Path, probe, probe_replication, probe_wireguard};
+use isopod_kube_overlay::probe::{Path, probe, probe_replication};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{Node, NodeAddressType};
 use prost::Message;
@@ -101,15 +101,12 @@ pub(super) async fn paths(agent: &Agent, parameters: &Parameters) -> Result<Path
             }
         }
 
-        let is_wireguard = agent.options.wireguard;
+        let is_wireguard = backend == isopod_kube_overlay::Backend::WireGuard;
         let external = NodeView::from(&**node).addresses(NodeAddressType::ExternalIp);
         let mut advertised = parameters.all("api-address").filter_map(|text| text.parse().ok());
-        let advertised = advertised.find(|address| external.contains(address));
+        let advertised = advertised.find(|address| is_wireguard && external.contains(address));
         Some(tokio::task::spawn_blocking(move || {
-            let mut path = match is_wireguard {
-                true => probe_wireguard(&own, &peer, &ports, advertised),
-                false => probe(backend, &own, &peer, &ports),
-            };
+            let mut path = probe(backend, &own, &peer, &ports, advertised);
             path.ports
                 .extend(replication_port.map(|it| probe_replication(&peer, it, is_wireguard)));
             path

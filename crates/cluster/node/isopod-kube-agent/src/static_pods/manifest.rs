@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use isopod_base::Digest;
-use isopod_kube_pods::typed::{Pod, environment_sources};
+use isopod_kube_pods::{Pod, environment_sources};
 use isopod_kube_types::core::{self, PodStatus, TaintEffect, Toleration, TolerationOperator};
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Json, Kind, PartialObject, decode_lossy};
@@ -59,7 +59,7 @@ fn read_text(path: &Path) -> Result<String, Error> {
     if std::fs::metadata(path)?.len() > MANIFEST_MAX_BYTES {
         return Err(Error::TooLarge);
     }
-    Ok(std::fs::read_to_string(path)?)
+    Ok(isopod_base::text::read(path)?)
 }
 
 fn parse(text: &str, node_name: &str) -> Result<Manifest, Error> {

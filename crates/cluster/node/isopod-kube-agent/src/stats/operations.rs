@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use isopod_daemon::metrics::{Family, Registry, Text};
-use isopod_kube_pods::typed::Signal;
+use isopod_kube_pods::Signal;
 
 /// Pulls make a pod's sync long, and kube-prometheus alerts above 60 seconds.
 const POD_BUCKETS_S: &[f64] =

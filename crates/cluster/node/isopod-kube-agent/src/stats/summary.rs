@@ -8,7 +8,7 @@ use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_cri::v1;
 use isopod_daemon::metrics::Text;
-use isopod_kube_pods::typed::{Container, api_time};
+use isopod_kube_pods::{Container, api_time};
 use isopod_kube_types::{Meta, Time};
 use isopod_kube_volumes::Usage;
 use serde::Serialize;

@@ -241,7 +241,7 @@ async fn create_request(
     spec.node_uid = node.uid().into();
     spec.signer_name.clone_from(&source.signer_name);
     spec.max_expiration_seconds = source.max_expiration_seconds;
-    spec.unverified_user_annotations = source.user_annotations()?;
+    spec.unverified_user_annotations = source.user_annotations.clone();
     spec.stub_pkcs10_request = Bytes(key.stub_request.clone());
 
     let resource = Collection::CertificateRequests.resource();

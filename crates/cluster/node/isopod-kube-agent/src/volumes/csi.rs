@@ -304,7 +304,7 @@ async fn add_tokens(
     }
 
     if !tokens.is_empty() {
-        let is_secret = driver.service_account_token_in_secrets()? == Some(true);
+        let is_secret = driver.service_account_token_in_secrets == Some(true);
         let place = if is_secret { &mut request.secrets } else { &mut request.volume_context };
         place.insert(TOKENS_KEY.to_owned(), tokens.to_json().to_string());
     }
@@ -334,6 +334,7 @@ fn mount_capability(
         volume_mount_group: group.map(|group| group.to_string()).unwrap_or_default(),
     };
     VolumeCapability {
+        block: is_block(persistent).then_some(()),
         mount: (!is_block(persistent)).then_some(mount),
         access_mode: Some(capabilities.access_mode(mode.map_or("", AccessMode::as_str))),
     }
@@ -419,7 +420,7 @@ pub(super) async fn secrets(agent: &Agent, secret: Option<Key>) -> Result<String
 pub(super) async fn unpublish_all(worker: &Worker) -> Result<(), Error> {
     let agent = &worker.agent;
     let root = &agent.options.root_directory;
-    for record in Record::try_list(&worker.directory)? {
+    for record in Record::list(&worker.directory)? {
         let plugin = || agent.drivers.get(&record.driver_name);
         let _exclusive = agent.volume_locks.lock(record.unique_name()).await;
         if record.may_be_published() {

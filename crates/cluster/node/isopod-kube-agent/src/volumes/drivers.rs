@@ -118,7 +118,7 @@ impl Drivers {
 pub(super) fn records(root: &Path) -> Result<Vec<Record>, Error> {
     let mut records = Vec::new();
     for uid in PodDirectory::try_list(root)? {
-        records.extend(Record::try_list(&PodDirectory::new(root, &uid))?);
+        records.extend(Record::list(&PodDirectory::new(root, &uid))?);
     }
     Ok(records)
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use isopod_kube_client::Key;
-use isopod_kube_pods::typed::EnvironmentError;
+use isopod_kube_pods::EnvironmentError;
 
 use super::certificates::Refusal;
 use super::keys::KeyError;

@@ -7,7 +7,7 @@
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::PathBuf;
 
-use isopod_kube_pods::typed::Pod;
+use isopod_kube_pods::Pod;
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{self, LocalVolumeSource, PersistentVolume, PodPhase, VolumeMode};
 use isopod_kube_volumes::{LocalDevice, LocalVolume, is_mount_point};

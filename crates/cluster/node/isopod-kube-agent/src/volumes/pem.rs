@@ -1,18 +1,16 @@
 //! PEM in the form that Go writes, which is what pods get from the kubelet.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-
-/// The bytes that make a line of 64 characters.
-const LINE_BYTES: usize = 48;
+use pem::{EncodeConfig, LineEnding, Pem};
 
 pub(super) fn encode(label: &str, der: &[u8]) -> String {
-    let lines = der.chunks(LINE_BYTES).map(|bytes| BASE64_STANDARD.encode(bytes) + "\n");
-    format!("-----BEGIN {label}-----\n{}-----END {label}-----\n", String::from_iter(lines))
+    pem::encode_config(&Pem::new(label, der), EncodeConfig::new().set_line_ending(LineEnding::LF))
 }
 
 /// Returns each certificate of a text as a block, without headers and the text between blocks.
 ///
-/// A malformed block counts as such text, as it does in the server's validation.
+/// A malformed block counts as such text, as it does in Go and in the server's validation.
+/// `pem::parse_many` would refuse the whole text.
 pub(super) fn certificates(text: &str) -> Vec<String> {
     let mut blocks = Vec::new();
     let mut body: Option<String> = None;

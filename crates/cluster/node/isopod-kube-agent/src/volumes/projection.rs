@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use isopod_kube_pods::typed::{Downward, EnvironmentError, SourceKind};
+use isopod_kube_pods::{Downward, EnvironmentError, SourceKind};
 use isopod_kube_types::core::{
     self, ClusterTrustBundleProjection, ConfigMapProjection, ConfigMapVolumeSource,
     DownwardAPIVolumeFile, DownwardAPIVolumeSource, KeyToPath, PodCertificateProjection,

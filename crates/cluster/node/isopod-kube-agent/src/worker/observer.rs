@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use isopod_base::times::Timestamp;
 use isopod_cri::v1;
-use isopod_kube_pods::typed::{Container, ContainerSpec, Health, Observation, Pod, Sandbox, State};
+use isopod_kube_pods::{Container, ContainerSpec, Health, Observation, Pod, Sandbox, State};
 use isopod_kube_types::core::{ContainerUser, LinuxContainerUser, TerminationMessagePolicy};
 use tokio::sync::Mutex;
 

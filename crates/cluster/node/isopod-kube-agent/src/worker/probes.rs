@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
-use isopod_kube_pods::typed::{Container, ContainerSpec, ProbeKind};
+use isopod_kube_pods::{Container, ContainerSpec, ProbeKind};
 use isopod_kube_types::Meta;
 use isopod_kube_types::core::{EventType, Probe};
 use tokio::task::AbortHandle;

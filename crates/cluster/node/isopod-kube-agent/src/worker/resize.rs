@@ -2,7 +2,7 @@
 
 use isopod_cri::v1;
 use isopod_kube_pods::resources::{CgroupLimits, to_amount};
-use isopod_kube_pods::typed::{Container, ContainerSpec, Observation, Pod};
+use isopod_kube_pods::{Container, ContainerSpec, Observation, Pod};
 use isopod_kube_types::core::ResourceRequirements;
 use isopod_kube_types::{Json, Meta, message};
 

@@ -3,7 +3,7 @@
 //! A container that ends by itself stays ended, and its pod stays `Running` so that nothing replaces
 //! it. One that a reboot stopped is started again. A file in the pod's directory tells the two apart.
 
-use isopod_kube_pods::typed::{Observation, Pod, Role, State, Step};
+use isopod_kube_pods::{Observation, Pod, Role, State, Step};
 use isopod_kube_types::Meta;
 use isopod_kube_volumes::PodDirectory;
 

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use isopod_base::files::FileError;
 use isopod_cri::v1;
 use isopod_kube_client::{Key, Resource};
-use isopod_kube_pods::typed::{Container, ContainerSpec, Health, Observation, Pod, Reason};
+use isopod_kube_pods::{Container, ContainerSpec, Health, Observation, Pod, Reason};
 use isopod_kube_types::core::LifecycleHandler;
 use isopod_kube_types::node::RuntimeClass;
 

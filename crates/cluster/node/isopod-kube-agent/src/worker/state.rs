@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use isopod_base::times::Timestamp;
-use isopod_kube_pods::typed::{
+use isopod_kube_pods::{
     Container, Health, Observation, Pod, Progress, Reason, State, StatusInput, is_terminal,
     pod_status, reported_status,
 };

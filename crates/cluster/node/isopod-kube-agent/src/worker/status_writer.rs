@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use isopod_kube_client::{Error, Resource};
-use isopod_kube_pods::typed::{Pod, is_stored, merge_status};
+use isopod_kube_pods::{Pod, is_stored, merge_status};
 use isopod_kube_types::core::{self, PodPhase};
 use isopod_kube_types::{Json, Meta};
 use serde_json::Value;

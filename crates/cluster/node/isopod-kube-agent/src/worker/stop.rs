@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use isopod_kube_pods::typed::{Container, Health, Observation, Pod, ProbeKind, Role, StopCause};
+use isopod_kube_pods::{Container, Health, Observation, Pod, ProbeKind, Role, StopCause};
 use isopod_kube_types::core::RestartPolicy;
 use tokio::time::{Instant, sleep};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use isopod_base::times::Timestamp;
 use isopod_base::units::go_duration;
-use isopod_kube_pods::typed::{Observation, Pod, Reason, Step, plan, to_timestamp};
+use isopod_kube_pods::{Observation, Pod, Reason, Step, plan, to_timestamp};
 use isopod_kube_types::core::PodPhase;
 use tokio::time::{Instant, timeout_at};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use isopod_kube_pods::typed::Container;
+use isopod_kube_pods::Container;
 use isopod_kube_types::Meta;
 use tokio::time::sleep;
 

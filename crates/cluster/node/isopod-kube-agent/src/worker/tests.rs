@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use isopod_base::times::Timestamp;
 use isopod_cri::v1;
-use isopod_kube_pods::typed::{
+use isopod_kube_pods::{
     Container, Observation, Pod, Sandbox, Step, StopCause, is_stored, merge_status, plan,
     reported_status,
 };

@@ -1,6 +1,6 @@
 //! Variables from files.
 
-use isopod_kube_pods::typed::*;
+use isopod_kube_pods::*;
 use serde_json::json;
 
 use super::{pod, typed};

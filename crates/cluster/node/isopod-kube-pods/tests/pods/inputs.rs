@@ -2,7 +2,7 @@
 
 use isopod_kube_pods::names::Resolver;
 use isopod_kube_pods::resources::{CgroupLimits, to_amounts};
-use isopod_kube_pods::typed::*;
+use isopod_kube_pods::*;
 use serde_json::{Value, json};
 
 use super::{pod, typed};
@@ -170,11 +170,11 @@ fn eviction_takes_pods_above_their_request_first_and_never_critical_ones() {
         usage.pop();
     }
     assert_eq!(eviction_victim(Signal::Memory, &usage), None);
-    assert_eq!("nodefs.available<5%".parse::<Threshold>().unwrap().minimum(200), 10);
+    assert_eq!(Threshold::parse("nodefs.available<5%").unwrap().minimum(200), 10);
     assert!(
         ["memory.available<-1", "memory<1", "pid.available<101%"]
             .iter()
-            .all(|it| it.parse::<Threshold>().is_err())
+            .all(|it| Threshold::parse(it).is_err())
     );
 }
 

@@ -1,7 +1,7 @@
 //! Plans and statuses for tables of observations.
 
 use isopod_base::times::Timestamp;
-use isopod_kube_pods::typed::*;
+use isopod_kube_pods::*;
 use isopod_kube_types::core::PodStatus;
 use isopod_kube_types::{ConditionType, Map};
 use serde_json::json;
@@ -376,8 +376,8 @@ fn a_pods_new_limit_reaches_its_containers_before_its_status() {
 
     let before = status(&old, &observed, false, &PodStatus::default(), at(1001));
     let during = status(&new, &observed, false, &before, at(1001));
-    assert_eq!(during.resources(), Ok(Some(Box::new(in_force("1Gi")))));
-    assert_eq!(during.allocated_resources(), Ok(typed(json!({"cpu": "100m"}))));
+    assert_eq!(during.resources, Some(Box::new(in_force("1Gi"))));
+    assert_eq!(during.allocated_resources, typed(json!({"cpu": "100m"})));
     assert!(during.conditions.get(ConditionType::PodResizeInProgress).is_some());
 
     // An agent that starts now goes on from the old size.
@@ -387,5 +387,5 @@ fn a_pods_new_limit_reaches_its_containers_before_its_status() {
 
     observed.containers[0].resources = in_force("2Gi");
     let after = merge_status(&during, &status(&new, &observed, false, &during, at(1001)));
-    assert_eq!(after.resources(), Ok(Some(Box::new(in_force("2Gi")))));
+    assert_eq!(after.resources, Some(Box::new(in_force("2Gi"))));
 }

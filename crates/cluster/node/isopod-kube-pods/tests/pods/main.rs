@@ -1,11 +1,10 @@
 //! Tests of the pure pod lifecycle.
 
-mod compat;
 mod env_files;
 mod inputs;
 mod life_cycle;
 
-use isopod_kube_pods::typed::Pod;
+use isopod_kube_pods::Pod;
 use isopod_kube_types::Json;
 use serde_json::{Value, json};
 

@@ -6,9 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use prost::bytes::{Buf, BufMut};
-use prost::encoding::{self, DecodeContext, WireType};
-use prost::{DecodeError, Message};
+use prost::Message;
 
 type Strings = BTreeMap<String, String>;
 
@@ -67,62 +65,15 @@ pub struct Enumerated {
     pub value: i32,
 }
 
-/// The way in which a volume is used. Without `mount`, it is a raw block device.
-#[derive(Clone, Debug, Default)]
+/// The way in which a volume is used: either `block` or `mount` is set.
+#[derive(Clone, Message)]
 pub struct VolumeCapability {
+    #[prost(message, optional, tag = "1")]
+    pub block: Option<()>,
+    #[prost(message, optional, tag = "2")]
     pub mount: Option<MountVolume>,
+    #[prost(message, optional, tag = "3")]
     pub access_mode: Option<Enumerated>,
-}
-
-impl VolumeCapability {
-    /// The other member of the `oneof` that holds `mount`. It is an empty message.
-    const BLOCK: u32 = 1;
-    const MOUNT: u32 = 2;
-    const ACCESS_MODE: u32 = 3;
-}
-
-// The released struct has no field for `block`, so this cannot be derived.
-impl Message for VolumeCapability {
-    fn encode_raw(&self, buffer: &mut impl BufMut) {
-        match &self.mount {
-            Some(mount) => encoding::message::encode(Self::MOUNT, mount, buffer),
-            None => encoding::message::encode(Self::BLOCK, &(), buffer),
-        }
-        if let Some(mode) = &self.access_mode {
-            encoding::message::encode(Self::ACCESS_MODE, mode, buffer);
-        }
-    }
-
-    fn merge_field(
-        &mut self,
-        tag: u32,
-        wire_type: WireType,
-        buffer: &mut impl Buf,
-        context: DecodeContext,
-    ) -> Result<(), DecodeError> {
-        use encoding::message::merge;
-        match tag {
-            Self::MOUNT => merge(wire_type, self.mount.get_or_insert_default(), buffer, context),
-            Self::ACCESS_MODE => {
-                merge(wire_type, self.access_mode.get_or_insert_default(), buffer, context)
-            }
-            _ => encoding::skip_field(wire_type, tag, buffer, context),
-        }
-    }
-
-    fn encoded_len(&self) -> usize {
-        use encoding::message::encoded_len;
-        let access_type = match &self.mount {
-            Some(mount) => encoded_len(Self::MOUNT, mount),
-            None => encoded_len(Self::BLOCK, &()),
-        };
-        let mode = self.access_mode.as_ref();
-        access_type + mode.map_or(0, |mode| encoded_len(Self::ACCESS_MODE, mode))
-    }
-
-    fn clear(&mut self) {
-        *self = Self::default();
-    }
 }
 
 #[derive(Clone, Message)]
@@ -234,8 +185,9 @@ mod tests {
     #[test]
     fn a_capability_has_one_access_type() {
         let access_mode = Some(Enumerated { value: 1 });
-        let block = VolumeCapability { mount: None, access_mode };
-        let mount = VolumeCapability { mount: Some(MountVolume::default()), ..block.clone() };
+        let block = VolumeCapability { block: Some(()), mount: None, access_mode };
+        let mount =
+            VolumeCapability { block: None, mount: Some(MountVolume::default()), ..block.clone() };
 
         for (capability, bytes) in
             [(block, [0x0a, 0, 0x1a, 2, 8, 1]), (mount, [0x12, 0, 0x1a, 2, 8, 1])]

@@ -33,13 +33,8 @@ pub struct Record {
 }
 
 impl Record {
-    /// Reads the records of a pod. A failure is logged, and gives none.
-    pub fn list(pod: &PodDirectory) -> Vec<Self> {
-        crate::directory::or_warn(Self::try_list(pod))
-    }
-
-    /// Like [`Self::list`], but fails on an IO error.
-    pub fn try_list(pod: &PodDirectory) -> Result<Vec<Self>, Error> {
+    /// Reads the records of a pod.
+    pub fn list(pod: &PodDirectory) -> Result<Vec<Self>, Error> {
         let directories = crate::directory::entries(&pod.volume("csi", ""))?;
         directories.into_iter().filter_map(|directory| Self::read(directory).transpose()).collect()
     }
@@ -189,14 +184,14 @@ mod tests {
     fn an_io_error_does_not_look_like_a_pod_without_volumes() {
         let root = tempfile::tempdir().unwrap();
         let pod = PodDirectory::new(root.path(), "uid");
-        assert_eq!(Record::try_list(&pod).unwrap(), []);
+        assert_eq!(Record::list(&pod).unwrap(), []);
 
         let directory = pod.volume("csi", "data");
         fs::create_dir_all(&directory).unwrap();
-        assert_eq!(Record::try_list(&pod).unwrap(), []);
+        assert_eq!(Record::list(&pod).unwrap(), []);
 
         std::os::unix::fs::symlink(FILE, directory.join(FILE)).unwrap();
-        assert!(Record::try_list(&pod).is_err());
+        assert!(Record::list(&pod).is_err());
     }
 
     #[test]

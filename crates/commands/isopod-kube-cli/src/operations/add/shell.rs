@@ -66,8 +66,6 @@ impl Display for Shell {
 
 /// Returns the commands that replace a file. The text is passed as it is.
 pub(super) fn write_file(path: &str, text: &str) -> String {
-    let text = text.replace('\'', r"'\''");
-    format!(
-        "mkdir -p \"$(dirname {path})\"\nprintf %s '{text}' >{path}.new\nmv {path}.new {path}\n"
-    )
+    let text = shell_words::quote(text);
+    format!("mkdir -p \"$(dirname {path})\"\nprintf %s {text} >{path}.new\nmv {path}.new {path}\n")
 }

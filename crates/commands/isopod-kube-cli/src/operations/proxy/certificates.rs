@@ -132,7 +132,7 @@ async fn replace_own(flags: &Parsed) -> Result<()> {
     let domain = normalize(&flags.operands[0]);
     let chain_file = &flags.operands[1];
     let read = |path: &String| {
-        std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))
+        isopod_base::text::read(path).with_context(|| format!("cannot read {path}"))
     };
     let chain = read(chain_file)?;
     let key = read(flags.operands.get(2).unwrap_or(chain_file))?;

@@ -59,8 +59,8 @@ fn page(state: &str, flags: &Parsed) -> Result<Option<String>> {
         ("on", Some(_), Some(_)) => bail!("--message and --page are incompatible"),
         ("on", None, Some(path)) => {
             let html =
-                std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?;
-            let html = html.trim_start_matches('\u{feff}').trim_start();
+                isopod_base::text::read(path).with_context(|| format!("cannot read {path}"))?;
+            let html = html.trim_start();
             ensure!(html.starts_with('<'), "{path} is not HTML; use --message for text");
             html.to_owned()
         }

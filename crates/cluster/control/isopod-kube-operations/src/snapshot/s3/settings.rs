@@ -198,7 +198,7 @@ fn read_authorities(value: &str) -> Result<String, S3Error> {
     let decode = |word| String::from_utf8(BASE64_STANDARD.decode(word).ok()?).ok();
     let inline: Option<Vec<_>> = value.split_whitespace().map(decode).collect();
     let inline = inline.map(|bundles| bundles.join("\n")).filter(|pem| pem.contains(PEM_START));
-    let pem = inline.or_else(|| std::fs::read_to_string(value).ok());
+    let pem = inline.or_else(|| isopod_base::text::read(value).ok());
     pem.ok_or_else(|| invalid("endpoint-ca", "a readable file, or PEM in base64"))
 }
 

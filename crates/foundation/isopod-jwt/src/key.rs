@@ -5,14 +5,15 @@ use p521::pkcs8::DecodePrivateKey;
 use ring::rand::SystemRandom;
 use ring::signature::{
     self, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, RsaEncoding, RsaKeyPair,
-    UnparsedPublicKey, VerificationAlgorithm,
+    RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm,
 };
 use ring::{hmac, rsa};
 use rustls::pki_types::pem::{PemObject, SectionKind};
+use serde_json::Value;
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 
 /// A key, and the method that it is used with.
-pub(crate) struct Key {
+pub struct Key {
     method: &'static Method,
     material: Material,
 }
@@ -24,6 +25,8 @@ enum Material {
         private: Option<Private>,
         public: Vec<u8>,
     },
+    /// A public key as a JSON Web Key has it.
+    RsaNumbers(RsaPublicKeyComponents<Vec<u8>>),
 }
 
 enum Private {
@@ -40,7 +43,7 @@ struct Method {
 
 enum Kind {
     Hmac(&'static hmac::Algorithm),
-    Rsa(&'static dyn RsaEncoding, &'static dyn VerificationAlgorithm),
+    Rsa(&'static dyn RsaEncoding, &'static RsaParameters),
     Ecdsa(&'static EcdsaSigningAlgorithm, &'static dyn VerificationAlgorithm),
     /// `ring` lacks this curve.
     P521,
@@ -74,7 +77,7 @@ impl Key {
     ///
     /// # Errors
     /// Describes the invalid method or key, and the expected form.
-    pub(crate) fn new(
+    pub fn new(
         method: &str,
         private: Option<&[u8]>,
         public: Option<&[u8]>,
@@ -104,6 +107,28 @@ impl Key {
         Ok(Self { method, material })
     }
 
+    /// Reads the public key in a JSON Web Key (RFC 7517), for an RSA or ECDSA method.
+    pub fn from_jwk(method: &str, jwk: &Value) -> Option<Self> {
+        let method = METHODS.iter().find(|known| known.name == method)?;
+        let number = |name: &str| crate::decode(jwk[name].as_str()?);
+        let material = match method.kind {
+            Kind::Rsa(..) => {
+                let mut n = number("n")?;
+                n.drain(..n.iter().take_while(|byte| **byte == 0).count());
+                Material::RsaNumbers(RsaPublicKeyComponents { n, e: number("e")? })
+            }
+            Kind::Ecdsa(..) | Kind::P521 => {
+                // An uncompressed point is the byte 4, then both coordinates (SEC 1, section 2.3.3).
+                let public = [vec![4], number("x")?, number("y")?].concat();
+                Material::Pair { private: None, public }
+            }
+            // Else a published key would serve as the secret.
+            Kind::Hmac(_) | Kind::Ed25519 => return None,
+        };
+        Some(Self { method, material })
+    }
+
+    /// Returns the `alg` of its signatures.
     pub(crate) fn method_name(&self) -> &'static str {
         self.method.name
     }
@@ -136,17 +161,18 @@ impl Key {
     pub(crate) fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
         let (public, algorithm) = match (&self.material, &self.method.kind) {
             (Material::Secret(key), _) => return hmac::verify(key, message, signature).is_ok(),
-            (
-                Material::Pair { public, .. },
-                Kind::Rsa(_, algorithm) | Kind::Ecdsa(_, algorithm),
-            ) => (public, *algorithm),
+            (Material::RsaNumbers(key), Kind::Rsa(_, parameters)) => {
+                return key.verify(parameters, message, signature).is_ok();
+            }
+            (Material::Pair { public, .. }, Kind::Ecdsa(_, algorithm)) => (public, *algorithm),
+            (Material::Pair { public, .. }, Kind::Rsa(_, parameters)) => (public, *parameters as _),
             (Material::Pair { public, .. }, Kind::Ed25519) => (public, &signature::ED25519 as _),
             (Material::Pair { public, .. }, Kind::P521) => {
                 let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(public);
                 let signature = p521::ecdsa::Signature::from_slice(signature);
                 return key.and_then(|key| key.verify(message, &signature?)).is_ok();
             }
-            (Material::Pair { .. }, Kind::Hmac(_)) => return false,
+            (Material::Pair { .. }, Kind::Hmac(_)) | (Material::RsaNumbers(_), _) => return false,
         };
         UnparsedPublicKey::new(algorithm, public).verify(message, signature).is_ok()
     }
