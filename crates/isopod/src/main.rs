@@ -17,6 +17,7 @@ use parts::PARTS;
 static ALLOCATOR: isopod_sys::mimalloc::Selectable = isopod_sys::mimalloc::Selectable;
 
 fn main() -> ExitCode {
+    isopod_sys::nss::use_built_in_services();
     isopod_command::version::set(env!("ISOPOD_VERSION"), env!("ISOPOD_COMMIT"));
 
     // Compose's scheduled jobs use the cron parser of Kubernetes' CronJobs.
@@ -60,7 +61,7 @@ fn exit_code(code: i32) -> ExitCode {
 /// Runs a command line that names no part as one of docker's commands.
 #[cfg(feature = "engine")]
 fn run_command(arguments: Vec<OsString>) -> i32 {
-    isopod_cli::main_with_extension(arguments, PARTS, isopod_swarm_cli::EXTENSION)
+    isopod_cli::main(arguments, PARTS, isopod_swarm_cli::EXTENSION)
 }
 
 /// Handles a command line that names no part, in a build without docker's commands.

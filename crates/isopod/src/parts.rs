@@ -159,6 +159,10 @@ pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "engine")]
     Part::internal("release-worker", isopod_release::worker_main),
     #[cfg(feature = "engine")]
+    Part::internal("site-server", isopod_app_server::server_main),
+    #[cfg(feature = "engine")]
+    Part::internal("site-worker", isopod_app_server::worker_main),
+    #[cfg(feature = "engine")]
     Part::internal("supervisor", isopod_supervisor::main),
     #[cfg(feature = "engine")]
     Part::internal("pod-init", isopod_pods::init_main),
@@ -208,7 +212,7 @@ fn engine(arguments: Vec<std::ffi::OsString>) -> i32 {
         ],
         delegate: SWARM,
     };
-    isopod_docker_api::engine_main_with(arguments, additions)
+    isopod_docker_api::engine_main(arguments, additions)
 }
 
 /// Swarm mode is a front end of the cluster, in a process of its own.

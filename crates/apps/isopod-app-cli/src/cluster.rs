@@ -1,14 +1,12 @@
 //! Follows a project onto a cluster, where `isopod-app-cluster` carries the command out.
 
-pub(super) mod place;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
-use isopod_app_cluster::{
-    Address, Deployed, Reach, Selection, Survey, UpRequest, given_wait_timeout,
-};
+use isopod_app_api::Scope;
+use isopod_app_cluster::{Address, Deployed, Reach, UpRequest};
+use isopod_app_server::place::{Effect, IfUnreachable, OnCluster, Search};
 use isopod_app_service::Provenance;
 use isopod_client::api::RemoveOptions;
 use isopod_client::api::apps::{Application, FORWARD_LABEL, Place, parent_of};
@@ -21,7 +19,6 @@ use isopod_docker_cli::output::is_broken_pipe;
 use isopod_docker_cli::session::{Exit, Session};
 use isopod_docker_types::ContainerSummary;
 
-use self::place::Effect;
 use super::console::warn;
 use super::init::SERVERS_FILE;
 use super::project::{Existing, named};
@@ -56,13 +53,6 @@ pub(super) enum Location {
     Cluster(ClusterProject),
 }
 
-/// The treatment of a cluster that exists and does not answer, when no flag has asked for it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum IfUnreachable {
-    Warn,
-    Fail,
-}
-
 /// A project on a cluster.
 pub(super) struct ClusterProject {
     pub(super) project: Project,
@@ -72,7 +62,6 @@ pub(super) struct ClusterProject {
     pub(super) deployed: Box<Deployed>,
     /// The ID of each started pod's container on the engine of its node, by the pod's name.
     container_ids: BTreeMap<String, String>,
-    is_moving: bool,
 }
 
 /// Returns whether `--cluster` is given. Without it, the flags that depend on it are refused.
@@ -84,23 +73,75 @@ pub(super) fn is_requested(flags: &Parsed) -> Result<bool> {
     }
 }
 
-/// Finds the place where a project runs.
-pub(super) async fn locate(
+/// Returns the places where the flags look for an application.
+pub(super) fn scope(flags: &Parsed) -> Result<Scope> {
+    let text = |name: &str| flags.get(name).map(str::to_owned);
+    let is_requested = is_requested(flags)?;
+    Ok(Scope {
+        cluster: (is_requested || flags.off("cluster")).then_some(is_requested),
+        namespace: text("namespace"),
+        kubeconfig: text("kubeconfig"),
+        context: text("context"),
+        existing: flags.on("existing").then_some(true),
+    })
+}
+
+/// Returns the search for an application from this process.
+pub(super) fn search<'a>(
+    session: &'a Session,
+    flags: &Parsed,
+    scope: &'a Scope,
+) -> Result<Search<'a>> {
+    let cluster = match reach(session, flags) {
+        Some(reach) => Some((reach, address(session, flags)?)),
+        None => None,
+    };
+    Ok(Search { engine: &session.client, cluster, scope })
+}
+
+/// Returns the application on the cluster, or `None` if it belongs to the engine.
+async fn find(
+    session: &Session,
+    flags: &Parsed,
+    existing: &Existing,
+    effect: Effect,
+) -> Result<Option<OnCluster>> {
+    let Existing { project, services, .. } = existing;
+    let known = project.services.keys().chain(project.disabled.keys()).chain(services);
+    // `up` checks `--existing` once it has loaded its project.
+    let scope = Scope { existing: None, ..scope(flags)? };
+    search(session, flags, &scope)?
+        .find(&project.name, &Vec::from_iter(known.cloned()), effect)
+        .await
+}
+
+/// Reads the project that the flags and operands name.
+pub(super) async fn read_project(
     session: &Session,
     flags: &Parsed,
     operands: &[String],
-) -> Result<Location> {
-    let existing = Existing::find_on(session, flags, operands).await.inspect_err(|error| {
+) -> Result<Existing> {
+    Existing::find_on(session, flags, operands).await.inspect_err(|error| {
         // The server may store it. The loader gives this cause only as text.
         let lacks_variable = format!("{error:#}").contains("required variable");
         let is_for_this_machine = is_local(session) && !flags.on("cluster");
         if lacks_variable && is_for_this_machine && Path::new(SERVERS_FILE).is_file() {
             warn(format!("this command is for this machine: {}", servers_advice()));
         }
-    })?;
-    if let Some(found) = place::find(session, flags, &existing, Effect::None).await? {
-        found.check_services()?;
-        return Ok(Location::Cluster(found));
+    })
+}
+
+/// Finds the place where a project runs.
+pub(super) async fn locate(
+    session: &Session,
+    flags: &Parsed,
+    operands: &[String],
+) -> Result<Location> {
+    let existing = read_project(session, flags, operands).await?;
+    if let Some(found) = find(session, flags, &existing, Effect::None).await? {
+        found
+            .check_services(&existing.services, |name| existing.project.service(name).is_some())?;
+        return Ok(Location::Cluster(ClusterProject::new(existing, found)));
     }
 
     let (project, services) = existing.adopt(session).await?;
@@ -109,7 +150,7 @@ pub(super) async fn locate(
 }
 
 /// Warns if this machine has nothing of a project that names its servers, as `compose` ignores them.
-async fn mention_servers(session: &Session, project: &Project) {
+pub(super) async fn mention_servers(session: &Session, project: &Project) {
     if !is_local(session) || !project.directory.join(SERVERS_FILE).is_file() {
         return;
     }
@@ -162,7 +203,9 @@ pub(super) async fn find_loaded(
     flags: &Parsed,
     project: &Project,
 ) -> Result<Option<ClusterProject>> {
-    place::find(session, flags, &whole(project), Effect::Starts).await
+    let existing = whole(project);
+    let found = find(session, flags, &existing, Effect::Starts).await?;
+    Ok(found.map(|found| ClusterProject::new(existing, found)))
 }
 
 /// Gives this machine's engine the present variables of an application that is on the cluster. The
@@ -172,7 +215,7 @@ pub(super) async fn refresh_variables(session: &Session, flags: &Parsed, name: &
     // a first deployment has yet to start. A release refuses variables that this has missed.
     let existing = whole(&named(name.to_owned()));
     let is_cluster_up =
-        flags.on("cluster") && place::find(session, flags, &existing, Effect::None).await.is_ok();
+        flags.on("cluster") && find(session, flags, &existing, Effect::None).await.is_ok();
     let is_specific = is_cluster_up || flags.off("cluster") || flags.given("namespace");
     let unflagged = Parsed::default();
     let own_flags = if is_specific { flags } else { &unflagged };
@@ -181,7 +224,7 @@ pub(super) async fn refresh_variables(session: &Session, flags: &Parsed, name: &
     let parent = parent_of(name).filter(|_| !flags.off("cluster")).map(|it| (it, &unflagged));
     for (name, flags) in parent.into_iter().chain([(name, own_flags)]) {
         let existing = whole(&named(name.to_owned()));
-        if let Some(found) = place::find(session, flags, &existing, Effect::None).await? {
+        if let Some(found) = find(session, flags, &existing, Effect::None).await? {
             found.deployed.variables().await?;
         }
     }
@@ -228,17 +271,15 @@ pub(super) async fn follow_up(
 /// Makes the engine a project's place, for `up --cluster=false`, unless it still runs on the cluster.
 async fn return_to_engine(session: &Session, flags: &Parsed, project: &Project) -> Result<()> {
     let name = &project.name;
-    let namespace = match place::recorded(session, name).await? {
+    let anywhere = Scope::default();
+    let search = search(session, &Parsed::default(), &anywhere)?;
+    let namespace = match search.recorded(name).await? {
         Some(Place::Cluster { namespace }) => namespace,
-        Some(Place::Elsewhere { .. }) => return take_back(session, flags, name).await,
+        Some(Place::Elsewhere { .. }) => return take_back(session, flags, &search, name).await,
         Some(Place::Engine) | None => return Ok(()),
     };
 
-    let existing = whole(project);
-    let unflagged = Parsed::default();
-    let found =
-        ClusterProject::find(session, &unflagged, &existing, Some(&namespace), IfUnreachable::Warn);
-    match found.await? {
+    match search.ask_cluster(name, &[], Some(&namespace), IfUnreachable::Warn).await? {
         Some(found) if found.is_moving => bail!("{name} is being moved"),
         Some(found) if found.listing.has_services => {
             warn(format!(
@@ -261,10 +302,15 @@ async fn return_to_engine(session: &Session, flags: &Parsed, project: &Project) 
 }
 
 /// Makes the engine the place of a project that has moved to another machine.
-async fn take_back(session: &Session, flags: &Parsed, name: &str) -> Result<()> {
+async fn take_back(
+    session: &Session,
+    flags: &Parsed,
+    search: &Search<'_>,
+    name: &str,
+) -> Result<()> {
     // A move that is under way holds the lock.
     let _lock = super::application::lock(session, name, "up").await?;
-    let Some(Place::Elsewhere { host }) = place::recorded(session, name).await? else {
+    let Some(Place::Elsewhere { host }) = search.recorded(name).await? else {
         return Ok(());
     };
     warn(format!(
@@ -285,72 +331,14 @@ async fn take_back(session: &Session, flags: &Parsed, name: &str) -> Result<()> 
 }
 
 impl ClusterProject {
-    /// Looks at the cluster that the flags name.
-    /// `namespace` is the one in the engine's record.
-    pub(super) async fn find(
-        session: &Session,
-        flags: &Parsed,
-        existing: &Existing,
-        namespace: Option<&str>,
-        if_unreachable: IfUnreachable,
-    ) -> Result<Option<Self>> {
-        let Some(reach) = reach(session, flags) else { return Ok(None) };
-
-        let mut address = address(session, flags)?;
-        address.namespace = namespace.map(str::to_owned).or(address.namespace);
-        let Existing { project, services, .. } = existing.clone();
-        let known = project.services.keys().chain(project.disabled.keys()).chain(&services);
-        let known = Vec::from_iter(known.cloned());
-
-        let ask = async {
-            let found = Deployed::find(address, reach, &project.name, &known).await?;
-            let Some(deployed) = found.map(Box::new) else { return Ok(None) };
-            let Survey { listing, container_ids, is_moving } = deployed.survey().await?;
-            anyhow::Ok(Some(Self {
-                project,
-                services,
-                listing,
-                deployed,
-                container_ids,
-                is_moving,
-            }))
-        };
-        match Box::pin(ask).await {
-            Err(error) if reach == Reach::OwnOnly => {
-                ensure!(
-                    if_unreachable == IfUnreachable::Warn,
-                    "the project may run on the cluster, and the cluster cannot be asked: \
-                     {error:#}; start it, or add --cluster=false"
-                );
-                // The command is then for the engine, which works without the cluster.
-                warn(format!("the project may also be on the cluster: {error:#}"));
-                Ok(None)
-            }
-            answer => answer,
-        }
+    fn new(Existing { project, services, .. }: Existing, found: OnCluster) -> Self {
+        let OnCluster { deployed, listing, container_ids, is_moving: _ } = found;
+        Self { project, services, listing, deployed, container_ids }
     }
 
     /// Returns the application's record on the cluster.
     pub(super) fn record(&self) -> Result<Application> {
         self.deployed.record.clone().map_err(anyhow::Error::msg)
-    }
-
-    /// Fails if a selected service is neither in the files nor on the cluster.
-    pub(super) fn check_services(&self) -> Result<()> {
-        for name in &self.services {
-            let runs = self.listing.containers.iter().any(|pod| pod.service() == name);
-            // A scheduled service has no pod before its first run.
-            let mut releases = self.deployed.record.iter().filter_map(Application::current_release);
-            let is_deployed = runs || releases.any(|it| it.services.contains_key(name));
-            ensure!(is_deployed || self.project.service(name).is_some(), "no such service: {name}");
-        }
-        Ok(())
-    }
-
-    /// Returns the selected services with the flags of `stop`, `start` or `restart`.
-    pub(super) fn selection(&self, flags: &Parsed) -> Selection<'_> {
-        let timeout = given_wait_timeout(flags);
-        Selection { services: &self.services, is_dry_run: flags.on("dry-run"), timeout }
     }
 
     /// Returns the selected pods.
@@ -395,16 +383,6 @@ impl ClusterProject {
             "{} runs on the cluster, which does not support `compose {command}`: {advice}",
             self.project.name
         )
-    }
-
-    /// Says where else the project runs. No command guesses which of its copies is meant.
-    pub(super) fn mention_other_namespaces(&self) {
-        for namespace in &self.listing.other_namespaces {
-            warn(format!(
-                "the project runs in the namespace {namespace} of the cluster: add --cluster \
-                 --namespace {namespace}"
-            ));
-        }
     }
 }
 

@@ -16,13 +16,14 @@ use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::output::{stderr, stdout};
 use isopod_docker_cli::session::Session;
 use isopod_docker_types::{ContainerInspect, ContainerState, ContainerSummary, Filters};
+use isopod_release::lifecycle::report_stopped;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::JoinSet;
 
 use super::build::Images;
-use super::console::warn;
-use super::{lifecycle, logs, ps};
+use super::console::{Console, warn};
+use super::{logs, ps};
 
 /// The pause before a restarting container is checked again.
 const RESTART_POLL: Duration = Duration::from_millis(200);
@@ -262,7 +263,7 @@ impl<'a> Foreground<'a> {
             .context("write to standard error")?;
         let observed = observe(&self.session.client, self.project).await?;
         let named = if self.named.is_empty() { self.named } else { &self.monitored };
-        lifecycle::report_stopped(self.project, &observed, named, self.flags);
+        report_stopped(self.project, &observed, named, &Console::new(self.flags));
 
         let plan = isopod_compose::stop(self.project, &observed, named);
         tokio::select! {

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, Read, Write};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use isopod_client::install::{install, probe};
 use isopod_compose_executor::{Event, Reporter};
 use isopod_docker_cli::args::{Flag, Parsed, boolean};
@@ -55,13 +55,15 @@ pub(super) async fn ensure_engine(session: &Session, flags: &Parsed) -> Result<(
     Ok(())
 }
 
-/// Replaces the error of a request by its cause, if that is a server without isopod.
-pub(super) async fn explain(session: &Session, error: anyhow::Error) -> anyhow::Error {
+/// Replaces the error of a request by its cause, if that is a server without isopod. The request may
+/// be the first that a new server gets.
+pub(super) async fn explained<T>(session: &Session, result: Result<T>) -> Result<T> {
     let endpoint = &session.client.endpoint;
-    if endpoint.is_ssh() && probe(endpoint).await.is_ok_and(|machine| !machine.has_isopod) {
-        return anyhow!("{endpoint} has no isopod: install its package there");
+    let may_lack_isopod = result.is_err() && endpoint.is_ssh();
+    if may_lack_isopod && probe(endpoint).await.is_ok_and(|machine| !machine.has_isopod) {
+        bail!("{endpoint} has no isopod: install its package there");
     }
-    error
+    result
 }
 
 fn is_confirmed(session: &Session) -> Result<bool> {

@@ -3,23 +3,21 @@
 use std::cmp::Reverse;
 use std::io::Write;
 use std::rc::Rc;
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_api::{Change, RunJob};
 use isopod_base::times::Timestamp;
 use isopod_base::units::human_duration;
 use isopod_command::output::print_json;
-use isopod_compose::jobs::{Job, JobHistory, Outcome, Run, Trigger};
-use isopod_compose_executor::jobs;
+use isopod_compose::jobs::{Job, JobHistory, Outcome, Run};
 use isopod_docker_cli::args::{Flag, Parsed, boolean, text};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{ago, align, sanitize, stdout};
 use isopod_docker_cli::session::Session;
 
-use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS, Location};
+use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS};
 use super::project::PROJECT_WITH_SHORT_FORMS;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
+use super::site::Site;
 
 static OUTPUT: &[Flag] = &[text("output", 'o', "Output format: table or json")];
 static RUN_FLAGS: &[Flag] = &[boolean("detach", 'd', "Do not wait for the end of the run")];
@@ -100,19 +98,13 @@ async fn runs(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
 async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let is_json = wants_json(&flags)?;
-    let (service, is_detached) = (flags.operands[0].as_str(), flags.on("detach"));
+    let service = &flags.operands[0];
+    let project = cluster::read_project(&session, &flags, &[]).await?.project.name;
+    let site = Site::new(&session, &flags, &project)?;
 
-    let (project, run) = match cluster::locate(&session, &flags, &[]).await? {
-        Location::Engine(project, _) => {
-            let run = run_on_engine(&session, &project.name, service, is_detached).await?;
-            (project.name, run)
-        }
-        Location::Cluster(found) => {
-            let run = found.deployed.run_job(service, is_detached).await?;
-            (found.project.name, run)
-        }
-    };
-
+    let change = Change::RunJob(RunJob { service: service.clone(), detach: flags.on("detach") });
+    let run =
+        site.change(site.request(change)).await?.run.context("the server has started no run")?;
     if is_json {
         print_json(&run)?;
     } else {
@@ -126,41 +118,10 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     Ok(0)
 }
 
-async fn run_on_engine(
-    session: &Session,
-    project: &str,
-    service: &str,
-    is_detached: bool,
-) -> Result<Run> {
-    // Only the list tells an engine without jobs from a service without a schedule.
-    on_engine(session, project).await?;
-    let history = jobs::run(&session.client, project, service).await?;
-    let mut run = history.job.last_run.context("the engine has started no run")?;
-
-    while !is_detached && run.outcome == Outcome::Running {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let is_same = |other: &Run| {
-            other.service == service
-                && other.trigger == Trigger::Manual
-                && other.started_at == run.started_at
-        };
-        let mut all = on_engine(session, project).await?.into_iter().flat_map(|it| it.runs);
-        run = all.find(is_same).context("the service was removed before the end of the run")?;
-    }
-    Ok(run)
-}
-
 /// Returns the project's scheduled services.
 async fn histories(session: &Session, flags: &Parsed) -> Result<Vec<JobHistory>> {
-    match cluster::locate(session, flags, &[]).await? {
-        Location::Engine(project, _) => on_engine(session, &project.name).await,
-        Location::Cluster(found) => found.deployed.jobs().await,
-    }
-}
-
-async fn on_engine(session: &Session, project: &str) -> Result<Vec<JobHistory>> {
-    let listed = jobs::list(&session.client, project).await?;
-    listed.context("this engine or socket runs no scheduled jobs")
+    let project = cluster::read_project(session, flags, &[]).await?.project;
+    Site::new(session, flags, &project.name)?.jobs().await
 }
 
 fn wants_json(flags: &Parsed) -> Result<bool> {

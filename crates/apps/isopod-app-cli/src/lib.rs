@@ -2,7 +2,6 @@
 //!
 //! `isopod-compose` loads and plans, and `isopod-compose-executor` executes. The top-level `ps`,
 //! `logs` and so on are the engine's; those of a project are under `compose`, as in docker.
-//! The crate's items are plumbing for `isopod-cli`.
 //!
 //! ```
 //! assert!(isopod_app_cli::COMMANDS.iter().any(|command| command.names.contains(&"env set")));
@@ -38,6 +37,7 @@ mod releases;
 mod rollback;
 mod ship;
 mod shorthand;
+mod site;
 mod up;
 mod variables;
 mod watch;

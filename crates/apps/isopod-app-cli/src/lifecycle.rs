@@ -1,32 +1,30 @@
 //! Commands that change the state of existing containers: `start`, `stop`, `restart`, `rm`,
 //! `down` and `wait`.
 
-use std::collections::BTreeSet;
 use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
-use isopod_client::api::apps::Place;
-use isopod_client::api::optional;
-use isopod_compose::{Observed, Plan, Project, Step, ordered};
-use isopod_compose_executor::{
-    Event, Executor, Labeled, Object, Reporter, Status, containers, observe, plan_down,
-};
+use isopod_app_api::{self as api, Change, Down, Images, Request, Restart, Start, Stop};
+use isopod_client::api::apps::{Options, Place};
+use isopod_compose::{Plan, Step};
+use isopod_compose_executor::{Labeled, WholeModel, containers, observe};
 use isopod_docker_cli::args::{Flag, Parsed, boolean, text, typed};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::stdout;
 use isopod_docker_cli::prompt::confirm;
 use isopod_docker_cli::session::Session;
 use isopod_docker_cli::terminal::stdin_is_terminal;
+use isopod_docker_types::ContainerCreateRequest;
 
-use super::application;
-use super::cluster::place::{self, Effect};
-use super::cluster::{self, CLUSTER, CLUSTER_WITH_SHORT_FORMS, Location};
-use super::console::{Console, warn};
+use super::cluster::{self, CLUSTER, CLUSTER_WITH_SHORT_FORMS};
+use super::console::Console;
 use super::git::Checkout;
 use super::project::{
     DRY_RUN, Existing, PROJECT, PROJECT_WITH_SHORT_FORMS, is_selected, removes_orphans,
 };
+use super::release::waiting_options;
+use super::site::Site;
 
 pub(super) static TIMEOUT: &[Flag] =
     &[typed("timeout", 't', "int", "Seconds to wait for a container to stop before killing it")];
@@ -142,96 +140,55 @@ pub(super) static WAIT: Command = Command {
     ..Command::DEFAULT
 };
 
-/// Executes a plan, or prints it under `--dry-run`.
-async fn apply(session: &Session, project: &Project, flags: &Parsed, plan: &Plan) -> Result<i32> {
-    if flags.on("dry-run") {
-        write!(stdout(), "{plan}").context("write to standard output")?;
-    } else {
-        Console::new(flags).executor(session, project, flags)?.execute(plan).await?;
+/// Submits a change, with the project as its files define it. Returns the project's place.
+async fn submit(
+    session: &Session,
+    flags: &Parsed,
+    existing: &Existing,
+    change: Change,
+) -> Result<Option<Place>> {
+    let mut whole = WholeModel::of(&existing.project);
+    whole.model.default_environment =
+        session.with_proxies(&ContainerCreateRequest::default())?.config.env;
+    let model = serde_json::to_value(whole).context("encode the project")?;
+    let checkout = Some(api::Checkout { model, is_by_name: existing.is_by_name });
+
+    let site = Site::new(session, flags, &existing.project.name)?;
+    Ok(site.change(Request { checkout, ..site.request(change) }).await?.place)
+}
+
+/// Runs `start`, `stop` or `restart`. `change` gets the selected services.
+async fn change_state(
+    session: &Session,
+    flags: &Parsed,
+    change: impl FnOnce(Vec<String>) -> Change,
+) -> Result<i32> {
+    let existing = cluster::read_project(session, flags, &flags.operands).await?;
+    let place = submit(session, flags, &existing, change(existing.services.clone())).await;
+    if !matches!(place, Ok(Some(Place::Cluster { .. }))) && !flags.on("cluster") {
+        cluster::mention_servers(session, &existing.project).await;
     }
-    Ok(0)
+    place.map(|_| 0)
 }
 
 async fn start(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let (project, services) = match cluster::locate(&session, &flags, &flags.operands).await? {
-        Location::Engine(project, services) => (project, services),
-        Location::Cluster(found) => {
-            return cluster::run(found.deployed.start(&found.selection(&flags))).await;
-        }
-    };
-    let observed = observe(&session.client, &project).await?;
-    let selected = ordered(&project, &services, true);
-    if let Some(service) = selected.iter().find(|service| service.scale() > 0)
-        && selected.iter().all(|service| observed.of(service).next().is_none())
-    {
-        bail!("service {:?} has no container to start: create it with `up`", service.name);
-    }
-    apply(
-        &session,
-        &project,
-        &flags,
-        &isopod_compose::start(&project, &observed, &services, flags.on("wait")),
-    )
+    let Options { wait, wait_timeout_s, .. } = waiting_options(&flags);
+    change_state(&session, &flags, |services| {
+        Change::Start(Start { services, wait, wait_timeout_s })
+    })
     .await
 }
 
 async fn stop(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let (project, services) = match cluster::locate(&session, &flags, &flags.operands).await? {
-        Location::Engine(project, services) => (project, services),
-        Location::Cluster(found) => {
-            cluster::refuse(&flags, &["timeout"])?;
-            return cluster::run(found.deployed.stop(&found.selection(&flags))).await;
-        }
-    };
-    let observed = observe(&session.client, &project).await?;
-    if !flags.on("dry-run") {
-        report_stopped(&project, &observed, &services, &flags);
-    }
-    let plan = isopod_compose::stop(&project, &observed, &services);
-    apply(&session, &project, &flags, &plan).await?;
-
-    // A server that exits with 0 when it is stopped looks like a job that has ended.
-    let running = observed.containers.iter().filter(|it| {
-        it.running && plan.steps.iter().any(|(step, _)| *step == Step::Stop(it.name.clone()))
-    });
-    let stopped = BTreeSet::from_iter(running.map(|container| container.service.clone()));
-    if !flags.on("dry-run") && !stopped.is_empty() {
-        application::record_stop(&session, &project.name, stopped).await;
-    }
-    Ok(0)
-}
-
-/// Reports the containers that a plan to stop services leaves out, since they have stopped already.
-pub(super) fn report_stopped(
-    project: &Project,
-    observed: &Observed,
-    named: &[String],
-    flags: &Parsed,
-) {
-    let console = Console::new(flags);
-    for service in ordered(project, named, true) {
-        for container in observed.of(service).filter(|container| !container.running) {
-            console.report(Event::Status(Object::Container, &container.name, Status::Stopped));
-        }
-    }
+    let stop_timeout_s = flags.int("timeout");
+    change_state(&session, &flags, |services| Change::Stop(Stop { services, stop_timeout_s })).await
 }
 
 async fn restart(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let (project, services) = match cluster::locate(&session, &flags, &flags.operands).await? {
-        Location::Engine(project, services) => (project, services),
-        Location::Cluster(found) => {
-            cluster::refuse(&flags, &["timeout"])?;
-            return cluster::run(found.deployed.restart(&found.selection(&flags))).await;
-        }
-    };
-    let observed = observe(&session.client, &project).await?;
-    apply(
-        &session,
-        &project,
-        &flags,
-        &isopod_compose::restart(&project, &observed, &services, flags.on("no-deps")),
-    )
-    .await
+    let no_deps = flags.on("no-deps");
+    let stop_timeout_s = flags.int("timeout");
+    let restart = |services| Change::Restart(Restart { services, no_deps, stop_timeout_s });
+    change_state(&session, &flags, restart).await
 }
 
 async fn remove(session: Rc<Session>, flags: Parsed) -> Result<i32> {
@@ -258,7 +215,12 @@ async fn remove(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         let data = if flags.on("volumes") { ", with their anonymous volumes" } else { "" };
         confirm(&format!("Going to remove {}{data}.", names.join(", ")))?;
     }
-    apply(&session, &project, &flags, &plan).await
+    if flags.on("dry-run") {
+        write!(stdout(), "{plan}").context("write to standard output")?;
+    } else {
+        Console::new(&flags).executor(&session, &project, &flags)?.execute(&plan).await?;
+    }
+    Ok(0)
 }
 
 async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
@@ -272,90 +234,22 @@ async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         return cluster::run(isopod_app_cluster::down(&address, &flags)).await;
     }
 
-    if let Some(other) = flags.get("rmi").filter(|rmi| !matches!(*rmi, "all" | "local")) {
-        bail!("invalid --rmi {other:?}: expected all or local");
-    }
+    let images = match flags.get("rmi") {
+        None => None,
+        Some("all") => Some(Images::All),
+        Some("local") => Some(Images::Local),
+        Some(other) => bail!("invalid --rmi {other:?}: expected all or local"),
+    };
 
     let existing = Existing::find_on(&session, &flags, &flags.operands).await?;
-    if let Some(found) = place::find(&session, &flags, &existing, Effect::Removes).await? {
-        found.check_services()?;
-        cluster::refuse(&flags, &["rmi", "timeout"])?;
-        // Data on the cluster is deleted only by a command that names the cluster.
-        if flags.on("volumes") && found.listing.has_volumes {
-            warn(
-                "the project's volumes on the cluster stay: `down --cluster --volumes` deletes them",
-            );
-        }
-        return cluster::run(found.deployed.remove(&found.services, flags.on("dry-run"))).await;
-    }
-
-    down_on_engine(&session, &flags, &existing).await?;
-    Ok(0)
-}
-
-/// Fails if a move has brought an application back while `down` waited for the lock. The volumes
-/// that were its old ones are then its only data.
-async fn check_not_back(session: &Session, name: &str) -> Result<()> {
-    // A move that succeeds frees the lock before it records the place.
-    let is_running =
-        containers(&session.client, name).await?.iter().any(|it| it.state == "running");
-    if is_running || application::place(session, name).await? == Some(Place::Engine) {
-        bail!(
-            "{name} may have moved back here: see `isopod move --status`. To delete its volumes all \
-             the same, run `down` without --volumes first"
-        );
-    }
-    Ok(())
-}
-
-async fn down_on_engine(session: &Session, flags: &Parsed, existing: &Existing) -> Result<()> {
-    let is_dry_run = flags.on("dry-run");
-    let name = &existing.project.name;
-    // `down` must work with a damaged record, which no move can have used either.
-    let place = application::place(session, name).await.unwrap_or(None);
-    let lock = if is_dry_run { None } else { application::lock(session, name, "down").await? };
-    application::check_not_moved(session, name, &place).await?;
-    let was_away = place.is_some_and(|place| place != Place::Engine);
-    if was_away && flags.on("volumes") {
-        check_not_back(session, name).await?;
-    }
-
-    let console = Console::new(flags);
-    let (project, services) = existing.adopt(session).await?;
-    let executor = Executor::new(&session.client, &project, &console);
-    let plan =
-        plan_down(&executor, &services, flags.on("volumes"), removes_orphans(&project, flags))
-            .await?;
-    let rmi = flags.get("rmi");
-    if plan.is_empty() && rmi.is_none() {
-        warn(format!(
-            "project {:?} has nothing to remove here; for another machine's cluster, use `down --cluster`",
-            project.name
-        ));
-    }
-
-    apply(session, &project, flags, &plan).await?;
-    drop(lock);
-    if is_dry_run {
-        return Ok(());
-    }
-    application::record_down(session, name, flags.on("volumes") && services.is_empty()).await;
-
-    for service in ordered(&project, &services, true) {
-        if rmi == Some("all") || (rmi == Some("local") && service.text("image").is_none()) {
-            remove_image(session, &console, &project.image_of(service)).await;
-        }
-    }
-    Ok(())
-}
-
-/// Removes an image for `--rmi`. Another project may still use it, so a failure is a warning.
-async fn remove_image(session: &Session, console: &Console, image: &str) {
-    match optional(session.client.images().remove(image, false).await) {
-        Ok(None) => {}
-        Ok(Some(_)) => console.report(Event::Status(Object::Image, image, Status::Removed)),
-        Err(error) => warn(format!("image {image}: {}", isopod_base::chain(&error))),
-    }
+    let down = Down {
+        services: existing.services.clone(),
+        volumes: flags.on("volumes"),
+        remove_orphans: removes_orphans(&existing.project, &flags),
+        images,
+        stop_timeout_s: flags.int("timeout"),
+    };
+    submit(&session, &flags, &existing, Change::Down(down)).await.map(|_| 0)
 }
 
 async fn wait(session: Rc<Session>, flags: Parsed) -> Result<i32> {
@@ -375,12 +269,9 @@ async fn wait(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     }
 
     if flags.on("down-project") {
-        let console = Console::new(&flags);
-        let executor = console.executor(&session, &project, &flags)?;
-        let lock = application::lock(&session, &project.name, "compose wait").await?;
-        executor.execute(&plan_down(&executor, &[], false, true).await?).await?;
-        drop(lock);
-        application::record_down(&session, &project.name, false).await;
+        let existing = Existing { project, services: Vec::new(), is_by_name: false };
+        let down = Down { remove_orphans: true, ..Down::default() };
+        submit(&session, &flags, &existing, Change::Down(down)).await?;
     }
     Ok(failure.unwrap_or(0))
 }

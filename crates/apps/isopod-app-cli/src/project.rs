@@ -92,10 +92,8 @@ pub fn rewrite(words: &[String]) -> Vec<String> {
 
 /// Translates the flags, and the operands that name a directory or services.
 pub(super) fn lookup(flags: &Parsed, operands: &[String]) -> ProjectLookup {
-    let mut skip = Skip::default();
-    skip.pruning = flags.on("all-resources");
     ProjectLookup {
-        skip,
+        skip: Skip { pruning: flags.on("all-resources"), ..Skip::default() },
         files: flags.list("file").to_vec(),
         project_directory: flags.get("project-directory").map(str::to_owned),
         name: flags.get("project-name").map(str::to_owned),

@@ -1,6 +1,7 @@
 //! Hands `up` to the engine: sends what the server lacks, and follows its release transaction.
 
 use anyhow::{Context, Result};
+use isopod_app_api::{Change, Deploy, Request};
 use isopod_client::api::apps::{Commit, Operation, Options, Submission};
 use isopod_compose::{Kind, Project, Service, UpOptions};
 use isopod_compose_executor::{Executor, Model, Reporter, changed_volumes};
@@ -11,10 +12,12 @@ use super::application;
 use super::build::Images;
 use super::console::Console;
 use super::project::Loaded;
+use super::site::Site;
 
 /// An `up` as the engine is to see it.
 pub(super) struct Draft<'a> {
     session: &'a Session,
+    flags: &'a Parsed,
     project: &'a Project,
     loaded: &'a Loaded,
     commit: Option<&'a Commit>,
@@ -29,7 +32,7 @@ impl<'a> Draft<'a> {
         commit: Option<&'a Commit>,
         executor: &Executor<'_>,
         options: &UpOptions,
-        flags: &Parsed,
+        flags: &'a Parsed,
     ) -> Self {
         let project = &loaded.project;
         let mut model = Model::of(project);
@@ -60,13 +63,12 @@ impl<'a> Draft<'a> {
             backup: flags.on("backup"),
             ..waiting_options(flags)
         };
-        Self { session, project, loaded, commit, model, options }
+        Self { session, flags, project, loaded, commit, model, options }
     }
 
     /// Lets the server look for conflicts, before anything is built.
-    pub(super) async fn check(&self, console: &Console) -> Result<()> {
-        let operation = Operation::Check(self.submission().await?);
-        application::operate(self.session, console, &self.project.name, "up", operation).await
+    pub(super) async fn check(&self) -> Result<()> {
+        self.submit(true).await
     }
 
     /// Sends the files of `services`, whose images the engine has by now, and releases them.
@@ -88,22 +90,25 @@ impl<'a> Draft<'a> {
         changed.retain(|volume| console.confirm_volume_recreation(volume));
         self.options.recreate_volumes.extend(changed);
 
-        let operation = Operation::Release(self.submission().await?);
-        application::operate(self.session, console, &self.project.name, "up", operation).await
+        self.submit(false).await
     }
 
     /// Tells the engine of a project whose containers this client changes itself.
     pub(super) async fn record(&self) -> Result<()> {
-        let operation = Operation::Record(Some(self.submission().await?));
+        let operation = Operation::Record(Some(self.submission()?.into()));
         application::record(self.session, &self.project.name, "compose up", operation).await;
         Ok(())
     }
 
-    async fn submission(&self) -> Result<Box<Submission>> {
-        let Self { session, loaded, commit, model, options, project: _ } = self;
+    async fn submit(&self, is_dry_run: bool) -> Result<()> {
+        let site = Site::on_engine(self.session, self.flags, &self.project.name)?;
+        let change = Change::Deploy(Deploy { submission: self.submission()? }.into());
+        site.change(Request { is_dry_run, ..site.request(change) }).await.map(drop)
+    }
+
+    fn submission(&self) -> Result<Submission> {
+        let Self { session, loaded, commit, model, options, .. } = self;
         application::submission(session, loaded, model, *commit, options.clone())
-            .await
-            .map(Box::new)
     }
 }
 
@@ -136,7 +141,7 @@ pub(super) fn inline_seccomp_profiles(project: &mut Project) -> Result<()> {
                 continue;
             }
             let path = project.directory.join(path);
-            let profile = std::fs::read_to_string(&path).with_context(|| {
+            let profile = isopod_base::text::read(&path).with_context(|| {
                 format!("{}: read the seccomp profile {}", option.place, path.display())
             })?;
             option.kind = Kind::Text(format!("seccomp={}", profile.trim_start()));

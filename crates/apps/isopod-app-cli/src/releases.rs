@@ -6,21 +6,18 @@ use std::rc::Rc;
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_service::kept_equivalent;
 use isopod_base::times::Timestamp;
-use isopod_client::api::apps::{Application, Commit, Lookup, Operation, Origin, Outcome, Release};
+use isopod_client::api::apps::{Application, Commit, Origin, Outcome, Release};
 use isopod_command::output::print_json;
 use isopod_docker_cli::args::{Flag, Parsed, text, typed};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{ago, align, ellipsis, sanitize, stdout};
 use isopod_docker_cli::session::Session;
 
-use super::application::operate;
-use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS, ClusterProject, Location};
-use super::console::Console;
+use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS};
 use super::git::Checkout;
-use super::project::{PROJECT_WITH_SHORT_FORMS, named};
+use super::project::PROJECT_WITH_SHORT_FORMS;
+use super::site::{self, Site};
 
-/// The first version of the engine's protocol that keeps the outputs of releases.
-const OUTPUTS_PROTOCOL: u32 = 3;
 const NOTE_WIDTH: usize = 100;
 
 static FLAGS: &[Flag] = &[
@@ -57,20 +54,25 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         None => flags,
     };
 
-    let location = cluster::locate(&session, &flags, &flags.operands).await?;
-    let (Location::Engine(_, services) | Location::Cluster(ClusterProject { services, .. })) =
-        &location;
-    ensure!(services.is_empty(), "`releases` lists a whole project, and takes no service");
-    let application = match &location {
-        Location::Engine(project, _) => engine_record(&session, &project.name).await?,
-        Location::Cluster(found) => found.record()?,
+    let existing = cluster::read_project(&session, &flags, &flags.operands).await?;
+    ensure!(existing.services.is_empty(), "`releases` lists a whole project, and takes no service");
+    let name = &existing.project.name;
+    let site = Site::new(&session, &flags, name)?;
+    let Some(application) = site.app().await?.map(Application::from) else {
+        cluster::mention_servers(&session, &existing.project).await;
+        ensure!(
+            site::has_records(&session).await?,
+            "this engine or socket keeps no history; `rollback` undoes its last `up`"
+        );
+        bail!("{}. Otherwise `up` makes the first", no_release(name));
     };
 
     if let Some(number) = flags.int("log") {
         ensure!(!is_json, "--log prints text, and takes no format");
         let release = u64::try_from(number).ok().and_then(|number| application.release(number));
         let release = release.with_context(|| format!("there is no release {number}"))?;
-        print_output(&session, &location, release).await?;
+        let output = site.output(release.number).await?;
+        write!(stdout(), "{}", output.text).context("write to standard output")?;
         return Ok(0);
     }
 
@@ -86,40 +88,12 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     Ok(0)
 }
 
-async fn print_output(session: &Session, location: &Location, release: &Release) -> Result<()> {
-    let missing = isopod_app_service::Error::NoOutput(release.number);
-    match location {
-        Location::Engine(project, _) => {
-            ensure!(session.client.apps().protocol().await? >= OUTPUTS_PROTOCOL, missing);
-            let operation = Operation::ReadOutput(release.number);
-            operate(session, &Console::default(), &project.name, "releases", operation).await
-        }
-        Location::Cluster(found) => {
-            let outputs = found.deployed.outputs().await?;
-            Ok(write!(stdout(), "{}", outputs.of(release).ok_or(missing)?)?)
-        }
-    }
-}
-
 /// Returns a project's record on the engine or the cluster, if it has one.
 pub(super) async fn find_record(session: &Session, name: &str) -> Result<Option<Application>> {
-    let project = named(name.to_owned());
-    if let Some(found) = cluster::find_loaded(session, &Parsed::default(), &project).await? {
-        return found.record().map(Some);
-    }
-    Ok(match session.client.apps().find(name).await? {
-        Lookup::Known(application) => Some(*application),
-        Lookup::Unknown | Lookup::Unsupported => None,
-    })
-}
-
-async fn engine_record(session: &Session, name: &str) -> Result<Application> {
-    match session.client.apps().find(name).await? {
-        Lookup::Known(application) => Ok(*application),
-        Lookup::Unknown => bail!("{}. Otherwise `up` makes the first", no_release(name)),
-        Lookup::Unsupported => {
-            bail!("this engine or socket keeps no history; `rollback` undoes its last `up`")
-        }
+    let project = super::project::named(name.to_owned());
+    match cluster::find_loaded(session, &Parsed::default(), &project).await? {
+        Some(found) => found.record().map(Some),
+        None => super::application::current_record(session, name).await,
     }
 }
 

@@ -5,9 +5,8 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
-use isopod_app_cluster::{Rollback, Selection};
-use isopod_app_service::kept_equivalent;
-use isopod_client::api::apps::{Application, Operation};
+use isopod_app_api::{Change, Rollback};
+use isopod_client::api::apps::{Options, Place};
 use isopod_compose::{Project, UpOptions};
 use isopod_compose_executor::{Model, find_rollback, plan_up, read_recorded};
 use isopod_docker_cli::args::{Flag, Parsed, boolean};
@@ -15,12 +14,13 @@ use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::stdout;
 use isopod_docker_cli::session::Session;
 
-use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS, ClusterProject, Location};
+use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS};
 use super::console::{Console, warn};
 use super::git::Checkout;
 use super::lifecycle::{TIMEOUT, WAITING};
 use super::project::{DRY_RUN, Existing, PROJECT_WITH_SHORT_FORMS};
-use super::{application, data, ps, release};
+use super::site::{self, Site};
+use super::{data, ps, release, releases};
 
 static FLAGS: &[Flag] = &[
     boolean("cancel", ' ', "Make the release that is under way fail, which undoes it"),
@@ -63,108 +63,75 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         None => flags,
     };
     let (to, operands) = take_release(&flags);
-    let location = cluster::locate(&session, &flags, &operands).await?;
-    check_flags(&flags, to, &location)?;
+    let existing = cluster::read_project(&session, &flags, &operands).await?;
+    let Existing { project, services, .. } = &existing;
+    check_flags(&flags, to, services)?;
 
-    match location {
-        Location::Engine(project, named) => on_engine(&session, &flags, &project, &named, to).await,
-        Location::Cluster(found) => on_cluster(&flags, &found, to).await,
+    let site = Site::new(&session, &flags, &project.name)?;
+    let app = site.app().await?;
+    let is_on_engine = !app.as_ref().is_some_and(|app| matches!(app.place, Place::Cluster { .. }));
+    if app.is_none() {
+        cluster::mention_servers(&session, project).await;
     }
+
+    if app.is_none() && !site::has_records(&session).await? {
+        let is_plain =
+            to.is_none() && !["cancel", "data", "passwords"].iter().any(|it| flags.on(it));
+        ensure!(is_plain, "this engine or socket keeps no history: it can only undo the last `up`");
+        undo_last_up(&session, &flags, &existing.adopt(&session).await?.0, services).await?;
+    } else if flags.on("cancel") {
+        site.change(site.request(Change::Cancel)).await?;
+    } else {
+        let mut terms = terms(&flags, to, services);
+        // A number names its release, whatever happens meanwhile. The default and a backup do not.
+        terms.base = app.as_ref().filter(|_| to.is_none() || terms.data).map(|app| app.base());
+        if is_on_engine {
+            terms.variables = secret_variables(&session, project).await?;
+        }
+
+        if terms.data {
+            let app = app.with_context(|| releases::no_release(&project.name))?;
+            data::roll_back(&site, &flags, &app.into(), terms).await?;
+        } else {
+            site.change(site.request(Change::Rollback(terms))).await?;
+        }
+    }
+
+    if is_on_engine && !flags.on("dry-run") && !Console::new(&flags).quiet {
+        let table = ps::table(&session, &project.name, services).await?;
+        stdout().write_all(table.as_bytes()).context("write to standard output")?;
+    }
+    Ok(0)
 }
 
-/// Fails if the flags contradict the operands or the project's place.
-fn check_flags(flags: &Parsed, to: Option<u64>, location: &Location) -> Result<()> {
-    let (Location::Engine(_, named) | Location::Cluster(ClusterProject { services: named, .. })) =
-        location;
+/// Fails if the flags contradict the operands.
+fn check_flags(flags: &Parsed, to: Option<u64>, named: &[String]) -> Result<()> {
     let is_alone = to.is_none() && named.is_empty() && !flags.on("dry-run");
     ensure!(
         is_alone || !flags.on("cancel"),
         "--cancel takes no release, no service and no --dry-run"
     );
-
-    data::check_rollback(flags, named)?;
-    if flags.on("passwords") {
-        ensure!(
-            to.is_some() && named.is_empty(),
-            "--passwords needs a RELEASE, and takes no service"
-        );
-        ensure!(
-            matches!(location, Location::Cluster(_)),
-            "--passwords is for a cluster: on an engine, --data returns them with the data"
-        );
-    }
-    Ok(())
+    ensure!(
+        !(flags.on("cancel") && flags.on("passwords")),
+        "--passwords and --cancel are incompatible"
+    );
+    data::check_rollback(flags, named)
 }
 
-async fn on_cluster(flags: &Parsed, found: &ClusterProject, to: Option<u64>) -> Result<i32> {
-    cluster::refuse(flags, &["timeout"])?;
-    if flags.on("data") {
-        return cluster::run(data::roll_back_on_cluster(found, flags, to)).await;
+fn terms(flags: &Parsed, to: Option<u64>, services: &[String]) -> Rollback {
+    let Options { wait, wait_timeout_s, stop_timeout_s, .. } = release::waiting_options(flags);
+    // As for `up`, a rollback on a server is checked unless the user says otherwise.
+    let is_on_server = flags.given("host") && !flags.given("wait");
+    Rollback {
+        to,
+        services: services.to_vec(),
+        data: flags.on("data"),
+        passwords: flags.on("passwords"),
+        wait: wait || is_on_server,
+        wait_timeout_s,
+        stop_timeout_s,
+        ..Rollback::default()
     }
-    if flags.on("cancel") {
-        return cluster::run(found.deployed.cancel()).await;
-    }
-
-    let Selection { services, is_dry_run, timeout } = found.selection(flags);
-    let has_restored_data = flags.on("passwords");
-    let rollback = Rollback { number: to, services, is_dry_run, has_restored_data };
-    cluster::run(found.deployed.roll_back(rollback, timeout)).await
-}
-
-async fn on_engine(
-    session: &Session,
-    flags: &Parsed,
-    present: &Project,
-    named: &[String],
-    to: Option<u64>,
-) -> Result<i32> {
-    let console = Console::new(flags);
-    let name = &present.name;
-    let before = read_record(session, name).await.and_then(|record| record.current);
-    if application::place(session, name).await?.is_none() {
-        let lacks = "this engine or socket keeps no history";
-        let is_plain = to.is_none() && !flags.on("cancel") && !flags.on("data");
-        ensure!(is_plain, "{lacks}: it can only undo the last `up`");
-        undo_last_up(session, flags, present, named).await?;
-    } else if flags.on("cancel") {
-        application::operate(session, &console, name, "rollback", Operation::Cancel).await?;
-    } else {
-        let mut options = release::waiting_options(flags);
-        options.services = named.to_vec();
-        // As for `up`, a rollback on a server is checked unless the user says otherwise.
-        options.wait |= flags.given("host") && !flags.given("wait");
-        let variables = secret_variables(session, present).await?;
-        if flags.on("data") {
-            data::roll_back(session, flags, name, to, options, variables).await?;
-        } else {
-            let is_dry_run = flags.on("dry-run");
-            let operation = Operation::Rollback { to, options, variables, is_dry_run };
-            application::operate(session, &console, name, "rollback", operation).await?;
-        }
-    }
-
-    if !flags.on("dry-run") && !console.quiet {
-        let table = ps::table(session, name, named).await?;
-        stdout().write_all(table.as_bytes()).context("write to standard output")?;
-        if !flags.on("data") && !still_runs(session, name, before).await {
-            warn(
-                "data is not rolled back: volumes and databases are as the later release left them",
-            );
-        }
-    }
-    Ok(0)
-}
-
-/// Returns the record if it can be read. It only decides about a warning.
-async fn read_record(session: &Session, name: &str) -> Option<Application> {
-    application::current_record(session, name).await.ok().flatten()
-}
-
-/// Reports whether the services are still those of release `before`, as after a failed `up`.
-async fn still_runs(session: &Session, name: &str, before: Option<u64>) -> bool {
-    let Some(before) = before else { return false };
-    let Some(record) = read_record(session, name).await else { return false };
-    kept_equivalent(&record, before).is_some_and(|number| record.current == Some(number))
 }
 
 /// Separates the number of a release from the other operands. A service of that name wins.
@@ -236,5 +203,7 @@ async fn undo_last_up(
     if flags.on("dry-run") {
         return write!(stdout(), "{plan}").context("write to standard output");
     }
-    Ok(executor.execute(&plan).await?)
+    executor.execute(&plan).await?;
+    warn(isopod_app_service::DATA_STAYS);
+    Ok(())
 }

@@ -6,12 +6,13 @@ use std::path::Path;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, bail};
+use isopod_app_api::{Change, Scale};
 use isopod_app_cluster::UpRequest;
 use isopod_app_service::{Provenance, ensure_same_variables, logins};
-use isopod_client::api::apps::{Commit, Operation, Options, Origin, StoredVariables};
+use isopod_client::api::apps::{Application, Commit, Origin, Place, StoredVariables};
 use isopod_compose::{MAX_SCALE, Plan, Project, Service, UpOptions, ordered};
 use isopod_compose_executor::{
-    Executor, ImageAction, ProjectFiles, Watcher, create_early, ensure_images, plan_images,
+    Error, Executor, ImageAction, ProjectFiles, Watcher, create_early, ensure_images, plan_images,
     plan_up, routes, stop_dependents_first,
 };
 use isopod_docker_cli::args::{Flag, Parsed, boolean, list, reparse, spell, text};
@@ -30,6 +31,7 @@ use super::project::{
     removes_orphans,
 };
 use super::release::Draft;
+use super::site::Site;
 use super::{application, data, https, install, ps, pushed};
 
 static CREATE_FLAGS: &[Flag] = &[
@@ -169,18 +171,24 @@ pub(super) static SCALE: Command = Command {
 };
 
 async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let names: Vec<String> =
-        flags.operands.iter().filter_map(|text| Some(text.split_once('=')?.0.to_owned())).collect();
-    let (project, services) = match load(&session, &flags, &names).await {
-        Ok(loaded) => loaded,
-        Err(error) => {
-            let found = cluster::find_without_file(&session, &flags, error).await?;
-            return cluster::run(found.deployed.scale(&flags.operands)).await;
-        }
+    let replicas: BTreeMap<_, _> =
+        flags.operands.iter().map(|text| parse_scale(text)).collect::<Result<_>>()?;
+    let loaded = load(&session, &flags, &Vec::from_iter(replicas.keys().cloned())).await;
+    // A project on the cluster needs no file.
+    let name = match loaded.as_ref().map_err(anyhow::Error::downcast_ref) {
+        Ok((project, _)) => &project.name,
+        Err(Some(Error::NoComposeFile { name: Some(name), .. })) => name,
+        Err(_) => return loaded.map(|_| 0),
     };
-    if let Some(found) = cluster::find_loaded(&session, &flags, &project).await? {
-        return cluster::run(found.deployed.scale(&flags.operands)).await;
+
+    let site = Site::new(&session, &flags, name)?;
+    let record = site.app().await?.map(Application::from).unwrap_or_default();
+    let change = Change::Scale(Scale { replicas, no_deps: flags.on("no-deps") });
+    if matches!(record.place, Place::Cluster { .. }) {
+        return site.change(site.request(change)).await.map(|_| 0);
     }
+
+    let (project, services) = loaded?;
     let options = UpOptions {
         services,
         scale: scale(&project, &flags.operands)?,
@@ -188,23 +196,17 @@ async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         no_deps: flags.on("no-deps"),
         ..UpOptions::default()
     };
-    let console = Console::new(&flags);
-
     // The files and the images' names may be those of a release that was given up. What only
     // `compose up` has made keeps Compose's behaviour.
-    let record = application::current_record(&session, &project.name).await?.unwrap_or_default();
     let is_scaled_by_server = record.current_release().is_some_and(|release| {
         (release.origin != Origin::Adopted || application::has_returned(&record))
             && options.scale.keys().all(|name| release.services.contains_key(name))
     });
     if is_scaled_by_server {
-        let UpOptions { services, scale, no_deps, .. } = options;
-        let operation =
-            Operation::Scale(Options { services, scale, no_deps, ..Options::default() });
-        application::operate(&session, &console, &project.name, "compose scale", operation).await?;
-        return Ok(0);
+        return site.change(site.request(change)).await.map(|_| 0);
     }
 
+    let console = Console::new(&flags);
     let executor = console.executor(&session, &project, &flags)?;
     let images = Images::new(&session, &project, &flags);
     let place = application::place(&session, &project.name).await?;
@@ -374,7 +376,7 @@ async fn run_on_engine(
     data::check_up(&flags, is_owned, is_release && !is_attached)?;
     routes::check(project)?;
     match draft.as_ref().filter(|_| is_release) {
-        Some(draft) => draft.check(&console).await?,
+        Some(draft) => draft.check().await?,
         None => routes::check_domains(&session.client, project).await?,
     }
     if flags.on("dry-run") {
@@ -542,20 +544,22 @@ async fn dry_run<'a>(
 fn scale(project: &Project, given: &[String]) -> Result<BTreeMap<String, u32>> {
     let mut scale = BTreeMap::new();
     for text in given {
-        let (name, count) = text
-            .split_once('=')
-            .and_then(|(name, count)| Some((name, count.parse::<u32>().ok()?)))
-            .filter(|(_, count)| *count <= MAX_SCALE)
-            .ok_or_else(|| {
-                anyhow!("invalid --scale {text:?}: expected SERVICE=COUNT, at most {MAX_SCALE}")
-            })?;
-        let Some(service) = project.services.get(name) else {
+        let (name, count) = parse_scale(text)?;
+        let Some(service) = project.services.get(&name) else {
             bail!("--scale {text}: no such service: {name}");
         };
         if count > 1 && service.at("container_name").is_some() {
             bail!("--scale {text}: the service has a container_name, which must be unique");
         }
-        scale.insert(name.to_owned(), count);
+        scale.insert(name, count);
     }
     Ok(scale)
+}
+
+fn parse_scale(text: &str) -> Result<(String, u32)> {
+    let parsed =
+        text.split_once('=').and_then(|(name, count)| Some((name.to_owned(), count.parse().ok()?)));
+    parsed.filter(|(_, count)| *count <= MAX_SCALE).ok_or_else(|| {
+        anyhow!("invalid --scale {text:?}: expected SERVICE=COUNT, at most {MAX_SCALE}")
+    })
 }

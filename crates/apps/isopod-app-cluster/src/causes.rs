@@ -86,7 +86,7 @@ impl Narrator {
             }
             if self.printed.insert(finding.problem.clone()) {
                 let lines = self.kubectl.describe(&finding);
-                writeln!(std::io::stderr(), "{}", lines.trim_start_matches('\n')).ok();
+                writeln!(crate::console::stderr(), "{}", lines.trim_start_matches('\n')).ok();
             }
         }
         self.last = Instant::now();

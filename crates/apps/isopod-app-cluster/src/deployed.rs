@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use isopod_client::api::apps::{Application, Outputs, Source, Variable, VariableUpdate, Variables};
+use anyhow::Result;
+use isopod_client::api::apps::{Application, Outputs, Place, Source, VariableUpdate, Variables};
 use isopod_compose::{LoadOptions, Project};
 use isopod_compose_executor::ClusterListing;
 use isopod_docker_types::ContainerSummary;
@@ -105,6 +105,12 @@ impl Deployed {
         Ok(pods::describe(&self.name, all, &services, &self.services))
     }
 
+    /// Returns its place, which a new application's record does not have yet.
+    #[must_use]
+    pub fn place(&self) -> Place {
+        Place::Cluster { namespace: self.query.namespace.clone() }
+    }
+
     /// Lists its objects.
     pub async fn survey(&self) -> Result<Survey> {
         let client = &self.connection.client;
@@ -168,9 +174,7 @@ impl Deployed {
                 .synchronize(peer.filter(variables::Peer::is_node).as_ref())
                 .await?;
         } else {
-            warn(
-                "data is not rolled back: volumes and databases are as the later release left them",
-            );
+            warn(isopod_app_service::DATA_STAYS);
         }
         Ok(())
     }
@@ -221,17 +225,7 @@ impl Deployed {
 
         // A node's engine keeps a copy, for its builds and backups.
         let node = peer.filter(variables::Peer::is_node);
-        let stored = self.variable_store().synchronize(node.as_ref()).await?.variables;
-
-        let stored = if update.changes.is_for_previews { stored.previews } else { stored.own };
-        for (name, variable) in &update.changes.values {
-            let is_marked = |variable: Option<&Variable>| variable.is_some_and(|it| it.is_password);
-            ensure!(
-                is_marked(stored.get(name)) || !is_marked(variable.as_ref()),
-                "{name} is stored, but not as a password: upgrade every server, and repeat this"
-            );
-        }
-        Ok(())
+        self.variable_store().synchronize(node.as_ref()).await.map(drop)
     }
 
     async fn submit(&self, request: &Request<'_>, timeout: Option<Duration>) -> Result<()> {

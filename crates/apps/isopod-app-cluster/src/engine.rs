@@ -9,11 +9,12 @@ use isopod_app_service::logins;
 use isopod_client::api::apps::{Logins, Lookup, Place};
 use isopod_client::{Client, Endpoint, PLAIN_PORT, image_path};
 use isopod_command::Parsed;
-use isopod_command::output::{sanitize, stderr};
+use isopod_command::output::sanitize;
 use serde_json::Value;
 
 use crate::Address;
 use crate::compose::warn;
+use crate::console::stderr;
 
 pub(super) struct Engine {
     /// The address that the command line or an SSH host gives it.

@@ -1,7 +1,6 @@
 //! Applications on a cluster: the cluster as a runtime of the application service, and `isopod move`.
 //!
-//! It reaches the cluster only through the Kubernetes API. Apart from [`names_manifests`], its items
-//! are plumbing between isopod's crates.
+//! It reaches the cluster only through the Kubernetes API.
 //!
 //! ```
 //! assert!(isopod_app_cluster::names_manifests(&["--cluster".into()]));
@@ -11,6 +10,7 @@ mod address;
 mod causes;
 mod commands;
 mod compose;
+pub mod console;
 mod deployed;
 mod engine;
 mod exec;

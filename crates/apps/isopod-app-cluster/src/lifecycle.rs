@@ -11,8 +11,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 pub(super) use controller::{Controller, ControllerKind, claim_name, host_path, view};
-use isopod_command::output::stdout;
-use isopod_compose::MAX_SCALE;
 use isopod_kube_client::{Client, Patch, Query, Resource};
 use isopod_kube_compose::ANONYMOUS_VOLUME;
 use isopod_kube_types::{Meta, PartialObject, merge_patch};
@@ -21,10 +19,10 @@ use isopod_kube_workload::object_name;
 use serde_json::Value;
 
 use super::causes::Kubectl;
-use super::compose::inputs::parse_scale;
 use super::compose::rollout::Options;
 use super::compose::{self, History, lock, removal, volumes};
 use super::{DEFAULT_WAIT_TIMEOUT, Deployed, jobs, readiness};
+use crate::console::stdout;
 
 /// On a stopped Deployment: its replicas. On a DaemonSet, a node selector that no node meets.
 const STOPPED: &str = "isopod.io/stopped";
@@ -99,8 +97,8 @@ impl Deployed {
             .await
     }
 
-    /// Sets numbers of replicas. Each entry is `SERVICE=COUNT`.
-    pub async fn scale(&self, entries: &[String]) -> Result<()> {
+    /// Sets numbers of replicas.
+    pub async fn scale(&self, replicas: &BTreeMap<String, u32>) -> Result<()> {
         let Self { connection, query, name, .. } = self;
         let client = &connection.client;
         let work = async {
@@ -111,10 +109,7 @@ impl Deployed {
                 Vec::from_iter(claims.filter(|it| it.annotation(ANONYMOUS_VOLUME).is_some()));
 
             let mut changes = Vec::new();
-            for entry in entries {
-                let (service, count) = parse_scale(entry).with_context(|| {
-                    format!("invalid {entry:?}: expected SERVICE=COUNT, at most {MAX_SCALE}")
-                })?;
+            for (service, &count) in replicas {
                 let controller = controllers.get(service)?;
                 ensure!(
                     controller.kind() == ControllerKind::Deployment,

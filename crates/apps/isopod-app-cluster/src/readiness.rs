@@ -4,12 +4,13 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use isopod_command::output::{sanitize, stdout};
+use isopod_command::output::sanitize;
 use isopod_kube_client::{Client, Object, Query, Resource};
 use serde_json::Value;
 
 use super::causes::{self, Kubectl, Narrator};
 use super::manifests::label;
+use crate::console::{stderr, stdout};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -24,7 +25,7 @@ pub(super) async fn wait(
     for index in 0..applied.len() {
         let name = label(&applied[index].1);
         if !is_ready(&applied[index].1) {
-            writeln!(std::io::stderr(), "Waiting for {name}")?;
+            writeln!(stderr(), "Waiting for {name}")?;
         }
         while !is_ready(&applied[index].1) {
             let (resource, object) = &applied[index];

@@ -155,12 +155,11 @@ async fn probe(address: &Address) -> Result<Option<Connection>> {
     };
 
     let url = isopod_http::Url::parse(&config.server)?;
-    let ip = url.host().trim_matches(['[', ']']).parse::<std::net::IpAddr>();
-    let is_own_address = ip.is_ok_and(|ip| UdpSocket::bind((ip, 0)).is_ok());
+    let is_here = is_own_address(url.host().trim_matches(['[', ']']));
     // On a server, $KUBECONFIG may name the same cluster by another server's address.
     // A user who may not look into the data directory is treated as a remote one.
     let is_server = default_data_directory().join(state::KUBECONFIG_FILE).exists();
-    if !is_own_address && !is_server {
+    if !is_here && !is_server {
         return Ok(None);
     }
 
@@ -209,8 +208,12 @@ pub(super) fn own_node(nodes: &[Node]) -> Option<&Node> {
         let addresses = node.status.addresses.iter();
         let mut internal = addresses.filter(|it| it.r#type == Some(NodeAddressType::InternalIp));
         node.status.node_info.boot_id == boot.trim()
-            && internal.any(|it| UdpSocket::bind((it.address.as_str(), 0)).is_ok())
+            && internal.any(|it| is_own_address(&it.address))
     })
+}
+
+fn is_own_address(text: &str) -> bool {
+    text.parse::<std::net::IpAddr>().is_ok_and(|ip| UdpSocket::bind((ip, 0)).is_ok())
 }
 
 /// Starts `isopod server` in the background, with its errors in `log`.

@@ -206,7 +206,9 @@ async fn answer(input: &mut (impl AsyncBufRead + Unpin)) -> Result<(Reply, Optio
         }
         Purpose::Relay => {
             let url = Url::parse(&address.load_config()?.server)?;
-            let stream = TcpStream::connect((bare_host(&url), url.port())).await?;
+            let addresses =
+                isopod_dns::lookup_with_port(&format!("{}:{}", url.host(), url.port()))?;
+            let stream = TcpStream::connect(&addresses[..]).await?;
             stream.set_nodelay(true)?;
             Ok((Reply::Relaying, Some(stream)))
         }

@@ -103,7 +103,11 @@ where
 
 async fn connect(address: &str, host: &str) -> Result<TlsStream<TcpStream>> {
     let connector = TlsConnector::from(Arc::new(isopod_tls::client_of_any(None)?));
-    let socket = TcpStream::connect((address, HTTPS_PORT)).await?;
+    let name = address.to_owned();
+    let found = tokio::task::spawn_blocking(move || isopod_dns::lookup(&name)).await??;
+    let addresses =
+        Vec::from_iter(found.into_iter().map(|ip| std::net::SocketAddr::new(ip, HTTPS_PORT)));
+    let socket = TcpStream::connect(&addresses[..]).await?;
     Ok(connector.connect(ServerName::try_from(host.to_owned())?, socket).await?)
 }
 

@@ -13,16 +13,19 @@ use serde::{Deserialize, Serialize};
 use crate::mirror::{Mirror, Pass, ensure_room, used_bytes};
 use crate::verdict::Verdict;
 
-/// The paths have no symbolic links, which must go on leading to the data.
+/// A directory of data, and the place of its copy. The paths have no symbolic links, which must go on leading to the data.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Pair {
+    /// The data.
     pub source: PathBuf,
+    /// The copy.
     pub destination: PathBuf,
     /// The time of the move, which names what it sets aside.
     time_s: i64,
 }
 
 impl Pair {
+    /// Resolves the links in both paths, as far as they exist.
     pub fn new(source: PathBuf, destination: PathBuf, time_s: i64) -> Self {
         let resolve = |path: PathBuf| path.canonicalize().unwrap_or(path);
         Self { source: resolve(source), destination: resolve(destination), time_s }

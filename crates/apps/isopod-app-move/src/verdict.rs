@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 const BLOCK_BYTES: u64 = 256 << 10;
 
+/// The data with which a project returns after a failed move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {

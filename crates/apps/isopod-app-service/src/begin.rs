@@ -9,7 +9,7 @@ use isopod_app::{
     StoredVariables, VariableChanges,
 };
 use isopod_base::times::Timestamp;
-use isopod_compose::Project;
+use isopod_compose::{Kind, Project};
 use isopod_transaction::baseline::{self, Findings};
 use isopod_transaction::plan::{self, Before};
 use isopod_transaction::{history, machine};
@@ -57,7 +57,7 @@ pub struct Requester {
 pub struct Deployment {
     /// The project.
     pub project: Project,
-    /// The files and variables from which it was loaded. An older client does not send them.
+    /// The files and variables from which it was loaded.
     pub source: Option<Source>,
     /// The services of the release that this project defines.
     pub services: BTreeSet<String>,
@@ -115,6 +115,7 @@ pub async fn begin<R: Runtime>(
 ) -> Result<(), R::Error> {
     let Proposal { mut release, model, work, applied, deployments, timeout_s, variables } =
         proposal;
+    deployments.iter().try_for_each(check_environment)?;
     release.request_id = requester.id;
     release.author = Author { time: Timestamp::now().rfc3339(), ..requester.author };
     if variables.is_none() && release.origin == Origin::Up {
@@ -161,6 +162,25 @@ pub async fn begin<R: Runtime>(
         fallback.map(|it| plan::way_back(application, it, &Before::new(findings, applied)));
     if let Some(open) = &mut application.transaction {
         open.return_plan = return_plan;
+    }
+    Ok(())
+}
+
+/// Fails if a service has a variable with which it could never start.
+fn check_environment(Deployment { project, services, .. }: &Deployment) -> Result<(), Error> {
+    /// `MAX_ARG_STRLEN` of execve(2). It counts the name, the `=` and the final NUL.
+    const ENTRY_BYTES_MAX: usize = 128 << 10;
+
+    for service in project.services.values().filter(|it| services.contains(&it.name)) {
+        let Some(Kind::Map(entries)) = service.at("environment").map(|it| &it.kind) else {
+            continue;
+        };
+        for (name, value) in entries {
+            if name.len() + value.as_str().map_or(0, str::len) + 2 > ENTRY_BYTES_MAX {
+                let service = service.name.clone();
+                return Err(Error::VariableTooLong { service, name: name.clone() });
+            }
+        }
     }
     Ok(())
 }

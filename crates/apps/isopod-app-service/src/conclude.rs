@@ -4,12 +4,12 @@ mod reinstate;
 
 use std::collections::BTreeSet;
 
+use isopod_app::verdict::{Health, Instance, Observation, RECOVERY_TIME, healths};
 use isopod_app::{
     Application, Baseline, Phase, Plan, Release, Scrutiny, ServiceBaseline, Transaction,
 };
 use isopod_transaction::machine::{self, Next, Remains, Return, Verdict};
 use isopod_transaction::plan::{self, Before};
-use isopod_transaction::verdict::{Health, Instance, Observation, RECOVERY_TIME, healths};
 use isopod_transaction::{baseline, history, summary};
 
 use crate::conclusion::Conclusion;

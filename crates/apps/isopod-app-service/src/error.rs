@@ -6,6 +6,23 @@
 pub enum Error {
     #[error("the stored variables of {0} have changed since this command read them: run it again")]
     VariablesChanged(String),
+    #[error(
+        "release {number} of {author} has ended since this command began, so it would undo another \
+         release than you have seen: look at `isopod releases`, and run it again if you still want to"
+    )]
+    Overtaken { number: u64, author: String },
+    #[error(
+        "the stored variables would take {0} KiB, and may take {1} KiB here: remove some with \
+         `isopod env unset`, or mount large values as files"
+    )]
+    VariablesTooLarge(usize, usize),
+    #[error(
+        "the variable {name} of {service} is over 128 KiB, with which Linux starts no program: give \
+         it to the service as a secret"
+    )]
+    VariableTooLong { service: String, name: String },
+    #[error("{0}")]
+    NoBackup(String),
     #[error(transparent)]
     Rollback(#[from] isopod_transaction::history::RollbackError),
     #[error(

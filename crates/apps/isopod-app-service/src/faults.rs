@@ -5,8 +5,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{Either, select, try_join_all};
+use isopod_app::verdict::{Health, Instance, State};
 use isopod_app::{Application, ServiceKind};
-use isopod_transaction::verdict::{Health, Instance, State};
 
 use crate::conclude::without_checks;
 use crate::site::{Probe, Runtime};

@@ -11,7 +11,6 @@
 //!
 //! `up` is planned by the runtime, a rollback by [`plan_rollback`], and a change of variables by
 //! [`plan_variables`]. After a commit, [`review`] keeps watching.
-//! The crate's items are plumbing between isopod's crates.
 //!
 //! ```
 //! use isopod_app_service::{Mount, check_mounts};
@@ -56,6 +55,7 @@ pub use images::can_keep_image;
 pub use mounts::{Mount, check_mounts, is_data_path};
 pub use review::review;
 pub use revision::Revision;
+pub use rollback::target::{DATA_STAYS, DataTarget, check_base, data_target};
 pub use rollback::{RollbackPlan, RollbackRequest, kept_equivalent, plan_rollback};
 pub use site::{Event, Guidance, Probe, Runtime, StepResult, Store};
 pub use variables::{StandIn, plan_variables, settle_variables};

@@ -13,7 +13,7 @@ use isopod_app::{Logins, Variable, parent_of};
 use isopod_base::times::Timestamp;
 use isopod_client::{Client, ClientError, Payload, image_path};
 use isopod_compose::Project;
-use isopod_registry::{AuthConfig, Credentials, DockerConfig, Reference};
+use isopod_registry::{AuthConfig, Config, Credentials, DockerConfig, Reference};
 
 /// A release of images that the server has must not wait long for their registry.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -80,7 +80,8 @@ pub async fn remember(engine: &Client, project: &Project) -> Result<Vec<String>,
         }
 
         // Only a private image needs a login, and an expired one must not replace one that works.
-        let is_public = is_readable(engine, &image, ANONYMOUS).await;
+        let is_public =
+            is_public_here(&image).await || is_readable(engine, &image, ANONYMOUS).await;
         if !is_public && is_readable(engine, &image, &value).await {
             let time = Timestamp::now().rfc3339();
             let revision = isopod_base::id::full()[..REVISION_LENGTH].to_owned();
@@ -116,6 +117,21 @@ pub async fn own(repository: &str) -> Option<AuthConfig> {
         }
         Credentials::RegistryToken(token) => AuthConfig { registrytoken: token, ..blank },
     })
+}
+
+/// Reports whether this machine can read an image without a login.
+///
+/// The engine's answer would cost a pull of Docker Hub's quota at every `up`, and this costs none.
+/// A failure decides nothing, since the registry may be known only to the engine.
+async fn is_public_here(image: &str) -> bool {
+    let request = async {
+        let mut config = Config::from_environment().ok()?;
+        config.retry.attempts = 1;
+        let reference = Reference::parse(image).ok()?;
+        let repository = isopod_registry::Client::new(config).ok()?.repository(&reference, None);
+        repository.can_read(&reference).await.ok()
+    };
+    tokio::time::timeout(REGISTRY_TIMEOUT / 2, request).await == Ok(Some(true))
 }
 
 /// Reports whether the registry confirms that `login` can read an image.

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use isopod_app::verdict::{Check, Health, Instance, State};
 use isopod_app::{Application, Outcome, Release, ServiceKind};
-use isopod_transaction::verdict::{Check, Health, Instance, State};
 
 use crate::conclude::without_checks;
 use crate::faults::{ANSWER_TIMEOUT, probe_within};

@@ -3,6 +3,8 @@
 //! A rollback brings back a release's variables. A database has its password in its data, though.
 //! So a variable that is marked as one keeps its present value, unless the data returns too.
 
+pub(crate) mod target;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_app::{

@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use isopod_app::verdict::{Instance, Observation};
 use isopod_app::{
     Application, Patience, PendingVariables, Plan, Policy, Source, StoredVariables,
     VariableChanges, Variables,
 };
 use isopod_transaction::baseline::RuntimeLimits;
 use isopod_transaction::plan::EarlierJournal;
-use isopod_transaction::verdict::{Instance, Observation};
 
 use crate::begin::Proposal;
 use crate::conclusion::Conclusion;
@@ -30,6 +30,9 @@ pub trait Store {
     type Model;
     /// The runtime's instructions for the open transaction.
     type Work;
+
+    /// The most that an application's variables may take, as JSON.
+    const VARIABLES_BYTES_MAX: usize;
 
     /// Stores the record durably. Documents that it no longer names may be deleted.
     async fn save(&mut self, application: &Application) -> Result<(), Self::Error>;

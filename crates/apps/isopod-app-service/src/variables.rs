@@ -45,6 +45,7 @@ pub async fn plan_variables<R: Runtime>(
         site.report(Event::Note("Nothing has changed."));
         return Ok(None);
     }
+    check_size::<R>(&variables, &changes)?;
     let names = Vec::from_iter(changes.values.keys().map(String::as_str)).join(", ");
 
     let current = match application.current_release() {
@@ -174,6 +175,24 @@ async fn check_unused<S: Store>(
     Ok(())
 }
 
+/// Fails if the changes would make the variables larger than the store keeps. Shrinking always works.
+fn check_size<S: Store>(variables: &Variables, changes: &VariableChanges) -> Result<(), Error> {
+    let size = |variables: &Variables| {
+        serde_json::to_vec(variables).expect("variables are plain data").len()
+    };
+    let mut changed = variables.clone();
+    changed.change(changes.clone());
+
+    let new_size = size(&changed);
+    if new_size > S::VARIABLES_BYTES_MAX && new_size > size(variables) {
+        return Err(Error::VariablesTooLarge(
+            new_size.div_ceil(1024),
+            S::VARIABLES_BYTES_MAX / 1024,
+        ));
+    }
+    Ok(())
+}
+
 /// Stores changes at once. Pending changes to the same names are dropped, so that they cannot
 /// overwrite the new values when their release succeeds.
 async fn store_now<S: Store>(store: &mut S, changes: &VariableChanges) -> Result<(), S::Error> {
@@ -275,7 +294,14 @@ pub async fn settle_variables<S: Store>(
 
     match release {
         Some(release) if matches!(release.outcome, Outcome::Good | Outcome::Unchecked) => {
-            store.change_variables(&pending.changes).await?;
+            // A change that can never be stored would otherwise fail every later command.
+            if let Err(error) = store.change_variables(&pending.changes).await {
+                let Err(limit) = check_size::<S>(&store.variables().await?, &pending.changes)
+                else {
+                    return Err(error);
+                };
+                tracing::warn!("dropping the variables of a release: {limit}");
+            }
         }
         // The release is still under way.
         Some(release) if is_last(release) && application.transaction.is_some() => return Ok(()),

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use isopod_app::verdict::{Check, Instance, Judgement, Observation};
 use isopod_app::{Baseline, Patience, Release, Scrutiny, ServiceSummary};
 use isopod_transaction::baseline;
-use isopod_transaction::verdict::{Check, Instance, Judgement, Observation};
 
 use crate::site::{Event, Probe, Runtime};
 

@@ -38,7 +38,7 @@ impl TryFrom<String> for PublicKey {
     type Error = anyhow::Error;
 
     fn try_from(text: String) -> Result<Self> {
-        let key = Self(text.trim_start_matches('\u{feff}').trim().to_owned());
+        let key = Self(text.trim().to_owned());
         let kind = key.0.split_whitespace().next().unwrap_or_default();
         ensure!(
             !key.0.contains(['\n', '\r']) && has_type(key.blob(), kind),

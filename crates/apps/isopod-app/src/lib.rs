@@ -1,7 +1,7 @@
 //! The record of an application, and the operations that clients send to its server.
 //!
 //! An application is a compose project that a server owns. The crate is vocabulary: it does no IO,
-//! and decides only whether a container works. Its items are plumbing between isopod's crates.
+//! and decides only whether a container works.
 //!
 //! ```
 //! use isopod_app::{Application, Place};
@@ -25,8 +25,8 @@ pub use journal::{
     Action, Baseline, Phase, Plan, Scrutiny, ServiceBaseline, ServicePlan, Transaction,
 };
 pub use operation::{
-    Message, Operation, Options, PROTOCOL, REVIEW_TIMES, Request, ServiceInfo, Submission,
-    VariableUpdate,
+    Message, OPERATIONS_DIRECTORY, Operation, Options, PROTOCOL, PROTOCOL_HEADER, REVIEW_TIMES,
+    Request, SITE_SOCKET, Submission, VariableUpdate,
 };
 pub use output::{Outputs, Transcript};
 pub use policy::{OnFailure, Patience, Policy, ServiceKind};

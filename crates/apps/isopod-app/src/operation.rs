@@ -1,4 +1,5 @@
-//! The body of `POST /isopod/apps/NAME`, and the lines of its answer.
+//! The inputs of a release, and the engine's protocol for the commands that still change containers
+//! themselves: the body of `POST /isopod/apps/NAME`, and the lines of its answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -10,26 +11,23 @@ use crate::record::{Author, Commit, Inventory, Place};
 use crate::source::Source;
 use crate::variables::VariableChanges;
 
-/// The version of this module's messages. A server refuses the fields of a later one.
-pub const PROTOCOL: u32 = 3;
+/// The header without which the engine takes a [`Request`] for one of isopod 0.3, and refuses it.
+pub const PROTOCOL_HEADER: &str = "isopod-protocol";
+/// The version of this module's messages.
+pub const PROTOCOL: &str = "4";
+/// The directory of the site's operations, in the applications' run-time directory.
+pub const OPERATIONS_DIRECTORY: &str = "operations";
+/// The socket of the site's server, in the same directory.
+pub const SITE_SOCKET: &str = "site.sock";
 
 /// The times after its commit at which a server looks at a good release again.
 pub const REVIEW_TIMES: [Duration; 3] =
     [Duration::from_secs(15), Duration::from_secs(60), Duration::from_secs(300)];
 
-/// The answer to `GET /isopod/service`. An engine without that route speaks version 1.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct ServiceInfo {
-    /// See [`PROTOCOL`].
-    pub protocol: u32,
-}
-
 /// An operation with its sender.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Request {
-    /// A random ID, by which the client finds its release after a lost connection.
-    pub id: String,
     /// The sender. The server fills in the time.
     pub author: Author,
     /// The operation.
@@ -40,50 +38,19 @@ pub struct Request {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Operation {
-    /// Looks for everything on the server that would make a release fail, and changes nothing.
-    Check(Box<Submission>),
-    /// Makes a release.
-    Release(Box<Submission>),
-    /// Returns to an earlier release.
-    Rollback {
-        /// Its number. The default is the last good one.
-        to: Option<u64>,
-        /// The flags. `services` names the services to roll back, or is empty for all.
-        options: Options,
-        /// The values of secrets, for a release that was adopted without them.
-        variables: BTreeMap<String, String>,
-        /// Whether the plan is only reported.
-        is_dry_run: bool,
-    },
-    /// Changes stored variables, and releases the running services with them. Since version 2.
-    ChangeVariables(Box<VariableUpdate>),
-    /// Changes the numbers of replicas of the release that runs. Since version 2.
-    Scale(Options),
-    /// Notes that the client has stopped these services, so that their exit is not taken for the
-    /// end of a job. It does not wait for the lock. Since version 2.
-    NoteStop(BTreeSet<String>),
-    /// Answers with the sources of the kept releases by ID, as JSON. Since version 2.
+    /// Answers with the sources of the kept releases by ID, as JSON.
     ReadSources,
-    /// Answers with the output of the release with this number. Since version 3.
-    ReadOutput(u64),
-    /// Checks that a release still works, and records a late failure. Only the engine sends this.
+    /// Checks that a release still works, and records a late failure. Only the server sends this.
     Review {
         /// The ID of the release's request.
         request_id: String,
         /// The time since its commit.
         elapsed: Duration,
     },
-    /// Makes the release that is under way fail.
-    Cancel,
     /// Holds the lock for as long as the client keeps the answer open.
     Lock,
     /// Brings the record up to date with containers that the client has changed itself.
     Record(Option<Box<Submission>>),
-    /// Records that the client has taken the application down.
-    Down {
-        /// Whether its volumes were deleted.
-        has_deleted_volumes: bool,
-    },
     /// Records the place. It does not wait for the lock, which its caller may hold.
     SetPlace(Place),
     /// Finishes a release that was interrupted, and then any move to another machine.
@@ -102,17 +69,16 @@ pub struct Submission {
     pub bound_files: BTreeSet<PathBuf>,
     /// The flags of `up`.
     pub options: Options,
-    /// The files that it was loaded from. Since version 2.
+    /// The files that it was loaded from.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<Source>,
-    /// The commit that has those files. Since version 2.
+    /// The commit that has those files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub commit: Option<Commit>,
 }
 
 /// The request of `env set` or `env unset`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Clone, Debug, Default)]
 pub struct VariableUpdate {
     /// The changes.
     pub changes: VariableChanges,
@@ -120,8 +86,7 @@ pub struct VariableUpdate {
     pub is_deferred: bool,
     /// Whether a limited key asks, which must not gain privileges through a variable.
     pub is_limited: bool,
-    /// `--generate`: a value that is stored already stays. Since version 3.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    /// `--generate`: a value that is stored already stays.
     pub keeps_values: bool,
     /// The project as the client has it, for a release that has no source. The server uses it only
     /// if it gives exactly the services that run.
@@ -164,7 +129,7 @@ pub struct Options {
     pub wait_timeout_s: Option<u64>,
     /// `--timeout`
     pub stop_timeout_s: Option<i64>,
-    /// `up --backup`. It is sent only if set, since an older server refuses the unknown field.
+    /// `up --backup`
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub backup: bool,
     /// The ID of the backup to which `rollback --data` returns.

@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::journal::Transaction;
 use crate::policy::Policy;
@@ -70,7 +71,7 @@ impl Reverted {
 }
 
 /// The place where an application runs.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Place {
     /// The engine that keeps the record.
@@ -130,7 +131,7 @@ pub struct Bind {
 }
 
 /// One entry of an application's history.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Release {
     /// Its number, from 1.
@@ -170,7 +171,7 @@ pub struct Release {
 }
 
 /// A commit of the project's repository.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Commit {
     /// Its full ID.
@@ -185,7 +186,7 @@ pub struct Commit {
 }
 
 /// A backup that `up --backup` has taken.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReleaseBackup {
     /// Its ID in the server's repository.
     pub id: String,
@@ -194,7 +195,7 @@ pub struct ReleaseBackup {
 }
 
 /// The person who runs a command.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Author {
     /// `USER@HOST`, as the client reports it.
@@ -206,7 +207,7 @@ pub struct Author {
 }
 
 /// The way in which a release came about.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
     /// `up`.
@@ -219,7 +220,7 @@ pub enum Origin {
 }
 
 /// The result of a release.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
     /// It is under way.
@@ -234,7 +235,7 @@ pub enum Outcome {
 }
 
 /// One service of a release.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct ServiceSummary {
     /// The image's name.

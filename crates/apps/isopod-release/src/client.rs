@@ -1,56 +1,44 @@
-//! The worker's client, which the engine connects to its standard streams.
+//! The sender of an operation, who gets its messages.
 
 use std::collections::BTreeSet;
-use std::io::Write;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
-use isopod_app::{Message, Request, Transcript};
+use isopod_app::{Message, Transcript};
 use isopod_app_service::without_checks;
 use isopod_base::lock;
 use isopod_compose_executor::{Event, Reporter};
-use serde::Deserialize;
 
-use crate::error::{Error, Result};
+/// The receiver of an operation's messages.
+pub trait Audience: Send + Sync {
+    /// Takes a message. The operation goes on if nobody reads it.
+    fn send(&self, message: &Message);
 
-/// The client. Standard input ends when it leaves.
-#[derive(Default)]
-pub(crate) struct Peer {
-    has_left: Arc<AtomicBool>,
+    /// Reports whether the operation is no longer wanted. That ends it only while it waits.
+    fn has_left(&self) -> bool;
+}
+
+/// An audience, and what it has been sent.
+pub(crate) struct Peer<'a> {
+    audience: &'a dyn Audience,
     transcript: Mutex<Transcript>,
 }
 
-impl Peer {
-    /// Reads the request, and from then on watches for the end of the input.
-    pub(crate) fn receive(&self) -> Result<Request> {
-        let mut input = serde_json::Deserializer::from_reader(std::io::stdin());
-        let request = Request::deserialize(&mut input).map_err(Error::Request)?;
-
-        let has_left = Arc::clone(&self.has_left);
-        std::thread::spawn(move || {
-            // A failure to read ends the input as well.
-            std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).ok();
-            has_left.store(true, Ordering::Relaxed);
-        });
-        Ok(request)
+impl<'a> Peer<'a> {
+    pub(crate) fn new(audience: &'a dyn Audience) -> Self {
+        Self { audience, transcript: Mutex::default() }
     }
 
     pub(crate) fn has_left(&self) -> bool {
-        self.has_left.load(Ordering::Relaxed)
+        self.audience.has_left()
     }
 
-    /// Sends a message. The operation goes on if nobody reads it.
     pub(crate) fn send(&self, message: &Message) {
         match message {
             Message::Progress(text) => lock(&self.transcript).push(text),
             Message::Warning(text) => lock(&self.transcript).push(&format!("warning: {text}\n")),
             _ => {}
         }
-
-        let mut line = serde_json::to_vec(message).expect("a message holds only strings");
-        line.push(b'\n');
-        // A write fails once the engine has gone, which the next request to it reports.
-        std::io::stdout().write_all(&line).ok();
+        self.audience.send(message);
     }
 
     /// Returns the progress and the warnings that were sent since the last call.
@@ -82,7 +70,7 @@ impl Peer {
 /// Passes an executor's events on.
 pub(crate) struct Progress<'a> {
     /// `None` while a plan is only tried, since its warnings come again when it is executed.
-    pub(crate) peer: Option<&'a Peer>,
+    pub(crate) peer: Option<&'a Peer<'a>>,
     /// The volumes that the user has agreed to recreate.
     pub(crate) recreate_volumes: &'a BTreeSet<String>,
 }

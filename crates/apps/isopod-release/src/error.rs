@@ -7,8 +7,10 @@ use isopod_base::files::FileError;
 use isopod_client::ClientError;
 use isopod_transaction::history::RollbackError;
 
+/// The failure of an operation.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Error {
     #[error(transparent)]
     Client(#[from] ClientError),
     #[error(transparent)]
@@ -28,8 +30,8 @@ pub(crate) enum Error {
     /// A check has failed, or a release, with the whole message for the user.
     #[error("{0}")]
     Failed(String),
-    /// The engine went away. The next one continues the transaction.
-    #[error("the engine has stopped")]
+    /// The engine went away, or the verdict cannot be stored. The next worker continues.
+    #[error("the release was interrupted")]
     Interrupted,
     #[error("the client has left")]
     Abandoned,
@@ -38,8 +40,13 @@ pub(crate) enum Error {
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
+    pub(crate) fn is_disk_full(&self) -> bool {
+        matches!(self, Self::File(error) if error.source.kind() == std::io::ErrorKind::StorageFull)
+    }
+
     /// Returns the cause for the log, without the parts that may hold secrets.
-    pub(crate) fn summary(&self) -> String {
+    #[must_use]
+    pub fn summary(&self) -> String {
         match self {
             // A parser's message may quote a value.
             Self::Damaged { .. } | Self::Request(_) | Self::Refused(_) => self.to_string(),

@@ -1,6 +1,6 @@
-//! The process that runs the release transaction of an application on an engine.
+//! The engine as a runtime of the application service.
 //!
-//! The engine starts one worker for each operation. The worker takes the application's lock, and
+//! Each operation has a worker process. The worker takes the application's lock, and
 //! from then on needs neither its client nor its own survival: the record is the journal, from
 //! which the next worker continues. `isopod-app-service` makes the decisions.
 //!
@@ -9,17 +9,22 @@
 //! std::process::exit(code);
 //! ```
 
+mod action;
 mod archive;
 mod backup_age;
 mod client;
 mod engine;
 mod error;
+pub mod lifecycle;
 mod lock;
 mod operations;
 mod site;
 mod store;
 mod worker;
 
+pub use action::{Action, Directories, Rollback, check_name, perform, read_output};
 pub use archive::{Archive, ArchiveError};
 pub use backup_age::backup_warning;
+pub use client::Audience;
+pub use error::Error;
 pub use worker::main as worker_main;

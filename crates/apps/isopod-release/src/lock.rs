@@ -34,7 +34,7 @@ impl LockFiles {
     pub(crate) async fn acquire(
         &self,
         author: &Author,
-        peer: &Peer,
+        peer: &Peer<'_>,
         is_wanted: impl Fn() -> bool,
     ) -> Result<File> {
         let opened = OpenOptions::new().create(true).write(true).truncate(false).open(&self.lock);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use isopod_app::verdict::{Check, Instance, Observation, State};
 use isopod_app::{
     Application, Inventory, PendingVariables, Plan, Source, StoredVariables, VariableChanges,
     Variables,
@@ -15,12 +16,15 @@ use isopod_compose::Condition;
 use isopod_compose_executor::{self as executor, Model, Object, Status, output_of, route_fault};
 use isopod_transaction::baseline::RuntimeLimits;
 use isopod_transaction::plan::EarlierJournal;
-use isopod_transaction::verdict::{Check, Instance, Observation, State};
 
 use crate::engine::PHASE_TIMEOUT;
 use crate::error::{Error, Result};
 use crate::operations::{Worker, add_missing_variables, goal_of};
 use crate::store::{Goal, Task};
+
+/// The times that a write gets a part of the engine's reserve. A container that fills the disk may
+/// take the first, and removals need the rest.
+const ROOM_ATTEMPTS: u32 = 2;
 
 pub(crate) struct EngineSite<'a> {
     pub(crate) worker: &'a Worker<'a>,
@@ -76,16 +80,25 @@ impl Store for EngineSite<'_> {
     type Model = Model;
     type Work = Task;
 
+    const VARIABLES_BYTES_MAX: usize = 4 << 20;
+
     async fn save(&mut self, application: &Application) -> Result<()> {
-        match self.worker.store.save(application) {
-            // Stopping here, as on a full disk, would leave the application half replaced. The save
-            // that closes the transaction still reports its error.
-            Err(error) if self.may_have_changed_containers && application.transaction.is_some() => {
-                self.worker.peer.warn(isopod_base::chain(&error).to_string());
-                Ok(())
+        let mut saved = self.worker.store.save(application);
+        for _ in 0..ROOM_ATTEMPTS {
+            if saved.as_ref().is_err_and(Error::is_disk_full) {
+                self.worker.engine.client.apps().make_room().await?;
+                saved = self.worker.store.save(application);
             }
-            saved => saved,
         }
+
+        let Err(error) = saved else { return Ok(()) };
+        if !self.may_have_changed_containers {
+            return Err(error);
+        }
+        self.worker.peer.warn(isopod_base::chain(&error).to_string());
+        // Stopping in the middle would leave the application half replaced. But a verdict that is
+        // not stored must not be reported either, since the next worker would reach its own.
+        if application.transaction.is_some() { Ok(()) } else { Err(Error::Interrupted) }
     }
 
     fn model(&self, number: u64) -> Result<Model> {
@@ -117,8 +130,8 @@ impl Store for EngineSite<'_> {
         self.worker.store.save_source(id, source).map(|()| true)
     }
 
-    // Variables go through the engine's API, and not through `store`. Older clients change them
-    // there, so that process must stay their only writer.
+    // Variables go through the engine's API, and not through `store`. A cluster's copy and registry
+    // logins are written there, so that process must stay their only writer.
     async fn variables(&self) -> Result<Variables> {
         let engine = &self.worker.engine;
         Ok(engine.client.apps().variables(engine.name).await?.unwrap_or_default())

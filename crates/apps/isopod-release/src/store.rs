@@ -71,8 +71,8 @@ struct Holds<'a> {
 pub(crate) struct Store {
     name: String,
     directory: PathBuf,
-    /// The lock file that is held during each update of the record or the stops. `SetPlace` and
-    /// `NoteStop` write those without holding the application's lock.
+    /// The lock file that is held during each update of the record or the stops. `SetPlace`
+    /// writes the record without holding the application's lock.
     write_lock: PathBuf,
 }
 

@@ -194,8 +194,8 @@ fn edit_access(access: &mut Access, flags: &Parsed) -> Result<()> {
     ensure!(!access.repository.is_empty(), "the site has no repository yet: name one");
 
     if let Some(path) = flags.get("password-file") {
-        let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?;
-        text.trim_start_matches('\u{feff}').trim().clone_into(&mut access.password);
+        let text = isopod_base::text::read(path).with_context(|| format!("cannot read {path}"))?;
+        text.trim().clone_into(&mut access.password);
         ensure!(!access.password.is_empty(), "the password file {path} is empty");
     }
 

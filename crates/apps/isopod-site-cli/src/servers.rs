@@ -31,7 +31,7 @@ enum Scope {
 /// Adds `--host` to the words after `isopod`, if the working directory names servers for them.
 pub(crate) fn add_host(words: &mut Vec<String>) -> Result<()> {
     let Some(scope) = scope(words) else { return Ok(()) };
-    let text = match std::fs::read_to_string(FILE_NAME) {
+    let text = match isopod_base::text::read(FILE_NAME) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         // The directory itself may be closed to this account, as after `sudo -u`.
         Err(_) if std::fs::symlink_metadata(FILE_NAME).is_err() => return Ok(()),
@@ -138,7 +138,7 @@ fn is_set(variable: &str) -> bool {
 
 fn parse(text: &str) -> Result<Vec<Server>> {
     let mut servers = Vec::new();
-    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+    for (number, line) in (1..).zip(text.lines()) {
         let address = line.split('#').next().unwrap_or_default().trim();
         if address.is_empty() {
             continue;
@@ -212,10 +212,7 @@ mod tests {
             Ok(all) => Vec::from_iter(all.iter().map(|it| it.0.to_string())).join(" "),
             Err(error) => error.to_string(),
         };
-        assert_eq!(
-            read("\u{feff}# shop\r\n ssh://me@a \r\n\r\nssh://b:2 # spare"),
-            "ssh://me@a ssh://b:2"
-        );
+        assert_eq!(read("# shop\r\n ssh://me@a \r\n\r\nssh://b:2 # spare"), "ssh://me@a ssh://b:2");
         for bad in [
             "\nme@a",
             "\nssh://a ssh://b",

@@ -61,14 +61,6 @@ pub(crate) fn run(request: Upgrade) -> Result<Vec<String>> {
     let result = change_release(request);
     // A stage that cannot be removed only takes space until the next upgrade.
     fs::remove_dir_all(stage()?).ok();
-
-    // The release has changed by now, so a failure of this check must not fail the request.
-    if result.is_ok()
-        && !request.is_dry_run
-        && let Err(error) = warn_without_agent()
-    {
-        note(format!("warning: cannot tell whether this release runs the site's agent: {error:#}"));
-    }
     result
 }
 
@@ -262,17 +254,6 @@ fn stage() -> Result<PathBuf> {
     let release =
         program.ancestors().nth(2).filter(|it| it.to_string_lossy().starts_with(STAGE_PREFIX));
     Ok(release.context("only a staged program installs itself")?.to_owned())
-}
-
-/// Warns if the site has a record, but the installed release is too old to act on it.
-fn warn_without_agent() -> Result<()> {
-    let has_agent = Command::new(PROGRAM).args(["site", "--help"]).output()?.status.success();
-    if !has_agent && store::local()?.is_some() {
-        note(
-            "warning: this release runs no scheduled backups and sends no alerts after a reboot; enable isopod-backup.timer on the server",
-        );
-    }
-    Ok(())
 }
 
 /// Returns the directory of the release that the last upgrade has replaced.

@@ -12,7 +12,7 @@ use isopod_app::{
     ServiceBaseline, ServiceKind, ServiceSummary,
 };
 
-use crate::verdict::{CRASH_LOOP_RESTARTS, Health, Instance, Observation, State, healths};
+use isopod_app::verdict::{CRASH_LOOP_RESTARTS, Health, Instance, Observation, State, healths};
 
 /// The time for a service that shows neither success nor failure.
 const DEFAULT_PATIENCE: Duration = Duration::from_secs(60);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_app::{Application, Origin, Outcome, Release, ServiceKind};
 
-use crate::verdict::Health;
+use isopod_app::verdict::Health;
 
 /// The number of different working releases whose images and files stay.
 const KEPT_RELEASES: usize = 5;

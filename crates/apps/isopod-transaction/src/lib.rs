@@ -17,5 +17,4 @@ pub mod history;
 pub mod machine;
 pub mod plan;
 
-pub use isopod_app::verdict;
 pub use machine::summary;

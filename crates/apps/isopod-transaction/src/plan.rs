@@ -9,7 +9,7 @@ use isopod_app::{Action, Application, Baseline, Plan, Release, Scrutiny, Service
 
 use crate::baseline::{Findings, may_rename};
 use crate::history;
-use crate::verdict::{Health, healths};
+use isopod_app::verdict::{Health, healths};
 
 /// The services whose definitions a change of variables alters, each with the replicas that it sets.
 pub type Changes = BTreeMap<String, Option<u32>>;
@@ -210,7 +210,7 @@ mod tests {
     use isopod_app::{Outcome, ServiceSummary};
 
     use super::*;
-    use crate::verdict::{Instance, State};
+    use isopod_app::verdict::{Instance, State};
 
     const RUNNING: Option<State> = Some(State::Running(Duration::MAX));
     const STOPPED: Option<State> = Some(State::Stopped(Some(0)));

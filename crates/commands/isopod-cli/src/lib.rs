@@ -1,7 +1,7 @@
 //! The command line for people: docker's commands, and those of applications.
 //!
 //! ```no_run
-//! let code = isopod_cli::main(std::env::args_os().collect());
+//! let code = isopod_cli::main(std::env::args_os().collect(), &[], isopod_cli_extension::Extension::NONE);
 //! std::process::exit(code);
 //! ```
 //!
@@ -66,22 +66,9 @@ impl HostUse {
 /// Exit code for wrong flags, as docker has it.
 const WRONG_FLAGS: i32 = 125;
 
-/// Runs the command line; `args` begin with the program's name. Returns the exit code.
-pub fn main(args: Vec<OsString>) -> i32 {
-    main_with_parts(args, &[])
-}
-
-/// Runs the command line of a binary that also holds `parts`, which help and completion list.
-pub fn main_with_parts(args: Vec<OsString>, parts: &'static [Part]) -> i32 {
-    main_with_extension(args, parts, Extension::NONE)
-}
-
-/// Runs the command line with parts, and with further commands that talk to the engine.
-pub fn main_with_extension(
-    args: Vec<OsString>,
-    parts: &'static [Part],
-    extension: Extension,
-) -> i32 {
+/// Runs the command line, and returns the exit code. `args` begin with the program's name. Help and
+/// completion list `parts`, and `extension` has further commands that talk to the engine.
+pub fn main(args: Vec<OsString>, parts: &'static [Part], extension: Extension) -> i32 {
     let program = program_name(args.first());
     identity::set_program_name(&program);
 

@@ -5,14 +5,16 @@
 //! has containers or volumes. All remote entry points use this module, so that `git push` and
 //! `up --host` reach the same engine.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use isopod_base::user_places;
 use isopod_client::SYSTEM_SOCKET;
 
@@ -38,6 +40,8 @@ const APPLICATION_COMMANDS: [&str; 14] = [
 /// The variables that would lead root to the account's own directories.
 const USER_DIRECTORIES: [&str; 5] =
     ["XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_RUNTIME_DIR", "XDG_STATE_HOME"];
+/// The first argument on root's side of `sudo`, with the ID of the process that has called it.
+const ENVIRONMENT_FLAG: &str = "--environment-of=";
 
 /// A way in which a remote client reaches this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,13 +58,40 @@ enum Entry {
 /// and the account may use that engine. Otherwise it returns.
 ///
 /// # Errors
-/// `sudo` admits the account, but would drop the variables that the command depends on.
+/// The program cannot be executed, or root cannot read the caller's environment.
 pub fn enter(arguments: &[OsString]) -> Result<()> {
-    let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    // A person at a terminal can type sudo, and may mean her own engine.
-    let is_unattended_ssh = is_set("SSH_CONNECTION") && !is_set("SSH_TTY");
-    let Some(entry) = classify(arguments, is_unattended_ssh) else { return Ok(()) };
+    let caller = arguments.get(1).and_then(|it| it.to_str()?.strip_prefix(ENVIRONMENT_FLAG));
+    if let Some(caller) = caller {
+        return Err(with_environment_of(caller)?.args(&arguments[2..]).exec())
+            .context("run the command");
+    }
 
+    match classify(arguments, is_unattended_ssh()) {
+        Some(entry) => enter_as(entry, arguments),
+        None => Ok(()),
+    }
+}
+
+/// Like [`enter`], for a forced command or a hook that composes its own arguments. A limit on the
+/// caller must be among them: only arguments reach root under every `sudo`.
+pub fn enter_with(words: &[String]) -> Result<()> {
+    let arguments = ["isopod"].into_iter().chain(words.iter().map(String::as_str));
+    match is_unattended_ssh() {
+        true => enter_as(Entry::Command, &Vec::from_iter(arguments.map(OsString::from))),
+        false => Ok(()),
+    }
+}
+
+fn is_set(name: &str) -> bool {
+    std::env::var_os(name).is_some_and(|value| !value.is_empty())
+}
+
+/// A person at a terminal can type sudo, and may mean her own engine.
+fn is_unattended_ssh() -> bool {
+    is_set("SSH_CONNECTION") && !is_set("SSH_TTY")
+}
+
+fn enter_as(entry: Entry, arguments: &[OsString]) -> Result<()> {
     let has_chosen_cluster = entry == Entry::ClusterRelay && is_set("KUBECONFIG");
     let has_chosen = has_chosen_cluster || CHOICES.into_iter().any(is_set);
     if rustix::process::geteuid().is_root() || has_chosen || has_own_engine() {
@@ -87,8 +118,8 @@ pub fn enter(arguments: &[OsString]) -> Result<()> {
 
     // The socket's group is enough for the engine.
     let is_socket_enough = has_socket && entry == Entry::EngineRelay;
-    if !is_socket_enough && let Some(mut sudo) = sudo(&program, entry, has_socket)? {
-        return Err(sudo.args(&arguments[1..]).exec()).context("run sudo");
+    if !is_socket_enough && may_sudo(&program, has_socket) {
+        return run_as_root(&program, entry, &arguments[1..]);
     }
     if has_socket {
         let mut again = Command::new(program);
@@ -107,7 +138,6 @@ fn classify(arguments: &[OsString], is_unattended_ssh: bool) -> Option<Entry> {
         ["system", "dial-stdio"] => Some(Entry::EngineRelay),
         ["kube-project", "dial"] => Some(Entry::ClusterRelay),
         _ if !is_unattended_ssh => None,
-        ["deploy", "receive", ..] => Some(Entry::Command),
         // The words after a service's name in `compose exec` and `run` are the container's.
         ["compose", ..] if words.iter().any(|word| matches!(*word, "exec" | "run")) => {
             let own = words.iter().take_while(|word| !matches!(**word, "exec" | "run"));
@@ -154,33 +184,57 @@ fn has_subdirectory(directory: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Returns the command that runs this program as root, unless that would need a password.
-fn sudo(program: &Path, entry: Entry, has_socket: bool) -> Result<Option<Command>> {
-    let command = |flags: &[&str]| sudo_command(program, flags);
-    let works = |flags: &[&str]| {
-        let mut trial = command(flags);
-        trial.arg("--version").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        // A sudo that cannot be started is as useless as one that refuses.
-        trial.status().is_ok_and(|status| status.success())
-    };
+/// Reports whether the account runs this program as root without a password.
+fn may_sudo(program: &Path, has_socket: bool) -> bool {
+    // An account that has the socket stays itself unless sudoers trusts it with the environment.
+    let mut trial = sudo_command(program, if has_socket { &["-E"] } else { &[] });
+    trial.arg("--version").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    // A sudo that cannot be started is as useless as one that refuses.
+    trial.status().is_ok_and(|status| status.success())
+}
+
+/// Runs the command through `sudo`, and ends this process with it.
+fn run_as_root(program: &Path, entry: Entry, arguments: &[OsString]) -> Result<()> {
     if entry != Entry::Command {
-        return Ok(works(&[]).then(|| command(&[])));
+        return Err(sudo_command(program, &[]).args(arguments).exec()).context("run sudo");
     }
 
-    // A command needs its environment: a project's variables, Git's, and the mark of a limited key.
-    // `-H` sets root's home, so that the command finds the same files as after a login as root.
-    let with_environment = ["-E", "-H"];
-    if works(&with_environment) {
-        return Ok(Some(command(&with_environment)));
+    // A command needs its environment: a project's variables, and Git's. sudo-rs accepts `-E` and
+    // ignores it, and `NAME=VALUE` arguments would show in sudo's log. So this process waits, and
+    // root reads its environment. `-H` makes the command find the same files as root's login would.
+    let mut sudo = sudo_command(program, &["-H"]);
+    sudo.arg(format!("{ENVIRONMENT_FLAG}{}", std::process::id())).args(arguments);
+    let status = sudo.status().context("run sudo")?;
+    std::process::exit(status.code().unwrap_or(1));
+}
+
+/// Returns this program with the variables of the process that has called `sudo`. Those that `sudo`
+/// has set, such as `HOME` and `PATH`, stay.
+fn with_environment_of(pid: &str) -> Result<Command> {
+    let pid: u32 = pid.parse().with_context(|| format!("invalid {ENVIRONMENT_FLAG}{pid}"))?;
+    let path = format!("/proc/{pid}/environ");
+    let failed = || format!("cannot read the command's environment from {path}");
+    let file = std::fs::File::open(&path).with_context(failed)?;
+    let owner = file.metadata().with_context(failed)?.uid();
+    ensure!(
+        std::env::var("SUDO_UID").is_ok_and(|uid| uid == owner.to_string()),
+        "process {pid} does not belong to the account that has called sudo"
+    );
+
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("isopod");
+    for entry in io::BufRead::split(io::BufReader::new(file), 0) {
+        let entry = entry.with_context(failed)?;
+        let Some(end) = entry.iter().position(|byte| *byte == b'=') else { continue };
+        let name = OsStr::from_bytes(&entry[..end]);
+        // Like `sudo -E`, this keeps the loader's variables from the programs that root runs.
+        let is_withheld =
+            entry.starts_with(b"LD_") || USER_DIRECTORIES.iter().any(|it| name == *it);
+        if !is_withheld && std::env::var_os(name).is_none() {
+            command.env(name, OsStr::from_bytes(&entry[end + 1..]));
+        }
     }
-    if !has_socket && works(&[]) {
-        bail!(
-            "this account reaches the system's engine through sudo, which would drop the command's \
-             environment: add SETENV: to its line in sudoers, or add the account to the group of \
-             {SYSTEM_SOCKET}"
-        );
-    }
-    Ok(None)
+    Ok(command)
 }
 
 fn sudo_command(program: &Path, flags: &[&str]) -> Command {
@@ -207,7 +261,7 @@ mod tests {
             ("up --host=ssh://b", true, None),
             ("env set -p shop KEY", true, Some(Entry::Command)),
             ("compose -p shop exec web curl -H a:b", true, Some(Entry::Command)),
-            ("deploy receive shop", true, Some(Entry::Command)),
+            ("deploy receive shop", true, None),
             ("deploy allow shop", true, None),
             ("deploy shell shop", true, None),
             ("run --privileged demo", true, None),

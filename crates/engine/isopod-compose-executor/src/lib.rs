@@ -69,7 +69,7 @@ pub use error::{BoxError, Error};
 pub use event::{Event, Object, Reporter, Status};
 pub use execute::Executor;
 pub use images::{ImageAction, ImageOptions, ImageSource, ensure_images, plan_images};
-pub use model::{Model, ServiceModel};
+pub use model::{Model, ServiceModel, WholeModel};
 pub use observe::ClusterListing;
 pub use observe::{Labeled, adopt, all_containers, containers, label_filter, observe};
 pub use planning::{plan_down, plan_up};

@@ -121,6 +121,37 @@ impl Model {
     }
 }
 
+/// A [`Model`] with the networks and volumes that no service uses, which `down` may have to remove.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WholeModel {
+    /// The services.
+    pub model: Model,
+    networks: BTreeMap<String, StoredNode>,
+    volumes: BTreeMap<String, StoredNode>,
+}
+
+impl WholeModel {
+    /// Describes a project.
+    #[must_use]
+    pub fn of(project: &Project) -> Self {
+        let store = |all: &BTreeMap<String, Node>| {
+            all.iter().map(|(key, node)| (key.clone(), StoredNode::of(node, None))).collect()
+        };
+        let model = Model::of(project);
+        Self { model, networks: store(&project.networks), volumes: store(&project.volumes) }
+    }
+
+    /// Returns the project.
+    #[must_use]
+    pub fn project(&self, name: &str) -> Project {
+        let mut project = self.model.project(name, &[]);
+        project.networks.extend(load_all(&self.networks));
+        project.volumes.extend(load_all(&self.volumes));
+        project
+    }
+}
+
 impl ServiceModel {
     /// Describes a service of a project. Its image has no ID yet.
     #[must_use]

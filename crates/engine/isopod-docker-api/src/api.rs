@@ -1,6 +1,6 @@
 //! From a request to its handler.
 
-use crate::apps::Workers;
+use crate::apps::{Workers, site};
 use crate::buildkit::BuildKit;
 use crate::call::{Call, Reply};
 use crate::delegate::{Delegate, Delegation};
@@ -105,6 +105,14 @@ impl Api {
         pass: Option<Arc<Pass>>,
     ) -> ApiResult<Reply> {
         let path = decode(request.uri().path(), false)?;
+        if site::has_path(&path) {
+            return match pass {
+                Some(_) => {
+                    Err(ApiError::new(StatusCode::FORBIDDEN, "a limited socket has no site"))
+                }
+                None => site::forward(&self, request).await,
+            };
+        }
         let (version, path) = version::split_path(&path)?;
         if let Some(delegation) = self.delegation.as_ref().filter(|_| pass.is_none()) {
             match delegation.offer(&self, path, request).await {

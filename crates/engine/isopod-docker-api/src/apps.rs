@@ -3,7 +3,9 @@
 //! Each operation is a process, `isopod release-worker DATA_ROOT RUN_DIR NAME`, which reaches the
 //! engine on `RUN_DIR/engine.sock`. Its standard input is the request and ends when the client
 //! leaves. Its output is the answer. It never waits for the client, and this module reads neither
-//! a client's operation nor the messages.
+//! a client's operation nor the messages. Users' changes go to the [`site`] instead.
+
+pub(crate) mod site;
 
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -17,12 +19,12 @@ use std::time::Duration;
 
 use http::{Response, StatusCode};
 use isopod_app::{
-    Application, Author, DIRECTORY, MOVE_FILE, Operation, PENDING_FILE, PROTOCOL, RECORD_FILE,
-    REVIEW_TIMES, Request, ServiceInfo,
+    Application, Author, DIRECTORY, MOVE_FILE, Operation, PENDING_FILE, PROTOCOL_HEADER,
+    RECORD_FILE, Request,
 };
 use isopod_base::lock;
 use isopod_engine::Engine;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::value::RawValue;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdin};
@@ -43,9 +45,13 @@ const HEARTBEAT: Duration = Duration::from_secs(15);
 const RECOVERY_ATTEMPTS: u32 = 10;
 const RECOVERY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The run-time directory, once the API is served in it. The socket's path leads through it.
+/// The processes that work on applications, with their run-time directory once the API is served in
+/// it. The sockets' paths lead through that.
 #[derive(Debug, Default)]
-pub(crate) struct Workers(Mutex<Option<File>>);
+pub(crate) struct Workers {
+    directory: Mutex<Option<File>>,
+    pub(crate) site: site::Server,
+}
 
 #[derive(Serialize)]
 #[serde(untagged)]
@@ -54,14 +60,18 @@ enum Entry {
     Unreadable { name: String, unreadable: String },
 }
 
-#[derive(Deserialize)]
-struct RequestHeader {
-    id: String,
+/// `GET /isopod/service`, which isopod 0.3 asks before it changes an application. It would take 403
+/// and 404 for dockerd, and deploy without a record.
+pub(crate) async fn refuse_old_client(_: Call) -> ApiResult<Reply> {
+    let message = "this server changes applications only through its API, which your isopod is \
+                   too old to use: upgrade isopod on the machine that runs this command";
+    Err(ApiError::new(StatusCode::GONE, message))
 }
 
-/// `GET /isopod/service`
-pub(crate) async fn describe(_: Call) -> ApiResult<Reply> {
-    Reply::ok(&ServiceInfo { protocol: PROTOCOL })
+/// `POST /isopod/room`
+pub(crate) async fn make_room(call: Call) -> ApiResult<Reply> {
+    call.api.engine.make_room().await;
+    Reply::no_content()
 }
 
 /// `GET /isopod/apps`, with `name` for one application. With `partial`, a record that cannot be
@@ -94,6 +104,9 @@ pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
 /// `POST /isopod/apps/{name}`
 pub(crate) async fn operate(mut call: Call) -> ApiResult<Reply> {
     let request = call.bytes().await?;
+    if !call.headers.contains_key(PROTOCOL_HEADER) {
+        return refuse_old_client(call).await;
+    }
     // A worker would wait for the rest of an incomplete document.
     serde_json::from_slice::<&RawValue>(&request)
         .ok()
@@ -102,15 +115,10 @@ pub(crate) async fn operate(mut call: Call) -> ApiResult<Reply> {
 
     let started = start(&call.api, &call.name, &request).await;
     let (child, input) = started.map_err(|error| internal("start the release worker", &error))?;
-    // A request without an ID gets no review. The worker reports that error to the client.
-    let header = serde_json::from_slice(&request);
     let (sender, mut lines) = mpsc::channel(LINES_MAX);
     tokio::spawn(async move {
         if !follow(child, Some(sender)).await {
             recover(Arc::clone(&call.api), call.name.clone()).await;
-        }
-        if let Ok(RequestHeader { id }) = header {
-            review(&call.api, &call.name, &id).await;
         }
     });
 
@@ -130,6 +138,8 @@ pub(crate) async fn operate(mut call: Call) -> ApiResult<Reply> {
 
 /// Continues the releases and moves that the last engine, or the last boot, has left unfinished.
 pub(crate) fn resume(api: &Arc<Api>) {
+    site::resume(api);
+
     let data_root = &api.engine.config().data_root;
     let applications = names(data_root).unwrap_or_else(|error| {
         tracing::warn!(%error, "cannot list the applications to resume their releases");
@@ -156,34 +166,11 @@ pub(crate) fn resume(api: &Arc<Api>) {
     }
 }
 
-/// Has a worker check a request's release again at each of the [`REVIEW_TIMES`], for as long as that
-/// release is current and good.
-async fn review(api: &Arc<Api>, name: &str, request_id: &str) {
-    let committed = tokio::time::Instant::now();
-    // An unreadable record ends the reviews. The next command that needs the record reports the error.
-    let is_due = || {
-        let found = record(&api.engine.config().data_root, name);
-        matches!(found, Ok(Some(it)) if it.release_to_review(request_id).is_some())
-    };
-
-    for elapsed in REVIEW_TIMES {
-        tokio::time::sleep_until(committed + elapsed).await;
-        if !is_due() {
-            return;
-        }
-        let operation = Operation::Review { request_id: request_id.to_owned(), elapsed };
-        match start(api, name, &own_request("a look at the last release", operation)).await {
-            Ok((child, _input)) => drop(follow(child, None).await),
-            Err(error) => tracing::warn!(application = name, %error, "cannot start a worker"),
-        }
-    }
-}
-
 /// Encodes a request of the engine itself. Clients that wait for the lock are shown `purpose`.
 fn own_request(purpose: &str, operation: Operation) -> Vec<u8> {
     let author =
         Author { name: "the engine".to_owned(), command: purpose.to_owned(), time: String::new() };
-    let request = Request { id: String::new(), author, operation };
+    let request = Request { author, operation };
     serde_json::to_vec(&request).expect("a request is plain data")
 }
 
@@ -255,7 +242,7 @@ async fn follow(mut child: Child, mut client: Option<mpsc::Sender<String>>) -> b
 /// Serves the API on the workers' socket, from the first call on. Returns the socket's directory.
 fn serve_run_directory(api: &Arc<Api>) -> io::Result<PathBuf> {
     let path = api.engine.config().exec_root.join(DIRECTORY);
-    let mut slot = lock(&api.workers.0);
+    let mut slot = lock(&api.workers.directory);
     if slot.is_none() {
         DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
         let directory = File::open(&path)?;
@@ -276,8 +263,9 @@ fn names(data_root: &Path) -> io::Result<Vec<String>> {
 
     let mut names = Vec::new();
     for entry in entries {
-        // A project's name is ASCII.
-        names.extend(entry?.file_name().into_string().ok());
+        // A project's name is ASCII. A restore stages a directory under a name that starts with a dot.
+        let name = entry?.file_name().into_string().ok();
+        names.extend(name.filter(|name| !name.starts_with('.')));
     }
     names.sort();
     Ok(names)
@@ -318,6 +306,16 @@ mod tests {
 
         std::fs::write(data_root.path().join(DIRECTORY), "").expect("writable");
         assert!(names(data_root.path()).is_err());
+    }
+
+    #[test]
+    fn the_stage_of_a_restore_is_no_application() {
+        let data_root = tempfile::tempdir().expect("temporary directory");
+        for name in ["shop", ".isopod-restore-12"] {
+            std::fs::create_dir_all(data_root.path().join(DIRECTORY).join(name)).expect("writable");
+        }
+
+        assert_eq!(names(data_root.path()).expect("readable"), ["shop"]);
     }
 
     #[test]

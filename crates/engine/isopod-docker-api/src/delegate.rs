@@ -209,7 +209,10 @@ async fn keep_running(part: &str, mut command: Command, mut stopped: oneshot::Re
 }
 
 /// Sends a request on. A response of known length is read whole, since its sender may end next.
-async fn forward(stream: UnixStream, request: Request<Incoming>) -> io::Result<Response<Body>> {
+pub(crate) async fn forward(
+    stream: UnixStream,
+    request: Request<Incoming>,
+) -> io::Result<Response<Body>> {
     let response = isopod_http::http1::exchange(stream, request).await.map_err(io::Error::other)?;
     let (mut head, mut incoming) = response.into_parts();
     head.headers.remove(http::header::TRANSFER_ENCODING);

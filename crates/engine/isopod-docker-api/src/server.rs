@@ -49,6 +49,7 @@ pub(crate) async fn run(api: Api, listeners: Vec<Listener>, stop: impl Future<Ou
     if let Some(delegation) = &api.delegation {
         delegation.resume(&api).await;
     }
+    api.workers.site.note_listeners(&listeners);
     // Limited sockets come first, so that they exist once the engine answers.
     gate::open_all(&api);
     for listener in listeners {

@@ -19,7 +19,7 @@ mod tasks;
 use isopod_cli_extension::Extension;
 use isopod_command::Group;
 
-/// The commands, for `isopod_cli::main_with_extension`.
+/// The commands, for `isopod_cli::main`.
 pub static EXTENSION: Extension = Extension {
     groups: &[
         Group { name: "config", summary: "Manage the configs of a swarm" },

@@ -61,6 +61,7 @@ pages! {
         sockets: Engine "docs/reference/engine/sockets.md",
     }
     apps {
+        api: Engine "docs/reference/apps/api.md",
         compose: Engine "docs/reference/apps/compose.md",
         https: Engine "docs/reference/apps/https.md",
         releases: Engine "docs/concepts/releases.md",

@@ -108,6 +108,11 @@ fn a_release_ends_on_the_new_version_or_the_last_good_one() {
 }
 
 #[test]
+fn operations_apply_once_and_in_order() {
+    run("api");
+}
+
+#[test]
 fn a_release_is_judged_against_what_ran_before() {
     run("verdict");
 }

@@ -119,7 +119,7 @@ fn has_file_variable(directory: &Path) -> Result<bool> {
     // A directory of this name is usually Python's virtual environment.
     let path = directory.join(".env");
     let text = if path.is_file() { read(&path)?.unwrap_or_default() } else { String::new() };
-    Ok(std::env::var_os(NAME).is_some() || text.trim_start_matches('\u{feff}').lines().any(sets_it))
+    Ok(std::env::var_os(NAME).is_some() || text.lines().any(sets_it))
 }
 
 /// Reads a file that the user has named, and checks its syntax while the lines are still its own.

@@ -75,14 +75,12 @@ impl Edit {
 /// Adds the top-level `name` before `services`. Returns `None` if the layout does not allow that.
 pub(super) fn add_name(text: &str, name: &str) -> Option<Edited> {
     let ending = line_ending(text);
-    let body = text.trim_start_matches('\u{feff}');
-    let byte_order_mark = &text[..text.len() - body.len()];
-    let mut lines = Vec::from_iter(body.split_inclusive('\n').map(str::to_owned));
+    let mut lines = Vec::from_iter(text.split_inclusive('\n').map(str::to_owned));
     let services = find_entry(&lines, 0..lines.len(), "services")?;
 
     let line = format!("name: {name:?}");
     lines.insert(services.start, format!("{line}{ending}"));
-    let edited = format!("{byte_order_mark}{}", lines.concat());
+    let edited = lines.concat();
 
     let mut expected: Value = isopod_yaml::from_str(text).ok()?;
     expected.as_object_mut()?.insert("name".to_owned(), Value::from(name));
@@ -100,8 +98,7 @@ pub(super) fn find_entry(
         within.filter_map(|index| Some((index, indentation(&lines[index])?))).peekable();
     let (_, depth) = *content.peek()?;
     let has_key = |line: &str| {
-        line.split_once(':')
-            .is_some_and(|(name, _)| name.trim_matches([' ', '"', '\'', '\u{feff}']) == key)
+        line.split_once(':').is_some_and(|(name, _)| name.trim_matches([' ', '"', '\'']) == key)
     };
     let (start, _) = content.find(|(index, own)| *own == depth && has_key(&lines[*index]))?;
 
@@ -158,7 +155,7 @@ mod tests {
     fn a_new_field_follows_the_last_in_the_files_own_style() {
         for expected in [
             "services:\n  web: # front\n    image: a\n    init: true\n\n  # Data\n  db:\n    image: b\n",
-            "\u{feff}services:\r\n  \"web\":\r\n    image: a\r\n    init: true\r\n",
+            "services:\r\n  \"web\":\r\n    image: a\r\n    init: true\r\n",
             "x-a: &a {image: a}\nservices:\n  web:\n    <<: *a\n    init: true\nvolumes:\n  web:\n",
             "services:\n  db:\n    depends_on:\n      web:\n  web:\n    command: |\n      a\n    init: true\n",
             "services:\n  web:\n    command: |\n      a\n      # part of the script\n    init: true\n",

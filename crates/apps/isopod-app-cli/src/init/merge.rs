@@ -65,7 +65,7 @@ fn has_extends(file: &Map<String, Value>) -> bool {
 }
 
 fn split(text: &str) -> Vec<String> {
-    text.trim_start_matches('\u{feff}').lines().map(str::to_owned).collect()
+    text.lines().map(str::to_owned).collect()
 }
 
 /// Merges two mappings, and adds the path of each new or replaced entry to `changed`.
@@ -149,7 +149,7 @@ mod tests {
 
         let windows = |text: &str| text.replace('\n', "\r\n");
         assert_eq!(merge(&windows(BASE), other).unwrap().text, windows(expected));
-        assert_eq!(merge(BASE, &format!("\u{feff}{}", windows(other))).unwrap().text, expected);
+        assert_eq!(merge(BASE, &windows(other)).unwrap().text, expected);
     }
 
     #[test]

@@ -10,7 +10,8 @@ use isopod_compose::{Node, Project, Service, is_remote_context, is_true, join_pa
 use isopod_docker_cli::session::Session;
 
 const SERVICE_FIELDS: &str = "attach build cap_drop command configs cpu_period cpu_quota cpu_shares \
-    container_name cpus depends_on deploy develop dns dns_opt dns_search domainname entrypoint environment expose \
+    container_name cpus depends_on deploy develop dns dns_opt dns_search domainname entrypoint env_file \
+    environment expose label_file \
     extra_hosts group_add healthcheck hostname image init labels links mem_limit mem_reservation \
     memswap_limit network_mode networks pids_limit platform ports post_start pre_start pre_stop \
     profiles pull_policy pull_refresh_after read_only restart scale secrets shm_size stdin_open \
@@ -134,6 +135,17 @@ fn check_service(
 ) -> Result<()> {
     let place = |field: &str| format!("services.{}.{field}", service.name);
     allow_only(&service.node, &format!("services.{}", service.name), SERVICE_FIELDS)?;
+
+    // The loader has read these for a service that runs. In an inactive profile they are still paths,
+    // which another account's command may read later.
+    for field in ["env_file", "label_file"] {
+        for entry in service.items(field) {
+            let path = entry.get("path").unwrap_or(entry).as_str();
+            if !path.is_some_and(|path| is_inside(path, tree)) {
+                return refuse_field(service, field, entry, FOREIGN);
+            }
+        }
+    }
 
     for (field, allowed) in [
         ("build", BUILD_FIELDS),

@@ -19,7 +19,7 @@ use isopod_docker_cli::output::{stderr, stdout};
 use isopod_docker_cli::session::Session;
 
 use super::settings::{self, Settings, USUAL_BRANCHES};
-use super::{deploy, preview, previews, read_commit, share, warn_about_missing_objects};
+use super::{deploy, keys, preview, previews, read_commit, share, warn_about_missing_objects};
 use crate::console::warn;
 
 /// The time for Git to move a branch after its hook has accepted the push.
@@ -44,12 +44,13 @@ pub(crate) static INIT: Command = Command {
 
 pub(crate) static RECEIVE: Command = Command {
     names: &["deploy receive"],
-    usage: "NAME",
+    usage: "[OPTIONS] NAME",
     summary: "Deploy the commits of a push, as the hook of a repository",
     examples: &[(
         "deploy receive shop",
         "The line of the hook pre-receive that `deploy init` writes",
     )],
+    flags: &[keys::KEY_FLAGS],
     operands: Operands::Exactly(1),
     run: |session, flags| Box::pin(receive(session, flags)),
     ..Command::DEFAULT
@@ -79,6 +80,7 @@ fn init(flags: &Parsed) -> Result<i32> {
 async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let name = &flags.operands[0];
     check_name(name)?;
+    let _lock = keys::enter_hook(&flags)?;
     let settings = Settings::read(Path::new("."))?;
 
     let is_forced = is_forced()?;

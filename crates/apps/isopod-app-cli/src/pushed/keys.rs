@@ -1,27 +1,36 @@
 //! SSH keys that may only deploy some applications.
 //!
 //! Such a key has a forced command in `authorized_keys`, `deploy shell`. That reads the command
-//! which the client has asked for, and runs it without a shell if it is one of a few.
+//! which the client has asked for, and runs it without a shell if it is one of a few. The process
+//! that judges a request also runs it, so an account with `sudo` hands it to root first.
 
 use std::fs::File;
-use std::io::Write;
-use std::os::unix::process::CommandExt;
+use std::io::{Read, Write};
 use std::path::Path;
 use std::process::Command as Process;
+use std::rc::Rc;
+use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_source::{
     Account, AuthorizedKeys, LimitedKey, PublicKey, Repository, Sources, check_name,
 };
-use isopod_client::api::apps::{AUTHOR_VARIABLE, parent_of};
+use isopod_cli_extension::account;
+use isopod_client::api::apps::parent_of;
 use isopod_command::output::print_json;
 use isopod_compose::{FILE_NAMES, split_command};
-use isopod_docker_cli::args::{self, Flag, Parsed, spell, text};
+use isopod_docker_cli::args::{self, Flag, Parsed, text};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{align, sanitize, stderr, stdout};
+use isopod_docker_cli::session::Session;
 
-/// Set for every process that a limited key starts.
-const LIMITED: &str = "ISOPOD_LIMITED_KEY";
+use crate::{up, variables};
+
+/// Carries a key's name through Git to the hook, within one account. The hook makes it an argument.
+const KEY_VARIABLE: &str = "ISOPOD_LIMITED_KEY";
+
+/// The key for which this process acts. It is set at most once, before the command runs.
+static LIMIT: OnceLock<Limit> = OnceLock::new();
 
 /// The commands of a limited key, each with its flags beside `--project-name`.
 const ALLOWED: [(&str, &[&str]); 10] = [
@@ -40,6 +49,13 @@ const ALLOWED: [(&str, &[&str]); 10] = [
     ("compose scale", &[]),
 ];
 
+pub(super) static KEY_FLAGS: &[Flag] =
+    &[text("key", ' ', "Act for the limited key with this name; isopod adds this for sudo")];
+static SHELL_FLAGS: &[Flag] = &[text(
+    "request",
+    ' ',
+    "Judge this in place of $SSH_ORIGINAL_COMMAND; isopod adds it for sudo",
+)];
 static LIST_FLAGS: &[Flag] = &[text("output", 'o', "Output format: table or json")];
 
 pub(crate) static ALLOW: Command = Command {
@@ -47,7 +63,8 @@ pub(crate) static ALLOW: Command = Command {
     usage: "NAME...",
     summary: "Let the SSH key on standard input deploy these applications, and nothing else",
     details: "Run it on the server, as the account that deploys. The key may push, run `up -`, \
-              `releases`, `rollback`, `env` and `compose ps`, `logs`, `restart` and `scale`, each with -p.",
+              `releases`, `rollback`, `env` and `compose ps`, `logs`, `restart` and `scale`, each with -p. \
+              A key keeps the applications that it has.",
     examples: &[("deploy allow shop <ci.pub", "Let a CI system deploy the shop")],
     operands: Operands::AtLeast(1),
     run: |_, flags| Box::pin(async move { allow(&flags.operands) }),
@@ -77,11 +94,12 @@ pub(crate) static REVOKE: Command = Command {
 
 pub(crate) static SHELL: Command = Command {
     names: &["deploy shell"],
-    usage: "NAME...",
+    usage: "[OPTIONS] NAME...",
     summary: "Run the command of a limited SSH key, as its forced command",
     examples: &[("deploy shell shop", "The command that `deploy allow` writes to authorized_keys")],
+    flags: &[KEY_FLAGS, SHELL_FLAGS],
     operands: Operands::AtLeast(1),
-    run: |_, flags| Box::pin(async move { shell(&flags.operands) }),
+    run: |session, flags| Box::pin(shell(session, flags)),
     ..Command::DEFAULT
 };
 
@@ -92,27 +110,71 @@ struct Row<'a> {
     applications: &'a [String],
 }
 
-/// The request of a limited key.
-#[derive(Debug, PartialEq)]
-enum Request {
-    Push(String),
-    /// The arguments of `isopod`.
-    Run(Vec<String>),
+/// A limited key, and what it may reach.
+pub(crate) struct Limit {
+    /// The name under which its releases are listed.
+    key: String,
+    pub(crate) applications: Vec<String>,
 }
 
-/// Returns whether a limited key has started this process.
+/// The request of a limited key.
+enum Request {
+    Push(String),
+    Run(&'static Command, Parsed),
+}
+
+/// Returns the limited key for which this process acts, if any.
+pub(crate) fn limit() -> Option<&'static Limit> {
+    LIMIT.get()
+}
+
+/// Reports whether this process acts for a limited key.
 pub(crate) fn is_limited() -> bool {
-    std::env::var_os(LIMITED).is_some()
+    limit().is_some()
+}
+
+fn act_for(limit: Limit) -> Result<()> {
+    isopod_client::api::apps::act_for(&limit.key);
+    ensure!(LIMIT.set(limit).is_ok(), "this process acts for another key already");
+    Ok(())
+}
+
+/// Takes the hook of a push to the system's engine, with the limit of the key that pushes. Returns
+/// the lock that a limited key holds.
+pub(super) fn enter_hook(flags: &Parsed) -> Result<Option<File>> {
+    let name = &flags.operands[0];
+    let inherited = std::env::var_os(KEY_VARIABLE).map(|key| key.to_string_lossy().into_owned());
+    let key = flags.given("key").then(|| flags.text("key")).or(inherited);
+
+    let mut words = vec!["deploy".to_owned(), "receive".to_owned()];
+    words.extend(key.iter().map(|key| format!("--key={key}")));
+    words.push(name.clone());
+    account::enter_with(&words)?;
+
+    let Some(key) = key else { return Ok(None) };
+    act_for(Limit { key, applications: vec![name.clone()] })?;
+    lock_account().map(Some)
 }
 
 fn allow(names: &[String]) -> Result<i32> {
     names.iter().try_for_each(|name| check_name(name))?;
-    let input = std::io::read_to_string(std::io::stdin()).context("read standard input")?;
+    let mut bytes = Vec::new();
+    std::io::stdin().read_to_end(&mut bytes).context("read standard input")?;
+    let input = isopod_base::text::decode(&bytes).context("standard input")?.into_owned();
     let key = PublicKey::try_from(input).ok();
     let key = key.context("expected one public key on standard input, as in id_ed25519.pub")?;
-    AuthorizedKeys::edit(&Account::own()?, |keys| keys.set(&key, names))?;
+    let all = AuthorizedKeys::edit(&Account::own()?, |keys| {
+        let present = keys.limited().into_iter().find(|it| it.key == key);
+        let mut all = present.map(|it| it.applications).unwrap_or_default();
+        for name in names {
+            if !all.contains(name) {
+                all.push(name.clone());
+            }
+        }
+        keys.set(&key, &all).map(|()| all)
+    })?;
 
-    writeln!(stdout(), "{} may deploy {}.", key.fingerprint(), names.join(", "))?;
+    writeln!(stdout(), "{} may deploy {}.", key.fingerprint(), all.join(", "))?;
     Ok(0)
 }
 
@@ -160,39 +222,48 @@ fn revoke(name: &str) -> Result<i32> {
     Ok(0)
 }
 
-fn shell(names: &[String]) -> Result<i32> {
-    let asked = std::env::var("SSH_ORIGINAL_COMMAND").unwrap_or_default();
-    let request = judge(&asked, names)?;
-    let changes = match &request {
-        Request::Push(_) => true,
-        Request::Run(words) => words[0] == "up" || words[0] == "env" || words[1] == "scale",
-    };
-    // A project is checked and then loaded again, so its variables must not change in between.
-    let _lock = changes.then(lock_account).transpose()?;
+async fn shell(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    let names = &flags.operands;
+    let original = || std::env::var("SSH_ORIGINAL_COMMAND").unwrap_or_default();
+    let asked = flags.get("request").map_or_else(original, str::to_owned);
+    let key = flags.get("key").map_or_else(|| describe_key(names), str::to_owned);
 
-    let mut command = match request {
+    match judge(&asked, names)? {
         Request::Push(name) => {
-            let mut command = Process::new("git");
-            command.arg("receive-pack").arg(Repository::create(&Account::own()?, &name)?.path);
-            command
+            let mut git = Process::new("git");
+            git.arg("receive-pack").arg(Repository::create(&Account::own()?, &name)?.path);
+            let status = git.env(KEY_VARIABLE, key).status().context("run git")?;
+            Ok(status.code().unwrap_or(1))
         }
-        Request::Run(words) => {
-            let root = Sources::own()?.directory()?;
-            // `scale` would find a compose file above, and start its services without any check.
-            let has_file = |it: &Path| FILE_NAMES.iter().any(|name| it.join(name).is_file());
-            ensure!(
-                words[1] != "scale" || !root.ancestors().any(has_file),
-                "a limited key cannot scale while the account's home directory has a compose file"
-            );
+        Request::Run(command, flags) => {
+            let mut words = vec!["deploy".to_owned(), "shell".to_owned()];
+            words.extend([format!("--key={key}"), format!("--request={asked}")]);
+            words.extend(names.iter().cloned());
+            account::enter_with(&words)?;
 
-            let mut command = Process::new("/proc/self/exe");
-            command.arg0("isopod").args(words).current_dir(root);
-            command
+            act_for(Limit { key, applications: names.clone() })?;
+            run(session, command, flags).await
         }
-    };
-    command.env(LIMITED, "1").env(AUTHOR_VARIABLE, describe_key(names));
-    let status = command.status().context("run the command")?;
-    Ok(status.code().unwrap_or(1))
+    }
+}
+
+/// Runs a command that has been judged, in the directory of the pushed projects.
+async fn run(session: Rc<Session>, command: &Command, flags: Parsed) -> Result<i32> {
+    let is = |other: &Command| command.names == other.names;
+    let root = Sources::own()?.directory()?;
+    // `scale` would find a compose file above, and start its services without any check.
+    let has_file = |it: &Path| FILE_NAMES.iter().any(|name| it.join(name).is_file());
+    ensure!(
+        !is(&up::SCALE) || !root.ancestors().any(has_file),
+        "a limited key cannot scale while the account's home directory has a compose file"
+    );
+    std::env::set_current_dir(&root).with_context(|| format!("enter {}", root.display()))?;
+
+    // A project is checked and then loaded again, so its variables must not change in between.
+    let loads_project =
+        [&up::UP, &up::SCALE, &variables::SET, &variables::UNSET].into_iter().any(is);
+    let _lock = loads_project.then(lock_account).transpose()?;
+    (command.run)(session, flags).await
 }
 
 /// Returns the name under which a key's releases are listed. sshd does not say which key has logged
@@ -240,21 +311,17 @@ fn judge(asked: &str, names: &[String]) -> Result<Request> {
                 .iter()
                 .find(|(name, _)| name.split(' ').eq(rest.iter().take(name.split(' ').count())))
                 .with_context(refusal)?;
-            let mut words = Vec::from_iter(command.split(' ').map(String::from));
+            let arguments = &rest[command.split(' ').count()..];
 
-            let tables = crate::find(command).context("the command is missing")?.flags;
-            let flags =
-                args::parse(tables, &rest[words.len()..], true).ok().with_context(refusal)?;
+            let found = crate::find(command).context("the command is missing")?;
+            let flags = args::parse(found.flags, arguments, true).ok().with_context(refusal)?;
             check_flags(command, &flags, allowed)?;
             let project = flags.get("project-name").context("name the application with -p")?;
             let application = parent_of(project).unwrap_or(project);
             ensure!(names.iter().any(|own| own == application), refusal());
 
-            // They are spelled again, so that the command reads exactly what was checked.
-            words.extend(spell(&flags, tables));
-            words.push("--".to_owned());
-            words.extend(flags.operands);
-            Ok(Request::Run(words))
+            ensure!(found.operands.violation(flags.operands.len()).is_none(), refusal());
+            Ok(Request::Run(found, flags))
         }
         _ => bail!(refusal()),
     }

@@ -7,8 +7,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use isopod_client::api::apps::{self, Operation};
-use isopod_command::output::{sanitize, stderr};
+use isopod_command::output::sanitize;
 use isopod_kube_client::{Client, Key, Patch, Query, Resource, now_micro};
 use isopod_kube_types::Json;
 use isopod_kube_types::coordination::Lease;
@@ -18,6 +17,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::Interrupted;
+use crate::console::{self, stderr};
 use crate::moving;
 
 /// Stands for the command while a server drives a release.
@@ -162,7 +162,7 @@ fn describe_holder(command: &str, author: &str) -> String {
 }
 
 async fn try_to_take(client: &Client, key: &Key, command: &str) -> Result<Attempt> {
-    let author = apps::request(command, Operation::Lock).author;
+    let author = console::requester(command).author;
     let mut lease = Lease::default();
     lease.metadata.name.clone_from(&key.name);
     lease.metadata.namespace.clone_from(&key.namespace);

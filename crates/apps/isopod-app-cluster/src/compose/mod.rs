@@ -22,12 +22,10 @@ pub(super) mod upkeep;
 pub(super) mod variables;
 pub(super) mod volumes;
 
-use std::io::Write;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use isopod_client::api::apps::{Source, StoredVariables};
-use isopod_command::output::{sanitize, stderr};
 use isopod_command::{Flag, Parsed, boolean, list, text};
 use isopod_compose::{FILE_NAMES, LoadOptions, Project, Warning};
 use isopod_compose_executor::{Error, LoadedProject, ProjectFiles, stored_variables};
@@ -39,6 +37,7 @@ use serde_json::{Value, json};
 use super::engine::Engine;
 use super::manifests::Folder;
 use crate::Address;
+pub(super) use crate::console::warn;
 pub(super) use history::History;
 pub(super) use removal::{down, objects};
 pub use request::UpRequest;
@@ -145,10 +144,6 @@ fn announce(LoadedProject { found, source, .. }: LoadedProject) -> Loaded {
         |it: &&Warning| it.message.starts_with("services.") && it.message.contains(".deploy.");
     found.warnings.iter().filter(|it| !is_about_deploy(it)).for_each(warn);
     Loaded { project: found.project, named: found.services, source }
-}
-
-pub(super) fn warn(message: impl std::fmt::Display) {
-    writeln!(stderr(), "warning: {}", sanitize(&message.to_string())).ok();
 }
 
 /// Narrows a project's query to some services, by the names of their objects.

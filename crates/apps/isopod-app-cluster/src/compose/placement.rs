@@ -8,7 +8,6 @@ use std::io::Write;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use isopod_command::output::stdout;
 use isopod_kube_client::{Client, Query};
 use isopod_kube_compose::Application;
 use isopod_kube_operations::objects;
@@ -22,6 +21,7 @@ use isopod_kube_workload::extension::SINGLETON;
 use super::super::lifecycle::{Controller, claim_name, view};
 use super::release::Change;
 use super::{rollout, warn};
+use crate::console::stdout;
 
 /// The annotation by which the scheduler tells a provisioner where to create a claim's volume.
 pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";

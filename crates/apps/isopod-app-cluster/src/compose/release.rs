@@ -21,11 +21,8 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use anyhow::Result;
-use isopod_app_service::{
-    self as service, Deployment, Proposal, Requester, RollbackRequest, StandIn,
-};
-use isopod_client::api::apps::{self, Operation, Source, VariableUpdate};
-use isopod_command::output::stdout;
+use isopod_app_service::{self as service, Deployment, Proposal, RollbackRequest, StandIn};
+use isopod_client::api::apps::{self, Source, VariableUpdate};
 use isopod_compose::Project;
 use isopod_kube_client::{Client, Query};
 use isopod_kube_compose::Application;
@@ -33,6 +30,7 @@ use isopod_kube_compose::Application;
 use super::history::{History, Services};
 use super::rollout::Options;
 use super::{Interrupted, lock, variables};
+use crate::console::{self, stdout};
 use crate::engine::Engine;
 use crate::server::Connection;
 pub(super) use domains::check as check_domains;
@@ -66,6 +64,8 @@ pub(crate) struct Change {
 pub struct Rollback<'a> {
     /// The release to return to. The default is the last good one.
     pub number: Option<u64>,
+    /// See [`service::check_base`].
+    pub base: Option<u64>,
     /// The services that return, or none for all.
     pub services: &'a [String],
     /// Whether the plan is only printed.
@@ -107,6 +107,14 @@ impl Change {
 }
 
 impl Request<'_> {
+    fn base(&self) -> Option<u64> {
+        match self {
+            Self::Rollback(rollback) => rollback.base,
+            Self::Data(rollback) => rollback.base,
+            Self::Up(_) | Self::Variables(_) => None,
+        }
+    }
+
     fn command(&self) -> &'static str {
         match self {
             Self::Up(_) => "up",
@@ -153,28 +161,9 @@ pub(crate) async fn submit(
         return Ok(());
     };
     ticket::follow(client, &id).await?;
-    if !matches!(request, Request::Up(_)) {
-        store_pending_variables(client, project, query, &id).await?;
-    }
-
     // Another command may have got the lock before the server, and finished the release.
     let releases = History::read(client, query).await?.application.releases;
     service::recorded_result(&releases, &id).map_err(anyhow::Error::msg)
-}
-
-/// Stores the variables of a release that has ended, if its driver has not. During an upgrade that
-/// may be a server of 0.2.0, which knows nothing of them.
-async fn store_pending_variables(
-    client: &Client,
-    project: &str,
-    query: &Query,
-    request_id: &str,
-) -> Result<()> {
-    let pending = variables::Store::new(client, project, &query.namespace).read().await?.pending;
-    if pending.is_some_and(|it| it.request_id == request_id) {
-        Box::pin(lock::hold(client, project, query, "env", recover(client, query))).await?;
-    }
-    Ok(())
 }
 
 /// Makes a release in this process, for a server that keeps other commands away by itself.
@@ -202,7 +191,8 @@ pub(crate) async fn cancel(client: &Client, project: &str, query: &Query) -> Res
 }
 
 /// Returns the history with a new transaction that is not saved yet, and the ID of its request.
-/// Returns `None` for a dry run, and for a change of variables that needs no release.
+/// Returns `None` for a dry run, for a change of variables that needs no release, and for a request
+/// whose release has succeeded already.
 async fn begin(
     client: &Client,
     query: &Query,
@@ -211,6 +201,14 @@ async fn begin(
 ) -> Result<Option<(History, String)>> {
     let mut history = recover(client, query).await?;
     let mut application = history.application.clone();
+    let requester = console::requester(request.command());
+    // An earlier worker may have begun this request.
+    if application.releases.iter().any(|release| release.request_id == requester.id) {
+        let result = service::recorded_result(&application.releases, &requester.id);
+        return result.map(|()| None).map_err(anyhow::Error::msg);
+    }
+    service::check_base(&application, request.base())?;
+
     let mut site = ClusterSite::new(client, &mut history, options);
     let findings = service::assess(&mut site, &mut application).await?;
     site.history.application.clone_from(&application);
@@ -233,7 +231,6 @@ async fn begin(
     };
     let Some(proposal) = proposal else { return Ok(None) };
 
-    let requester = requester(request.command());
     let id = requester.id.clone();
     service::begin(&mut site, &mut application, &findings, proposal, requester).await?;
     history.application = application;
@@ -257,11 +254,6 @@ async fn propose_up(
         proposal.deployments.push(Deployment { project, source: Some(source), services });
     }
     Ok(proposal)
-}
-
-fn requester(command: &str) -> Requester {
-    let apps::Request { id, author, .. } = apps::request(command, Operation::Lock);
-    Requester { id, author }
 }
 
 /// Converts the project that the client has sent for a release without a source.

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use isopod_command::Parsed;
-use isopod_command::output::stdout;
 use isopod_compose::{Node, Project};
 use isopod_kube_client::{Client, Object, Query, Resource};
 use isopod_kube_compose::{ANONYMOUS_VOLUME, VOLUME_NAME};
@@ -18,6 +17,7 @@ use super::history::History;
 use super::{Loaded, load, lock, of_services, warn};
 use crate::Address;
 use crate::commands::{delete, delete_quietly};
+use crate::console::stdout;
 
 /// The kinds of a service's objects, in the order of deletion.
 pub(super) const RESOURCES: [Resource; 9] = [

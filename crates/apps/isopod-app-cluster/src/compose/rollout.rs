@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_service::Guidance;
-use isopod_command::output::{align, sanitize, stdout};
+use isopod_command::output::{align, sanitize};
 use isopod_compose::{Condition, Dependency};
 use isopod_kube_client::{Client, Key, Object, Patch, Query, Resource};
 use isopod_kube_compose::{Application, Component, PROJECT_LABEL};
@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 use self::watch::Watch;
 use super::{removal, resource_of, warn};
 use crate::causes::{self, Kubectl};
+use crate::console::stdout;
 use crate::lifecycle::{self, Controller, view};
 use crate::manifests::label;
 use crate::{Address, MANAGER, jobs, logs, readiness};

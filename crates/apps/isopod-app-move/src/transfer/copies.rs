@@ -175,17 +175,17 @@ pub fn backup_command() -> Command {
     command.arg0("isopod").arg("backup").stdin(Stdio::null());
 
     // Most repositories need no variables, and the command fails by itself for one that does.
-    let text = std::fs::read_to_string(BACKUP_ENVIRONMENT).unwrap_or_else(|error| {
-        if error.kind() != std::io::ErrorKind::NotFound {
+    let read = || anyhow::Ok(isopod_environment_file::parse(&std::fs::read(BACKUP_ENVIRONMENT)?)?);
+    let entries = read().unwrap_or_else(|error| {
+        if Path::new(BACKUP_ENVIRONMENT).exists() {
             tracing::warn!("cannot read {BACKUP_ENVIRONMENT}: {error}");
         }
-        String::new()
+        Vec::new()
     });
-    let lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
-    for (name, value) in lines.filter_map(|line| line.split_once('=')) {
-        let value = value.trim();
-        let unquote = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
-        command.env(name.trim(), unquote('"').or_else(|| unquote('\'')).unwrap_or(value));
+    for entry in entries {
+        if let isopod_environment_file::Content::Assignment { name, value } = entry.content {
+            command.env(name, value);
+        }
     }
     command
 }

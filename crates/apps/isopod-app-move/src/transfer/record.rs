@@ -36,6 +36,7 @@ pub struct Transfer {
     /// The directories of projects.
     #[serde(default)]
     pub paths: Vec<ProjectPaths>,
+    /// The phase that it has reached.
     #[serde(flatten)]
     pub progress: Progress,
     /// The Secret's `resourceVersion`.

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 
+use isopod_app::verdict::{Health, Instance, Observation, State};
 use isopod_app::{Application, Baseline, OnFailure, Release};
 use isopod_transaction::baseline;
-use isopod_transaction::verdict::{Health, Instance, Observation, State};
 
 use super::{baseline_of, guidance, open_transaction};
 use crate::site::{Event, Guidance, Probe, Runtime};

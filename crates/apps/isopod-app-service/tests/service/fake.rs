@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use isopod_app::verdict::{Check, Instance, Observation, State};
 use isopod_app::{
     Action, Application, PendingVariables, Plan, Release, ServiceSummary, Source, StoredVariables,
     VariableChanges, Variables,
@@ -14,7 +15,6 @@ use isopod_app_service::{
 use isopod_compose::Project;
 use isopod_transaction::baseline::RuntimeLimits;
 use isopod_transaction::plan::EarlierJournal;
-use isopod_transaction::verdict::{Check, Instance, Observation, State};
 
 /// The time after which a `slow` program is healthy, and a `glacial` one.
 const SLOW_START: Duration = Duration::from_secs(40);
@@ -214,6 +214,8 @@ impl Store for Fake {
     type Error = Fault;
     type Model = Model;
     type Work = BTreeSet<String>;
+
+    const VARIABLES_BYTES_MAX: usize = 200 << 10;
 
     async fn save(&mut self, application: &Application) -> Result<(), Fault> {
         // The record goes through its stored form, as on a real site.

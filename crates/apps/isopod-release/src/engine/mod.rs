@@ -30,7 +30,7 @@ pub(crate) struct Engine<'a> {
     /// The application's name.
     pub(crate) name: &'a str,
     pub(crate) data_root: &'a Path,
-    pub(crate) peer: &'a Peer,
+    pub(crate) peer: &'a Peer<'a>,
 }
 
 impl<'a> Engine<'a> {

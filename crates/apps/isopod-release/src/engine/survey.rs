@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use isopod_app::Release;
+use isopod_app::verdict::{Check, Observation, State};
 use isopod_app_service::is_data_path;
 use isopod_base::times::Timestamp;
 use isopod_client::api::optional;
@@ -11,7 +12,6 @@ use isopod_compose::labels;
 use isopod_compose_executor::{Labeled, containers, is_standby, jobs, last_check};
 use isopod_docker_types::{ContainerSummary, MountPoint};
 use isopod_engine_diagnosis::instance_of;
-use isopod_transaction::verdict::{Check, Observation, State};
 
 use super::Engine;
 use crate::error::Result;

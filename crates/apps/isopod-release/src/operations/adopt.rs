@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use isopod_app::verdict::healths;
 use isopod_app::{Application, Author, Inventory, Origin, Outcome, Release};
 use isopod_app_service::{self as service, Deployment, Runtime};
 use isopod_compose_executor::{Model, read_recorded};
 use isopod_transaction::baseline::Findings;
 use isopod_transaction::history;
-use isopod_transaction::verdict::healths;
 
 use super::Worker;
 use crate::engine::{Survey, describes, summarize};

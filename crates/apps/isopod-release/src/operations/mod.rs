@@ -2,6 +2,7 @@
 
 mod adopt;
 mod data;
+mod lifecycle;
 mod plan;
 mod transact;
 
@@ -10,16 +11,19 @@ use std::fs::File;
 use std::time::Duration;
 
 use isopod_app::{
-    Application, Author, Bind, Message, Operation, Options, Origin, Place, Request, Submission,
-    VariableUpdate,
+    Author, Message, Operation, Options, Origin, Place, Request, Submission, VariableUpdate,
 };
-use isopod_app_service::{self as service, Deployment, Requester, RollbackRequest, StandIn};
+use isopod_app_service::{
+    self as service, DataTarget, Deployment, Requester, RollbackRequest, StandIn,
+};
+use isopod_client::Client;
 use isopod_compose_executor::{Model, remove_copies};
 use isopod_transaction::history;
 
 pub(crate) use self::adopt::add_missing_variables;
 pub(crate) use self::plan::goal_of;
 use self::plan::{Situation, defined_by};
+use crate::action::{Action, Directories, Rollback};
 use crate::client::Peer;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
@@ -32,49 +36,66 @@ pub(crate) struct Worker<'a> {
     pub(crate) engine: Engine<'a>,
     pub(crate) store: Store,
     pub(crate) locks: LockFiles,
-    pub(crate) peer: &'a Peer,
+    pub(crate) peer: &'a Peer<'a>,
 }
 
-impl Worker<'_> {
-    pub(crate) async fn serve(&self, request: Request) -> Result<()> {
-        let Request { id, author, operation } = request;
-        let requester = Requester { id, author: author.clone() };
-        match operation {
-            Operation::Check(submission) => self.check(&submission).await.map(drop),
-            Operation::Release(submission) => {
-                let _lock = self.lock_in_place(&author).await?;
-                self.release(requester, *submission).await?;
+impl<'a> Worker<'a> {
+    pub(crate) fn new(
+        client: &'a Client,
+        directories: Directories<'a>,
+        name: &'a str,
+        peer: &'a Peer<'a>,
+    ) -> Result<Self> {
+        Ok(Self {
+            store: directories.store(name)?,
+            engine: Engine { client, name, data_root: directories.data_root, peer },
+            locks: LockFiles::new(directories.run_directory, name),
+            peer,
+        })
+    }
+
+    /// Makes a change for the site's server.
+    pub(crate) async fn perform(&self, requester: Requester, action: Action) -> Result<()> {
+        let author = requester.author.clone();
+        let _lock = match &action {
+            Action::Check(submission) => return self.check(submission).await.map(drop),
+            Action::Cancel => return self.cancel(&author).await,
+            Action::Lifecycle(change) => return self.change_state(&author, change).await,
+            _ => self.lock_in_place(&author).await?,
+        };
+
+        // An earlier worker may have begun this request, and taking the lock has finished it.
+        let releases = self.store.load()?.releases;
+        if releases.iter().any(|release| release.request_id == requester.id) {
+            return service::recorded_result(&releases, &requester.id).map_err(Error::Failed);
+        }
+
+        match action {
+            Action::Release(submission) => {
+                self.release(requester, submission).await?;
                 self.remind_of_backups(&author);
                 Ok(())
             }
-            Operation::Rollback { to, options, variables, is_dry_run } => {
-                let _lock = self.lock_in_place(&author).await?;
-                let hints = Model { variables, ..Model::default() };
-                self.roll_back(requester, to, options, &hints, is_dry_run).await
+            Action::Rollback(rollback) => self.roll_back(requester, rollback).await,
+            Action::ChangeVariables(update) => self.change_variables(requester, &update).await,
+            Action::Scale(options) => self.scale(requester, options).await,
+            Action::Check(_) | Action::Cancel | Action::Lifecycle(_) => {
+                unreachable!("they have returned")
             }
-            Operation::ChangeVariables(update) => {
-                let _lock = self.lock_in_place(&author).await?;
-                self.change_variables(requester, &update).await
-            }
-            Operation::Scale(options) => {
-                let _lock = self.lock_in_place(&author).await?;
-                self.scale(requester, options).await
-            }
-            Operation::NoteStop(services) => self.note_stop(&services).await,
+        }
+    }
+
+    /// Answers a request of the engine's protocol.
+    pub(crate) async fn serve(&self, Request { author, operation }: Request) -> Result<()> {
+        match operation {
             Operation::ReadSources => self.send_sources(),
-            Operation::ReadOutput(number) => self.send_output(number),
             Operation::Review { request_id, elapsed } => {
                 self.review(&author, &request_id, elapsed).await
             }
-            Operation::Cancel => self.cancel(&author).await,
             Operation::Lock => self.lock_for_client(&author).await,
             Operation::Record(submission) => {
                 let _lock = self.lock(&author).await?;
                 self.record(&author, submission.map(|it| *it)).await
-            }
-            Operation::Down { has_deleted_volumes } => {
-                let _lock = self.lock(&author).await?;
-                self.down(has_deleted_volumes).await
             }
             Operation::SetPlace(place) => self.store.set_place(place),
             Operation::Recover => {
@@ -110,19 +131,21 @@ impl Worker<'_> {
         let before = self.store.load()?.place;
         let lock = self.lock(author).await?;
 
-        let Application { name, place, .. } = self.store.load()?;
+        let place = self.store.load()?.place;
         if place != before && place != Place::Engine {
-            return Err(Error::Failed(format!(
-                "{name} has just been moved: run the command again"
-            )));
+            return Err(self.just_moved());
         }
         Ok(lock)
+    }
+
+    fn just_moved(&self) -> Error {
+        Error::Failed(format!("{} has just been moved: run the command again", self.engine.name))
     }
 
     /// Holds the lock until the client leaves.
     async fn lock_for_client(&self, author: &Author) -> Result<()> {
         let _lock = self.lock(author).await?;
-        // `down` must work with a damaged record, and on a full disk.
+        // A backup or a restore must work with a damaged record, and on a full disk.
         if let Err(error) = self.assess_for_client().await {
             tracing::warn!(error = error.summary(), "cannot update the record");
         }
@@ -156,18 +179,22 @@ impl Worker<'_> {
         self.transact(application, &findings, proposal, requester).await
     }
 
-    async fn roll_back(
-        &self,
-        requester: Requester,
-        to: Option<u64>,
-        options: Options,
-        hints: &Model,
-        is_dry_run: bool,
-    ) -> Result<()> {
+    async fn roll_back(&self, requester: Requester, rollback: Rollback) -> Result<()> {
+        let Rollback { mut to, base, has_data, mut options, variables, is_dry_run } = rollback;
+        let before = self.store.load()?;
+        service::check_base(&before, base)?;
+        if has_data {
+            let DataTarget { backup_id, release } = service::data_target(&before, to)?;
+            to = Some(release);
+            options.restore_from = Some(backup_id);
+        }
+        // A rollback may be the cure for a release that has filled the disk.
+        self.engine.client.apps().make_room().await?;
+
+        let hints = &Model { variables, ..Model::default() };
         let (application, survey, findings) = self.assess(&requester.author, hints).await?;
         let situation = Situation { application: &application, survey: &survey };
-        let restores_data = options.restore_from.is_some();
-        let request = RollbackRequest { to, services: &options.services, restores_data };
+        let request = RollbackRequest { to, services: &options.services, restores_data: has_data };
         let plan = service::plan_rollback(&EngineSite::new(self), &application, request).await?;
         let goal = self.rollback_goal(&situation, &plan, options, hints).await?;
         if is_dry_run {
@@ -179,7 +206,16 @@ impl Worker<'_> {
         let origin = Origin::Rollback(plan.target.number);
         let mut proposal = self.propose(&situation, goal, &replicas, origin).await?;
         plan.complete(&mut proposal);
-        self.transact(application, &findings, proposal, requester).await
+        self.transact(application, &findings, proposal, requester).await?;
+
+        // After a failed `up`, the services were those of the target already.
+        let after = self.store.load()?;
+        let same = before.current.and_then(|number| service::kept_equivalent(&after, number));
+        let has_changed = same.is_none() || same != after.current;
+        if has_changed && !has_data {
+            self.peer.warn(service::DATA_STAYS);
+        }
+        Ok(())
     }
 
     async fn scale(&self, requester: Requester, options: Options) -> Result<()> {
@@ -222,13 +258,6 @@ impl Worker<'_> {
         Ok(())
     }
 
-    fn send_output(&self, number: u64) -> Result<()> {
-        let outputs = self.store.outputs()?;
-        let text = self.store.load()?.release(number).and_then(|release| outputs.of(release));
-        self.peer.send(&Message::Output(text.ok_or(service::Error::NoOutput(number))?.to_owned()));
-        Ok(())
-    }
-
     async fn review(&self, author: &Author, request_id: &str, elapsed: Duration) -> Result<()> {
         let site = EngineSite::new(self);
         // A first pass runs without the lock, so that a healthy release blocks no command. Only if
@@ -247,18 +276,6 @@ impl Worker<'_> {
             self.store.save(&application)?;
         }
         Ok(())
-    }
-
-    /// Remembers the present runs of services that the client has just stopped.
-    async fn note_stop(&self, services: &BTreeSet<String>) -> Result<()> {
-        let earlier = self.store.stops();
-        let mut stops = BTreeSet::new();
-        for (service, instances) in self.engine.observe(&earlier).await? {
-            // Earlier stops are kept only for runs that still exist.
-            let runs = instances.into_iter().map(|instance| instance.run);
-            stops.extend(runs.filter(|run| services.contains(&service) || earlier.contains(run)));
-        }
-        self.store.save_stops(&stops)
     }
 
     async fn cancel(&self, author: &Author) -> Result<()> {
@@ -290,26 +307,6 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Records that the application is down, unless containers are left.
-    async fn down(&self, has_deleted_volumes: bool) -> Result<()> {
-        let Some(mut application) = self.store.find()? else { return Ok(()) };
-        if !self.engine.survey().await?.is_empty() {
-            return Ok(());
-        }
-
-        let unused = history::expire_all(&mut application);
-        let has_data = application.inventory.binds.iter().any(may_hold_data);
-        // The record is needed for as long as it locates data, or an application that has moved.
-        let is_gone = has_deleted_volumes && !has_data && application.place == Place::Engine;
-        if is_gone {
-            self.store.forget()?;
-        } else {
-            self.store.save(&application)?;
-        }
-        self.remove_copies(unused).await;
-        Ok(())
-    }
-
     /// Deletes volumes with copies of project files. A leftover costs only space, so a failure is
     /// only a warning.
     pub(crate) async fn remove_copies(&self, names: BTreeSet<String>) {
@@ -317,12 +314,6 @@ impl Worker<'_> {
             self.peer.warn(format!("cannot remove old files: {}", isopod_base::chain(&error)));
         }
     }
-}
-
-/// Reports whether a bind mount may have data, whose location only the record knows. A path that
-/// cannot be examined, as by a rootless engine, counts as having data.
-fn may_hold_data(bind: &Bind) -> bool {
-    bind.is_writable && !matches!(bind.source.try_exists(), Ok(false))
 }
 
 fn model_of(submission: &Submission) -> Result<Model> {

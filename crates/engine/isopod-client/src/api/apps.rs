@@ -1,6 +1,7 @@
 //! Calls on the applications that an engine owns.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 use http::Method;
 pub use isopod_app::*;
@@ -11,10 +12,6 @@ use crate::{ApiError, Client, ClientError, Payload, Result, query, segment};
 
 const PATH: &str = "/isopod/apps";
 const VARIABLES_PATH: &str = "/isopod/variables";
-/// The protocol of an engine that lacks the route which reports it.
-const FIRST_PROTOCOL: u32 = 1;
-/// The first protocol in which the engine stores sources.
-const SOURCES_PROTOCOL: u32 = 2;
 /// The command that is recorded as the author of `ReadSources` and `SetPlace`.
 const MOVE_COMMAND: &str = "move";
 
@@ -25,7 +22,7 @@ pub struct Apps<'a>(pub(super) &'a Client);
 /// An engine's knowledge of one application.
 #[derive(Clone, Debug)]
 pub enum Lookup {
-    /// The engine keeps no records: it is dockerd, an earlier isopod, or a limited socket.
+    /// The engine keeps no records: it is dockerd, or a limited socket.
     Unsupported,
     /// It has no record of that name.
     Unknown,
@@ -55,22 +52,6 @@ pub struct Lock {
 }
 
 impl Apps<'_> {
-    /// Reports whether the engine stores sources, and releases changes of variables by itself.
-    /// Its protocol may still be older than [`PROTOCOL`].
-    pub async fn is_current(self) -> Result<bool> {
-        Ok(self.protocol().await? >= SOURCES_PROTOCOL)
-    }
-
-    /// Returns the engine's version of the [`PROTOCOL`].
-    pub async fn protocol(self) -> Result<u32> {
-        match self.0.get::<ServiceInfo>("/isopod/service").await {
-            Err(error) if is_unsupported(&error) || error.status() == Some(405) => {
-                Ok(FIRST_PROTOCOL)
-            }
-            info => Ok(info?.protocol),
-        }
-    }
-
     /// Returns all records. An engine that keeps no records has none.
     pub async fn list(self) -> Result<Vec<Application>> {
         match self.0.get(PATH).await {
@@ -150,12 +131,8 @@ impl Apps<'_> {
         }
     }
 
-    /// Returns the sources of an application's kept releases, by ID. An earlier isopod has none.
+    /// Returns the sources of an application's kept releases, by ID.
     pub async fn sources(self, name: &str) -> Result<BTreeMap<String, Source>> {
-        if !self.is_current().await? {
-            return Ok(BTreeMap::new());
-        }
-
         let failed = |message: String| ApiError { status: 500, message }.into();
         let mut answer = self.start(name, &request(MOVE_COMMAND, Operation::ReadSources)).await?;
         loop {
@@ -184,7 +161,9 @@ impl Apps<'_> {
     /// without the client.
     pub async fn start(self, name: &str, request: &Request) -> Result<Documents<Message>> {
         let path = format!("{PATH}/{}", segment(name));
-        let response = self.0.stream(Method::POST, &path, &[], Payload::json(request)?).await?;
+        let headers = [(PROTOCOL_HEADER, PROTOCOL.to_owned())];
+        let response =
+            self.0.stream(Method::POST, &path, &headers, Payload::json(request)?).await?;
         Ok(Documents::new(response.into_body()))
     }
 
@@ -210,6 +189,11 @@ impl Apps<'_> {
         }
     }
 
+    /// Has the engine free a part of its reserve, if its disk is full.
+    pub async fn make_room(self) -> Result<()> {
+        self.0.call(Method::POST, "/isopod/room", Payload::Empty).await
+    }
+
     /// Records where an application runs. Returns `false` if the engine keeps no records.
     pub async fn set_place(self, name: &str, place: Place) -> Result<bool> {
         self.run(name, &request(MOVE_COMMAND, Operation::SetPlace(place))).await
@@ -232,25 +216,35 @@ impl Apps<'_> {
     }
 }
 
-/// The variable with which a limited key's shell names the author of its commands.
-pub const AUTHOR_VARIABLE: &str = "ISOPOD_AUTHOR";
+/// The limited key for which this process acts.
+static KEY: OnceLock<String> = OnceLock::new();
+
+/// Names a limited key as the author of this process's requests. Only the first call counts.
+pub fn act_for(key: &str) {
+    KEY.get_or_init(|| key.to_owned());
+}
 
 /// Returns a request of this machine's user. `command` is the one that the user typed.
 #[must_use]
 pub fn request(command: &str, operation: Operation) -> Request {
+    Request { author: author(command), operation }
+}
+
+/// Returns this machine's user as the author of a command.
+#[must_use]
+pub fn author(command: &str) -> Author {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let user = ["SUDO_USER", "USER", "LOGNAME"].into_iter().find_map(variable);
     let user = user.unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw()));
     let system = rustix::system::uname();
     let account = format!("{user}@{}", system.nodename().to_string_lossy());
     // The name ends in the machine's either way, which tells others where a release was built.
-    let name = match variable(AUTHOR_VARIABLE) {
+    let name = match KEY.get() {
         Some(author) => format!("{author} as {account}"),
         None => account,
     };
 
-    let author = Author { name, command: command.to_owned(), time: String::new() };
-    Request { id: isopod_base::id::full(), author, operation }
+    Author { name, command: command.to_owned(), time: String::new() }
 }
 
 /// Reports whether a route is unavailable: a limited socket answers 403, and an engine that lacks

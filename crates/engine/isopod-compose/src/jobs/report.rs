@@ -3,11 +3,12 @@
 
 use isopod_base::times::Timestamp;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::Schedule;
 
 /// A scheduled service with its runs.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JobHistory {
     /// Its present state.
     pub job: Job,
@@ -16,7 +17,7 @@ pub struct JobHistory {
 }
 
 /// A scheduled service.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Job {
     /// The project's name.
     pub project: String,
@@ -37,7 +38,7 @@ pub struct Job {
 }
 
 /// One run, or one that did not happen. Times are RFC 3339.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Run {
     /// The service's name.
     pub service: String,
@@ -58,7 +59,7 @@ pub struct Run {
 }
 
 /// The cause of a run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Trigger {
     /// Its time has come.
@@ -68,8 +69,9 @@ pub enum Trigger {
 }
 
 /// The result of a run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
+#[schema(as = RunOutcome)]
 pub enum Outcome {
     /// It has not ended.
     Running,

@@ -141,6 +141,12 @@ impl Engine {
         self.images.was_pulled(reference, id)
     }
 
+    /// Frees a part of the disk's reserve if the disk is full, for a process that must write beside
+    /// the engine.
+    pub async fn make_room(&self) {
+        self.reserve.make_room().await;
+    }
+
     /// Removes images without a name, or with `dangling=false` all that no container uses,
     /// and frees their layers. The only copy of an image that a cluster needs stays.
     pub async fn prune_images(&self, filters: &Filters) -> Result<ImagesPruned> {

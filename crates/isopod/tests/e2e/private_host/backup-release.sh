@@ -71,7 +71,7 @@ flock 9
 isopod rollback --data --yes shop 9>&- &
 await grep -q '"attempts":1' /var/lib/isopod/apps/shop/record.json
 await pgrep -f '^isopod backup for-release restore'
-kill -KILL $! "$(pgrep -f '^isopod release-worker')"
+kill -KILL $! "$(pgrep -f '^isopod site-worker')"
 exec 9>&-
 await is '3* 2 1 ' history
 is '1 1 a a a' state

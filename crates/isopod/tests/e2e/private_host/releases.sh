@@ -32,7 +32,7 @@ runs() { is "$1" site && await is "$1" isopod exec shop-worker-1 cat /tmp/versio
 history() { isopod releases -p shop | awk 'NR > 1 { printf "%s%s ", $1, $2 == "*" ? $2 $3 : $2 }'; }
 up() { VERSION=$1 KEY=key$1 isopod up --wait "${@:2}"; }
 migrations() { isopod exec shop-worker-1 cat /db/runs | wc -l; }
-worker_pid() { pgrep -f '^isopod release-worker' | head -n 1; }
+worker_pid() { pgrep -f '^isopod site-worker' | head -n 1; }
 # Begins a release whose migration waits for the file /db/go.
 begin() {
     isopod exec shop-worker-1 rm -f /db/go /db/begun

@@ -43,3 +43,14 @@ test ! -e /var/lib/me/.local/share/isopod
 
 # Streams keep their half-close over the shared login.
 is 5 remote exec -i shop-s1-1 wc -c <<<four
+
+# A command keeps its variables under a sudo that ignores -E, as sudo-rs does.
+mv /usr/bin/sudo /usr/bin/sudo.ws
+cat >/usr/bin/sudo <<'SCRIPT'
+#!/bin/bash
+for word; do shift; [ "$word" = -E ] || set -- "$@" "$word"; done
+exec sudo.ws "$@"
+SCRIPT
+chmod 755 /usr/bin/sudo
+echo 'services: {a: {image: "demo:${TAG:?}"}}' >/var/lib/me/compose.yaml
+is demo:kept /run/bin/ssh 'cd && SSH_CONNECTION=a TAG=kept isopod compose config --images'

@@ -40,7 +40,7 @@ DEFECTS = {
 VICTIMS = {
     "client": ("laptop", "^isopod (up|rollback) "),
     "connection": ("laptop", "^ssh "),
-    "worker": ("server", "^isopod (release-worker|kube-project resume) "),
+    "worker": ("server", "^isopod (site-worker|release-worker|kube-project resume) "),
     "engine": ("server", "^[^ ]*isopod engine( |$)"),
     "server": ("server", "^isopod server$"),
 }

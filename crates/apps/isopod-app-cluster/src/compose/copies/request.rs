@@ -10,7 +10,7 @@ use isopod_app_move::mover::Progress;
 use isopod_app_move::transfer::plan::HOSTNAME_LABEL;
 use isopod_app_move::{Kind, Phase};
 use isopod_client::api::apps::DataPaths;
-use isopod_command::output::{sanitize, stdout};
+use isopod_command::output::sanitize;
 use isopod_compose::Project;
 use isopod_compose_executor::data::has_data;
 use isopod_kube_client::{Client, Query};
@@ -28,6 +28,7 @@ use super::record::{Migration, Source, Volume};
 use super::{check_cluster, claims, is_replicated};
 use crate::compose::volumes::Deployed;
 use crate::compose::{namespace_object, rollout, warn};
+use crate::console::stdout;
 use crate::lifecycle::{Controller, host_path, view};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -8,7 +8,6 @@ use anyhow::{Context, Result, anyhow};
 use isopod_app_service::data::{self, NOT_BEGUN};
 use isopod_app_service::{self as service, Deployment, Proposal, RollbackRequest, StepResult};
 use isopod_client::api::apps::{self, Application, Origin, ReleaseBackup};
-use isopod_command::output::{stderr, stdout};
 use isopod_kube_client::{Client, Query};
 use isopod_transaction::history::rollback_target;
 
@@ -20,6 +19,7 @@ use super::site::{self, ClusterSite};
 use super::task::{Step, Task};
 use super::{Change, Request, Rollback};
 use crate::Deployed;
+use crate::console::{self, stderr, stdout};
 
 /// The request of `rollback --data`.
 #[derive(Clone, Copy)]
@@ -27,6 +27,7 @@ pub(crate) struct DataRollback<'a> {
     /// The release that ran when the backup was taken.
     number: u64,
     backup_id: &'a str,
+    pub(super) base: Option<u64>,
 }
 
 impl Deployed {
@@ -47,9 +48,10 @@ impl Deployed {
         &self,
         number: u64,
         backup_id: &str,
+        base: Option<u64>,
         timeout: Option<Duration>,
     ) -> Result<()> {
-        let request = Request::Data(DataRollback { number, backup_id });
+        let request = Request::Data(DataRollback { number, backup_id, base });
         let options = Options::new(&self.address, timeout);
         super::submit(&self.connection.client, &self.name, &self.query, &request, &options).await?;
 
@@ -75,12 +77,13 @@ pub(super) async fn propose(
     client: &Client,
     site: &ClusterSite<'_>,
     options: &Options,
-    DataRollback { number, backup_id }: DataRollback<'_>,
+    DataRollback { number, backup_id, base: _ }: DataRollback<'_>,
 ) -> Result<Proposal<Services, Task>> {
     let request = RollbackRequest { to: Some(number), services: &[], restores_data: true };
     let plan = service::plan_rollback(site, &site.history.application, request).await?;
     let rollback = Rollback {
         number: Some(number),
+        base: None,
         services: &[],
         is_dry_run: false,
         has_restored_data: true,
@@ -161,7 +164,7 @@ pub(in crate::compose) async fn adopt(
         proposal.deployments.push(Deployment { project, source: Some(source), services });
     }
 
-    service::begin(&mut site, &mut application, &findings, proposal, super::requester("restore"))
+    service::begin(&mut site, &mut application, &findings, proposal, console::requester("restore"))
         .await?;
     if let Some(open) = &mut application.transaction {
         open.fallback = None;

@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use futures_util::{StreamExt, stream};
 use isopod_app_service::data::{Failure, UNCHANGED_CODE};
-use isopod_command::output::stderr;
 use isopod_kube_client::{Client, Query};
 use isopod_kube_operations::objects;
 use isopod_kube_operations::status::{Members, Role};
@@ -24,6 +23,7 @@ use super::super::history::History;
 use super::server::lines;
 use super::ticket::{self, Line, Ticket};
 use crate::Address;
+use crate::console::stderr;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const PICKUP_TIMEOUT: Duration = Duration::from_secs(20);

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use futures_util::future::join_all;
+use isopod_app::verdict::{Check, Instance, Observation, State};
 use isopod_app_service::{Probe, is_data_path};
 use isopod_base::times::Timestamp;
 use isopod_diagnosis::is_site_failure;
@@ -17,7 +18,6 @@ use isopod_kube_types::{ConditionType, Json, Meta};
 use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
 use isopod_proxy::Fault;
 use isopod_proxy::settings::RouteOptions;
-use isopod_transaction::verdict::{Check, Instance, Observation, State};
 use serde_json::Value;
 
 use super::super::history::History;

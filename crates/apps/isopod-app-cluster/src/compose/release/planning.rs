@@ -6,7 +6,6 @@ use std::io::Write;
 use anyhow::{Context, Result, bail};
 use isopod_app_service::{Proposal, Revision, RollbackPlan};
 use isopod_client::api::apps::{Action, Application, Origin, Plan, Release};
-use isopod_command::output::stdout;
 use isopod_kube_client::{Client, Object};
 use isopod_kube_compose::Component;
 use isopod_kube_workload::{WORKLOAD_LABEL, object_name};
@@ -21,6 +20,7 @@ use super::super::warn;
 use super::revise::convert_revisions;
 use super::task::{self, Step, Task};
 use super::{Change, Rollback, domains};
+use crate::console::stdout;
 use crate::lifecycle::{Controller, view};
 use crate::manifests::label;
 
@@ -218,8 +218,6 @@ impl<'a> Planner<'a> {
         let mut options = self.options.clone();
         if self.history.fallback().is_some() {
             options.keeps_failed_pods = false;
-            // A server with an earlier isopod takes its patience from here.
-            options.restarts_max = 2;
         }
         Task {
             removed_first: Vec::new(),

@@ -6,6 +6,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
+use isopod_app::verdict::{Instance, Observation};
 use isopod_app_service::{
     self as service, Conclusion, Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult,
     Store,
@@ -14,14 +15,13 @@ use isopod_client::api::apps::{
     Action, Application, Origin, PendingVariables, Plan, Source, StoredVariables, VariableChanges,
     Variables,
 };
-use isopod_command::output::{is_broken_pipe, stderr, stdout};
+use isopod_command::output::is_broken_pipe;
 use isopod_kube_client::{Client, Object, Resource};
 use isopod_kube_compose::Component;
 use isopod_kube_workload::object_name;
 use isopod_transaction::baseline::RuntimeLimits;
 use isopod_transaction::machine::{Return, Verdict};
 use isopod_transaction::plan::EarlierJournal;
-use isopod_transaction::verdict::{Instance, Observation};
 use serde_json::json;
 use tracing::Instrument;
 
@@ -33,6 +33,7 @@ use super::observe::{self, Observer};
 use super::planning::{Planner, objects_with, scaled};
 use super::task::{self, Step, Task};
 use super::{Change, domains};
+use crate::console::{stderr, stdout};
 use crate::manifests::label;
 
 const CANCEL_POLL: Duration = Duration::from_secs(1);
@@ -63,6 +64,9 @@ impl Store for ClusterSite<'_> {
     type Error = anyhow::Error;
     type Model = Services;
     type Work = Task;
+
+    /// A Secret holds 1 MiB, and has the values twice while their release is under way.
+    const VARIABLES_BYTES_MAX: usize = 480 << 10;
 
     async fn save(&mut self, application: &Application) -> Result<()> {
         let before = std::mem::replace(&mut self.history.application, application.clone());

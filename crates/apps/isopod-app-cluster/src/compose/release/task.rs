@@ -20,7 +20,7 @@ pub(in crate::compose) struct Task {
     pub(super) steps: Vec<Step>,
     /// The services that go once the release works.
     pub(super) removed_last: Vec<String>,
-    /// The numbers of replicas before the release. Only a server with an earlier isopod reads them.
+    /// The numbers of replicas before the release. They complete a journal that lacks a return plan.
     pub(super) replicas: BTreeMap<String, u32>,
     /// The images that no registry has, and the node whose engine has them.
     pub(super) built_images: BTreeSet<String>,

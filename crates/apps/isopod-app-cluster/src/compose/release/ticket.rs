@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use http::Method;
 use isopod_client::api::apps::Transcript;
-use isopod_command::output::{stderr, stdout};
 use isopod_kube_client::{Client, Key, Query, Resource};
 use isopod_kube_types::Json;
 use isopod_kube_types::core::Secret;
@@ -18,6 +17,7 @@ use tokio::time::sleep;
 
 use super::super::document::{self, Slot};
 use super::super::warn;
+use crate::console::{stderr, stdout};
 
 pub(super) const NAMESPACE: &str = "kube-system";
 /// The Secret's type, and the key of its label.

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use isopod_app::verdict::{Instance, Judgement, State};
 use isopod_app_service::Guidance;
 use isopod_client::api::apps::Patience;
 use isopod_compose::Condition;
 use isopod_compose_executor::awaited_kind;
 use isopod_kube_client::{Client, Object};
 use isopod_kube_compose::{Application, Component};
-use isopod_transaction::verdict::{Instance, Judgement, State};
 use serde_json::Value;
 
 use super::{Options, PATIENCE, Stage, closed_port, controller, goal, is_current, is_scheduled};

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
-use std::net::ToSocketAddrs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -444,9 +443,9 @@ fn logins(own: Login, target: &Endpoint) -> Vec<Login> {
     let setting = |name: &str| settings.lines().find_map(|line| line.strip_prefix(name));
 
     let port = setting("port ").and_then(|port| port.parse().ok()).unwrap_or(own.port);
-    let resolved = setting("hostname ").and_then(|host| (host, port).to_socket_addrs().ok());
+    let resolved = setting("hostname ").and_then(|host| isopod_dns::lookup(host).ok());
     let others = resolved.into_iter().flatten();
-    let others = others.map(|it| Login { address: it.ip(), port, user: own.user.clone() });
+    let others = others.map(|address| Login { address, port, user: own.user.clone() });
 
     let mut logins = vec![own.clone()];
     logins.extend(others.filter(|other| *other != own));

@@ -1,0 +1,292 @@
+//! The body of `PUT /v1/operations/ID`. It may hold secrets, so nothing here implements `Debug`.
+
+use std::collections::BTreeMap;
+
+use isopod_app::Submission;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+/// A change of one application.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Request {
+    /// The application's name.
+    pub application: String,
+    /// The change.
+    pub change: Change,
+    /// The places where the server looks for the application.
+    #[serde(default)]
+    pub scope: Scope,
+    /// Whether the server only checks the change, and prints its plan.
+    #[serde(default)]
+    pub is_dry_run: bool,
+    /// Whether the change is dropped if its sender stops reading the events while it waits.
+    #[serde(default)]
+    pub is_attached: bool,
+    /// The sender's name in the history, such as `USER@HOST`. It grants nothing.
+    #[serde(default)]
+    pub author: String,
+    /// The project in the sender's checkout, for `start`, `stop`, `restart` and `down`. Without it
+    /// they act on everything that has the application's name.
+    #[serde(default)]
+    pub checkout: Option<Checkout>,
+}
+
+/// The places where the server looks for an application. By default it finds the right one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct Scope {
+    /// `true` for only the cluster, and `false` for only the engine.
+    pub cluster: Option<bool>,
+    /// With `cluster`: the namespace, if that is not the application's name.
+    pub namespace: Option<String>,
+    /// With `cluster`: the path of another kubeconfig on the server.
+    pub kubeconfig: Option<String>,
+    /// With `cluster`: a context of the kubeconfig.
+    pub context: Option<String>,
+    /// `true` to fail unless the application is deployed there.
+    pub existing: Option<bool>,
+}
+
+/// A project as isopod's own client has loaded it.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Checkout {
+    /// The resolved project. Its form is internal.
+    #[schema(value_type = Object)]
+    pub model: serde_json::Value,
+    /// Whether everything with the project's label belongs to it too.
+    pub is_by_name: bool,
+}
+
+/// A kind of change, with its terms.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Change {
+    /// Makes a release on the engine.
+    Deploy(Box<Deploy>),
+    /// Returns to an earlier release.
+    Rollback(Rollback),
+    /// Changes stored variables, and releases the running services with them.
+    SetVariables(Box<SetVariables>),
+    /// Changes the numbers of replicas.
+    Scale(Scale),
+    /// Starts stopped services.
+    Start(Start),
+    /// Stops services.
+    Stop(Stop),
+    /// Restarts services.
+    Restart(Restart),
+    /// Removes services.
+    Down(Down),
+    /// Runs a scheduled service now.
+    RunJob(RunJob),
+    /// Makes the release that is under way fail, which undoes it.
+    Cancel,
+}
+
+/// The terms of `deploy`.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Deploy {
+    /// The project as isopod's own client has loaded and built it. Its form is internal.
+    #[schema(value_type = Object)]
+    pub submission: Submission,
+}
+
+/// The terms of `rollback`.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Rollback {
+    /// The release to return to. The default is the last good one before the present one.
+    pub to: Option<u64>,
+    /// The last release that the sender knows to have ended. The change fails after a later one.
+    pub base: Option<u64>,
+    /// The services that return, or none for all.
+    pub services: Vec<String>,
+    /// Whether the data returns too, to the backup of `up --backup`. All later writes are lost.
+    pub data: bool,
+    /// On a cluster, after a restore of volumes: whether the passwords return too.
+    pub passwords: bool,
+    /// Whether the services are checked. On a cluster they always are.
+    pub wait: bool,
+    /// The seconds that the services get to become ready.
+    pub wait_timeout_s: Option<u64>,
+    /// On the engine: the seconds that a container gets to stop.
+    pub stop_timeout_s: Option<i64>,
+    /// The values of secrets, for a release that the server has adopted without them.
+    pub variables: BTreeMap<String, String>,
+}
+
+/// The terms of `set_variables`.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct SetVariables {
+    /// The new values. `null` removes a variable.
+    pub values: BTreeMap<String, Option<String>>,
+    /// The names that get a random password, unless they have a value.
+    pub generate: Vec<String>,
+    /// Whether the values belong to the data, so that only a rollback of the data takes them back.
+    pub password: bool,
+    /// Whether they are for the application's previews.
+    pub previews: bool,
+    /// Whether they are only stored, for the next deployment.
+    pub no_release: bool,
+    /// The project in the sender's checkout, after the problem `no_source`. Its form is internal.
+    #[schema(value_type = Option<Object>)]
+    pub stand_in: Option<Submission>,
+}
+
+/// The terms of `scale`.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Scale {
+    /// The new numbers, by service.
+    pub replicas: BTreeMap<String, u32>,
+    /// On the engine: whether stopped dependencies stay stopped.
+    pub no_deps: bool,
+}
+
+/// The terms of `start`.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Start {
+    /// The services, or none for all.
+    pub services: Vec<String>,
+    /// Whether the services are awaited. On a cluster they always are.
+    pub wait: bool,
+    /// The seconds that the services get to become ready.
+    pub wait_timeout_s: Option<u64>,
+}
+
+/// The terms of `stop`.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Stop {
+    /// The services, or none for all.
+    pub services: Vec<String>,
+    /// On the engine: the seconds that a container gets to stop.
+    pub stop_timeout_s: Option<i64>,
+}
+
+/// The terms of `restart`.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Restart {
+    /// The services, or none for all.
+    pub services: Vec<String>,
+    /// Whether the services that depend on these with `restart: true` are left alone.
+    pub no_deps: bool,
+    /// On the engine: the seconds that a container gets to stop.
+    pub stop_timeout_s: Option<i64>,
+}
+
+/// The terms of `down`.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Down {
+    /// The services, or none for all.
+    pub services: Vec<String>,
+    /// On the engine: whether their volumes are deleted.
+    pub volumes: bool,
+    /// Whether the containers of services that the checkout lacks are removed too.
+    pub remove_orphans: bool,
+    /// On the engine: the images that are removed.
+    pub images: Option<Images>,
+    /// On the engine: the seconds that a container gets to stop.
+    pub stop_timeout_s: Option<i64>,
+}
+
+/// The images that `down` removes.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Images {
+    /// Those that were built, and have no name of their own.
+    Local,
+    /// Those of all services.
+    All,
+}
+
+/// The terms of `run_job`.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RunJob {
+    /// The scheduled service.
+    pub service: String,
+    /// Whether the operation ends once the run has started.
+    pub detach: bool,
+}
+
+impl Request {
+    /// Returns a request with the default terms.
+    #[must_use]
+    pub fn new(application: &str, change: Change) -> Self {
+        Self {
+            application: application.to_owned(),
+            change,
+            scope: Scope::default(),
+            is_dry_run: false,
+            is_attached: false,
+            author: String::new(),
+            checkout: None,
+        }
+    }
+}
+
+impl Change {
+    /// The names of the kinds.
+    pub const KINDS: [&str; 10] = [
+        "deploy",
+        "rollback",
+        "set_variables",
+        "scale",
+        "start",
+        "stop",
+        "restart",
+        "down",
+        "run_job",
+        "cancel",
+    ];
+
+    /// Returns the command that makes this change, which the history shows.
+    #[must_use]
+    pub fn command(&self) -> &'static str {
+        match self {
+            Self::Deploy(_) => "up",
+            Self::Rollback(Rollback { data: true, .. }) => "rollback --data",
+            Self::Rollback(_) | Self::Cancel => "rollback",
+            Self::SetVariables(_) => "env",
+            Self::Scale(_) => "compose scale",
+            Self::Start(_) => "compose start",
+            Self::Stop(_) => "compose stop",
+            Self::Restart(_) => "compose restart",
+            Self::Down(_) => "down",
+            Self::RunJob(_) => "jobs run",
+        }
+    }
+
+    /// Returns the services that it names.
+    #[must_use]
+    pub fn services(&self) -> &[String] {
+        match self {
+            Self::Rollback(Rollback { services, .. })
+            | Self::Start(Start { services, .. })
+            | Self::Stop(Stop { services, .. })
+            | Self::Restart(Restart { services, .. })
+            | Self::Down(Down { services, .. }) => services,
+            Self::Deploy(_)
+            | Self::SetVariables(_)
+            | Self::Scale(_)
+            | Self::RunJob(_)
+            | Self::Cancel => &[],
+        }
+    }
+
+    /// Reports whether it makes a release. The application's record then has the operation's ID, so
+    /// the request can be repeated even after a reboot.
+    #[must_use]
+    pub fn is_release(&self) -> bool {
+        matches!(self, Self::Deploy(_) | Self::Rollback(_) | Self::SetVariables(_) | Self::Scale(_))
+    }
+}

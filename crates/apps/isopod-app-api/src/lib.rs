@@ -1,0 +1,33 @@
+//! The documents of the site's API, `/v1`. The crate does no IO.
+//!
+//! A server refuses a request with a field that it does not know. A client ignores such fields of an
+//! answer, and prints the text of an event whose kind it does not know.
+//!
+//! ```
+//! use isopod_app_api::{Change, Request};
+//!
+//! let request: Request =
+//!     serde_json::from_str(r#"{"application": "shop", "change": {"rollback": {"to": 7}}}"#)?;
+//! assert!(matches!(request.change, Change::Rollback(_)));
+//! # Ok::<(), serde_json::Error>(())
+//! ```
+
+mod caller;
+mod change;
+mod event;
+mod problem;
+mod reads;
+
+pub use caller::{CALLER_HEADER, Caller, Role};
+pub use change::{
+    Change, Checkout, Deploy, Down, Images, Request, Restart, Rollback, RunJob, Scale, Scope,
+    SetVariables, Start, Stop,
+};
+pub use event::{Event, EventKind, Operation, Verdict};
+pub use problem::{Code, Problem};
+pub use reads::{App, AppList, AppSummary, Info, Limits, Output, VariableSummary};
+
+/// The header of every answer, with the server's version. An engine without the API lacks it.
+pub const VERSION_HEADER: &str = "isopod-version";
+/// A header for each problem that did not keep a read from being answered.
+pub const WARNING_HEADER: &str = "isopod-warning";

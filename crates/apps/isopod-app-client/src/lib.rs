@@ -1,0 +1,198 @@
+//! A client of the site's API, over any byte stream. It knows nothing of engines or clusters.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), isopod_app_client::Error> {
+//! use isopod_app_client::{Client, Stream};
+//!
+//! let client = Client::new(|| async {
+//!     let socket = tokio::net::UnixStream::connect("/run/isopod.sock").await?;
+//!     Ok(Box::new(socket) as Box<dyn Stream>)
+//! });
+//! let list = client.apps(&Default::default()).await?;
+//! # Ok(())
+//! # }
+//! ```
+
+mod follow;
+
+use std::cell::RefCell;
+use std::pin::Pin;
+
+use bytes::Bytes;
+use http::{Method, Response, header};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use hyper::client::conn::http1::SendRequest;
+use isopod_app_api::{
+    App, AppList, CALLER_HEADER, Caller, Code, Output, Problem, Scope, VERSION_HEADER,
+    VariableSummary, WARNING_HEADER,
+};
+use isopod_base::percent;
+use isopod_compose::jobs::JobHistory;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// The longest answer that is read.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// A connection to a server.
+pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+/// Any error.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+type Connecting<'a> = Pin<Box<dyn Future<Output = Result<Box<dyn Stream>, BoxError>> + 'a>>;
+
+/// The failure of a call.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Error {
+    #[error(transparent)]
+    Refused(#[from] Problem),
+    #[error(transparent)]
+    Connection(BoxError),
+    #[error(
+        "the server's isopod is too old for this command, since it lacks the API: upgrade it with \
+         `isopod site upgrade`, or by its package"
+    )]
+    NoApi,
+    #[error("the server's answer cannot be read")]
+    Answer(#[from] serde_json::Error),
+    #[error("the outcome is unknown: see `isopod releases`")]
+    Lost(#[source] Box<Error>),
+}
+
+/// A client of one site.
+pub struct Client<'a> {
+    /// The caller for which this process relays, if it is not an admin.
+    pub caller: Option<Caller>,
+    /// Receives the problems that did not keep a call from succeeding.
+    pub on_warning: fn(&str),
+    connect: Box<dyn Fn() -> Connecting<'a> + 'a>,
+    idle: RefCell<Option<SendRequest<Full<Bytes>>>>,
+}
+
+impl<'a> Client<'a> {
+    /// Returns a client that calls `connect` whenever it needs a connection.
+    pub fn new<F>(connect: impl Fn() -> F + 'a) -> Self
+    where
+        F: Future<Output = Result<Box<dyn Stream>, BoxError>> + 'a,
+    {
+        let connect = Box::new(move || Box::pin(connect()) as Connecting<'a>);
+        Self { caller: None, on_warning: |_| {}, connect, idle: RefCell::default() }
+    }
+
+    /// Lists the applications.
+    pub async fn apps(&self, scope: &Scope) -> Result<AppList, Error> {
+        self.get(&format!("/v1/apps{}", query(scope))).await
+    }
+
+    /// Returns an application, unless the site has no record of it.
+    pub async fn app(&self, name: &str, scope: &Scope) -> Result<Option<App>, Error> {
+        match self.get(&path(name, "", scope)).await {
+            Err(Error::Refused(Problem { code: Code::NotFound, .. })) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Returns what a release has printed.
+    pub async fn output(&self, name: &str, number: u64, scope: &Scope) -> Result<Output, Error> {
+        self.get(&path(name, &format!("/releases/{number}/output"), scope)).await
+    }
+
+    /// Lists the stored variables of an application, or those of its previews.
+    pub async fn variables(
+        &self,
+        name: &str,
+        of_previews: bool,
+        scope: &Scope,
+    ) -> Result<Vec<VariableSummary>, Error> {
+        let route = if of_previews { "/previews/variables" } else { "/variables" };
+        self.get(&path(name, route, scope)).await
+    }
+
+    /// Lists the scheduled services, with their runs.
+    pub async fn jobs(&self, name: &str, scope: &Scope) -> Result<Vec<JobHistory>, Error> {
+        self.get(&path(name, "/jobs", scope)).await
+    }
+
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
+        let response = self.send(Method::GET, path, Bytes::new()).await?;
+        Ok(serde_json::from_slice(&read(response).await?)?)
+    }
+
+    /// Sends a request, and returns the head of an answer that is no refusal.
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Response<Incoming>, Error> {
+        let mut request = http::Request::builder().method(method).uri(path);
+        request = request.header(header::HOST, "isopod");
+        request = request.header(header::CONTENT_TYPE, "application/json");
+        if let Some(caller) = &self.caller {
+            request = request.header(CALLER_HEADER, serde_json::to_string(caller)?);
+        }
+        let request = request.body(Full::new(body)).map_err(Error::connection)?;
+
+        let mut connection = self.connection().await?;
+        let response = connection.send_request(request).await.map_err(Error::connection)?;
+        self.idle.replace(Some(connection));
+
+        for text in response.headers().get_all(WARNING_HEADER) {
+            (self.on_warning)(&String::from_utf8_lossy(text.as_bytes()));
+        }
+        let status = response.status();
+        match response.headers().contains_key(VERSION_HEADER) {
+            true if status.is_success() => Ok(response),
+            true => Err(serde_json::from_slice::<Problem>(&read(response).await?)?.into()),
+            // The engine answers by itself if it cannot reach the server.
+            false if status.is_server_error() => {
+                let answer: serde_json::Value = serde_json::from_slice(&read(response).await?)?;
+                Err(Error::connection(answer["message"].as_str().unwrap_or(status.as_str())))
+            }
+            false => Err(Error::NoApi),
+        }
+    }
+
+    async fn connection(&self) -> Result<SendRequest<Full<Bytes>>, Error> {
+        if let Some(mut idle) = self.idle.take()
+            && idle.ready().await.is_ok()
+        {
+            return Ok(idle);
+        }
+        let stream = (self.connect)().await.map_err(Error::Connection)?;
+        isopod_http::http1::handshake(stream).await.map_err(Error::connection)
+    }
+}
+
+impl Error {
+    fn connection(cause: impl Into<BoxError>) -> Self {
+        Self::Connection(cause.into())
+    }
+}
+
+async fn read(response: Response<Incoming>) -> Result<Bytes, Error> {
+    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
+    Ok(body.map_err(Error::Connection)?.to_bytes())
+}
+
+fn path(name: &str, route: &str, scope: &Scope) -> String {
+    format!("/v1/apps/{}{route}{}", percent::encode(name, b""), query(scope))
+}
+
+fn query(scope: &Scope) -> String {
+    let Scope { cluster, namespace, kubeconfig, context, existing } = scope.clone();
+    let values = [
+        ("cluster", cluster.map(|it| it.to_string())),
+        ("namespace", namespace),
+        ("kubeconfig", kubeconfig),
+        ("context", context),
+        ("existing", existing.map(|it| it.to_string())),
+    ];
+    let pair = |(name, value): (&str, Option<String>)| {
+        Some(format!("{name}={}", percent::encode(value?, b"")))
+    };
+    format!("?{}", Vec::from_iter(values.into_iter().filter_map(pair)).join("&"))
+}

@@ -1,0 +1,87 @@
+//! The one decision on what a caller may do.
+
+use isopod_app::parent_of;
+use isopod_app_api::{Caller, Change, Code, Problem, Request, Role, Scope};
+
+/// Something that a caller asks for.
+#[derive(Clone, Copy)]
+pub(crate) enum Access<'a> {
+    /// The server's description, or the list of the applications that the caller may read.
+    Site(&'a Scope),
+    /// An application's history, jobs or names of variables.
+    Read(&'a str, &'a Scope),
+    /// The output of an application's releases or operations, which may quote a secret.
+    Output(&'a str, &'a Scope),
+    /// The end of an operation on an application that still waits.
+    Cancel(&'a str),
+    Change(&'a Request),
+}
+
+/// The rights that an access needs, in ascending order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Level {
+    Viewer,
+    Deployer,
+    Admin,
+}
+
+/// Fails unless the caller's role allows an access.
+pub(crate) fn authorize(caller: &Caller, access: Access<'_>) -> Result<(), Problem> {
+    let everywhere = &Scope::default();
+    let (needed, application, scope) = match access {
+        Access::Site(scope) => (Level::Viewer, None, scope),
+        Access::Read(name, scope) => (Level::Viewer, Some(name), scope),
+        Access::Output(name, scope) => (Level::Deployer, Some(name), scope),
+        Access::Cancel(name) => (Level::Deployer, Some(name), everywhere),
+        Access::Change(request) => {
+            (level_of(request, caller.is_confined), Some(&*request.application), &request.scope)
+        }
+    };
+    // Another namespace may hold a namesake, and a kubeconfig can name a program to run.
+    let names_cluster =
+        scope.namespace.is_some() || scope.kubeconfig.is_some() || scope.context.is_some();
+    let needed = if names_cluster { Level::Admin } else { needed };
+
+    let held = match caller.role {
+        Role::Viewer(_) => Level::Viewer,
+        Role::Deployer(_) => Level::Deployer,
+        Role::Admin => Level::Admin,
+    };
+    let refusal = match application {
+        Some(name) if !covers(&caller.role, name) => format!("your role does not cover {name}"),
+        _ if held >= needed => return Ok(()),
+        _ if needed == Level::Admin => "only an admin may do this".to_owned(),
+        _ => "a viewer may not do this".to_owned(),
+    };
+    Err(Problem::new(Code::Forbidden, refusal))
+}
+
+/// Reports whether a role applies to an application.
+pub(crate) fn covers(role: &Role, name: &str) -> bool {
+    match role {
+        Role::Admin => true,
+        Role::Viewer(names) | Role::Deployer(names) => {
+            names.iter().any(|own| own == parent_of(name).unwrap_or(name))
+        }
+    }
+}
+
+fn level_of(request: &Request, is_confined: bool) -> Level {
+    // A loaded project can mount the host, in a container or in a hook.
+    let has_project = match &request.change {
+        Change::Deploy(_) => true,
+        Change::SetVariables(terms) => terms.stand_in.is_some(),
+        Change::Rollback(terms) if terms.data || terms.passwords => return Level::Admin,
+        Change::Down(_) if parent_of(&request.application).is_none() => return Level::Admin,
+        Change::Rollback(_)
+        | Change::Scale(_)
+        | Change::Start(_)
+        | Change::Stop(_)
+        | Change::Restart(_)
+        | Change::Down(_)
+        | Change::RunJob(_)
+        | Change::Cancel => false,
+    };
+    let is_unchecked = (has_project || request.checkout.is_some()) && !is_confined;
+    if is_unchecked { Level::Admin } else { Level::Deployer }
+}

@@ -1,0 +1,157 @@
+//! The terms of a [`Change`] as each runtime takes them.
+
+mod cluster;
+mod engine;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use isopod_app::{Variable, VariableChanges, VariableUpdate};
+use isopod_app_api::{Caller, Change, Code, Problem, Request, Role, SetVariables};
+use isopod_base::times::Timestamp;
+use isopod_compose::MAX_SCALE;
+use isopod_compose_executor::WholeModel;
+use serde::Deserialize;
+
+pub use self::cluster::on_cluster;
+pub(crate) use self::engine::on_engine;
+pub use self::engine::without_record;
+use crate::place::{Effect, OnCluster, Search};
+
+/// The lengths of random values, in hexadecimal digits. A password has 128 bits, and needs no
+/// escaping in a URL.
+const REVISION_DIGITS: usize = 16;
+const PASSWORD_DIGITS: usize = 32;
+
+/// Fails if a request is malformed, whatever the application's state.
+pub fn check(request: &Request) -> Result<(), Problem> {
+    let invalid = |message: String| Err(Problem::new(Code::Invalid, message));
+    check_name(&request.application)?;
+
+    let (has_dry_run, has_checkout) = match &request.change {
+        Change::Start(_) | Change::Stop(_) | Change::Restart(_) | Change::Down(_) => (true, true),
+        Change::Deploy(_) | Change::Rollback(_) => (true, false),
+        Change::SetVariables(_) | Change::Scale(_) | Change::RunJob(_) | Change::Cancel => {
+            (false, false)
+        }
+    };
+    if request.is_dry_run && !has_dry_run {
+        return invalid("this change has no dry run".to_owned());
+    }
+    if request.checkout.is_some() && !has_checkout {
+        return invalid("this change takes no checkout".to_owned());
+    }
+
+    match &request.change {
+        Change::SetVariables(terms) => {
+            // The message must not repeat the name, which may be `NAME=SECRET`.
+            if !terms.values.keys().chain(&terms.generate).all(|name| is_variable_name(name)) {
+                return invalid(
+                    "a variable's name has only letters, digits and underscores".into(),
+                );
+            }
+            if !terms.values.is_empty() && !terms.generate.is_empty() {
+                return invalid("values and generate are incompatible".to_owned());
+            }
+            if terms.values.values().flatten().any(|value| value.contains('\0')) {
+                return invalid(
+                    "a variable cannot hold a NUL byte: encode it, as with base64".into(),
+                );
+            }
+        }
+        Change::Scale(terms) if terms.replicas.is_empty() => {
+            return invalid("name a service in replicas".to_owned());
+        }
+        Change::Scale(terms) if terms.replicas.values().any(|count| *count > MAX_SCALE) => {
+            return invalid(format!("a service has at most {MAX_SCALE} replicas"));
+        }
+        Change::Rollback(terms) if terms.data && !terms.services.is_empty() => {
+            return invalid("--data returns the whole project, and takes no service".to_owned());
+        }
+        Change::Rollback(terms)
+            if terms.passwords && (terms.to.is_none() || !terms.services.is_empty()) =>
+        {
+            return invalid("--passwords needs a RELEASE, and takes no service".to_owned());
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Fails unless a text can be an application's name.
+pub(crate) fn check_name(name: &str) -> Result<(), Problem> {
+    isopod_release::check_name(name).map_err(|message| Problem::new(Code::Invalid, message))
+}
+
+/// Reports whether a text can be the name of a stored variable.
+#[must_use]
+pub fn is_variable_name(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+}
+
+/// Returns the application of a request on the cluster, or `None` if it belongs to the engine.
+pub async fn locate(search: &Search<'_>, request: &Request) -> Result<Option<OnCluster>> {
+    let effect = match request.change {
+        Change::Deploy(_) | Change::SetVariables(_) | Change::Scale(_) => Effect::Starts,
+        Change::Down(_) => Effect::Removes,
+        Change::Rollback(_)
+        | Change::Start(_)
+        | Change::Stop(_)
+        | Change::Restart(_)
+        | Change::RunJob(_)
+        | Change::Cancel => Effect::None,
+    };
+    let defined = project_of(request)?.model.services;
+    let named = request.change.services();
+    let known = Vec::from_iter(defined.keys().chain(named).cloned());
+
+    let found = search.find(&request.application, &known, effect).await?;
+    if let Some(found) = &found {
+        found.check_services(named, |name| defined.contains_key(name))?;
+    }
+    Ok(found)
+}
+
+/// Returns the project of the request's checkout, or an empty one.
+fn project_of(request: &Request) -> Result<WholeModel> {
+    let Some(checkout) = &request.checkout else { return Ok(WholeModel::default()) };
+    // The parser's message may quote a secret.
+    let model = WholeModel::deserialize(&checkout.model).ok();
+    model.context("the server does not understand the project: use the same version of isopod")
+}
+
+fn variable_update(terms: &SetVariables, caller: &Caller) -> VariableUpdate {
+    let SetVariables { values, generate, password, previews, no_release, stand_in } = terms.clone();
+    let keeps_values = !generate.is_empty();
+    let random = |digits: usize| isopod_base::id::full()[..digits].to_owned();
+    let variable = |value: String| Variable {
+        value,
+        revision: random(REVISION_DIGITS),
+        time: Timestamp::now().rfc3339(),
+        is_password: password || keeps_values,
+    };
+
+    let generated = generate.into_iter().map(|name| (name, Some(random(PASSWORD_DIGITS))));
+    let all = values.into_iter().chain(generated);
+    let values = BTreeMap::from_iter(all.map(|(name, value)| (name, value.map(variable))));
+    VariableUpdate {
+        changes: VariableChanges { is_for_previews: previews, values },
+        is_deferred: no_release,
+        is_limited: caller.role != Role::Admin,
+        keeps_values,
+        stand_in,
+    }
+}
+
+/// Zero is Compose's default, and means that no time is given. The limit keeps deadlines from overflowing.
+fn timeout(seconds: Option<u64>) -> Option<Duration> {
+    seconds.filter(|it| *it > 0).map(|it| Duration::from_secs(it.min(u32::MAX.into())))
+}
+
+/// Fails if a term is given that has no meaning for pods.
+fn refuse_on_cluster(flag: &str, is_given: bool) -> Result<()> {
+    ensure!(!is_given, "the project runs on the cluster, which does not support --{flag}");
+    Ok(())
+}

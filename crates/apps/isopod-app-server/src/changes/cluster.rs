@@ -1,0 +1,89 @@
+//! A change of an application on a cluster.
+
+use anyhow::{Result, bail};
+use isopod_app_api::{Caller, Change, Request, Verdict};
+use isopod_app_cluster::console::warn;
+use isopod_app_cluster::{Rollback, Selection};
+use isopod_app_service::{DataTarget, data_target};
+use isopod_compose::jobs::Run;
+
+use super::{refuse_on_cluster, timeout, variable_update};
+use crate::place::OnCluster;
+use crate::problem_of;
+
+/// Makes a change. Its messages go to the cluster runtime's console.
+pub async fn on_cluster(found: &OnCluster, request: &Request, caller: &Caller) -> Verdict {
+    let place = Some(found.deployed.place());
+    // This future is large, and would otherwise be part of every caller's.
+    match Box::pin(change(found, request, caller)).await {
+        Ok(run) => Verdict { problem: None, place, run },
+        Err(error) => Verdict { place, ..problem_of(&error).into() },
+    }
+}
+
+async fn change(found: &OnCluster, request: &Request, caller: &Caller) -> Result<Option<Run>> {
+    let deployed = &found.deployed;
+    let is_dry_run = request.is_dry_run;
+    let services = request.change.services();
+    let selection = |seconds| Selection { services, is_dry_run, timeout: timeout(seconds) };
+
+    match &request.change {
+        Change::Deploy(_) => bail!("{} runs on the cluster: run `up` again", request.application),
+        Change::Rollback(terms) => roll_back(found, terms, is_dry_run).await?,
+        Change::SetVariables(terms) => {
+            deployed.change_variables(&variable_update(terms, caller)).await?;
+        }
+        Change::Scale(terms) => deployed.scale(&terms.replicas).await?,
+        Change::Start(terms) => deployed.start(&selection(terms.wait_timeout_s)).await?,
+        Change::Stop(terms) => {
+            refuse_on_cluster("timeout", terms.stop_timeout_s.is_some())?;
+            deployed.stop(&selection(None)).await?;
+        }
+        Change::Restart(terms) => {
+            refuse_on_cluster("timeout", terms.stop_timeout_s.is_some())?;
+            deployed.restart(&selection(None)).await?;
+        }
+        Change::Down(terms) => {
+            refuse_on_cluster("rmi", terms.images.is_some())?;
+            refuse_on_cluster("timeout", terms.stop_timeout_s.is_some())?;
+            // Data on the cluster is deleted only by a command that names the cluster.
+            if terms.volumes && found.listing.has_volumes {
+                warn(
+                    "the project's volumes on the cluster stay: `down --cluster --volumes` deletes them",
+                );
+            }
+            deployed.remove(services, is_dry_run).await?;
+        }
+        Change::RunJob(terms) => {
+            return deployed.run_job(&terms.service, terms.detach).await.map(Some);
+        }
+        Change::Cancel => deployed.cancel().await?,
+    }
+    Ok(None)
+}
+
+async fn roll_back(
+    found: &OnCluster,
+    terms: &isopod_app_api::Rollback,
+    is_dry_run: bool,
+) -> Result<()> {
+    refuse_on_cluster("timeout", terms.stop_timeout_s.is_some())?;
+    let deployed = &found.deployed;
+    let timeout = timeout(terms.wait_timeout_s);
+    if !terms.data {
+        let rollback = Rollback {
+            number: terms.to,
+            base: terms.base,
+            services: &terms.services,
+            is_dry_run,
+            has_restored_data: terms.passwords,
+        };
+        return deployed.roll_back(rollback, timeout).await;
+    }
+
+    let DataTarget { backup_id, release } = data_target(&found.record()?, terms.to)?;
+    if is_dry_run {
+        return deployed.plan_data_rollback(release, &backup_id).await;
+    }
+    deployed.roll_back_data(release, &backup_id, terms.base, timeout).await
+}

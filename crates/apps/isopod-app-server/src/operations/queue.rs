@@ -1,0 +1,226 @@
+//! Accepts operations in order, and keeps a worker on each until it has a verdict.
+
+use std::collections::VecDeque;
+use std::io;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use isopod_app::{Author, Operation, Place, REVIEW_TIMES};
+use isopod_app_api::{Caller, Change, Code, Problem, Request, Verdict};
+use isopod_base::times::Timestamp;
+use isopod_base::{Digest, lock};
+use isopod_client::api::apps::Lookup;
+use isopod_release::Directories;
+
+use super::events::{self, Writer};
+use super::{Header, Stored, VERSION};
+use crate::{LIMITS, Machine};
+
+/// The workers that one server starts for an operation. A release gives a phase up after three.
+const WORKERS_MAX: u32 = 10;
+const WORKER_PAUSE: Duration = Duration::from_millis(200);
+
+/// The operations of a site.
+pub(crate) struct Queue {
+    pub(crate) root: PathBuf,
+    pub(crate) machine: Machine,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The unfinished operations, in the order of their acceptance.
+    open: Vec<(Stored, Header)>,
+    /// The finished ones, the oldest first.
+    finished: VecDeque<Stored>,
+}
+
+impl Queue {
+    /// Reads the operations that an earlier server has left.
+    pub(crate) fn open(root: PathBuf, machine: Machine) -> io::Result<Self> {
+        std::fs::create_dir_all(&root)?;
+        let mut all = Vec::new();
+        for entry in root.read_dir()? {
+            let entry = entry?;
+            let stored = Stored::at(&root, &entry.file_name().to_string_lossy()).ok();
+            match stored.map(|stored| (stored.header(), stored)) {
+                Some((Ok(Some(header)), stored)) => all.push((stored, header)),
+                // A stage, or another version's operation. Deleting it lets later ones begin.
+                _ => std::fs::remove_dir_all(entry.path())?,
+            }
+        }
+
+        all.sort_by_key(|(_, header)| header.author.time.clone());
+        let (finished, open): (Vec<_>, _) = all.into_iter().partition(|(it, _)| it.has_ended());
+        let finished = finished.into_iter().map(|(stored, _)| stored).collect();
+        Ok(Self { root, machine, state: Mutex::new(State { open, finished }) })
+    }
+
+    /// Returns the unfinished operations.
+    pub(crate) fn unfinished(&self) -> Vec<(Stored, Header)> {
+        lock(&self.state).open.clone()
+    }
+
+    /// Stores an operation behind the unfinished ones of its application. Returns `None` if the same
+    /// request is stored already.
+    pub(crate) fn accept(
+        &self,
+        stored: &Stored,
+        request: &Request,
+        body: &[u8],
+        caller: Caller,
+    ) -> Result<Option<Header>> {
+        let request_digest = Digest::sha256(body).to_string();
+        let mut state = lock(&self.state);
+        match stored.header().context("cannot read the operation")? {
+            Some(known) if known.request_digest == request_digest => return Ok(None),
+            Some(_) => bail!(Problem::new(Code::Conflict, "another request has this ID")),
+            None => {}
+        }
+
+        let name = &request.application;
+        let open = Vec::from_iter(state.open.iter().filter(|(stored, _)| !stored.has_ended()));
+        let earlier = Vec::from_iter(open.iter().filter(|(_, it)| it.application == *name));
+        // The end of a release must never be refused because others wait for that release.
+        let spare = usize::from(matches!(request.change, Change::Cancel));
+        if earlier.len() >= LIMITS.queued_per_application + spare
+            || open.len() >= LIMITS.queued + spare
+        {
+            let message = format!(
+                "too many operations are unfinished: the limits are {} for an application and {} for \
+                 the server. Try again later; `isopod rollback --cancel` ends a release",
+                LIMITS.queued_per_application, LIMITS.queued
+            );
+            bail!(Problem::new(Code::Busy, message));
+        }
+
+        let is_queued = is_queued(request);
+        let after = earlier.iter().filter(|(_, it)| is_queued && it.is_queued);
+        let header = Header {
+            version: VERSION,
+            application: name.clone(),
+            author: Author {
+                name: if request.author.is_empty() {
+                    "the API".to_owned()
+                } else {
+                    request.author.clone()
+                },
+                command: request.change.command().to_owned(),
+                time: Timestamp::now().rfc3339(),
+            },
+            caller,
+            machine: self.machine.clone(),
+            request_digest,
+            is_queued,
+            is_release: request.change.is_release() && !request.is_dry_run,
+            after: after.map(|(stored, _)| stored.id.clone()).collect(),
+        };
+        stored.create(&header, body).context("cannot store the operation")?;
+        state.open.push((stored.clone(), header.clone()));
+        Ok(Some(header))
+    }
+
+    /// Runs workers for an operation until it has ended, and then watches its release.
+    pub(crate) async fn attend(self: Arc<Self>, stored: Stored, header: Header) {
+        for attempt in 0..WORKERS_MAX {
+            if let Err(error) = run_worker(&stored).await {
+                tracing::warn!(operation = stored.id, %error, "cannot run a worker");
+            }
+            if stored.has_ended() {
+                break;
+            }
+            tokio::time::sleep(WORKER_PAUSE * attempt).await;
+        }
+
+        let closing = stored.clone();
+        let closed = tokio::task::spawn_blocking(move || close(&closing)).await;
+        let verdict = closed.map_err(io::Error::other).flatten().unwrap_or_else(|error| {
+            tracing::error!(operation = stored.id, %error, "cannot end an operation");
+            Verdict::default()
+        });
+        self.retire(&stored);
+
+        if header.is_release && verdict.problem.is_none() && verdict.place == Some(Place::Engine) {
+            review(&header.application, &stored.id).await;
+        }
+    }
+
+    /// Moves an operation to the finished ones, and deletes the oldest of those.
+    pub(crate) fn retire(&self, stored: &Stored) {
+        let mut state = lock(&self.state);
+        state.open.retain(|(other, _)| other.id != stored.id);
+        state.finished.push_back(stored.clone());
+
+        let excess = state.finished.len().saturating_sub(LIMITS.finished);
+        for old in state.finished.drain(..excess) {
+            if let Err(error) = std::fs::remove_dir_all(&old.path) {
+                tracing::warn!(operation = old.id, %error, "cannot delete an old operation");
+            }
+        }
+    }
+}
+
+/// Reports whether a request waits for the application's earlier ones.
+fn is_queued(request: &Request) -> bool {
+    match request.change {
+        // A job's run may last for hours, and the runtime keeps it apart from releases.
+        Change::Cancel | Change::RunJob(_) => false,
+        // Its plan starts from the state that the earlier ones leave.
+        Change::Rollback(_) => true,
+        Change::Deploy(_)
+        | Change::SetVariables(_)
+        | Change::Scale(_)
+        | Change::Start(_)
+        | Change::Stop(_)
+        | Change::Restart(_)
+        | Change::Down(_) => !request.is_dry_run,
+    }
+}
+
+/// Runs a worker. It outlives this server, and first waits for one that an earlier server has started.
+async fn run_worker(stored: &Stored) -> io::Result<()> {
+    let mut command = std::process::Command::new("/proc/self/exe");
+    std::os::unix::process::CommandExt::arg0(&mut command, "isopod");
+    command.args(["site-worker", &stored.id]).stdin(Stdio::null()).stdout(Stdio::null());
+    isopod_daemon::log::pass_level_to(&mut command);
+    isopod_sys::session::detached(&mut command);
+    tokio::process::Command::from(command).status().await.map(drop)
+}
+
+/// Returns an operation's verdict, and gives it one if no worker has. Blocks.
+fn close(stored: &Stored) -> io::Result<Verdict> {
+    if let Some(verdict) = events::verdict(stored)? {
+        return stored.end().map(|()| verdict);
+    }
+    let message = "the outcome is unknown, since the server's workers keep being interrupted: see \
+                   `isopod releases` and the engine's log";
+    let verdict = Problem::new(Code::Failed, message).into();
+    Writer::lock(stored)?.finish(stored, &verdict).map(|()| verdict)
+}
+
+/// Has a release on the engine checked again at each of the [`REVIEW_TIMES`], for as long as it is
+/// current and good. A cluster's servers do that by themselves.
+async fn review(name: &str, request_id: &str) {
+    let committed = tokio::time::Instant::now();
+    let engine = Directories::engine();
+    for elapsed in REVIEW_TIMES {
+        tokio::time::sleep_until(committed + elapsed).await;
+        // An unreadable record ends the reviews. The next command that needs it reports the error.
+        let found = engine.apps().find(name).await;
+        if !matches!(found, Ok(Lookup::Known(it)) if it.release_to_review(request_id).is_some()) {
+            return;
+        }
+
+        let command = "a look at the last release".to_owned();
+        let author = Author { name: "the server".to_owned(), command, time: String::new() };
+        let operation = Operation::Review { request_id: request_id.to_owned(), elapsed };
+        if let Err(error) =
+            engine.apps().run(name, &isopod_app::Request { author, operation }).await
+        {
+            tracing::warn!(application = name, %error, "cannot look at a release again");
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The routes of `/v1`. Each is declared once, for the router and for the OpenAPI document.
+
+mod answer;
+mod apps;
+mod operations;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use axum::{Json, Router};
+use isopod_app_api::{Change, Info, Problem, Scope};
+use utoipa::openapi::{self, OpenApi, OpenApiBuilder};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+pub(crate) use self::answer::answer;
+use self::answer::{Answer, Sender};
+use crate::LIMITS;
+use crate::authorize::{Access, authorize};
+use crate::operations::queue::Queue;
+
+/// Returns the router, and the document that describes it.
+pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
+    let head = OpenApiBuilder::new().info(openapi::Info::new("isopod's site", "1")).build();
+    let (router, document) = OpenApiRouter::with_openapi(head)
+        .routes(routes!(info))
+        .routes(routes!(apps::list))
+        .routes(routes!(apps::show))
+        .routes(routes!(apps::output))
+        .routes(routes!(apps::variables))
+        .routes(routes!(apps::preview_variables))
+        .routes(routes!(apps::jobs))
+        .routes(routes!(operations::submit, operations::inspect))
+        .routes(routes!(operations::follow))
+        .routes(routes!(operations::cancel))
+        .split_for_parts();
+
+    let served = Json(document.clone());
+    let router = router.route("/v1/openapi.json", axum::routing::get(|| async { served }));
+    (router.with_state(queue), document)
+}
+
+/// Describes the server and the caller's role.
+#[utoipa::path(get, path = "/v1", responses((status = OK, body = Info), (status = "default", body = Problem)))]
+async fn info(Sender(caller): Sender) -> Answer<Json<Info>> {
+    authorize(&caller, Access::Site(&Scope::default()))?;
+    Ok(Json(Info {
+        version: isopod_base::version::current().to_owned(),
+        changes: Change::KINDS.map(str::to_owned).into(),
+        role: caller.role,
+        limits: LIMITS,
+    }))
+}

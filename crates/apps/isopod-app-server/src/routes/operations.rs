@@ -1,0 +1,167 @@
+//! The routes that submit and follow operations.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Path, Query, State};
+use axum::response::{IntoResponse, Response};
+use futures_util::StreamExt;
+use http::{StatusCode, header};
+use isopod_app_api::{Code, Event, Operation, Problem, Request, Scope};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::answer::{Answer, Sender};
+use crate::authorize::{Access, authorize};
+use crate::operations::queue::Queue;
+use crate::operations::{Header, Stored, events};
+use crate::{LIMITS, changes};
+
+/// The part of a refused request that is still read. A client that is cut off while it sends would
+/// not see the refusal.
+const DISCARD_BYTES_MAX: usize = 256 << 20;
+
+/// The place where a stream of events begins.
+#[derive(Default, Deserialize, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Position {
+    /// The number of the last event that the client has.
+    after: Option<u64>,
+}
+
+/// Stores a change under an ID that the client has chosen. Repeating the request starts nothing twice.
+#[utoipa::path(
+    put,
+    path = "/v1/operations/{id}",
+    params(("id" = String, Path, description = "16 to 64 random lower-case letters, digits and hyphens")),
+    request_body = Request,
+    responses(
+        (status = ACCEPTED, body = Operation, description = "The operation is stored."),
+        (status = OK, body = Operation, description = "It was stored already."),
+        (status = "default", body = Problem),
+    ),
+)]
+pub(super) async fn submit(
+    State(queue): State<Arc<Queue>>,
+    Sender(caller): Sender,
+    Path(id): Path<String>,
+    body: Body,
+) -> Answer<(StatusCode, Json<Operation>)> {
+    let body = read_request(body).await?;
+    let stored = Stored::at(&queue.root, &id)?;
+    let request: Request = serde_json::from_slice(&body).map_err(|error| {
+        let advice = "correct it, or upgrade the server if it is older than the client";
+        Problem::new(Code::Invalid, format!("invalid request: {error}: {advice}"))
+    })?;
+    changes::check(&request)?;
+    authorize(&caller, Access::Change(&request))?;
+
+    let status = match queue.accept(&stored, &request, &body, caller)? {
+        Some(header) => {
+            tokio::spawn(Arc::clone(&queue).attend(stored, header));
+            StatusCode::ACCEPTED
+        }
+        None => StatusCode::OK,
+    };
+    let (stored, header) = find(&queue, &id)?;
+    Ok((status, describe(&stored, header)?))
+}
+
+/// Returns an operation, with its verdict once it has ended.
+#[utoipa::path(get, path = "/v1/operations/{id}", params(("id" = String, Path)), responses((status = OK, body = Operation), (status = "default", body = Problem)))]
+pub(super) async fn inspect(
+    State(queue): State<Arc<Queue>>,
+    Sender(caller): Sender,
+    Path(id): Path<String>,
+) -> Answer<Json<Operation>> {
+    let (stored, header) = find(&queue, &id)?;
+    authorize(&caller, Access::Output(&header.application, &Scope::default()))?;
+    describe(&stored, header)
+}
+
+/// Streams an operation's events as JSON lines, up to its verdict. An empty line is a heartbeat.
+#[utoipa::path(
+    get,
+    path = "/v1/operations/{id}/events",
+    params(("id" = String, Path), Position),
+    responses(
+        (status = OK, body = Event, content_type = "application/jsonl"),
+        (status = "default", body = Problem),
+    ),
+)]
+pub(super) async fn follow(
+    State(queue): State<Arc<Queue>>,
+    Sender(caller): Sender,
+    Path(id): Path<String>,
+    Query(position): Query<Position>,
+) -> Answer<Response> {
+    let (stored, header) = find(&queue, &id)?;
+    authorize(&caller, Access::Output(&header.application, &Scope::default()))?;
+    let lines = events::follow(stored, position.after.unwrap_or(0))?;
+    Ok(([(header::CONTENT_TYPE, "application/jsonl")], Body::from_stream(lines)).into_response())
+}
+
+/// Drops an operation if it still waits, which its verdict then says. The change `cancel` ends a
+/// release that has begun.
+#[utoipa::path(
+    post,
+    path = "/v1/operations/{id}/cancel",
+    params(("id" = String, Path)),
+    responses((status = ACCEPTED, body = Operation), (status = "default", body = Problem)),
+)]
+pub(super) async fn cancel(
+    State(queue): State<Arc<Queue>>,
+    Sender(caller): Sender,
+    Path(id): Path<String>,
+) -> Answer<(StatusCode, Json<Operation>)> {
+    let (stored, header) = find(&queue, &id)?;
+    authorize(&caller, Access::Cancel(&header.application))?;
+    stored.cancel()?;
+    Ok((StatusCode::ACCEPTED, describe(&stored, header)?))
+}
+
+fn find(queue: &Queue, id: &str) -> Answer<(Stored, Header)> {
+    let stored = Stored::at(&queue.root, id)?;
+    let header = stored.header()?.ok_or_else(|| {
+        let kept = LIMITS.finished;
+        let message =
+            format!("there is no such operation: a server keeps the last {kept} until it reboots");
+        Problem::new(Code::NotFound, message)
+    })?;
+    Ok((stored, header))
+}
+
+fn describe(
+    stored: &Stored,
+    Header { application, author, .. }: Header,
+) -> Answer<Json<Operation>> {
+    Ok(Json(Operation {
+        id: stored.id.clone(),
+        application,
+        author,
+        verdict: events::verdict(stored)?,
+    }))
+}
+
+async fn read_request(body: Body) -> Answer<Vec<u8>> {
+    let mut pieces = body.into_data_stream();
+    let mut bytes = Vec::new();
+    let mut size = 0;
+    while size <= DISCARD_BYTES_MAX
+        && let Some(piece) = pieces.next().await
+    {
+        let piece = piece?;
+        size += piece.len();
+        if size <= LIMITS.request_bytes {
+            bytes.extend(piece);
+        }
+    }
+
+    if size > LIMITS.request_bytes {
+        let message = format!("the request is over {} MiB", LIMITS.request_bytes >> 20);
+        return Err(Problem::new(Code::TooLarge, message).into());
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,260 @@
+//! The routes without an engine: who may call them, and what the queue accepts.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use axum::body::Body;
+use isopod_app_api::{CALLER_HEADER, Caller, Code, EventKind, Request, Role, Verdict};
+use serde_json::{Value, json};
+
+use super::*;
+use crate::Machine;
+use crate::operations::Stored;
+use crate::operations::events::Writer;
+
+const ID: &str = "0123456789abcdef";
+
+struct Site {
+    queue: Arc<Queue>,
+    directory: tempfile::TempDir,
+}
+
+impl Site {
+    fn new() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let queue = Queue::open(directory.path().into(), Machine::default()).unwrap().into();
+        Self { queue, directory }
+    }
+
+    /// Stores an operation without starting its worker. Returns those that it waits for.
+    fn accept(&self, id: &str, request: Value) -> Result<Option<Vec<String>>, Code> {
+        let body = request.to_string();
+        let request: Request = serde_json::from_value(request).unwrap();
+        let accepted =
+            self.queue.accept(&self.stored(id), &request, body.as_bytes(), Caller::default());
+        accepted.map(|it| it.map(|header| header.after)).map_err(|it| crate::problem_of(&it).code)
+    }
+
+    fn stored(&self, id: &str) -> Stored {
+        Stored::at(self.directory.path(), id).unwrap()
+    }
+
+    fn finish(&self, id: &str) {
+        let stored = self.stored(id);
+        Writer::lock(&stored).unwrap().finish(&stored, &Verdict::default()).unwrap();
+    }
+
+    async fn call(&self, caller: &str, line: &str, body: impl Into<Body>) -> (u16, String) {
+        let (method, path) = line.split_once(' ').unwrap();
+        let request =
+            http::Request::builder().method(method).uri(path).header(CALLER_HEADER, caller);
+        let response =
+            answer(router(self.queue.clone()).0, request.body(body.into()).unwrap()).await;
+
+        let status = response.status().as_u16();
+        let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        (status, String::from_utf8(body.into()).unwrap())
+    }
+}
+
+const ADMIN: &str = r#"{"role": "admin"}"#;
+
+fn stop(application: &str) -> Value {
+    json!({"application": application, "change": {"stop": {}}})
+}
+
+fn id(number: usize) -> String {
+    format!("{number:016}")
+}
+
+#[tokio::test]
+async fn every_route_is_called_with_every_role() {
+    let roles = [
+        r#"{"role": {"deployer": ["blog"]}}"#,
+        r#"{"role": {"viewer": ["shop"]}}"#,
+        r#"{"role": {"deployer": ["shop"]}}"#,
+        ADMIN,
+    ];
+    // The index of the first of those roles that may call each route.
+    let routes = [
+        ("GET /v1", 0),
+        ("GET /v1/apps", 0),
+        ("GET /v1/apps/{name}", 1),
+        ("GET /v1/apps/{name}/jobs", 1),
+        ("GET /v1/apps/{name}/previews/variables", 1),
+        ("GET /v1/apps/{name}/releases/{number}/output", 2),
+        ("GET /v1/apps/{name}/variables", 1),
+        ("GET /v1/operations/{id}", 2),
+        ("GET /v1/operations/{id}/events", 2),
+        ("POST /v1/operations/{id}/cancel", 2),
+        ("PUT /v1/operations/{id}", 2),
+    ];
+    let site = Site::new();
+    site.accept(ID, stop("shop")).unwrap();
+    site.finish(ID);
+
+    let document = serde_json::to_value(router(site.queue.clone()).1).unwrap();
+    let mut declared = BTreeSet::new();
+    for (path, item) in document["paths"].as_object().unwrap() {
+        declared.extend(
+            item.as_object().unwrap().keys().map(|it| format!("{} {path}", it.to_uppercase())),
+        );
+    }
+    assert_eq!(declared, routes.iter().map(|(route, _)| route.to_string()).collect());
+
+    for (route, first_allowed) in routes {
+        let line = route.replace("{name}", "shop").replace("{number}", "1").replace("{id}", ID);
+        for (index, role) in roles.into_iter().enumerate() {
+            let (status, body) = site.call(role, &line, stop("shop").to_string()).await;
+            assert_eq!(status == 403, index < first_allowed, "{role} {line}: {status} {body}");
+        }
+        let (status, _) = site.call(r#"{"role": "root"}"#, &line, "").await;
+        assert_eq!(status, 403, "an unknown role, {line}");
+    }
+}
+
+#[test]
+fn a_deployer_gets_neither_the_host_nor_the_data() {
+    let project = json!({"model": {}});
+    for (request, unconfined, confined) in [
+        (json!({"change": {"rollback": {}}}), true, true),
+        (json!({"change": {"rollback": {"data": true}}}), false, false),
+        (json!({"change": {"rollback": {"passwords": true}}}), false, false),
+        (json!({"change": {"set_variables": {}}}), true, true),
+        (json!({"change": {"set_variables": {"stand_in": {}}}}), false, true),
+        (json!({"change": {"deploy": {}}}), false, true),
+        (json!({"change": {"restart": {}}, "checkout": project}), false, true),
+        (json!({"change": {"run_job": {}}}), true, true),
+        (json!({"change": {"down": {}}}), false, false),
+        (json!({"change": {"down": {}}, "application": "shop--fix"}), true, true),
+        (json!({"change": "cancel", "application": "shopping"}), false, false),
+        (json!({"change": "cancel", "scope": {"namespace": "bank"}}), false, false),
+        (json!({"change": "cancel", "scope": {"kubeconfig": "/tmp/a"}}), false, false),
+    ] {
+        let mut whole = json!({"application": "shop"});
+        whole.as_object_mut().unwrap().extend(request.as_object().unwrap().clone());
+        let parsed: Request = serde_json::from_value(whole).unwrap();
+
+        for (is_confined, expected) in [(false, unconfined), (true, confined)] {
+            let caller = Caller { role: Role::Deployer(vec!["shop".into()]), is_confined };
+            let is_allowed = authorize(&caller, Access::Change(&parsed)).is_ok();
+            assert_eq!(is_allowed, expected, "{request}, confined: {is_confined}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_bad_request_is_refused_before_anything_is_stored() {
+    let site = Site::new();
+    let put = format!("PUT /v1/operations/{ID}");
+    let change = |change: Value| json!({"application": "shop", "change": change}).to_string();
+    for (line, body, status, expected) in [
+        (&*put, "{".to_owned(), 400, "invalid request"),
+        (&put, change(json!({"stop": {"force": true}})), 400, "unknown field `force`"),
+        (&put, change(json!({"fork": {}})), 400, "upgrade the server"),
+        (&put, change(json!({"scale": {"replicas": {"web": 99999}}})), 400, "at most"),
+        (
+            &put,
+            change(json!({"set_variables": {"values": {"A=secret": "1"}}})),
+            400,
+            "only letters",
+        ),
+        (&put, stop("../shop").to_string(), 400, "invalid application name"),
+        (&put, " ".repeat(LIMITS.request_bytes + 1), 413, "over 16 MiB"),
+        ("PUT /v1/operations/1", stop("shop").to_string(), 400, "16 to 64"),
+        (
+            "PUT /v1/operations/..%2F..%2F0123456789abcdef",
+            stop("shop").to_string(),
+            400,
+            "16 to 64",
+        ),
+        ("GET /v1/apps?clustre=true", String::new(), 400, "unknown field `clustre`"),
+        ("GET /v1/apps?namespace=a", String::new(), 400, "require cluster=true"),
+        ("GET /v1/forks", String::new(), 404, "no such route"),
+    ] {
+        let (got, answer) = site.call(ADMIN, line, body).await;
+        let problem: Problem = serde_json::from_str(&answer).unwrap();
+        assert!(got == status && problem.message.contains(expected), "{line}: {got} {answer}");
+        assert!(!answer.contains("secret"), "{answer}");
+    }
+    assert_eq!(site.directory.path().read_dir().unwrap().count(), 0);
+}
+
+#[test]
+fn operations_wait_for_the_earlier_ones_of_their_application() {
+    let mut site = Site::new();
+    assert_eq!(site.accept(&id(1), stop("shop")), Ok(Some(vec![])));
+    assert_eq!(site.accept(&id(2), stop("blog")), Ok(Some(vec![])));
+    assert_eq!(site.accept(&id(3), stop("shop")), Ok(Some(vec![id(1)])));
+    assert_eq!(site.accept(&id(3), stop("shop")), Ok(None));
+    assert_eq!(site.accept(&id(3), stop("blog")), Err(Code::Conflict));
+    let cancel = json!({"application": "shop", "change": "cancel"});
+    assert_eq!(site.accept(&id(4), cancel.clone()), Ok(Some(vec![])));
+
+    // The next server goes on where this one has ended.
+    site.finish(&id(1));
+    site.finish(&id(4));
+    site.queue = Queue::open(site.directory.path().into(), Machine::default()).unwrap().into();
+    assert_eq!(site.accept(&id(5), stop("shop")), Ok(Some(vec![id(3)])));
+
+    for number in 2..LIMITS.queued_per_application {
+        site.accept(&id(100 + number), stop("shop")).unwrap();
+    }
+    assert_eq!(site.accept(&id(6), stop("shop")), Err(Code::Busy));
+    assert_eq!(site.accept(&id(7), cancel), Ok(Some(vec![])));
+}
+
+#[test]
+fn only_the_last_finished_operations_are_kept_and_without_their_requests() {
+    let site = Site::new();
+    for number in 0..=LIMITS.finished {
+        site.accept(&id(number), stop("shop")).unwrap();
+        site.finish(&id(number));
+        site.queue.retire(&site.stored(&id(number)));
+    }
+
+    assert!(site.stored(&id(0)).header().unwrap().is_none());
+    assert!(site.stored(&id(1)).header().unwrap().is_some());
+    assert!(site.stored(&id(1)).request().is_err());
+}
+
+#[tokio::test]
+async fn events_survive_a_killed_writer_and_are_resumed_and_bounded() {
+    let site = Site::new();
+    site.accept(ID, stop("shop")).unwrap();
+    let stored = site.stored(ID);
+    Writer::lock(&stored).unwrap().push(EventKind::Started, "").unwrap();
+    let path = site.directory.path().join(ID).join("events");
+    let torn = std::fs::read_to_string(&path).unwrap() + r#"{"number": 2, "ki"#;
+    std::fs::write(&path, torn).unwrap();
+
+    let mut writer = Writer::lock(&stored).unwrap();
+    assert_eq!(writer.starts, 1);
+    writer.push(EventKind::Progress, "one\n").unwrap();
+    writer.push(EventKind::Progress, &"x".repeat(LIMITS.event_bytes)).unwrap();
+    writer.push(EventKind::Progress, "lost\n").unwrap();
+    writer.finish(&stored, &Verdict::default()).unwrap();
+
+    assert!(!stored.has_lost_readers());
+    let (_, lines) = site.call(ADMIN, &format!("GET /v1/operations/{ID}/events?after=1"), "").await;
+    let events = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let seen = Vec::from_iter(events.map(|it| format!("{} {}", it["number"], it["kind"])));
+    assert_eq!(seen, [r#"2 "progress""#, r#"3 "gap""#, r#"4 "verdict""#]);
+    assert!(stored.has_lost_readers());
+}
+
+#[test]
+fn the_openapi_document_is_the_committed_one() {
+    let document = router(Site::new().queue).1.to_pretty_json().unwrap() + "\n";
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/apps/openapi.json");
+    if std::env::var_os("UPDATE_EXPECT").is_some() {
+        std::fs::write(&path, &document).unwrap();
+    }
+    assert!(std::fs::read_to_string(path).unwrap() == document, "UPDATE_EXPECT=1 rewrites it");
+
+    let document: Value = serde_json::from_str(&document).unwrap();
+    let kinds = document["components"]["schemas"]["Change"]["oneOf"].as_array().unwrap().iter();
+    let kinds = kinds.map(|it| it["required"][0].as_str().or(it["enum"][0].as_str()).unwrap());
+    assert_eq!(Vec::from_iter(kinds), Change::KINDS);
+}

@@ -1,0 +1,74 @@
+//! `isopod site-server DATA_ROOT [--system]`, which an engine starts in the applications' run-time
+//! directory. It ends with its standard input, and its workers go on.
+
+use std::ffi::OsString;
+use std::io::{ErrorKind, Write};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail};
+use isopod_app::{OPERATIONS_DIRECTORY, SITE_SOCKET};
+use isopod_daemon::log;
+use isopod_http::server::{Http, serve_forever};
+use tokio::net::UnixListener;
+
+use crate::operations::queue::Queue;
+use crate::{Machine, routes};
+
+const CONNECTIONS_MAX: usize = 1024;
+/// Each read has a thread.
+const READS_MAX: usize = 32;
+/// The cluster's futures are large in an unoptimised build.
+const STACK_BYTES: usize = 8 << 20;
+
+/// Runs the server. `arguments` begin with the part's name. Returns the exit code.
+pub fn main(arguments: Vec<OsString>) -> i32 {
+    // Standard error is the engine's, so these lines are in its log.
+    log::to_stderr(log::inherited_level(), false).follow_requests();
+    let Err(error) = run(&arguments) else { return 0 };
+    tracing::error!("the site's server has failed: {error:#}");
+    1
+}
+
+fn run(arguments: &[OsString]) -> Result<()> {
+    let machine = match arguments {
+        [_, data_root] => Machine { data_root: data_root.into(), is_system: false },
+        [_, data_root, flag] if flag == "--system" => {
+            Machine { data_root: data_root.into(), is_system: true }
+        }
+        _ => bail!("expected DATA_ROOT [--system]"),
+    };
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_all().max_blocking_threads(READS_MAX).thread_stack_size(STACK_BYTES);
+
+    let runtime = builder.build()?;
+    let result = runtime.block_on(serve(machine));
+    runtime.shutdown_background();
+    result
+}
+
+async fn serve(machine: Machine) -> Result<()> {
+    let queue = Queue::open(OPERATIONS_DIRECTORY.into(), machine);
+    let queue = Arc::new(queue.context("cannot read the operations")?);
+    match std::fs::remove_file(SITE_SOCKET) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        removed => removed.context("cannot remove the old socket")?,
+    }
+    let listener = UnixListener::bind(SITE_SOCKET).context("cannot listen")?;
+    std::io::stdout().write_all(b"\n").context("cannot tell the engine")?;
+
+    for (stored, header) in queue.unfinished() {
+        tokio::spawn(Arc::clone(&queue).attend(stored, header));
+    }
+    let (router, _) = routes::router(queue);
+    let serving = serve_forever(listener, CONNECTIONS_MAX, |stream| {
+        let router = router.clone();
+        Http::new().serve(stream, move |request| routes::answer(router.clone(), request))
+    });
+
+    let (mut input, mut sink) = (tokio::io::stdin(), tokio::io::sink());
+    tokio::select! {
+        never = serving => match never {},
+        // A failure to read ends the input as well.
+        _ = tokio::io::copy(&mut input, &mut sink) => Ok(()),
+    }
+}

@@ -1,0 +1,203 @@
+//! `isopod site-worker ID`: makes one stored change, in the applications' run-time directory.
+//!
+//! A worker that ends without a verdict was interrupted, and the server starts another.
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use isopod_app::{Author, Message, OPERATIONS_DIRECTORY, Place};
+use isopod_app_api::{Change, Code, EventKind, Problem, Request, Verdict};
+use isopod_app_cluster::console::{self, Channel, Console};
+use isopod_app_service::Requester;
+use isopod_base::lock;
+use isopod_base::times::Timestamp;
+use isopod_command::output::{ago, sanitize};
+use isopod_daemon::log;
+use isopod_release::{Audience, Directories};
+use tracing::Instrument;
+
+use crate::operations::events::Writer;
+use crate::operations::{Header, Stored};
+use crate::place::Search;
+use crate::{changes, problem_of};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// A shorter wait is not worth a message.
+const QUIET_WAIT: Duration = Duration::from_millis(500);
+
+/// An operation that this process has taken.
+struct Worker {
+    stored: Stored,
+    header: Header,
+    request: Request,
+    events: Mutex<Writer>,
+    /// Whether an earlier worker may have begun the change.
+    is_resumed: bool,
+}
+
+/// Runs the worker. `arguments` begin with the part's name. Returns the exit code.
+pub fn main(arguments: Vec<OsString>) -> i32 {
+    // Standard error is the engine's, so these lines are in its log.
+    log::to_stderr(log::inherited_level(), false).follow_requests();
+    let Err(error) = run(&arguments) else { return 0 };
+    tracing::warn!("a worker ends without a verdict: {error:#}");
+    1
+}
+
+/// Returns the message for a command that waits for another.
+#[must_use]
+pub fn waiting_text(name: &str, holder: &Author) -> String {
+    let since = Timestamp::parse(&holder.time).map(|time| format!(", who began {}", ago(time)));
+    let since = since.unwrap_or_default().to_lowercase();
+    let text = format!("{name} is locked by {} ({}){since}", holder.name, holder.command);
+    format!("{}: waiting. `isopod rollback --cancel` ends a release.", sanitize(&text))
+}
+
+fn run(arguments: &[OsString]) -> Result<()> {
+    let [_, id] = arguments else { bail!("expected an operation's ID") };
+    let stored = Stored::at(OPERATIONS_DIRECTORY.as_ref(), &id.to_string_lossy())?;
+    let events = Writer::lock(&stored)?;
+    if events.verdict.is_some() || stored.has_ended() {
+        return Ok(stored.end()?);
+    }
+
+    let header = stored.header()?.context("the operation is gone")?;
+    let request = stored.request()?;
+    let is_resumed = events.starts > 0;
+    let span = tracing::info_span!("operation", application = %header.application);
+    let Author { name: author, command, .. } = &header.author;
+    tracing::debug!(parent: &span, author, command, is_resumed, "beginning");
+
+    let worker = Arc::new(Worker { stored, header, request, events: events.into(), is_resumed });
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let verdict = runtime.block_on(Box::pin(worker.work()).instrument(span.clone()))?;
+
+    match &verdict.problem {
+        None => tracing::debug!(parent: &span, "the operation is done"),
+        // The message may quote a container's output.
+        Some(problem) => {
+            tracing::debug!(parent: &span, code = ?problem.code, "the operation has failed")
+        }
+    }
+    Ok(lock(&worker.events).finish(&worker.stored, &verdict)?)
+}
+
+impl Worker {
+    /// Returns the verdict, or fails if the change was interrupted.
+    async fn work(self: &Arc<Self>) -> Result<Verdict> {
+        if !self.await_turn().await {
+            return Ok(canceled());
+        }
+        if self.is_resumed && matches!(self.request.change, Change::RunJob(_)) {
+            let message =
+                "the server was interrupted, and the job may have started: see `isopod jobs runs`";
+            return Ok(Problem::new(Code::Failed, message).into());
+        }
+        // Without this mark, the next worker could run a job twice or drop a release that is half done.
+        lock(&self.events).push(EventKind::Started, "")?;
+
+        let requester =
+            Requester { id: self.stored.id.clone(), author: self.header.author.clone() };
+        let receiver = Arc::clone(self);
+        let receiver = Arc::new(move |channel, text: String| match channel {
+            Channel::Output => receiver.push(EventKind::Output, &text),
+            Channel::Notice => receiver.push(EventKind::Notice, &text),
+            Channel::Warning => receiver.push(EventKind::Warning, &text),
+        });
+        let console = Console { requester: Some(requester.clone()), receiver };
+        let error = match console::within(console, self.change(requester)).await {
+            Ok(verdict) => return Ok(verdict),
+            Err(error) => error,
+        };
+
+        match error.downcast_ref::<isopod_release::Error>() {
+            Some(isopod_release::Error::Interrupted) => return Err(error),
+            Some(isopod_release::Error::Abandoned) => return Ok(canceled()),
+            Some(failure) => tracing::warn!("the operation has failed: {}", failure.summary()),
+            None => {}
+        }
+        // The next engine finishes an open release, so its loss must not be reported as a failure.
+        ensure!(Directories::engine().version().await.is_ok(), "the engine has stopped");
+        Ok(problem_of(&error).into())
+    }
+
+    /// Waits until the earlier operations have ended. Returns `false` if this one is no longer wanted.
+    async fn await_turn(&self) -> bool {
+        let began = Instant::now();
+        for id in &self.header.after {
+            let Ok(earlier) = Stored::at(Path::new(OPERATIONS_DIRECTORY), id) else { continue };
+            let mut is_announced = false;
+            while !earlier.has_ended() && !self.has_left() {
+                // The name is a courtesy, and the queue works without it.
+                if !is_announced
+                    && began.elapsed() > QUIET_WAIT
+                    && let Ok(Some(Header { author, .. })) = earlier.header()
+                {
+                    self.send(&Message::Waiting(author));
+                    is_announced = true;
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            if self.has_left() {
+                return false;
+            }
+        }
+        !self.has_left()
+    }
+
+    async fn change(&self, requester: Requester) -> Result<Verdict> {
+        let Self { header: Header { machine, caller, .. }, request, .. } = self;
+        let engine = Directories::engine();
+        let search = Search::of(machine, &engine, &request.scope)?;
+        let found = match changes::locate(&search, request).await {
+            Err(error) if self.is_resumed => {
+                bail!(error.context("the outcome is unknown, since the server was interrupted"))
+            }
+            found => found?,
+        };
+        if let Some(found) = found {
+            return Ok(changes::on_cluster(&found, request, caller).await);
+        }
+
+        let run_directory = std::env::current_dir().context("find the run-time directory")?;
+        let directories =
+            Directories { data_root: &machine.data_root, run_directory: &run_directory };
+        let run = changes::on_engine(directories, request, caller, requester, self).await?;
+        Ok(Verdict { problem: None, place: Some(Place::Engine), run })
+    }
+
+    fn push(&self, kind: EventKind, text: &str) {
+        // The change matters more than its output.
+        if let Err(error) = lock(&self.events).push(kind, text) {
+            tracing::warn!(%error, "cannot store an event");
+        }
+    }
+}
+
+impl Audience for Worker {
+    fn send(&self, message: &Message) {
+        match message {
+            Message::Waiting(holder) => {
+                self.push(EventKind::Waiting, &waiting_text(&self.header.application, holder));
+            }
+            Message::Progress(text) => self.push(EventKind::Progress, text),
+            Message::Warning(text) => self.push(EventKind::Warning, text),
+            Message::Output(text) => self.push(EventKind::Output, text),
+            // Only the engine's own protocol has these.
+            Message::Locked | Message::Done | Message::Failed(_) => {}
+        }
+    }
+
+    fn has_left(&self) -> bool {
+        let has_no_sender = self.request.is_attached && self.stored.has_lost_readers();
+        !self.is_resumed && (has_no_sender || self.stored.is_canceled())
+    }
+}
+
+fn canceled() -> Verdict {
+    let message = "the command was dropped while it waited, and has changed nothing: run it again";
+    Problem::new(Code::Canceled, message).into()
+}

@@ -1,0 +1,106 @@
+//! The changes that the site's server hands to an engine.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use isopod_app::{Options, Submission, VariableUpdate};
+use isopod_app_service::Requester;
+use isopod_client::{Client, Endpoint};
+
+use crate::client::{Audience, Peer};
+use crate::error::{Error, Result};
+use crate::lifecycle::Lifecycle;
+use crate::operations::Worker;
+use crate::store::Store;
+
+/// An engine's directories.
+#[derive(Clone, Copy)]
+pub struct Directories<'a> {
+    /// Its data root.
+    pub data_root: &'a Path,
+    /// The applications' run-time directory, which must be this process's working directory.
+    pub run_directory: &'a Path,
+}
+
+/// A change of an application.
+pub enum Action {
+    /// Looks for everything on the server that would make a release fail, and changes nothing.
+    Check(Submission),
+    /// Makes a release.
+    Release(Submission),
+    /// Returns to an earlier release.
+    Rollback(Rollback),
+    /// Changes stored variables, and releases the running services with them.
+    ChangeVariables(VariableUpdate),
+    /// Changes the numbers of replicas of the release that runs.
+    Scale(Options),
+    /// Starts, stops, restarts or removes containers.
+    Lifecycle(Lifecycle),
+    /// Makes the release that is under way fail.
+    Cancel,
+}
+
+/// The request of `rollback`.
+pub struct Rollback {
+    /// The release to return to. The default is the last good one.
+    pub to: Option<u64>,
+    /// See [`isopod_app_service::check_base`].
+    pub base: Option<u64>,
+    /// Whether the data returns too.
+    pub has_data: bool,
+    /// The flags. `services` names the services to roll back, or is empty for all.
+    pub options: Options,
+    /// The values of secrets, for a release that was adopted without them.
+    pub variables: BTreeMap<String, String>,
+    /// Whether the plan is only reported.
+    pub is_dry_run: bool,
+}
+
+impl Directories<'_> {
+    /// Returns a client of the engine. A socket's path is limited to 107 bytes, so it is relative.
+    #[must_use]
+    pub fn engine() -> Client {
+        Client::new(Endpoint::Unix(PathBuf::from("engine.sock")), false, None)
+    }
+
+    pub(crate) fn store(self, name: &str) -> Result<Store> {
+        check_name(name).map_err(Error::Failed)?;
+        Ok(Store::new(self.data_root, self.run_directory, name))
+    }
+}
+
+/// Makes a change. If the record has a release of this requester's ID, that one's result is returned
+/// and nothing begins again.
+pub async fn perform(
+    directories: Directories<'_>,
+    name: &str,
+    requester: Requester,
+    action: Action,
+    audience: &dyn Audience,
+) -> Result<()> {
+    let client = Directories::engine();
+    let peer = Peer::new(audience);
+    Worker::new(&client, directories, name, &peer)?.perform(requester, action).await
+}
+
+/// Returns what a release has printed.
+pub fn read_output(directories: Directories<'_>, name: &str, number: u64) -> Result<String> {
+    let store = directories.store(name)?;
+    let outputs = store.outputs()?;
+    let text = store.load()?.release(number).and_then(|release| outputs.of(release));
+    Ok(text.ok_or(isopod_app_service::Error::NoOutput(number))?.to_owned())
+}
+
+/// Fails unless a text can be an application's name.
+pub fn check_name(name: &str) -> std::result::Result<(), String> {
+    /// With an extension, a name must fit the 255 bytes of a file name.
+    const NAME_MAX: usize = 240;
+
+    if name.is_empty() || name.len() > NAME_MAX || isopod_compose::normalize_name(name) != name {
+        return Err(format!(
+            "invalid application name {name:?}: expected at most {NAME_MAX} lower-case letters, \
+             digits, hyphens and underscores"
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,115 @@
+//! `start`, `stop`, `restart` and `down` under the application's lock, and their traces in the record.
+
+use std::collections::BTreeSet;
+
+use isopod_app::{Author, Bind, Message, Place};
+use isopod_compose_executor::containers;
+use isopod_transaction::history;
+
+use super::Worker;
+use crate::client::Progress;
+use crate::error::{Error, Result};
+use crate::lifecycle::{Lifecycle, Outcome, Verb};
+
+impl Worker<'_> {
+    /// Changes the state of containers. That works with a damaged record, and on a full disk.
+    pub(super) async fn change_state(&self, author: &Author, change: &Lifecycle) -> Result<()> {
+        let place_before = self.place();
+        let _lock = if change.is_dry_run { None } else { Some(self.lock(author).await?) };
+        let was_here = place_before.as_ref().is_none_or(|place| *place == Place::Engine);
+        if place_before == Some(Place::Engine) && self.place() != place_before {
+            return Err(self.just_moved());
+        }
+        if let Verb::Down { volumes, .. } = change.verb {
+            if volumes && !was_here {
+                self.check_not_back().await?;
+            }
+            if !change.is_dry_run
+                && let Err(error) = self.assess_for_client().await
+            {
+                tracing::warn!(error = error.summary(), "cannot update the record");
+            }
+        }
+
+        let progress = Progress { peer: Some(self.peer), recreate_volumes: &BTreeSet::new() };
+        let stopped = match change.run(self.engine.client, self.engine.name, &progress).await? {
+            Outcome::Executed(stopped) => stopped,
+            Outcome::Planned(plan) => {
+                self.peer.send(&Message::Output(plan));
+                return Ok(());
+            }
+        };
+
+        let recorded = match change.verb {
+            Verb::Down { volumes, .. } => self.down(volumes && change.services.is_empty()).await,
+            // A server that exits with 0 when it is stopped looks like a job that has ended.
+            Verb::Stop if !stopped.is_empty() && place_before.is_some() => {
+                self.note_stop(&stopped).await
+            }
+            Verb::Stop | Verb::Start { .. } | Verb::Restart { .. } => Ok(()),
+        };
+        if let Err(error) = recorded {
+            let cause = isopod_base::chain(&error);
+            self.peer.warn(format!("the record of {} is out of date: {cause}", self.engine.name));
+        }
+        Ok(())
+    }
+
+    /// Returns the place in the record. No move can have used a record that is missing or damaged.
+    fn place(&self) -> Option<Place> {
+        self.store.find().unwrap_or_default().map(|application| application.place)
+    }
+
+    /// Fails if a move has brought the application back while `down` waited for the lock. The volumes
+    /// that were its old ones are then its only data.
+    async fn check_not_back(&self) -> Result<()> {
+        let name = self.engine.name;
+        // A move that succeeds frees the lock before it records the place.
+        let all = containers(self.engine.client, name).await?;
+        if all.iter().any(|it| it.state == "running") || self.place() == Some(Place::Engine) {
+            return Err(Error::Failed(format!(
+                "{name} may have moved back here: see `isopod move --status`. To delete its volumes \
+                 all the same, run `down` without --volumes first"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Remembers the present runs of services that have just been stopped.
+    async fn note_stop(&self, services: &BTreeSet<String>) -> Result<()> {
+        let earlier = self.store.stops();
+        let mut stops = BTreeSet::new();
+        for (service, instances) in self.engine.observe(&earlier).await? {
+            // Earlier stops are kept only for runs that still exist.
+            let runs = instances.into_iter().map(|instance| instance.run);
+            stops.extend(runs.filter(|run| services.contains(&service) || earlier.contains(run)));
+        }
+        self.store.save_stops(&stops)
+    }
+
+    /// Records that the application is down, unless containers are left.
+    async fn down(&self, has_deleted_volumes: bool) -> Result<()> {
+        let Some(mut application) = self.store.find()? else { return Ok(()) };
+        if !self.engine.survey().await?.is_empty() {
+            return Ok(());
+        }
+
+        let unused = history::expire_all(&mut application);
+        let has_data = application.inventory.binds.iter().any(may_hold_data);
+        // The record is needed for as long as it locates data, or an application that has moved.
+        let is_gone = has_deleted_volumes && !has_data && application.place == Place::Engine;
+        if is_gone {
+            self.store.forget()?;
+        } else {
+            self.store.save(&application)?;
+        }
+        self.remove_copies(unused).await;
+        Ok(())
+    }
+}
+
+/// Reports whether a bind mount may have data, whose location only the record knows. A path that
+/// cannot be examined, as by a rootless engine, counts as having data.
+fn may_hold_data(bind: &Bind) -> bool {
+    bind.is_writable && !matches!(bind.source.try_exists(), Ok(false))
+}
