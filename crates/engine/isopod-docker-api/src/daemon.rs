@@ -41,14 +41,6 @@ const THREAD_CACHE_BYTES: u16 = 128;
 /// The grace period for blocking work at shutdown.
 const LAST_WORK: Duration = Duration::from_secs(1);
 
-/// `isopod engine …`, also under the name `dockerd`. Returns the exit code.
-///
-/// `args[0]` is the name of the part. Re-executes the program, then starts threads: to be called
-/// once, first thing in `main`.
-pub fn engine_main(args: Vec<OsString>, extensions: &'static [Extension]) -> i32 {
-    engine_main_with(args, Additions { extensions, ..Additions::default() })
-}
-
 /// The services that the binary adds to the engine.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Additions {
@@ -60,8 +52,11 @@ pub struct Additions {
     pub delegate: Option<Delegate>,
 }
 
-/// [`engine_main`] with further services.
-pub fn engine_main_with(args: Vec<OsString>, additions: Additions) -> i32 {
+/// `isopod engine …`, also under the name `dockerd`. Returns the exit code.
+///
+/// `args[0]` is the name of the part. Re-executes the program, then starts threads: to be called
+/// once, first thing in `main`.
+pub fn engine_main(args: Vec<OsString>, additions: Additions) -> i32 {
     // Tuning the allocator only saves memory, so the engine starts without it too.
     isopod_sys::allocator::limit_thread_caches(THREAD_CACHE_BYTES).ok();
     let (given, settings) = match flags::parse(args).and_then(|command| match command {

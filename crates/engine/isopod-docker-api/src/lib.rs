@@ -16,6 +16,9 @@
 //! # }
 //! ```
 
+// BuildKit's handlers nest the futures of the engine, the registry and HTTP more than 128 deep.
+#![recursion_limit = "256"]
+
 mod api;
 mod apps;
 mod audit;
@@ -46,7 +49,7 @@ mod variables;
 mod version;
 mod withheld;
 
-pub use daemon::{Additions, engine_main, engine_main_with};
+pub use daemon::{Additions, engine_main};
 pub use delegate::{Claim, Delegate};
 pub use extension::{Extension, FrontEnd, Serving};
 pub use listen::{ListenError, Listener, Owner};
