@@ -4,9 +4,11 @@
 //! like an `env set`, which takes the application's lock, so the caller must not hold that lock.
 
 use anyhow::{Context, Result};
+use isopod_app_api::{Change, Request, Scope, SetVariables};
+use isopod_app_client::{Client, Stream};
 use isopod_app_cluster::backups::SavedRecord;
 use isopod_app_cluster::{Address, Deployed, Reach};
-use isopod_client::api::apps::{self, Operation, VariableChanges, VariableUpdate};
+use isopod_client::api::apps::{self, VariableChanges, VariableUpdate};
 
 use super::Session;
 use super::selection::Selection;
@@ -87,9 +89,22 @@ pub(super) fn restore_on_engine(
     saved: &SavedRecord,
     has_all_data: bool,
 ) -> Result<()> {
+    let site = Client::new(async || Ok(Box::new(engine.client.dial().await?) as Box<dyn Stream>));
     apply(changes_on_engine(engine, project, saved)?, has_all_data, |update| {
-        let request = apps::request("restore", Operation::ChangeVariables(update.into()));
-        Ok(engine.run(engine.client.apps().run(project, &request)).map(drop)?)
+        let values = update.changes.values.into_iter();
+        let terms = SetVariables {
+            values: values.map(|(name, variable)| (name, variable.map(|it| it.value))).collect(),
+            password: true,
+            no_release: update.is_deferred,
+            ..SetVariables::default()
+        };
+        let request = Request {
+            scope: Scope { cluster: Some(false), ..Scope::default() },
+            author: apps::author("restore").name,
+            ..Request::new(project, Change::SetVariables(terms.into()))
+        };
+        let verdict = engine.run(site.change(&request, |_| {}))?;
+        verdict.problem.map_or(Ok(()), |problem| Err(problem.into()))
     })
 }
 
