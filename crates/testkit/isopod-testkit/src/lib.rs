@@ -20,6 +20,7 @@ mod busybox;
 pub mod harness;
 pub mod http;
 mod leaks;
+pub mod link;
 mod peers;
 mod processes;
 mod product;

@@ -4,6 +4,7 @@
 mod authentication;
 mod deployments;
 mod faults;
+mod link;
 mod peer;
 mod pull;
 mod push;
@@ -13,8 +14,9 @@ mod scripted;
 
 use bytes::Bytes;
 use isopod_base::{Digest, Hasher};
+use isopod_http::RetryPolicy;
 use isopod_oci::image::{Descriptor, media_type};
-use isopod_registry::{Client, Config, Error, Reference, Repository, RetryPolicy, Timeouts};
+use isopod_registry::{Client, Config, Error, Reference, Repository, Timeouts};
 use std::time::Duration;
 
 /// Settings that keep tests short.
@@ -23,7 +25,8 @@ fn quick() -> Config {
         retry: RetryPolicy {
             attempts: 3,
             first_wait: Duration::from_millis(10),
-            longest_wait: Duration::from_secs(2),
+            longest_wait: Duration::from_millis(50),
+            ..RetryPolicy::USUAL
         },
         timeouts: Timeouts {
             connect: isopod_testkit::HANG,

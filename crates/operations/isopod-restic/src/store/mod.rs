@@ -15,10 +15,10 @@ use bytes::Bytes;
 
 pub(crate) use self::folder::Folder;
 pub use self::relay::Relay;
-#[cfg(test)]
-pub(crate) use self::sftp::Sftp;
 pub use self::sftp::ssh_options;
 pub(crate) use self::throttle::{Pace, Throttled};
+#[cfg(test)]
+pub(crate) use self::{rest::Rest, s3::S3, sftp::Sftp};
 use crate::location::Kind;
 use crate::{Error, Location, Result};
 

@@ -15,8 +15,8 @@ use crate::location::Login;
 const MEDIA_TYPE: &str = "application/vnd.x.restic.rest.v2";
 const RETRIES: u32 = 6;
 
-pub(super) struct Rest {
-    http: Http,
+pub(crate) struct Rest {
+    pub(crate) http: Http,
     /// Ends with a slash.
     url: String,
     authorization: Option<String>,
@@ -30,7 +30,7 @@ struct Listed {
 
 impl Rest {
     /// Reads restic's variables for the login and the CA.
-    pub(super) fn new(url: &str, login: Option<&Login>) -> io::Result<Self> {
+    pub(crate) fn new(url: &str, login: Option<&Login>) -> io::Result<Self> {
         let mut options = Options::from_environment();
         options.authority_files.extend(variable("RESTIC_CACERT").map(Into::into));
         let mut http = Http::with_options(options, None, None, false).map_err(io::Error::other)?;

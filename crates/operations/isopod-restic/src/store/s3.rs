@@ -20,7 +20,7 @@ const RETRIES: u32 = 20;
 /// A request that fails after this time has used up its retries.
 const OUTAGE: Duration = Duration::from_secs(120);
 
-pub(super) struct S3 {
+pub(crate) struct S3 {
     bucket: Bucket,
     /// Set after an outage, so that the requests of the clean-up do not each wait as long again.
     is_down: AtomicBool,
@@ -90,8 +90,11 @@ impl S3 {
             }
             aws.services.region = region;
         }
-        let bucket = Bucket::new(aws, format!("{endpoint}/{bucket}"), prefix);
-        Ok(Self { bucket, is_down: AtomicBool::new(false) })
+        Ok(Self::of_bucket(Bucket::new(aws, format!("{endpoint}/{bucket}"), prefix)))
+    }
+
+    pub(crate) fn of_bucket(bucket: Bucket) -> Self {
+        Self { bucket, is_down: AtomicBool::new(false) }
     }
 
     fn request<T>(&self, request: impl FnOnce(&Bucket) -> io::Result<T>) -> io::Result<T> {

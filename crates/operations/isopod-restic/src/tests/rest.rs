@@ -1,8 +1,9 @@
 //! The REST store, against a small server that follows restic's `doc/REST_backend.rst`.
+//! To a signed request, the server plays an S3 bucket.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use super::{Fixture, check_store};
 use crate::{Access, Error, Location, Repository, Result, store};
@@ -10,21 +11,26 @@ use crate::{Access, Error, Location, Repository, Result, store};
 /// `me:secret`.
 const AUTHORIZATION: &str = "Basic bWU6c2VjcmV0";
 
-struct Server {
+pub(super) struct Server {
     files: BTreeMap<String, Vec<u8>>,
     is_append_only: bool,
 }
 
 impl Server {
-    /// Serves on loopback until the test ends, one request for each connection.
     fn start(is_append_only: bool, password: &str) -> Location {
+        let address = Self::listen(is_append_only);
+        format!("rest:http://me:{password}@{address}/repo").parse().expect("a location")
+    }
+
+    /// Serves on loopback until the test ends, one request for each connection.
+    pub(super) fn listen(is_append_only: bool) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address");
         let mut server = Self { files: BTreeMap::new(), is_append_only };
         std::thread::spawn(move || {
             listener.incoming().flatten().for_each(|it| drop(server.serve(it)))
         });
-        format!("rest:http://me:{password}@{address}/repo").parse().expect("a location")
+        address
     }
 
     fn serve(&mut self, mut stream: TcpStream) -> io::Result<()> {
@@ -43,6 +49,9 @@ impl Server {
         let path = words.next().unwrap_or_default().trim_start_matches("/repo/");
         let (status, body) = match header("authorization") {
             Some(AUTHORIZATION) => self.answer(method, path, header("range"), body),
+            Some(signed) if signed.starts_with("AWS4") => {
+                self.answer_as_s3(method, path, header("range"), body)
+            }
             _ => (401, Vec::new()),
         };
         let length = body.len();
@@ -51,6 +60,48 @@ impl Server {
             "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n"
         )?;
         stream.write_all(&body)
+    }
+
+    /// A listing has two objects on each page, after a first page that is empty.
+    fn answer_as_s3(
+        &mut self,
+        method: &str,
+        path: &str,
+        range: Option<&str>,
+        body: Vec<u8>,
+    ) -> (u16, Vec<u8>) {
+        let Some(query) = path.strip_prefix("/repo?") else {
+            // The REST server has no deeper paths, so the slashes are hidden from it.
+            let key = path.replace('/', "%2F");
+            if method == "PUT" {
+                self.files.insert(key, body);
+                return (200, Vec::new());
+            }
+            return self.answer(method, &key, range, body);
+        };
+
+        let field = |name| query.split('&').find_map(|pair| pair.strip_prefix(name));
+        let mut page = String::new();
+        let mut next = Some("-");
+        if let Some(after) = field("continuation-token=") {
+            let prefix = field("prefix=").expect("a prefix");
+            let rest = self
+                .files
+                .iter()
+                .filter(|(key, _)| key.as_str() > after && key.starts_with(prefix));
+            let rest = Vec::from_iter(rest);
+            for (key, content) in rest.iter().take(2) {
+                let (key, size) = (key.replace("%2F", "/"), content.len());
+                page += &format!("<Contents><Key>{key}</Key><Size>{size}</Size></Contents>");
+            }
+            next = rest.get(2).map(|_| rest[1].0.as_str());
+        }
+        if let Some(token) = next.map(|key| key.replace("%2F", "/")) {
+            page += &format!(
+                "<IsTruncated>true</IsTruncated><NextContinuationToken>{token}</NextContinuationToken>"
+            );
+        }
+        (200, format!("<ListBucketResult>{page}</ListBucketResult>").into())
     }
 
     fn answer(

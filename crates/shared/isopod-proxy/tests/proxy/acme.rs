@@ -182,7 +182,7 @@ fn start_relay(pebble: &Pebble) -> (AcmeOptions, Arc<Mutex<Vec<String>>>) {
     (options, orders)
 }
 
-async fn relay(
+pub(crate) async fn relay(
     request: http::Request<Incoming>,
     orders: Arc<Mutex<Vec<String>>>,
 ) -> http::Response<Full<Bytes>> {

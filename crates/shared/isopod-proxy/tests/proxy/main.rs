@@ -6,6 +6,7 @@ mod acme;
 mod backends;
 mod interim;
 mod issuer;
+mod link;
 mod requests;
 mod serving;
 mod sources;

@@ -1,0 +1,71 @@
+//! Pushes and pulls through a link that draws its faults from a seed.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use isopod_oci::image::media_type;
+use isopod_registry::ParallelDownload;
+use isopod_testkit::link::FaultyLink;
+
+use crate::peer::Registry;
+use crate::push::manifest_of;
+use crate::{client, layer, noise, pull, quick, reference};
+
+async fn push_and_pull(test: &str, seeds: Range<u64>) {
+    let Some(registry) = Registry::open(test) else { return };
+    let mut failure_count = 0;
+    for seed in seeds {
+        let link = FaultyLink::start(registry.address.parse().unwrap(), seed).unwrap();
+        let mut config = quick();
+        // One call may meet failures of `/v2/` and of its own request.
+        config.retry.attempts = 5;
+        config.parallel_download = ParallelDownload {
+            connections: 3,
+            on_loopback: true,
+            part_bytes: 300_000,
+            threshold_bytes: 1 << 20,
+        };
+        let name = reference(&format!("{}/app{seed}:1", link.address()));
+        let repository = client(config).repository(&name, None);
+
+        // The larger one is uploaded in a session that must be resumed.
+        let contents = [noise(100, 2 * seed), noise(1_100_000, 2 * seed)];
+        let blobs = contents.each_ref().map(|content| layer(content));
+        for (blob, content) in blobs.iter().zip(&contents) {
+            // docker-registry forgets a session whose answer was lost. Each new one has a new path, so
+            // the link may hit all that a push allows itself. The next push must then work.
+            let mut failures = 0;
+            while let Err(error) =
+                repository.push_blob(blob, Arc::new(content.clone()), &[], None).await
+            {
+                failures += 1;
+                assert!(
+                    error.to_string().ends_with("was lost 3 times") && failures < 3,
+                    "seed {seed}: {error}"
+                );
+            }
+        }
+        let manifest = manifest_of(&blobs[0], &blobs[1..]);
+        repository.push_manifest(&name, media_type::MANIFEST, manifest.clone()).await.unwrap();
+
+        assert_eq!(repository.tags().await.unwrap(), ["1"], "seed {seed}");
+        assert_eq!(repository.manifest(&name).await.unwrap().bytes, manifest, "seed {seed}");
+        for (blob, content) in blobs.iter().zip(&contents) {
+            assert!(pull(&repository, blob).await.unwrap() == *content, "seed {seed}");
+        }
+        failure_count += link.failure_count();
+    }
+    assert!(failure_count > 0);
+}
+
+#[tokio::test]
+async fn an_image_crosses_a_faulty_link() {
+    push_and_pull("an_image_crosses_a_faulty_link", 0..3).await;
+}
+
+mod long {
+    #[tokio::test]
+    async fn images_cross_200_faulty_links() {
+        super::push_and_pull("images_cross_200_faulty_links", 0..200).await;
+    }
+}
