@@ -78,9 +78,10 @@ impl Connection {
             target.bastion = Some(Box::new(arguments.target("bastion_")?));
         }
 
-        let mut options = ConnectOptions::default();
-        options.agent_identity = arguments.text("agent_identity").map(str::to_owned);
-        options.proxy = arguments.proxy()?;
+        let options = ConnectOptions {
+            agent_identity: arguments.text("agent_identity").map(str::to_owned),
+            proxy: arguments.proxy()?,
+        };
 
         let script_path =
             arguments.text("script_path").unwrap_or("/tmp/terraform_%RAND%.sh").into();

@@ -21,6 +21,10 @@ const OUTPUT: &[Flag] = &[
     list("var-file", ' ', "Read variables from a file").named("FILE"),
 ];
 const JSON: &[Flag] = &[boolean("json", ' ', "Print JSON")];
+const MESSAGES: &[Flag] = &[
+    boolean("json", ' ', "Print JSON"),
+    text("json-into", ' ', "Print text, and write JSON messages to this file").named("FILE"),
+];
 const LOCK: &[Flag] = &[
     switch_on("lock", ' ', "Lock the state"),
     text("lock-timeout", ' ', "Wait this long for the lock").named("DURATION"),
@@ -128,7 +132,7 @@ pub(crate) static ALL: &[Entry] = &[
             "[OPTIONS]",
             "Install modules and providers, and set up the backend",
             Operands::None,
-            &[INIT, TEST_DIRECTORY, LOCK, OUTPUT, JSON],
+            &[INIT, TEST_DIRECTORY, LOCK, OUTPUT, MESSAGES],
             |s, _| init::init(s),
         )
     },
@@ -166,7 +170,7 @@ pub(crate) static ALL: &[Entry] = &[
                 STATE,
                 LOCK,
                 OUTPUT,
-                JSON,
+                MESSAGES,
             ],
             |s, _| run::plan(s),
         )
@@ -181,7 +185,7 @@ pub(crate) static ALL: &[Entry] = &[
             "[OPTIONS] [PLAN]",
             "Create, update and destroy objects to match the configuration",
             Operands::AtMost(1),
-            &[APPROVE, FORGET, PLANNING, STATE, STATE_OUT, LOCK, OUTPUT, JSON],
+            &[APPROVE, FORGET, PLANNING, STATE, STATE_OUT, LOCK, OUTPUT, MESSAGES],
             |s, _| run::apply(s, false),
         )
     },
@@ -190,7 +194,7 @@ pub(crate) static ALL: &[Entry] = &[
         "[OPTIONS]",
         "Destroy all objects in the state",
         Operands::None,
-        &[APPROVE, FORGET, PLANNING, STATE, STATE_OUT, LOCK, OUTPUT, JSON],
+        &[APPROVE, FORGET, PLANNING, STATE, STATE_OUT, LOCK, OUTPUT, MESSAGES],
         |s, _| run::apply(s, true),
     ),
     command(
@@ -198,7 +202,7 @@ pub(crate) static ALL: &[Entry] = &[
         "[OPTIONS]",
         "Update the state from the real objects",
         Operands::None,
-        &[PLANNING, STATE, STATE_OUT, LOCK, OUTPUT, JSON],
+        &[PLANNING, STATE, STATE_OUT, LOCK, OUTPUT, MESSAGES],
         |s, _| run::refresh(s),
     ),
     command(
@@ -275,7 +279,7 @@ pub(crate) static ALL: &[Entry] = &[
         &[
             &[boolean("update", ' ', "Download installed modules again")],
             TEST_DIRECTORY,
-            JSON,
+            MESSAGES,
             OUTPUT,
         ],
         |s, _| init::get(s),
@@ -370,7 +374,7 @@ pub(crate) static ALL: &[Entry] = &[
         "[OPTIONS]",
         "Run the tests in *.tftest.hcl",
         Operands::None,
-        &[TEST, TEST_DIRECTORY, JSON, OUTPUT],
+        &[TEST, TEST_DIRECTORY, MESSAGES, OUTPUT],
         |s, _| test::test(s),
     ),
     command(

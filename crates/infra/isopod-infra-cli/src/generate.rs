@@ -4,14 +4,14 @@ use std::io::Write;
 use std::sync::Arc;
 
 use isopod_infra_builtin::literal;
-use isopod_infra_config::{Config, Module, ProviderRef};
+use isopod_infra_config::{Config, ImportBy, Module, ProviderRef};
 use isopod_infra_install::InstalledModules;
-use isopod_infra_language::{Diagnostic, Source, evaluate_as, parse_file};
+use isopod_infra_language::{Diagnostic, Source, parse_file};
 use isopod_infra_model::{
-    Address, AttributeSchema, Nesting, PlanOptions, ProviderSource, Providers, Schema, State,
-    Target,
+    Address, AttributeSchema, ImportKey, Nesting, PlanOptions, ProviderSource, Providers, Schema,
+    State, Target,
 };
-use isopod_infra_values::{Name, Type, Value, quote};
+use isopod_infra_values::{Name, Value, quote};
 
 use crate::providers::Installed;
 use crate::{Outcome, Session, fail};
@@ -21,7 +21,7 @@ const HEADER: &str = "# __generated__ by OpenTofu\n# Please review these resourc
 /// An `import` block whose target is not declared.
 struct Undeclared {
     address: Address,
-    id: String,
+    key: ImportKey,
     /// The text of its `provider` argument.
     provider: Option<String>,
 }
@@ -80,7 +80,9 @@ impl Generator {
 
         let mut imports = Vec::new();
         for source in &root.sources {
-            for block in parse_file(source)?.with_blocks(&[("import", 0)])?.take_blocks("import") {
+            for mut block in
+                parse_file(source)?.with_blocks(&[("import", 0)])?.take_blocks("import")
+            {
                 // Only single resources of the root module can be generated; the plan reports others.
                 let traversal = block.body.get("to").and_then(|to| to.as_traversal());
                 let address = traversal
@@ -90,18 +92,13 @@ impl Generator {
                             && address.key.is_none()
                             && !root.resources.contains_key(&address.resource)
                     });
-                let Some((address, id)) = address.zip(block.body.get("id")) else { continue };
+                let Some(address) = address else { continue };
 
-                let id = session.statically(root, |scope| {
-                    evaluate_as(id, &Type::String, "Invalid import id argument", scope)
-                })?;
+                let by = ImportBy::take(&mut block.body)?;
+                let key = session.statically(root, |scope| by.evaluate(scope))?;
                 let provider =
                     block.body.get("provider").map(|name| name.as_native().span.text().to_owned());
-                imports.push(Undeclared {
-                    address,
-                    id: id.as_str().unwrap_or_default().into(),
-                    provider,
-                });
+                imports.push(Undeclared { address, key, provider });
             }
         }
         Ok(Self { path: path.into(), sources: root.sources.clone(), imports })
@@ -131,7 +128,7 @@ impl Generator {
         for import in &self.imports {
             let options = PlanOptions { variables: variables.clone(), ..PlanOptions::default() };
             let (plan, diagnostics) = session.with_engine(draft, providers, |engine| {
-                engine.import(state, options, &import.address, &import.id)
+                engine.import(state, options, &import.address, &import.key)
             })?;
             session.ui.check(diagnostics)?;
 
@@ -151,7 +148,10 @@ impl Generator {
             let schema =
                 provider.resource_schema(resource.mode, &resource.kind).ok_or_else(unreadable)?;
             let block = import.block(&arguments(&schema, &object.value(&schema)?));
-            text += &format!("\n# __generated__ by OpenTofu from {}\n{block}", quote(&import.id));
+            text += &format!(
+                "\n# __generated__ by OpenTofu from {}\n{block}",
+                quote(&import.key.to_string())
+            );
         }
 
         let text = isopod_infra_language::format(&Source::new(self.path.as_str(), text))?;

@@ -103,11 +103,16 @@ fn dispatch(mut words: Vec<String>) -> i32 {
     insert_default_arguments(&mut words);
     match program.select(&words) {
         Ok(Request::Command { index, flags }) => {
-            let session = Session::new(
+            let mut session = Session::new(
                 name,
                 isopod_command::Parsed::with_operands(&flags, flags.operands.clone()),
                 &words,
             );
+            if let Some(path) = flags.get("json-into")
+                && let Err(errors) = session.ui.copy_json_into(path)
+            {
+                return session.ui.finish(Err(errors));
+            }
             let mut ui = session.ui.clone();
             // Other commands print one JSON document, and their errors as text.
             ui.json &= matches!(

@@ -10,8 +10,8 @@ use isopod_infra_engine::{Context, Event, Operation};
 use isopod_infra_install::InstalledModules;
 use isopod_infra_language::Diagnostic;
 use isopod_infra_model::{
-    Action, Address, Change, LANGUAGE_VERSION, Mode, ObjectId, Plan, PlanMode, PlanOptions, Reason,
-    State, Target,
+    Action, Address, Change, ImportKey, LANGUAGE_VERSION, Mode, ObjectId, Plan, PlanMode,
+    PlanOptions, Reason, State, Target,
 };
 use isopod_infra_render::{Counts, outputs_json};
 use serde_json::json;
@@ -67,13 +67,11 @@ impl Run {
         mut store: Store,
         operation: &str,
     ) -> Outcome<Self> {
-        if session.ui.json {
-            session.ui.message(
-                "version",
-                &format!("OpenTofu {LANGUAGE_VERSION}"),
-                json!({"tofu": LANGUAGE_VERSION, "terraform": LANGUAGE_VERSION, "ui": "1.2"}),
-            );
-        }
+        session.ui.json_message(
+            "version",
+            &format!("OpenTofu {LANGUAGE_VERSION}"),
+            json!({"tofu": LANGUAGE_VERSION, "terraform": LANGUAGE_VERSION, "ui": "1.2"}),
+        );
 
         let providers = session.providers(&config)?;
         let mut state = session.lock_and_load(&mut store, operation)?;
@@ -187,7 +185,8 @@ impl Run {
 
         if !ui.json {
             show::print_plan(&self.session, &plan, &self.providers);
-        } else if !plan.errored {
+        }
+        if ui.has_json() && !plan.errored {
             self.announce_plan(&plan);
         }
 
@@ -203,7 +202,11 @@ impl Run {
             self.announce(ChangeMessage::Planned, change);
         }
         let counts = Counts::of(plan);
-        self.summarize(counts, "plan", &counts.plan_summary());
+        self.session.ui.json_message(
+            "change_summary",
+            &counts.plan_summary(),
+            summary(counts, "plan"),
+        );
 
         let outputs = plan.outputs.iter().map(|(name, change)| {
             let action = action_name(change.action);
@@ -211,7 +214,7 @@ impl Run {
         });
         let outputs: serde_json::Value = outputs.collect();
         if !plan.outputs.is_empty() {
-            self.session.ui.message(
+            self.session.ui.json_message(
                 "outputs",
                 &format!("Outputs: {}", plan.outputs.len()),
                 json!({"outputs": outputs}),
@@ -221,7 +224,7 @@ impl Run {
 
     /// Prints a change as a `planned_change` or `resource_drift` message of `-json`.
     fn announce(&self, message: ChangeMessage, change: &Change) {
-        let action = match (change.action, &change.import_id) {
+        let action = match (change.action, &change.import) {
             (Action::NoOp, None) => "move",
             (Action::NoOp, Some(_)) => "import",
             (action, _) => action_name(action),
@@ -240,25 +243,12 @@ impl Run {
             ChangeMessage::Planned => ("planned_change", "Plan to"),
         };
         let text = format!("{}: {prefix} {action}", change.id);
-        self.session.ui.message(kind, &text, json!({"change": details}));
+        self.session.ui.json_message(kind, &text, json!({"change": details}));
     }
 
-    /// Prints the totals of a plan or an apply.
-    fn summarize(
-        &self,
-        Counts { import, add, change, remove, forget }: Counts,
-        operation: &str,
-        text: &str,
-    ) {
-        let changes = json!({
-            "add": add,
-            "change": change,
-            "import": import,
-            "remove": remove,
-            "forget": forget,
-            "operation": operation,
-        });
-        self.session.ui.message("change_summary", text, json!({"changes": changes}));
+    /// Prints the totals of an apply.
+    fn summarize(&self, counts: Counts, operation: &str, text: &str) {
+        self.session.ui.message("change_summary", text, summary(counts, operation));
     }
 
     /// Applies a plan and returns its totals. Creations, updates and deletions are counted as they
@@ -362,19 +352,30 @@ impl Run {
             }
         }
 
-        if ui.json {
-            ui.message(
-                "outputs",
-                &format!("Outputs: {}", self.state.outputs.len()),
-                json!({"outputs": outputs}),
-            );
-        } else if !self.state.outputs.is_empty() {
+        let text = format!("Outputs: {}", self.state.outputs.len());
+        ui.json_message("outputs", &text, json!({"outputs": outputs}));
+        if !ui.json && !self.state.outputs.is_empty() {
             ui.changes(&format!(
                 "\nOutputs:\n\n{}",
                 show::outputs_text(&self.state, self.session.flags.on("show-sensitive"))
             ));
         }
     }
+}
+
+/// Returns the fields of a `change_summary` message.
+fn summary(
+    Counts { import, add, change, remove, forget }: Counts,
+    operation: &str,
+) -> serde_json::Value {
+    json!({"changes": {
+        "add": add,
+        "change": change,
+        "import": import,
+        "remove": remove,
+        "forget": forget,
+        "operation": operation,
+    }})
 }
 
 /// Returns the error of a destroy that leaves objects with `destroy = false`. Scripts take a
@@ -607,7 +608,7 @@ pub(crate) fn refresh(mut session: Session) -> Outcome {
 /// Runs `import ADDRESS ID`.
 pub(crate) fn import(mut session: Session) -> Outcome {
     let address: Address = session.flags.operands[0].parse()?;
-    let id = session.flags.operands[1].clone();
+    let key = ImportKey::Id(session.flags.operands[1].clone());
     let directory = session.option("config").unwrap_or(".").to_owned();
     let root = session.root_in(&directory)?;
     let config = session.load(root, &InstalledModules::read(&session.data_directory))?;
@@ -633,7 +634,7 @@ pub(crate) fn import(mut session: Session) -> Outcome {
 
     let options = run.prepare(Some(PlanMode::RefreshOnly))?;
     let (plan, diagnostics) = run.session.with_engine(&run.config, &run.providers, |engine| {
-        engine.import(&run.state, options, &address, &id)
+        engine.import(&run.state, options, &address, &key)
     })?;
     run.session.ui.check(diagnostics)?;
     let Some(object) = plan.prior_state.objects.get(&object_id) else {

@@ -1,7 +1,9 @@
 //! All that is printed or asked: text for people, or one JSON message on each line.
 
 use std::collections::HashMap;
+use std::fs::File;
 use std::io::{IsTerminal, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, mpsc};
@@ -24,6 +26,8 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 pub(crate) struct Ui {
     /// Progress and diagnostics are JSON messages.
     pub json: bool,
+    /// The file of `-json-into`, which gets the JSON messages while the terminal gets text.
+    json_file: Option<Arc<Mutex<File>>>,
     pub width: usize,
     /// Progress is not printed.
     pub quiet: bool,
@@ -80,14 +84,44 @@ impl Ui {
         }
     }
 
+    /// Sends the JSON messages to a file, beside the text.
+    pub(crate) fn copy_json_into(&mut self, path: &str) -> Outcome<()> {
+        if self.json {
+            return fail("Invalid output format", "-json and -json-into cannot be used together.");
+        }
+        // Messages may hold values of the state.
+        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+        let file = file.map_err(|error| {
+            Diagnostic::error(
+                "Invalid -json-into argument",
+                format!("Cannot write {path}: {error}."),
+            )
+        })?;
+        self.json_file = Some(Arc::new(Mutex::new(file)));
+        Ok(())
+    }
+
+    /// Tells whether JSON messages go anywhere.
+    pub(crate) fn has_json(&self) -> bool {
+        self.json || self.json_file.is_some()
+    }
+
     pub(crate) fn line(&self, text: &str) {
         self.message("log", text, Json::Null);
     }
 
     /// Prints a line, or a JSON message of the given type with further fields.
-    pub(crate) fn message(&self, kind: &str, text: &str, mut fields: Json) {
+    pub(crate) fn message(&self, kind: &str, text: &str, fields: Json) {
         if !self.json {
-            return to_stdout(&format!("{text}\n"));
+            to_stdout(&format!("{text}\n"));
+        }
+        self.json_message(kind, text, fields);
+    }
+
+    /// Prints a message that has no line in the text for people.
+    pub(crate) fn json_message(&self, kind: &str, text: &str, mut fields: Json) {
+        if !self.has_json() {
+            return;
         }
         let level = fields["diagnostic"]["severity"]
             .as_str()
@@ -101,7 +135,13 @@ impl Ui {
         ] {
             fields[name] = value.into();
         }
-        to_stdout(&format!("{fields}\n"));
+
+        let line = format!("{fields}\n");
+        match &self.json_file {
+            // Like a closed terminal, a full disk must not stop an apply half-way.
+            Some(file) => _ = isopod_base::lock(file).write_all(line.as_bytes()),
+            None => to_stdout(&line),
+        }
     }
 
     /// Prints a plan, with the symbols of its actions coloured.
@@ -129,14 +169,20 @@ impl Ui {
     }
 
     pub(crate) fn diagnostic(&self, diagnostic: &Diagnostic) {
-        let (label, colour) = if diagnostic.is_warning { ("Warning", 33) } else { ("Error", 31) };
-        if self.json {
-            return self.message(
-                "diagnostic",
-                &format!("{label}: {}", diagnostic.summary),
-                json!({"diagnostic": diagnostic.to_json()}),
-            );
+        self.diagnostic_as_json(diagnostic);
+        if !self.json {
+            self.diagnostic_as_text(diagnostic);
         }
+    }
+
+    fn diagnostic_as_json(&self, diagnostic: &Diagnostic) {
+        let label = if diagnostic.is_warning { "Warning" } else { "Error" };
+        let text = format!("{label}: {}", diagnostic.summary);
+        self.json_message("diagnostic", &text, json!({"diagnostic": diagnostic.to_json()}));
+    }
+
+    fn diagnostic_as_text(&self, diagnostic: &Diagnostic) {
+        let (label, colour) = if diagnostic.is_warning { ("Warning", 33) } else { ("Error", 31) };
         let body = if diagnostic.is_warning && self.compact_warnings {
             String::new()
         } else {
@@ -189,6 +235,8 @@ impl Ui {
         if self.json || !consolidate {
             return diagnostics.iter().for_each(|diagnostic| self.diagnostic(diagnostic));
         }
+        diagnostics.iter().for_each(|diagnostic| self.diagnostic_as_json(diagnostic));
+
         let mut counts = HashMap::<_, usize>::new();
         for diagnostic in diagnostics {
             *counts.entry((&diagnostic.summary, &diagnostic.detail)).or_default() += 1;
@@ -198,7 +246,7 @@ impl Ui {
             let Some(count) = counts.remove(&(&diagnostic.summary, &diagnostic.detail)) else {
                 continue;
             };
-            self.diagnostic(diagnostic);
+            self.diagnostic_as_text(diagnostic);
             if count > 1 {
                 let print = if diagnostic.is_warning { to_stdout } else { to_stderr };
                 print(&format!("\n(and {} more similar {plural} elsewhere)\n", count - 1));
@@ -289,7 +337,7 @@ impl Ui {
                         ),
                         hook,
                     ),
-                    _ if !self.json => return,
+                    _ if !self.has_json() => return,
                     Some(value) => (
                         "refresh_complete",
                         format!("{id}: Refresh complete{}", identity(value)),
@@ -313,11 +361,13 @@ impl Ui {
                 json!({"provisioner": kind, "output": line}),
             ),
         };
-        if !self.json {
-            return self.line(&text);
+        if !self.json && !matches!(kind, "refresh_complete" | "apply_errored") {
+            to_stdout(&format!("{text}\n"));
         }
-        hook["resource"] = resource_json(&id.address);
-        self.message(kind, &text, json!({"hook": hook}));
+        if self.has_json() {
+            hook["resource"] = resource_json(&id.address);
+            self.json_message(kind, &text, json!({"hook": hook}));
+        }
     }
 
     /// Runs `work`, and meanwhile says every ten seconds which operations are still going on.

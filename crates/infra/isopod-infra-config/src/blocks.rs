@@ -2,11 +2,11 @@
 #![allow(missing_docs, reason = "fields carry the names of the language's arguments")]
 
 use isopod_infra_language::{
-    Block, Body, Constants, Expr, ExprKind, Result, Span, Traversal, evaluate, evaluate_as,
+    Block, Body, Constants, Expr, ExprKind, Result, Scope, Span, Traversal, evaluate, evaluate_as,
     type_constraint,
 };
-use isopod_infra_model::{Key, Mode, Resource, Target};
-use isopod_infra_values::{Name, Path, Step, Type, Value, convert};
+use isopod_infra_model::{ImportKey, Key, Mode, Resource, Target};
+use isopod_infra_values::{Marks, Name, Path, Step, Type, Value, convert};
 
 #[derive(Clone, Debug)]
 pub struct Variable {
@@ -20,6 +20,8 @@ pub struct Variable {
     pub sensitive: bool,
     pub ephemeral: bool,
     pub nullable: bool,
+    /// `const`: the value must, or must not, be usable before a plan.
+    pub is_const: Option<bool>,
     pub validations: Vec<Condition>,
 }
 
@@ -137,12 +139,19 @@ pub struct Removed {
 #[derive(Clone, Debug)]
 pub struct Import {
     pub span: Span,
-    pub id: Expr,
+    pub by: ImportBy,
     pub repetition: Repetition,
     /// The names in the address, each with the expression of its key.
     pub to: Vec<(Name, Option<Expr>)>,
     /// The address without keys.
     pub block: Target,
+}
+
+/// The argument of an `import` block that names the object.
+#[derive(Clone, Debug)]
+pub enum ImportBy {
+    Id(Expr),
+    Identity(Expr),
 }
 
 #[derive(Clone, Debug)]
@@ -345,6 +354,7 @@ impl Variable {
             deprecated: deprecation(body, "Invalid `deprecated` value")?,
             sensitive: flag(body, "sensitive")?.unwrap_or(false),
             ephemeral: flag(body, "ephemeral")?.unwrap_or(false),
+            is_const: flag(body, "const")?,
             validations: conditions(body, "validation")?,
         };
         body.finish().map(|()| variable)
@@ -680,11 +690,59 @@ impl Import {
         body.take("provider");
         let import = Self {
             span,
-            id: required(&mut body, "id")?,
+            by: ImportBy::take(&mut body)?,
             repetition: body.take("for_each").map_or(Repetition::Single, Repetition::ForEach),
             to,
             block,
         };
         body.finish().map(|()| import)
+    }
+}
+
+impl ImportBy {
+    /// Takes `id` or `identity` from the body of an `import` block.
+    pub fn take(body: &mut Body) -> Result<Self> {
+        match (body.take("id"), body.take("identity")) {
+            (Some(id), None) => Ok(Self::Id(id)),
+            (None, Some(identity)) => Ok(Self::Identity(identity)),
+            (None, None) => Err(body.span.error(
+                "Missing required argument",
+                "An import block needs the argument \"id\" or \"identity\".",
+            )),
+            (Some(_), Some(identity)) => Err(identity.span.error(
+                "Conflicting import arguments",
+                "An import block names its object by \"id\" or by \"identity\", not by both.",
+            )),
+        }
+    }
+
+    pub fn expr(&self) -> &Expr {
+        let (Self::Id(expr) | Self::Identity(expr)) = self;
+        expr
+    }
+
+    /// Evaluates the argument. The plan shows the result, so it must not be sensitive.
+    pub fn evaluate(&self, scope: &dyn Scope) -> Result<ImportKey> {
+        const INVALID_ID: &str = "Invalid import id argument";
+        match self {
+            Self::Id(expr) => match evaluate_as(expr, &Type::String, INVALID_ID, scope)? {
+                Value::String(id) => Ok(ImportKey::Id(id.to_string())),
+                _ => Err(expr.span.error(
+                    INVALID_ID,
+                    "The import ID must be known during the plan, and neither null nor sensitive.",
+                )),
+            },
+            Self::Identity(expr) => {
+                let value = evaluate(expr, scope)?;
+                let is_plain = value.is_wholly_known() && value.deep_marks() == Marks::NONE;
+                if is_plain && value.attributes().is_some() {
+                    return Ok(ImportKey::Identity(value));
+                }
+                Err(expr.span.error(
+                    "Invalid import identity argument",
+                    "The identity must be an object that is known during the plan, and not sensitive.",
+                ))
+            }
+        }
     }
 }

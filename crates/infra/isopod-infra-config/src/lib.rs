@@ -9,6 +9,7 @@
 //! ```
 
 mod blocks;
+mod language;
 mod module;
 mod providers;
 mod statics;
@@ -16,8 +17,8 @@ mod tree;
 mod version;
 
 pub use blocks::{
-    Check, Condition, Import, ModuleCall, Moved, Output, ProviderBlock, ProviderRef, Provisioner,
-    Removed, Repetition, ResourceBlock, Variable, conditions,
+    Check, Condition, Import, ImportBy, ModuleCall, Moved, Output, ProviderBlock, ProviderRef,
+    Provisioner, Removed, Repetition, ResourceBlock, Variable, conditions,
 };
 pub use module::{Module, Requirement, is_override, read_directory, read_file};
 pub use statics::{StaticScope, change_directory, starting_directory};

@@ -8,16 +8,17 @@ use isopod_infra_language::{
     Block, Body, Constants, Diagnostic, Expr, Result, Source, Span, evaluate, is_identifier,
     parse_file,
 };
-use isopod_infra_model::{Diagnostics, LANGUAGE_VERSION, Mode, ProviderSource, Resource};
+use isopod_infra_model::{Diagnostics, Mode, ProviderSource, Resource};
 use isopod_infra_values::Name;
 
 use crate::blocks::{conditions, constant_text};
 use crate::{
     Check, Constraints, Import, ModuleCall, Moved, Output, ProviderBlock, ProviderRef, Removed,
-    ResourceBlock, Variable, Version, join_path,
+    ResourceBlock, Variable, join_path, language,
 };
 
-const BLOCKS: [(&str, usize); 13] = [
+const BLOCKS: [(&str, usize); 14] = [
+    ("language", 0),
     ("terraform", 0),
     ("provider", 1),
     ("variable", 1),
@@ -143,6 +144,7 @@ impl Module {
                     Ok(blocks) => errors.extend(blocks.into_iter().filter_map(|block| {
                         match &*block.kind {
                             "terraform" => module.add_settings(block, overrides),
+                            "language" => language::check_block(block, overrides),
                             "locals" => module.add_locals(block.body, overrides),
                             _ => merged.add(block, overrides),
                         }
@@ -153,6 +155,11 @@ impl Module {
             }
         }
         errors.extend(merged.blocks.into_iter().filter_map(|block| module.add(block).err()));
+
+        let is_incompatible = |error: &Diagnostic| error.summary == language::INCOMPATIBLE;
+        if errors.iter().any(is_incompatible) {
+            errors.retain(is_incompatible);
+        }
         if errors.is_empty() { Ok(module) } else { Err(errors) }
     }
 
@@ -274,19 +281,7 @@ impl Module {
 
     fn add_settings(&mut self, block: Block, overrides: bool) -> Result<()> {
         let mut body = block.body.with_blocks(&SETTINGS)?;
-        if let Some(expr) = body.take("required_version") {
-            let allowed = constraints(&expr)?;
-            if !Version::parse(LANGUAGE_VERSION).is_some_and(|version| allowed.allow(&version)) {
-                return Err(expr.span.error(
-                    "Unsupported OpenTofu Core version",
-                    format!(
-                        "This configuration does not support version {LANGUAGE_VERSION} of the \
-                         OpenTofu language, which isopod implements. To proceed, update this \
-                         version constraint."
-                    ),
-                ));
-            }
-        }
+        language::check_required_version(&mut body)?;
         body.take("language");
         // `provider_meta` reads these when they are needed.
         body.take_blocks("provider_meta").iter().try_for_each(check_provider_meta)?;

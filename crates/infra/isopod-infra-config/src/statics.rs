@@ -59,6 +59,12 @@ impl<'a> StaticScope<'a> {
                     .variables
                     .get(name)
                     .ok_or_else(|| error("Undefined variable", "is not declared"))?;
+                if variable.is_const == Some(false) {
+                    return Err(error(
+                        "Unable to use variable in static context",
+                        "has const = false, and this expression is evaluated before any plan",
+                    ));
+                }
                 let value = (self.input)(variable)?
                     .or_else(|| variable.default.clone())
                     .ok_or_else(|| {

@@ -97,6 +97,12 @@ impl Config {
             };
             let child = self.child(call, &scope, loader).and_then(|child| {
                 check_call(&self.module, call, &child.module, repeated)?;
+                // A `const` variable needs such a value even if nothing uses it before the plan.
+                for variable in child.module.variables.values() {
+                    if variable.is_const == Some(true) {
+                        argument(variable)?;
+                    }
+                }
                 child.with_children(loader, workspace, &argument, repeated)
             });
             match child {

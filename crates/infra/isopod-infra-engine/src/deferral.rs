@@ -10,6 +10,8 @@
 //! | stored objects | anything that they depend on, by the configuration or by the state |
 //! | stored objects and `prevent_destroy` | anything, because that guard stops a whole plan |
 //! | a condition that is not known to hold | anything, because a failed condition stops a whole plan |
+//!
+//! Nor may the round create an object in the `replace_triggered_by` of a deferred block with objects.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::OnceLock;
@@ -20,7 +22,7 @@ use isopod_infra_language::{Bindings, Constants, Diagnostic, Scope, evaluate_as}
 use isopod_infra_model::{Action, Address, Change, CheckStatus, Diagnostics, Mode};
 use isopod_infra_values::Type;
 
-use crate::graph::Item;
+use crate::graph::{Item, Referent};
 use crate::instances::{Instance, expand};
 use crate::lock;
 use crate::schedule::reachable;
@@ -48,6 +50,22 @@ impl Walk<'_> {
         }
 
         let changes = lock(&self.changes);
+        for node in self.deferred_with_objects() {
+            let triggers = self.triggers_of(node);
+            let is_trigger = |change: &&Change| {
+                change.action == Action::Create
+                    && self
+                        .graph
+                        .node_of(&change.id.address)
+                        .is_some_and(|it| triggers.contains(&it))
+            };
+            if let Some(change) = changes.values().find(is_trigger) {
+                return Err(self
+                    .refusal(node, change, "has objects that this would replace")
+                    .into());
+            }
+        }
+
         let disruptive: Vec<&Change> =
             changes.values().filter(|change| is_disruptive(change)).collect();
         // A round that touches no existing object is safe. Guards and conditions forbid all
@@ -113,6 +131,19 @@ impl Walk<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Lists the nodes of the blocks in a block's `replace_triggered_by`.
+    fn triggers_of(&self, node: usize) -> Vec<usize> {
+        let Item::Resource(block) = self.graph.nodes[node].item else { return Vec::new() };
+        let references = block.replace_triggered_by.iter().flat_map(|expr| expr.references());
+        let trigger = |reference| match self.graph.resolve(self.graph.nodes[node].module, reference)
+        {
+            Ok(Referent::Node(trigger, _)) => Some(trigger),
+            // Building the graph has already reported a reference that does not resolve.
+            _ => None,
+        };
+        references.filter_map(trigger).collect()
     }
 
     /// Tells whether a deferred node has a condition that the next round may find to be false.

@@ -280,7 +280,7 @@ impl<'a> Graph<'a> {
                         .to
                         .iter()
                         .filter_map(|(_, key)| key.as_ref())
-                        .chain([&import.id])
+                        .chain([import.by.expr()])
                         .chain(import.repetition.expr()),
                     false,
                 )?;

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use isopod_infra_language::{Diagnostic, Scope};
 use isopod_infra_model::{
-    Action, Address, Diagnostics, Key, Output, OutputChange, Plan, PlanMode, PlanOptions, State,
-    Target,
+    Action, Address, Diagnostics, ImportKey, Key, Output, OutputChange, Plan, PlanMode,
+    PlanOptions, State, Target,
 };
 use isopod_infra_values::{Marks, Name, Value};
 
@@ -44,14 +44,14 @@ impl Context<'_> {
         state: &State,
         mut options: PlanOptions,
         address: &Address,
-        id: &str,
+        key: &ImportKey,
     ) -> (Plan, Diagnostics) {
         options.targets = vec![Target {
             module: address.module.clone(),
             resource: Some((address.resource.clone(), address.key.clone())),
         }];
         (options.mode, options.skip_refresh) = (PlanMode::RefreshOnly, true);
-        self.plan_and_inspect(state, options, Some((address, id)), &mut |_, _| {})
+        self.plan_and_inspect(state, options, Some((address, key)), &mut |_, _| {})
     }
 
     /// Like [`Context::plan`], and shows the planned values to `inspect`.
@@ -59,7 +59,7 @@ impl Context<'_> {
         &self,
         state: &State,
         options: PlanOptions,
-        import: Option<(&Address, &str)>,
+        import: Option<(&Address, &ImportKey)>,
         inspect: Inspector<'_>,
     ) -> (Plan, Diagnostics) {
         // The import command adds one object to the state as it is.
@@ -89,7 +89,7 @@ impl Context<'_> {
             walk.select();
         }
         walk.create_before_destroy = graph.spread_create_before_destroy(&walk.selected);
-        if let Some((address, id)) = import {
+        if let Some((address, key)) = import {
             // Import blocks are left for the next plan.
             graph
                 .nodes
@@ -101,7 +101,7 @@ impl Context<'_> {
                 .descendant(&address.module)
                 .and_then(|config| config.module.resources.get(&address.resource));
             lock(&walk.imports)
-                .extend(block.map(|block| (address.clone(), (id.to_owned(), block.span.clone()))));
+                .extend(block.map(|block| (address.clone(), (key.clone(), block.span.clone()))));
         }
         walk.run_graph();
 

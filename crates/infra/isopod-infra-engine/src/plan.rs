@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use isopod_infra_config::{Repetition, ResourceBlock};
-use isopod_infra_language::{Bindings, Diagnostic, Expr, ExprKind, Scope, evaluate, evaluate_as};
+use isopod_infra_language::{
+    Bindings, Diagnostic, Expr, ExprKind, Scope, evaluate, evaluate_as, get_attribute,
+};
 use isopod_infra_model::{
-    Action, Address, Change, Diagnostics, Key, Mode, Object, ObjectId, PlanMode, Reason, Snapshot,
+    Action, Address, Change, Diagnostics, ImportKey, Key, Mode, Object, ObjectId, PlanMode, Reason,
+    Snapshot,
 };
 use isopod_infra_values::{Marks, Step, Type, Value, format_path};
 
@@ -34,7 +37,7 @@ impl Walk<'_> {
         self.warn_of_ignored_map_attributes(block, &config);
         // Each entry of `ignore_changes` must start with an attribute of the schema.
         for name in block.ignore_changes.iter().filter_map(|path| path.first()?.name()) {
-            isopod_infra_language::get_attribute(&Value::unknown(handle.schema.ty.clone()), name)?;
+            get_attribute(&Value::unknown(handle.schema.ty.clone()), name)?;
         }
 
         let value = Value::unknown(handle.schema.ty.clone());
@@ -156,12 +159,12 @@ impl Walk<'_> {
         let id = ObjectId::from(job.address(block));
 
         // An `import` block has no effect on an object that is already in the state.
-        let import_id = lock(&self.imports)
+        let import = lock(&self.imports)
             .get(&id.address)
-            .map(|(id, _)| id.clone())
+            .map(|(key, _)| key.clone())
             .filter(|_| self.options.mode != PlanMode::Destroy && self.stored(&id).is_none());
-        let mut prior = match &import_id {
-            Some(import_id) => self.import_object(&id, import_id, handle)?,
+        let mut prior = match &import {
+            Some(key) => self.import_object(&id, key, handle)?,
             None => self.refresh(&id, handle)?,
         };
         let stored = self.stored(&id);
@@ -183,7 +186,8 @@ impl Walk<'_> {
             prior = Value::Null(handle.schema.ty.clone()).into();
         }
 
-        let triggered = self.is_triggered(job, block, scope)?.then_some(Reason::ReplaceByTriggers);
+        let is_triggered = self.is_triggered(job, block, scope, !before.is_null())?;
+        let triggered = is_triggered.then_some(Reason::ReplaceByTriggers);
         let requested =
             self.options.replace.contains(&id.address).then_some(Reason::ReplaceByRequest);
         let forced = triggered.or(requested);
@@ -214,7 +218,7 @@ impl Walk<'_> {
         let change = Change {
             reason,
             previous_address,
-            import_id,
+            import,
             replace_paths: diff.replace_paths,
             ..Change::new(id.clone(), handle.address.clone(), action, before, after.clone())
         };
@@ -399,15 +403,19 @@ impl Walk<'_> {
     fn import_object(
         &self,
         id: &ObjectId,
-        import_id: &str,
+        key: &ImportKey,
         handle: &Handle,
     ) -> Result<Snapshot, Diagnostics> {
         let kind = &id.address.resource.kind;
         (self.context.progress)(
             id,
-            Event::Started(Operation::Import, &Value::object([("id", import_id.into())])),
+            Event::Started(Operation::Import, &Value::object([("id", key.to_string().into())])),
         );
-        let imported = self.accept(handle.provider.import(kind, import_id), id, None)?.object;
+        let reply = match key {
+            ImportKey::Id(import_id) => handle.provider.import(kind, import_id),
+            ImportKey::Identity(identity) => handle.provider.import_by_identity(kind, identity),
+        };
+        let imported = self.accept(reply, id, None)?.object;
 
         (self.context.progress)(
             id,
@@ -444,6 +452,7 @@ impl Walk<'_> {
         job: &Job,
         block: &ResourceBlock,
         scope: &dyn Scope,
+        has_object: bool,
     ) -> Result<bool, Diagnostics> {
         for expr in &block.replace_triggered_by {
             let invalid = || {
@@ -497,11 +506,20 @@ impl Walk<'_> {
                 let after = change.after.at(&path).unwrap_or(&Value::NULL);
                 path.is_empty() || before.equals(after) != Some(true)
             };
-            if related.into_iter().any(|(_, change)| {
-                let is_renewed = change.action.creates() && change.action != Action::Create;
-                (change.action == Action::Update || is_renewed) && differs(change)
-            }) {
-                return Ok(true);
+            for (_, change) in related {
+                // A misspelt attribute would never change.
+                if let Some(Step::Attribute(name)) = path.first() {
+                    let object = Value::unknown(change.after.ty());
+                    get_attribute(&object, name).map_err(|error| error.at(&expr.span))?;
+                }
+                let is_trigger = match change.action {
+                    // Two blocks that are both new need no explanation in the plan.
+                    Action::Create => has_object && change.after.at(&path).is_some(),
+                    action => (action == Action::Update || action.creates()) && differs(change),
+                };
+                if is_trigger {
+                    return Ok(true);
+                }
             }
         }
         Ok(false)

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use isopod_infra_config::{Import, Output, Repetition, ResourceBlock, Variable};
 use isopod_infra_functions::Functions;
-use isopod_infra_language::{Bindings, Diagnostic, Span, evaluate, evaluate_as};
+use isopod_infra_language::{Bindings, Diagnostic, Span, evaluate};
 use isopod_infra_model::{
-    Address, Change, Diagnostics, Key, ModulePath, ObjectId, PlanOptions, ProviderAddress, State,
-    Target,
+    Address, Change, Diagnostics, ImportKey, Key, ModulePath, ObjectId, PlanOptions,
+    ProviderAddress, State, Target,
 };
 use isopod_infra_values::{Marks, Name, Type, Value, convert};
 
@@ -76,7 +76,7 @@ pub(crate) struct Walk<'a> {
     /// The root module's outputs.
     pub outputs: Mutex<BTreeMap<Name, Value>>,
     /// The ID to import for an address, and the `import` block that gives it.
-    pub imports: Mutex<HashMap<Address, (String, Span)>>,
+    pub imports: Mutex<HashMap<Address, (ImportKey, Span)>>,
     /// The value of each object after its refresh.
     pub refreshed: Mutex<HashMap<ObjectId, Value>>,
     /// The instances that the configuration declares, as far as they have been planned.
@@ -423,7 +423,7 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    /// Evaluates an `import` block, and records the ID for each address that it names.
+    /// Evaluates an `import` block, and records the key for each address that it names.
     fn import(&self, module: &ModuleInstance, import: &Import) -> Result<(), Diagnostics> {
         let outer = ModuleScope(self, module);
         for instance in expand_import(import.repetition.expr(), &outer)? {
@@ -455,24 +455,8 @@ impl<'a> Walk<'a> {
                     )
                 })?;
 
-            let Value::String(id) =
-                evaluate_as(&import.id, &Type::String, "Invalid import id argument", &scope)?
-            else {
-                return Err(import
-                    .id
-                    .span
-                    .error(
-                        "Invalid import id argument",
-                        "The import ID must be known during the plan, and neither null nor \
-                         sensitive.",
-                    )
-                    .into());
-            };
-
-            if lock(&self.imports)
-                .insert(address.clone(), (id.to_string(), import.span.clone()))
-                .is_some()
-            {
+            let key = import.by.evaluate(&scope)?;
+            if lock(&self.imports).insert(address.clone(), (key, import.span.clone())).is_some() {
                 return Err(import
                     .span
                     .error(

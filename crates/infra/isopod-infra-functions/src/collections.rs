@@ -224,9 +224,6 @@ fn contains(call: &Call<'_>) -> Outcome {
     if !call.args.iter().all(Value::is_known) {
         return Ok(unknown);
     }
-    if call.args[1] == Value::NULL {
-        return Err(bad(1, "argument must not be null"));
-    }
     let results: Vec<_> = call.args[0]
         .items()
         .ok_or("argument must be list, tuple, or set")?

@@ -8,6 +8,7 @@
 //! assert_eq!(functions.call("upper", vec!["a".into()]).ok(), Some("A".into()));
 //! ```
 
+mod assume;
 mod collections;
 mod dates;
 mod deflate;
@@ -111,6 +112,7 @@ struct Function {
 
 static TABLE: LazyLock<HashMap<&str, Function>> = LazyLock::new(|| {
     let tables = [
+        assume::TABLE,
         collections::TABLE,
         dates::TABLE,
         encoding::TABLE,

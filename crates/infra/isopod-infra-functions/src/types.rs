@@ -26,8 +26,9 @@ pub(crate) const TABLE: &[Entry] = &[
         })
     }),
     ("ephemeralasnull(value any?) any", Raw, |c| Ok(ephemeral_as_null(&c.args[0]))),
-    // The evaluator handles these two, and passes on only calls with a wrong number of arguments.
+    // The evaluator handles these three, and passes on only calls with a wrong number of arguments.
     ("can(expression any?) bool", Raw, |_| Ok(true.into())),
+    ("convert(value any?, type any?) any", Raw, |_| Err(bad(1, "a type must be written here"))),
     ("try(expression any?) any", Raw, |c| Ok(c.args[0].clone())),
 ];
 

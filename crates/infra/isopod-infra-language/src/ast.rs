@@ -183,8 +183,11 @@ impl Expr {
                 items.iter().for_each(|item| all(&[item]))
             }
             ExprKind::Object(items) => items.iter().for_each(|(key, value)| all(&[key, value])),
-            ExprKind::Call { arguments, .. } => {
-                arguments.iter().for_each(|item| all(&[item]));
+            ExprKind::Call { name, arguments, .. } => {
+                // The second argument of `convert` is a type, whose keywords refer to nothing.
+                let values =
+                    if matches!(&**name, "convert" | "core::convert") { 1 } else { usize::MAX };
+                arguments.iter().take(values).for_each(|item| all(&[item]));
                 visit(self);
             }
             ExprKind::For(each) => {

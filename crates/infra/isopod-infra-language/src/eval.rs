@@ -9,7 +9,7 @@ use isopod_infra_values::{
 
 use crate::ast::For;
 use crate::operators::{get_attribute, get_index, numeric};
-use crate::{Diagnostic, Expr, ExprKind, Result, Span, Traversal};
+use crate::{Diagnostic, Expr, ExprKind, Result, Span, Traversal, type_constraint};
 
 /// The name under which a splat binds its current element; no identifier can collide with it.
 const SPLAT_ITEM: &str = "*";
@@ -19,7 +19,7 @@ pub trait Scope {
     /// Returns the value that the start of a traversal names, and the number of steps that took.
     fn resolve(&self, traversal: &Traversal) -> Result<(Value, usize)>;
 
-    /// Calls a function. `try` and `can` belong to the evaluator and never arrive here.
+    /// Calls a function. `try`, `can` and `convert` belong to the evaluator and never arrive here.
     fn call(&self, name: &str, arguments: Vec<Value>) -> Result<Value, CallError>;
 
     /// Returns a place for results that depend only on the name `root`, if its value is final.
@@ -288,8 +288,13 @@ fn binary(
         "==" | "!=" => {
             let a = evaluate(left, scope)?;
             let b = evaluate(right, scope)?;
-            Ok(truth(a.equals(&b).map(|same| same == (operator == "==")))
-                .marked(a.deep_marks() | b.deep_marks()))
+            // Whether a value is null tells nothing about the secrets inside it.
+            let marks = if a.is_null() || b.is_null() {
+                a.marks() | b.marks()
+            } else {
+                a.deep_marks() | b.deep_marks()
+            };
+            Ok(truth(a.equals(&b).map(|same| same == (operator == "=="))).marked(marks))
         }
         "&&" | "||" => {
             // An operand that decides the result hides errors and unknowns in the other one.
@@ -628,7 +633,7 @@ fn call(
     scope: &dyn Scope,
 ) -> Result<Value> {
     match (name.strip_prefix("core::").unwrap_or(name), arguments) {
-        ("try" | "can", _) if is_constant(scope) => {}
+        ("try" | "can" | "convert", _) if is_constant(scope) => {}
         ("can", [only]) => {
             return Ok(truth(
                 evaluate(only, scope)
@@ -636,6 +641,12 @@ fn call(
             ));
         }
         ("try", [_, ..]) => return first_success(whole, arguments, scope),
+        ("convert", [value, ty]) => {
+            return convert(&evaluate(value, scope)?, &type_constraint(ty)?).map_err(|why| {
+                let detail = format!("Invalid value for \"value\" parameter: {why}.");
+                fail(value, scope, "Invalid function argument", detail)
+            });
+        }
         _ => {}
     }
     let mut values =

@@ -21,14 +21,14 @@ pub use plan::{
     PlanOptions, Reason,
 };
 pub use provider::{
-    ChangeRequest, Diagnostics, Function, Problem, Provider, ProviderSchema, Providers,
+    ChangeRequest, Diagnostics, Function, ImportKey, Problem, Provider, ProviderSchema, Providers,
     Provisioners, Reply, Snapshot,
 };
 pub use schema::{AttributeSchema, NestedSchema, Nesting, Schema};
 pub use state::{Object, ObjectId, Output, State};
 
-/// The OpenTofu release whose behaviour is followed, and which `required_version` is checked against.
-pub const LANGUAGE_VERSION: &str = "1.11.5";
+/// The OpenTofu release whose behaviour is followed, and which version constraints are checked against.
+pub const LANGUAGE_VERSION: &str = "1.13.0";
 
 /// Returns a random identifier in the form of a UUID.
 pub fn random_uuid() -> String {

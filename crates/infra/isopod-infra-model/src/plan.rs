@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use isopod_infra_values::{Name, Path, Value};
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, Mode, ObjectId, ProviderAddress, State, Target};
+use crate::{Address, ImportKey, Mode, ObjectId, ProviderAddress, State, Target};
 
 /// The goal of a plan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,8 +121,9 @@ pub struct Change {
     pub after: Value,
     /// The attributes that force a replacement.
     pub replace_paths: Vec<Path>,
-    /// The identifier by which the object is imported.
-    pub import_id: Option<String>,
+    /// The name by which the object is imported.
+    #[serde(rename = "import_id")]
+    pub import: Option<ImportKey>,
     /// The provider's private data for a deletion.
     pub private: Vec<u8>,
 }
@@ -211,7 +212,7 @@ impl Change {
             before,
             after,
             replace_paths: Vec::new(),
-            import_id: None,
+            import: None,
             private: Vec::new(),
         }
     }
@@ -223,7 +224,7 @@ impl Change {
         !dropped_data
             && (self.action != Action::NoOp
                 || self.previous_address.is_some()
-                || self.import_id.is_some())
+                || self.import.is_some())
     }
 }
 

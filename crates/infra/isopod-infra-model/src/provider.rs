@@ -1,11 +1,13 @@
 //! The interfaces through which the engine reaches providers and provisioners.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use isopod_infra_language::{Diagnostic, Result};
 use isopod_infra_values::{Path, Type, Value};
+use serde::{Deserialize, Serialize};
 
 use crate::{Address, Mode, Object, ProviderSource, Schema};
 
@@ -104,6 +106,25 @@ pub struct ProviderSchema {
     pub plans_destroy: bool,
 }
 
+/// The name by which a provider finds an object to import.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum ImportKey {
+    /// The `id` of an `import` block, or the operand of the command.
+    Id(String),
+    /// An object that follows the identity schema of the resource type.
+    Identity(Value),
+}
+
+impl fmt::Display for ImportKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Id(id) => f.write_str(id),
+            Self::Identity(identity) => f.write_str(&isopod_infra_values::json::encode(identity)),
+        }
+    }
+}
+
 /// One running provider. Values that go in carry no marks.
 pub trait Provider: Send + Sync {
     /// Describes the provider.
@@ -164,6 +185,11 @@ pub trait Provider: Send + Sync {
 
     /// Finds an existing object by its identifier.
     fn import(&self, kind: &str, id: &str) -> Reply;
+
+    /// Finds an existing object by its identity.
+    fn import_by_identity(&self, kind: &str, _identity: &Value) -> Reply {
+        unsupported(&format!("Importing {kind} by its identity"))
+    }
 
     /// Reads a data source or opens an ephemeral resource.
     fn open(&self, _mode: Mode, kind: &str, _config: &Value) -> Reply {

@@ -12,6 +12,7 @@
 //! ```
 
 mod error;
+mod identity;
 mod log;
 mod messages;
 mod process;

@@ -265,6 +265,50 @@ pub(crate) struct ReadRequest {
     pub private: Vec<u8>,
     #[prost(message, optional, tag = "4")]
     pub meta: Option<Dynamic>,
+    #[prost(message, optional, tag = "6")]
+    pub identity: Option<Identity>,
+}
+
+/// The identity of an object.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Identity {
+    #[prost(message, optional, tag = "1")]
+    pub data: Option<Dynamic>,
+}
+
+/// The answer to GetResourceIdentitySchemas.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct IdentitySchemas {
+    #[prost(map = "string, message", tag = "1")]
+    pub schemas: std::collections::HashMap<String, IdentitySchema>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct IdentitySchema {
+    #[prost(message, repeated, tag = "2")]
+    pub attributes: Vec<IdentityAttribute>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct IdentityAttribute {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// The type as JSON.
+    #[prost(bytes = "vec", tag = "2")]
+    pub ty: Vec<u8>,
+    #[prost(bool, tag = "3")]
+    pub required_for_import: bool,
+}
+
+/// The request of ImportResourceState, with an identifier or an identity.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ImportRequest {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    #[prost(string, tag = "2")]
+    pub id: String,
+    #[prost(message, optional, tag = "4")]
+    pub identity: Option<Identity>,
 }
 
 /// The request of ReadDataSource.
@@ -334,7 +378,7 @@ pub(crate) struct ApplyResponse {
     pub legacy: bool,
 }
 
-/// A request to import (with an identifier) or close (with private data) a resource.
+/// A request to renew or close an ephemeral resource, with its private data.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct NamedRequest {
     #[prost(string, tag = "1")]
@@ -352,6 +396,8 @@ pub(crate) struct Imported {
     pub value: Option<Dynamic>,
     #[prost(bytes = "vec", tag = "3")]
     pub private: Vec<u8>,
+    #[prost(message, optional, tag = "4")]
+    pub identity: Option<Identity>,
 }
 
 /// The answer to ImportResourceState.

@@ -141,6 +141,25 @@ impl Plugin {
         })
     }
 
+    /// Imports an object, and also returns the identity that the provider gives it.
+    fn request_import(&self, request: wire::ImportRequest) -> (Reply, Option<wire::Identity>) {
+        let kind = request.name.clone();
+        let mut identity = None;
+        let imported =
+            self.request("ImportResourceState", request, |response: wire::ImportResponse| {
+                let object = response.objects.into_iter().find(|object| object.name == kind);
+                let object = object.unwrap_or_default();
+                identity = object.identity;
+                reply(
+                    object.value,
+                    &self.ty(Mode::Managed, &kind),
+                    object.private,
+                    response.diagnostics,
+                )
+            });
+        (imported, identity)
+    }
+
     fn change(&self, request: ChangeRequest<'_>) -> (wire::ChangeRequest, Type) {
         let ty = self.ty(Mode::Managed, request.kind);
         let [prior, next, config] =
@@ -310,6 +329,7 @@ impl Provider for Plugin {
                 value: encode(&current.value, &ty),
                 private: current.private.clone(),
                 meta: self.meta(),
+                identity: None,
             },
             &ty,
         )
@@ -333,23 +353,45 @@ impl Provider for Plugin {
     }
 
     fn import(&self, kind: &str, id: &str) -> Reply {
-        self.request(
-            "ImportResourceState",
-            wire::NamedRequest { name: kind.into(), argument: id.into() },
-            |response: wire::ImportResponse| {
-                let object = response
-                    .objects
-                    .into_iter()
-                    .find(|object| object.name == kind)
-                    .unwrap_or_default();
-                reply(
-                    object.value,
-                    &self.ty(Mode::Managed, kind),
-                    object.private,
-                    response.diagnostics,
-                )
-            },
-        )
+        self.request_import(wire::ImportRequest {
+            name: kind.into(),
+            id: id.into(),
+            identity: None,
+        })
+        .0
+    }
+
+    fn import_by_identity(&self, kind: &str, identity: &Value) -> Reply {
+        let mut encoded = None;
+        let checked =
+            self.request("GetResourceIdentitySchemas", (), |schemas: wire::IdentitySchemas| {
+                let result = crate::identity::encode(&schemas, kind, identity);
+                result.map(|identity| encoded = Some(identity)).map(|()| Value::NULL).into()
+            });
+        if encoded.is_none() {
+            return checked;
+        }
+
+        let request =
+            wire::ImportRequest { name: kind.into(), id: String::new(), identity: encoded };
+        let (imported, identity) = self.request_import(request);
+        if imported.object.value.is_null() || imported.problems.iter().any(|it| !it.0.is_warning) {
+            return imported;
+        }
+
+        // The object may be empty so far. Its first read finds it by the identity, and later ones by
+        // its attributes.
+        let ty = self.ty(Mode::Managed, kind);
+        let request = wire::ReadRequest {
+            name: kind.into(),
+            value: encode(&imported.object.value, &ty),
+            private: imported.object.private,
+            meta: self.meta(),
+            identity,
+        };
+        let mut read = self.request_state("ReadResource", request, &ty);
+        read.problems.extend(imported.problems);
+        read
     }
 
     fn open(&self, mode: Mode, kind: &str, config: &Value) -> Reply {

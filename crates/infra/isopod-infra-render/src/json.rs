@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use isopod_infra_config::Config;
 use isopod_infra_model::{
-    Action, Address, Change, CheckResult, CheckedObject, LANGUAGE_VERSION, Mode, ModulePath,
-    ObjectId, Plan, ProviderAddress, Providers, State,
+    Action, Address, Change, CheckResult, CheckedObject, ImportKey, LANGUAGE_VERSION, Mode,
+    ModulePath, ObjectId, Plan, ProviderAddress, Providers, State,
 };
 use isopod_infra_values::{Step, Value, json as value_text};
 use serde_json::{Map, Value as Json, json};
@@ -109,7 +109,11 @@ pub fn change_json(change: &Change) -> Json {
         "replace_paths",
         change.replace_paths.iter().map(|path| path_json(path)).collect::<Json>(),
     );
-    put(&mut out["change"], "importing", change.import_id.as_ref().map(|id| json!({"id": id})));
+    let importing = change.import.as_ref().map(|key| match key {
+        ImportKey::Id(id) => json!({"id": id}),
+        ImportKey::Identity(identity) => json!({"identity": value_json(identity)}),
+    });
+    put(&mut out["change"], "importing", importing);
     put(&mut out, "module_address", change.id.address.module.to_string());
     put(&mut out, "previous_address", change.previous_address.as_ref().map(ToString::to_string));
     put(&mut out, "deposed", change.id.deposed.as_deref());

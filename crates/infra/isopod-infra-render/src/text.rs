@@ -44,7 +44,7 @@ impl Counts {
                 .count()
         };
         Self {
-            import: count(|c| c.import_id.is_some()),
+            import: count(|c| c.import.is_some()),
             add: count(|c| c.action.creates()),
             change: count(|c| c.action == Action::Update),
             remove: count(|c| c.action == Action::Delete || c.action.is_replace()),
@@ -233,7 +233,7 @@ fn object_diff(change: &Change, providers: &dyn Providers) -> Diff {
 
 fn change_text(change: &Change, providers: &dyn Providers, is_drift: bool) -> String {
     let style = Style {
-        complete: change.import_id.is_some() || change.action == Action::Forget,
+        complete: change.import.is_some() || change.action == Action::Forget,
         no_symbols: change.action == Action::Forget,
         ..Style::default()
     };
@@ -322,9 +322,9 @@ fn comments(change: &Change, is_drift: bool) -> Vec<String> {
     lines.extend(
         change.previous_address.as_ref().map(|previous| format!("(moved from {previous})")),
     );
-    lines.extend(change.import_id.as_ref().map(|import| format!("(imported from \"{import}\")")));
+    lines.extend(change.import.as_ref().map(|import| format!("(imported from \"{import}\")")));
     lines.extend(
-        (change.import_id.is_some() && change.action.is_replace())
+        (change.import.is_some() && change.action.is_replace())
             .then(|| "Warning: this will destroy the imported resource".into()),
     );
     lines

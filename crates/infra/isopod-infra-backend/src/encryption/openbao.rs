@@ -7,7 +7,7 @@ use isopod_aws::http::{Http, Tls};
 use isopod_http::{Options, ProxySettings};
 use serde_json::{Value as Json, json};
 
-use super::services::{KeyService, decode};
+use super::services::{KeyService, bound_data, decode, with_field};
 use crate::BackendError;
 use crate::settings::{Settings, parse_boolean, read_text, variable};
 use crate::tls::{self, Authorities};
@@ -22,6 +22,7 @@ pub(super) struct OpenBao {
     headers: Vec<(String, String)>,
     key_name: String,
     key_length: u32,
+    associated_data: Option<String>,
 }
 
 impl OpenBao {
@@ -47,6 +48,7 @@ impl OpenBao {
             headers,
             key_name: isopod_http::encode(&settings.required("key_name", &[])?),
             key_length: settings.number("key_length", &[])?.unwrap_or(32),
+            associated_data: bound_data(settings, "associated_data")?,
         })
     }
 
@@ -58,17 +60,23 @@ impl OpenBao {
 
 impl KeyService for OpenBao {
     fn generate(&self) -> Result<(Vec<u8>, Json), BackendError> {
-        let key =
-            self.call("datakey/plaintext", &json!({"bits": u64::from(self.key_length) * 8}))?;
+        let bound = |object| with_field(object, "associated_data", &self.associated_data);
+        let request = bound(json!({"bits": u64::from(self.key_length) * 8}));
+        let key = self.call("datakey/plaintext", &request)?;
         let ciphertext = key["data"]["ciphertext"].as_str();
         let ciphertext =
             ciphertext.ok_or(BackendError::UnexpectedAnswer("the answer has no ciphertext"))?;
-        Ok((decode(&key["data"]["plaintext"])?, json!({"ciphertext": BASE64.encode(ciphertext)})))
+        Ok((
+            decode(&key["data"]["plaintext"])?,
+            bound(json!({"ciphertext": BASE64.encode(ciphertext)})),
+        ))
     }
 
     fn recover(&self, metadata: &Json) -> Result<Vec<u8>, BackendError> {
         let ciphertext = String::from_utf8(decode(&metadata["ciphertext"])?)?;
-        decode(&self.call("decrypt", &json!({"ciphertext": ciphertext}))?["data"]["plaintext"])
+        let request = json!({"ciphertext": ciphertext});
+        let request = with_field(request, "associated_data", &metadata["associated_data"]);
+        decode(&self.call("decrypt", &request)?["data"]["plaintext"])
     }
 }
 

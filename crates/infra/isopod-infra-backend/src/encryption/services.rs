@@ -1,5 +1,7 @@
 //! Key management services. Each makes a data key, and later recovers it from OpenTofu's metadata.
 
+use std::collections::BTreeMap;
+
 use base64::prelude::{BASE64_STANDARD as BASE64, BASE64_URL_SAFE_NO_PAD as BASE64_URL, Engine};
 use isopod_aws::Aws;
 use isopod_aws::http::Http;
@@ -48,6 +50,29 @@ pub(super) fn decode(field: &Json) -> Result<Vec<u8>, BackendError> {
     )?)
 }
 
+/// Takes an argument in base64 that a key is bound to. It is passed on as it is.
+pub(super) fn bound_data(
+    settings: &mut Settings,
+    name: &str,
+) -> Result<Option<String>, BackendError> {
+    let text = settings.text(name, &[]);
+    if let Some(text) = &text {
+        BASE64
+            .decode(text)
+            .map_err(|why| BackendError::context(format!("{name} is invalid"), why))?;
+    }
+    Ok(text)
+}
+
+/// Returns `object` with a further field, unless its value is null or an empty object.
+pub(super) fn with_field(mut object: Json, name: &str, value: impl Serialize) -> Json {
+    let value = json!(value);
+    if !value.is_null() && value != json!({}) {
+        object[name] = value;
+    }
+    object
+}
+
 fn random_key(length: usize) -> Vec<u8> {
     random_bytes::<MAX_KEY_BYTES>()[..length].into()
 }
@@ -68,6 +93,7 @@ struct GcpKms {
     google: Google,
     key_url: String,
     key_length: usize,
+    authenticated_data: Option<String>,
 }
 
 impl GcpKms {
@@ -78,13 +104,16 @@ impl GcpKms {
             http: Http::new(None, None, false)?,
             google: Google::new(settings, &["GOOGLE_CREDENTIALS"])?,
             key_url: format!("https://cloudkms.googleapis.com/v1/{}", name.join("/")),
+            authenticated_data: bound_data(settings, "additional_authenticated_data")?,
             key_length: required_key_length(settings)?,
         })
     }
 
     fn call(&self, action: &str, request: &Json) -> Result<Json, BackendError> {
         let url = format!("{}:{action}", self.key_url);
-        post_json(&self.http, &url, self.google.headers(&self.http)?, request)
+        let request =
+            with_field(request.clone(), "additionalAuthenticatedData", &self.authenticated_data);
+        post_json(&self.http, &url, self.google.headers(&self.http)?, &request)
     }
 }
 
@@ -216,6 +245,7 @@ struct AwsKms {
     aws: Aws,
     key_id: String,
     key_spec: String,
+    context: BTreeMap<String, String>,
 }
 
 impl AwsKms {
@@ -223,6 +253,7 @@ impl AwsKms {
         Ok(Self {
             key_id: settings.required("kms_key_id", &[])?,
             key_spec: settings.required("key_spec", &[])?,
+            context: settings.map("encryption_context"),
             aws: Aws::new(settings)?,
         })
     }
@@ -234,15 +265,19 @@ impl AwsKms {
 
 impl KeyService for AwsKms {
     fn generate(&self) -> Result<(Vec<u8>, Json), BackendError> {
+        let request = json!({"KeyId": self.key_id, "KeySpec": self.key_spec});
         let key =
-            self.call("GenerateDataKey", &json!({"KeyId": self.key_id, "KeySpec": self.key_spec}))?;
+            self.call("GenerateDataKey", &with_field(request, "EncryptionContext", &self.context))?;
         // Without its ciphertext the key, and so the state, could never be recovered.
         let blob = BASE64.encode(decode(&key["CiphertextBlob"])?);
-        Ok((decode(&key["Plaintext"])?, json!({"ciphertext_blob": blob})))
+        let metadata =
+            with_field(json!({"ciphertext_blob": blob}), "encryption_context", &self.context);
+        Ok((decode(&key["Plaintext"])?, metadata))
     }
 
     fn recover(&self, metadata: &Json) -> Result<Vec<u8>, BackendError> {
         let request = json!({"KeyId": self.key_id, "CiphertextBlob": metadata["ciphertext_blob"]});
+        let request = with_field(request, "EncryptionContext", &metadata["encryption_context"]);
         decode(&self.call("Decrypt", &request)?["Plaintext"])
     }
 }

@@ -116,7 +116,7 @@ pub(crate) fn test(mut session: Session) -> Outcome {
             session.ui.diagnostic(&Diagnostic::warning("Unknown test file", detail));
         }
     }
-    if session.ui.json {
+    if session.ui.has_json() {
         announce(&session, &files);
     }
 
@@ -172,5 +172,5 @@ fn announce(session: &Session, files: &[(TestFile, String)]) {
         files.iter().map(|(file, path)| (path.as_str(), names(file))).collect();
     let count: usize = files.iter().map(|(file, _)| file.runs.len()).sum();
     let text = format!("Found {} files and {count} run blocks", files.len());
-    session.ui.message("test_abstract", &text, json!({"test_abstract": runs}));
+    session.ui.json_message("test_abstract", &text, json!({"test_abstract": runs}));
 }

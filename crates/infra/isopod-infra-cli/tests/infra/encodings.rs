@@ -30,7 +30,8 @@ fn only_a_comment_may_be_in_another_encoding() {
     let project = Project::with("");
     project.write("main.tf", b"# Caf\xe9\nlocals {\na = 1\n}\n");
     project.ok("validate");
-    project.fails("fmt", "line 1 is not valid UTF-8");
+    assert!(project.run("fmt").stderr.contains("line 1 is not valid UTF-8"));
+    assert!(std::fs::read(project.path("main.tf")).unwrap().starts_with(b"# Caf\xe9"));
 
     project.write("main.tf", b"locals {\na = <<END\n# Caf\xe9\nEND\n}\n");
     project.fails("validate", "line 3 is not valid UTF-8");

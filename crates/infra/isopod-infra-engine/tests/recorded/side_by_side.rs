@@ -17,6 +17,8 @@
 //!   from its calls of the provider, which such a deletion never makes, so waits may be missing then.
 //! - A refresh finds instances missing, because a guard or a refusal stopped the step before. OpenTofu
 //!   then fails on a reference to one, or stores nulls in outputs. isopod must keep every object.
+//! - A block in `replace_triggered_by` is created. That is a trigger only since OpenTofu 1.12, so both go
+//!   on from isopod's state if they differ.
 //! - The deletions of an address with both a current and a deposed object are left out of the order.
 //!
 //! With an even seed each engine keeps its own state. With an odd one they start from isopod's and
@@ -71,6 +73,8 @@ pub(crate) struct Tally {
     reworded: usize,
     /// The steps that delete two objects of one address, whose order is not compared.
     double_deletions: usize,
+    /// The steps that differ because a trigger is created.
+    created_triggers: usize,
     /// The refreshes that differ because instances are missing.
     incomplete_refreshes: usize,
     /// The steps in which a number of instances was unknown.
@@ -133,6 +137,21 @@ pub(crate) fn run(program: &Path, seed: u64, recording: Recording, tally: &mut T
 }
 
 impl Pair<'_> {
+    /// Tells whether a step creates a block that some `replace_triggered_by` names.
+    fn creates_a_trigger(&self, transcript: &str) -> bool {
+        let files =
+            step::shorten(&(self.library.read("main.tf") + &self.library.read("m/main.tf")));
+        let lists = files.lines().filter_map(|line| line.split_once("replace_triggered_by = "));
+        let triggers = Vec::from_iter(lists.flat_map(|(_, list)| list.split(['[', ']', ',', ' '])));
+
+        transcript.lines().any(|line| match Vec::from_iter(line.split(' '))[..] {
+            ["plan", address, "create", ..] => {
+                triggers.contains(&address.rsplit('.').next().unwrap())
+            }
+            _ => false,
+        })
+    }
+
     /// Runs a step on both engines, and describes their differences.
     fn compare_step(&self, flags: &str, tally: &mut Tally) -> Option<String> {
         let before = self.library.read(STATE);
@@ -154,6 +173,14 @@ impl Pair<'_> {
             self.set_both_states(&after);
             let is_error = |line: &&str| line.starts_with("exit ") && *line != FAILURE;
             return own_transcript.lines().find(is_error).map(str::to_owned);
+        }
+        let signs = ["replace_by_triggers", "Instance cannot be destroyed"];
+        let has_more =
+            |sign: &&str| own_transcript.matches(sign).count() > transcript.matches(sign).count();
+        if signs.iter().any(has_more) && self.creates_a_trigger(&transcript) {
+            tally.created_triggers += 1;
+            self.set_both_states(&after);
+            return None;
         }
         tally.compared_steps += 1;
         tally.failed_applies += usize::from(transcript.contains(FAILURE));
