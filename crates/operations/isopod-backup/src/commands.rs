@@ -112,7 +112,12 @@ static EXTRACT: Action = Action {
     examples: &[("extract volume/shop_uploads/logo.png .", "Get one file back")],
     flags: &[
         REPOSITORY_FLAGS,
-        &[BACKUP, FROM_HOST, boolean("yes", 'y', "Replace a file without asking")],
+        &[
+            BACKUP,
+            FROM_HOST,
+            boolean("yes", 'y', "Replace a file without asking"),
+            boolean("old-copy", ' ', "Read data that a move of its project has left behind"),
+        ],
     ],
     operands: Operands::Between(2, 2),
     run: |_, flags| browse::extract(&flags),
@@ -166,6 +171,11 @@ static PRUNE: Action = Action {
         RETENTION_FLAGS,
         &[
             boolean("dry-run", ' ', "List what would be deleted, and change nothing"),
+            boolean(
+                "no-backups",
+                ' ',
+                "Confirm that a repository without backups loses all its data",
+            ),
             text(
                 "from-host",
                 ' ',

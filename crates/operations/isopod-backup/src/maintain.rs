@@ -52,6 +52,7 @@ pub(crate) fn prune(flags: &Parsed) -> Result<()> {
     };
 
     match &lock {
+        Some(lock) if doomed.is_empty() => delete_unused(&repository, lock, flags)?,
         Some(lock) => delete(&repository, lock, &doomed)?,
         None => print_deleted(&doomed, "Would delete"),
     }
@@ -68,6 +69,22 @@ fn expired_of_host(backups: &[Backup], host: &str, retention: &Retention) -> Res
     let origins = BTreeSet::from_iter(own.map(|backup| backup.origin()));
     ensure!(!origins.is_empty(), "there is no backup of {host}; see `isopod backup list`");
     catalog::expired(backups, &origins, retention)
+}
+
+/// Deletes unused data. If that is all of it, the user must confirm that there are no backups.
+fn delete_unused(repository: &Repository, lock: &Lock, flags: &Parsed) -> Result<()> {
+    let Err(error) = delete(repository, lock, &[]) else { return Ok(()) };
+    let Some(Error::NoSnapshots(name)) = error.downcast_ref() else { return Err(error) };
+
+    if !flags.on("no-backups") {
+        confirm(
+            &format!(
+                "{name} lists data but no backups, as a failing storage can. Delete ALL data?"
+            ),
+            &format!("{error}; check its storage, or pass --no-backups if it really has none"),
+        )?;
+    }
+    Ok(repository.prune_leftovers(lock)?)
 }
 
 /// Deletes backups and unused data, and says which.

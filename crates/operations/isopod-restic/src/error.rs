@@ -60,6 +60,15 @@ pub enum Error {
     /// A prune has found damage in what it would keep.
     #[error("nothing was deleted, because {0}")]
     Unsound(String),
+    /// A prune has found data, but no snapshot. A storage that fails can look like that.
+    #[error("nothing was deleted, because {0} lists data but no backups")]
+    NoSnapshots(String),
+    /// A repair has found an index or a snapshot, but no pack.
+    #[error(
+        "nothing was changed, because {0} lists no data at all; check its storage, and if the data \
+         is really lost, create a new repository"
+    )]
+    NoPacks(String),
     /// The server refuses deletions.
     #[error("the server of {0} is append-only")]
     AppendOnly(String),

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use isopod_base::lock;
 use rustic_core::{FileType, Id};
 use serde::de::DeserializeOwned;
 
@@ -23,6 +24,9 @@ pub(crate) struct Files {
     pub(crate) name: String,
     pub(crate) codec: Arc<Codec>,
     pub(crate) cache: Option<Cache>,
+    /// The packs as they were listed when one was last not found. A restore may miss thousands, and
+    /// must not list the repository for each.
+    pub(crate) last_packs: Arc<Mutex<Option<BTreeMap<Id, u64>>>>,
 }
 
 /// The outcome of reading a file from a storage that works.
@@ -55,7 +59,7 @@ impl Files {
         Ok(files)
     }
 
-    /// Returns a file's bytes, which may be damaged, or `None` if it does not exist.
+    /// Returns a file's bytes, which may be damaged, or `None` if it is neither found nor listed.
     pub(crate) fn read(&self, kind: FileType, id: &Id) -> Result<Option<Bytes>> {
         if let Some(content) = self.cache.as_ref().and_then(|cache| cache.read(kind, id)) {
             return Ok(Some(content));
@@ -63,7 +67,9 @@ impl Files {
 
         let path = path_of(kind, id);
         let content = match self.store.read(&path, None) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                return self.confirm_absence(kind, id).map(|()| None);
+            }
             content => content.map_err(self.error("read", &path))?,
         };
         if let Some(cache) = &self.cache {
@@ -107,10 +113,49 @@ impl Files {
             // A bad sector costs one pack. A refusal, a lost connection or an unmounted disk would
             // make every file look damaged.
             Err(error) if is_damage(&error) && self.store.read("config", None).is_ok() => {
+                if error.kind() == ErrorKind::NotFound {
+                    self.confirm_absence(FileType::Pack, pack)?;
+                }
                 Ok(Bytes::new())
             }
             Err(error) => Err(self.error("read", &path)(error)),
         }
+    }
+
+    /// Fails if the storage lists a file that it has not found. A server, or a proxy in front of it,
+    /// answers so while its disk or its cloud is away, and then the file is not lost.
+    fn confirm_absence(&self, kind: FileType, id: &Id) -> Result<()> {
+        let is_listed = if kind == FileType::Pack {
+            let mut packs = lock(&self.last_packs);
+            packs.as_ref().is_none_or(|packs| packs.contains_key(id))
+                && packs.insert(self.list(kind)?).contains_key(id)
+        } else {
+            self.list(kind)?.contains_key(id)
+        };
+        if is_listed {
+            return Err(self.contradiction(kind, id, "does not find it"));
+        }
+        Ok(())
+    }
+
+    /// Fails if a file's content has another size than its listing gives. Those bytes are an error
+    /// page or a part of the file, and say nothing about damage.
+    pub(crate) fn confirm_size(
+        &self,
+        kind: FileType,
+        id: &Id,
+        content: &[u8],
+        listed: &BTreeMap<Id, u64>,
+    ) -> Result<()> {
+        if listed.get(id).is_some_and(|size| *size != content.len() as u64) {
+            return Err(self.contradiction(kind, id, "sends one of another size"));
+        }
+        Ok(())
+    }
+
+    fn contradiction(&self, kind: FileType, id: &Id, answer: &str) -> Error {
+        let cause = format!("the storage lists this file, but {answer}; try again once it works");
+        self.error("read", &path_of(kind, id))(io::Error::other(cause))
     }
 
     pub(crate) fn error(

@@ -136,6 +136,7 @@ impl Repository {
             name: backend.name.clone(),
             codec: Arc::new(Codec::new(&inner.key(), level)),
             cache: None,
+            last_packs: Arc::default(),
         };
         Ok(Self { inner, files, transferred: Arc::default(), lock_notes: None })
     }

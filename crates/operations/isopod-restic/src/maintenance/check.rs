@@ -63,7 +63,7 @@ impl Repository {
         let mut broken = index.broken_packs(&packs);
         let mut readable = BTreeSet::new();
         let suspects = index.records(|pack| read_data || broken.contains(pack));
-        for pack in parallel::map(&suspects, |record| examine_damaged(&files, record))? {
+        for pack in parallel::map(&suspects, |record| examine_damaged(&files, record, &packs))? {
             let Some(Examination { id, readable: blobs, .. }) = pack else { continue };
             broken.insert(id);
             readable.extend(blobs.into_iter().map(|blob| Located { pack: id, blob }));
@@ -120,20 +120,34 @@ pub(super) fn describe(
     damaged_indexes.iter().map(index).chain(broken_packs.iter().map(pack)).collect()
 }
 
-fn examine_damaged(files: &Files, record: &PackRecord) -> Result<Option<Examination>> {
-    let examination = examine(files, record)?;
+fn examine_damaged(
+    files: &Files,
+    record: &PackRecord,
+    listed: &BTreeMap<Id, u64>,
+) -> Result<Option<Examination>> {
+    let examination = examine(files, record, listed)?;
     // Only an intact pack of which the index is right is passed over.
     Ok(Some(examination).filter(|it| !it.is_intact || it.readable != record.blobs))
 }
 
 /// Reads a pack. A second reading must confirm damage, since the fault may lie in the transfer.
-pub(super) fn examine(files: &Files, record: &PackRecord) -> Result<Examination> {
-    let first = examine_once(files, record)?;
-    if first.is_intact { Ok(first) } else { examine_once(files, record) }
+pub(super) fn examine(
+    files: &Files,
+    record: &PackRecord,
+    listed: &BTreeMap<Id, u64>,
+) -> Result<Examination> {
+    let first = examine_once(files, record, listed)?;
+    if first.is_intact { Ok(first) } else { examine_once(files, record, listed) }
 }
 
-fn examine_once(files: &Files, record: &PackRecord) -> Result<Examination> {
+fn examine_once(
+    files: &Files,
+    record: &PackRecord,
+    listed: &BTreeMap<Id, u64>,
+) -> Result<Examination> {
     let content = files.read(FileType::Pack, &record.id)?.unwrap_or_default();
+    files.confirm_size(FileType::Pack, &record.id, &content, listed)?;
+
     let header = header_range(&content, content.len() as u64).and_then(|range| {
         parse_header(&files.codec, &content[range.start as usize..range.end as usize])
     });

@@ -31,11 +31,30 @@ struct Usage {
     unused_bytes: u64,
 }
 
+/// The meaning of a listing without snapshots. A directory that the storage cannot read may look
+/// empty, and then all data looks unused.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EmptyListing {
+    Distrust,
+    Believe,
+}
+
 impl Repository {
     /// Removes snapshots, and then the data that no snapshot needs. The lock must be exclusive.
     ///
     /// If a snapshot that stays is damaged, it fails with [`Error::Unsound`], and removes nothing.
+    /// If the storage lists packs but no snapshot, it fails with [`Error::NoSnapshots`].
     pub fn prune(&self, lock: &Lock, forget: &[Snapshot]) -> Result<()> {
+        self.prune_checked(lock, forget, EmptyListing::Distrust)
+    }
+
+    /// Like [`Repository::prune`], after the user has confirmed that there is no snapshot, as after
+    /// a first backup that was killed. Snapshots that are listed after all keep their data.
+    pub fn prune_leftovers(&self, lock: &Lock) -> Result<()> {
+        self.prune_checked(lock, &[], EmptyListing::Believe)
+    }
+
+    fn prune_checked(&self, lock: &Lock, forget: &[Snapshot], empty: EmptyListing) -> Result<()> {
         assert_eq!(lock.access(), Access::Exclusive, "a backup may be using the data");
         let guard = lock.guard();
         let files = self.files.uncached();
@@ -45,7 +64,16 @@ impl Repository {
         }
 
         let forgotten: BTreeSet<Id> = forget.iter().map(|snapshot| *snapshot.0.id).collect();
-        let kept = kept_snapshots(&files, &forgotten)?;
+        let mut kept = readable_snapshots(&files)?;
+        if kept.is_empty() && empty == EmptyListing::Distrust {
+            let has_data = !files.list(FileType::Pack)?.is_empty();
+            if has_data || !forgotten.is_empty() {
+                return Err(Error::NoSnapshots(files.name));
+            }
+            return remove_temporary_files(&files);
+        }
+        kept.retain(|snapshot| !forgotten.contains(&*snapshot.0.id));
+
         let mut index = Index::load(&files)?;
         if let Some(id) = index.damaged_files.first() {
             return Err(Error::Unsound(format!("the index file {id} is damaged")));
@@ -85,7 +113,7 @@ impl Repository {
     }
 }
 
-fn kept_snapshots(files: &Files, forgotten: &BTreeSet<Id>) -> Result<Vec<Snapshot>> {
+fn readable_snapshots(files: &Files) -> Result<Vec<Snapshot>> {
     let listing = list_snapshots(files)?;
     if let Some(id) = listing.unreadable.first() {
         return Err(Error::Unsound(format!("the snapshot file {} is damaged", &id[..8])));
@@ -93,11 +121,7 @@ fn kept_snapshots(files: &Files, forgotten: &BTreeSet<Id>) -> Result<Vec<Snapsho
     if let Some(id) = listing.vanished.first() {
         return Err(Error::Unsound(format!("the snapshot file {id} is listed, but not found")));
     }
-    // A directory that is missing looks empty, and then all data looks unused.
-    if listing.snapshots.is_empty() && !forgotten.is_empty() {
-        return Err(Error::Unsound("the storage lists no snapshots any more".into()));
-    }
-    Ok(listing.snapshots.into_iter().filter(|it| !forgotten.contains(&*it.0.id)).collect())
+    Ok(listing.snapshots)
 }
 
 fn used_blobs(trees: &Trees, kept: &[Snapshot]) -> Result<HashSet<Handle>> {

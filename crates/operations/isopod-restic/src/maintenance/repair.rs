@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::census::Census;
 use super::check::{Examination, describe, examine};
 use crate::blobs::{Blobs, read_copies};
+use crate::files::Files;
 use crate::format::{Encoded, Handle, PackRecord, hash, node};
 use crate::index::{self, Index, Located};
 use crate::packer::Packer;
@@ -53,11 +54,14 @@ impl Repository {
         }
         let index = Index::load(&files)?;
         let listed = files.list(FileType::Pack)?;
+        if listed.is_empty() && !index.packs().is_empty() {
+            return Err(Error::NoPacks(files.name));
+        }
 
         let mut records = index.records(|_| true);
         let unindexed = listed.keys().filter(|id| !index.has_pack(id));
         records.extend(unindexed.map(|id| PackRecord { id: *id, blobs: Vec::new() }));
-        let examinations = parallel::map(&records, |record| examine(&files, record))?;
+        let examinations = parallel::map(&records, |record| examine(&files, record, &listed))?;
 
         let mut damaged = BTreeSet::new();
         let mut salvage = BTreeMap::new();
@@ -89,7 +93,10 @@ impl Repository {
         for id in obsolete.iter().chain(&index.damaged_files) {
             guard.remove(FileType::Index, id)?;
         }
-        damaged.iter().try_for_each(|id| guard.remove(FileType::Pack, id))?;
+        // A pack that is missing may only be out of sight. If it returns, the next repair adopts it.
+        for id in damaged.iter().filter(|id| listed.contains_key(id)) {
+            guard.remove(FileType::Pack, id)?;
+        }
 
         let mut messages = describe(&index.damaged_files, &damaged, &listed);
         let count = adopted.len();
@@ -104,7 +111,7 @@ impl Repository {
         assert_eq!(lock.access(), Access::Exclusive, "a restore may be using the snapshot");
         let guard = lock.guard();
         let files = self.files.uncached();
-        let trees = Trees::new(Blobs::indexed(files.clone(), Index::load(&files)?));
+        let trees = Trees::new(Blobs::indexed(files.clone(), complete_index(&files)?));
         let mut census = Census::new(&trees);
         let mut packer = Packer::new(guard.clone());
 
@@ -130,12 +137,34 @@ impl Repository {
     /// Deletes those of these snapshot files that are damaged. The lock must be exclusive.
     pub fn remove_unreadable_snapshots(&self, lock: &Lock, ids: &[String]) -> Result<()> {
         assert_eq!(lock.access(), Access::Exclusive, "another process may be writing them");
-        let unreadable = list_snapshots(&self.files.uncached())?.unreadable;
+        let files = self.files.uncached();
+        let listed = files.list(FileType::Snapshot)?;
+        let unreadable = list_snapshots(&files)?.unreadable;
+
         let doomed = unreadable.iter().filter(|id| ids.contains(id));
-        doomed
-            .filter_map(|id| id.parse::<Id>().ok())
-            .try_for_each(|id| lock.guard().remove(FileType::Snapshot, &id))
+        for id in doomed.filter_map(|id| id.parse::<Id>().ok()) {
+            let Some(content) = files.read(FileType::Snapshot, &id)? else { continue };
+            files.confirm_size(FileType::Snapshot, &id, &content, &listed)?;
+            lock.guard().remove(FileType::Snapshot, &id)?;
+        }
+        Ok(())
     }
+}
+
+/// Loads the index, which must name every pack, as it does after [`Repository::repair_packs`]. A
+/// storage that hides its index or its data would make sound files look lost.
+fn complete_index(files: &Files) -> Result<Index> {
+    let index = Index::load(files)?;
+    let listed = files.list(FileType::Pack)?;
+    if listed.is_empty() {
+        return Err(Error::NoPacks(files.name.clone()));
+    }
+    if listed.keys().any(|id| !index.has_pack(id)) {
+        let reason =
+            "the storage does not return the index that was just written, so no file was given up";
+        return Err(Error::Format(format!("{reason}; repair again once it works")));
+    }
+    Ok(index)
 }
 
 /// Returns a directory's entries without the lost ones, and saves the trees below it that change.

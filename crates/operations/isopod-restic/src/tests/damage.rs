@@ -196,22 +196,8 @@ fn a_prune_deletes_nothing_if_a_listed_snapshot_cannot_be_found() -> Result<()> 
     fs::rename(directory.join(kept.id()), directory.join("aside").join(kept.id())).expect("rename");
 
     let result = fixture.prune(std::slice::from_ref(&old));
-    assert!(matches!(result, Err(Error::Unsound(_))), "{result:?}");
+    assert!(matches!(result, Err(Error::Storage { .. })), "{result:?}");
     assert_eq!(fixture.ids(FileType::Snapshot).len(), 2);
-    Ok(())
-}
-
-#[test]
-fn a_prune_deletes_nothing_if_the_snapshots_are_out_of_sight() -> Result<()> {
-    let fixture = Fixture::new();
-    let old = fixture.back_up(&fixture.repository)?;
-    fixture.three_files()?;
-    fs::rename(fixture.path("repository/snapshots"), fixture.path("away")).expect("rename");
-
-    let packs = fixture.ids(FileType::Pack);
-    let result = fixture.prune(&[old]);
-    assert!(matches!(result, Err(Error::Unsound(_))), "{result:?}");
-    assert_eq!(fixture.ids(FileType::Pack), packs);
     Ok(())
 }
 

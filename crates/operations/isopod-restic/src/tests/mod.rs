@@ -1,7 +1,9 @@
 //! Round trips, failures at every write, locks, and the stores' common contract.
 
 mod damage;
+mod link;
 mod mount_points;
+mod outages;
 mod pauses;
 mod races;
 mod removal;
