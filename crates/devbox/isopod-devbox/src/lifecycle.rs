@@ -8,6 +8,7 @@ use anyhow::Result;
 use isopod_vagrantfile::texts;
 use serde_json::json;
 
+use crate::boxes;
 use crate::boxes::InstalledBox;
 use crate::boxes::download::{self, BoxSource};
 use crate::boxes::transfer::Transfer;
@@ -42,18 +43,28 @@ pub(crate) fn ensure_box(machine: &Machine<'_>) -> Result<()> {
         return Ok(());
     }
 
+    boxes::check_architecture(vm.text("box_architecture").as_deref())?;
+    let checksum_type = vm.text("box_download_checksum_type").unwrap_or_default();
+    let source = |address| BoxSource {
+        address,
+        name: vm.text("box"),
+        constraints: vm.text("box_version").unwrap_or_default(),
+        provider: machine.project.provider.clone(),
+        checksum: vm.text("box_download_checksum").map(|digest| (checksum_type.clone(), digest)),
+        replaces: installed.is_some(),
+    };
+
+    // Vagrant asks no server for a box that it has either.
+    if let Some(name) = vm.text("box").filter(|_| installed.is_none())
+        && download::adopt(&source(name))?.is_some()
+    {
+        return Ok(());
+    }
+
     let transfer = Transfer::for_machine(machine)?;
     let add = |address: &String| {
-        let checksum_type = vm.text("box_download_checksum_type").unwrap_or_default();
-        let source = BoxSource {
-            address: local(address).map_or(address.clone(), |path| path.display().to_string()),
-            name: vm.text("box"),
-            constraints: vm.text("box_version").unwrap_or_default(),
-            provider: machine.project.provider.clone(),
-            checksum: vm.text("box_download_checksum").map(|digest| (checksum_type, digest)),
-            replaces: installed.is_some(),
-        };
-        download::add(source, &transfer).map(drop)
+        let address = local(address).map_or(address.clone(), |path| path.display().to_string());
+        download::add(source(address), &transfer).map(drop)
     };
 
     // Several addresses are mirrors.

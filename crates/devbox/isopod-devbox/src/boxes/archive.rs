@@ -1,4 +1,4 @@
-//! Unpacking a box: a tar or zip archive in libvirt or VirtualBox format, or a plain cloud image.
+//! Unpacking a box: a directory, or a tar or zip archive, in libvirt or VirtualBox format, or a plain cloud image.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
@@ -147,6 +147,11 @@ fn is_inside(path: &str) -> bool {
 
 /// Extracts a box, without the files that only the store may write.
 fn extract_box(archive: &Path, directory: &Path) -> Result<()> {
+    ensure!(
+        !archive.is_dir() || archive.join("metadata.json").is_file(),
+        "{} is no box: name the directory that holds metadata.json",
+        archive.display()
+    );
     extract(archive, directory).with_context(|| {
         format!("cannot unpack {} as a tar or zip archive, or a qcow2 image", archive.display())
     })?;
@@ -157,6 +162,10 @@ fn extract_box(archive: &Path, directory: &Path) -> Result<()> {
 
 /// Writes the archive's regular files. Links could lead out of the box.
 fn extract(archive: &Path, directory: &Path) -> Result<()> {
+    if archive.is_dir() {
+        return copy_files(archive, directory);
+    }
+
     let mut content = decompress(archive)?;
     let mut magic = Vec::new();
     content.by_ref().take(4).read_to_end(&mut magic)?;
@@ -172,6 +181,22 @@ fn extract(archive: &Path, directory: &Path) -> Result<()> {
     }
 
     tarball::extract(content, directory, |entry| Ok(entry.kind == Kind::File))
+}
+
+/// Copies the regular files of an unpacked box. Hard links would let either program change the
+/// other's disks.
+fn copy_files(source: &Path, destination: &Path) -> Result<()> {
+    fs::create_dir_all(destination)?;
+    for entry in source.read_dir()? {
+        let entry = entry?;
+        let target = destination.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            copy_files(&entry.path(), &target)?;
+        } else if entry.file_type()?.is_file() {
+            fs::copy(entry.path(), target)?;
+        }
+    }
+    Ok(())
 }
 
 fn extract_zip(archive: &Path, directory: &Path) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Adding a box from a file, a URL or a catalog.
+//! Adding a box from a file, a directory, a URL, a catalog or Vagrant's own store.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::transfer::Transfer;
-use super::{InstalledBox, archive, satisfies, version_key};
-use crate::{checksum, host};
+use super::catalog::choose;
+use super::transfer::{DEFAULT_SERVER, Transfer};
+use super::{InstalledBox, archive, cloud_images, host_architecture, vagrant_store, version_key};
+use crate::{checksum, host, ui};
 
 /// The file in a box's directory that holds its catalog's address.
 pub(crate) const CATALOG_FILE: &str = "metadata_url";
@@ -27,15 +28,21 @@ pub(crate) struct BoxSource {
 }
 
 pub(crate) fn add(source: BoxSource, transfer: &Transfer) -> Result<InstalledBox> {
-    let BoxSource { address, mut name, constraints, provider, mut checksum, replaces } = source;
-    let (address, (mut file, mut is_download)) = resolve(address, transfer)?;
+    let (address, (mut file, mut is_download)) = match resolve(source.address.clone(), transfer) {
+        Ok(resolved) => resolved,
+        Err(error) => return add_without_catalog(source, transfer, error),
+    };
+    let BoxSource { mut name, constraints, provider, mut checksum, replaces, .. } = source;
     let mut version = "0".to_owned();
 
     let catalog = read_catalog(&file, is_download)?;
     if let Some(catalog) = &catalog {
         let chosen = choose(catalog, &constraints, provider.as_deref());
         let (number, entry) = chosen.with_context(|| {
-            format!("{address} lists no matching version for libvirt or VirtualBox")
+            format!(
+                "{address} lists no matching version for libvirt, QEMU or VirtualBox on {}",
+                host_architecture()
+            )
         })?;
         let field = |name: &str| {
             entry[name]
@@ -65,6 +72,54 @@ pub(crate) fn add(source: BoxSource, transfer: &Transfer) -> Result<InstalledBox
         host::write(&staged.path().join(CATALOG_FILE), &address)?;
     }
     super::install(staged, &name, &version, replaces)
+}
+
+/// Adds the copy that Vagrant has of the box named `source.address`, if it has one.
+pub(crate) fn adopt(source: &BoxSource) -> Result<Option<InstalledBox>> {
+    let BoxSource {
+        address,
+        name,
+        constraints,
+        provider,
+        replaces,
+        checksum: _, /* of the archive */
+    } = source;
+    let Some(found) = vagrant_store::find(address, constraints, provider.as_deref()) else {
+        return Ok(None);
+    };
+    ui::say("box", &format!("Copying Vagrant's box from {}", found.directory.display()));
+
+    let staged = archive::unpack(&found.directory)?;
+    if let Some(catalog) = &found.catalog {
+        host::write(&staged.path().join(CATALOG_FILE), catalog)?;
+    }
+    super::install(staged, name.as_ref().unwrap_or(address), &found.version, *replaces).map(Some)
+}
+
+/// Adds a box for which no catalog has answered, from Vagrant's store or as a cloud image.
+/// Returns `error` if there is neither.
+fn add_without_catalog(
+    source: BoxSource,
+    transfer: &Transfer,
+    error: anyhow::Error,
+) -> Result<InstalledBox> {
+    // A checksum asks for one particular file, which neither of the two is.
+    if source.checksum.is_some() {
+        return Err(error);
+    }
+    if let Some(adopted) = adopt(&source)? {
+        return Ok(adopted);
+    }
+
+    // A cloud image has no version, and the same name on another server may mean another box.
+    let may_stand_in = source.constraints.is_empty() && transfer.server == DEFAULT_SERVER;
+    let url = cloud_images::url(&source.address, host_architecture()).filter(|_| may_stand_in);
+    let Some(url) = url else { return Err(error) };
+
+    ui::warn(&format!("==> box: {error:#}"));
+    ui::say("box", &format!("Using the distribution's cloud image for {}: {url}", source.address));
+    let name = source.name.or(Some(source.address));
+    add(BoxSource { address: url, name, ..source }, transfer)
 }
 
 /// Fetches a file, a URL or `USER/BOX`. Returns the address that answered, and what `fetch` does.
@@ -122,31 +177,4 @@ fn read_catalog(file: &Path, is_download: bool) -> Result<Option<Value>> {
         fs::remove_file(file)?;
     }
     Ok(catalog)
-}
-
-/// Returns the newest matching version, and its entry for `provider`, libvirt or VirtualBox.
-fn choose<'a>(
-    catalog: &'a Value,
-    constraints: &str,
-    provider: Option<&str>,
-) -> Option<(&'a str, &'a Value)> {
-    let runs_here = |entry: &Value| {
-        entry["architecture"].as_str().is_none_or(|architecture| {
-            architecture == "unknown" || architecture == isopod_vm::Architecture::HOST.oci_name()
-        })
-    };
-    let formats = if provider == Some("virtualbox") {
-        ["virtualbox", "libvirt"]
-    } else {
-        ["libvirt", "virtualbox"]
-    };
-    let usable = catalog["versions"].as_array()?.iter().filter_map(|release| {
-        let version = release["version"].as_str()?;
-        let entries = release["providers"].as_array()?;
-        let find = |name| entries.iter().find(|entry| entry["name"] == name && runs_here(entry));
-        Some((version, formats.into_iter().find_map(find)?))
-    });
-    usable
-        .filter(|(version, _)| satisfies(version, constraints))
-        .max_by_key(|(version, _)| version_key(version))
 }

@@ -2,15 +2,18 @@
 
 pub(crate) mod archive;
 pub(crate) mod build;
+mod catalog;
+mod cloud_images;
 pub(crate) mod download;
 mod ovf;
 mod tarball;
 pub(crate) mod transfer;
+mod vagrant_store;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use tempfile::TempDir;
 
 pub(crate) use self::tarball::pack;
@@ -63,6 +66,31 @@ pub(crate) fn find(name: &str, constraints: &str) -> Result<Option<InstalledBox>
     Ok(list()?
         .into_iter()
         .rfind(|installed| installed.name == name && satisfies(&installed.version, constraints)))
+}
+
+/// Refuses a `box_architecture` or `--architecture` that this machine cannot boot.
+pub(crate) fn check_architecture(wanted: Option<&str>) -> Result<()> {
+    let own = host_architecture();
+    match wanted {
+        Some(other) if !["auto", "unknown", own].contains(&other) => {
+            bail!("a box for {other} cannot run here: this machine's architecture is {own}")
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the name of this machine's architecture in catalogs.
+fn host_architecture() -> &'static str {
+    isopod_vm::Architecture::HOST.oci_name()
+}
+
+/// Lists the providers whose boxes can boot here, the preferred one first.
+fn formats(provider: Option<&str>) -> [&'static str; 3] {
+    match provider {
+        Some("virtualbox") => ["virtualbox", "libvirt", "qemu"],
+        Some("qemu") => ["qemu", "libvirt", "virtualbox"],
+        _ => ["libvirt", "qemu", "virtualbox"],
+    }
 }
 
 fn version_key(version: &str) -> [u64; 6] {

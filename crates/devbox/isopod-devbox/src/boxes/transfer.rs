@@ -12,7 +12,7 @@ use isopod_vagrantfile::{text, texts};
 use crate::project::Machine;
 use crate::{host, ui};
 
-const DEFAULT_SERVER: &str = "https://vagrantcloud.com";
+pub(super) const DEFAULT_SERVER: &str = "https://vagrantcloud.com";
 
 /// The settings for downloading boxes and catalogs.
 #[derive(Clone)]

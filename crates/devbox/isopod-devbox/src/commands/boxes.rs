@@ -21,7 +21,8 @@ const ADD: &[Flag] = &[
     text("name", NONE, "The box's name"),
     text("checksum", NONE, "The expected digest"),
     text("checksum-type", NONE, "md5, sha1, sha256, sha384 or sha512"),
-    text("provider", NONE, "The format to prefer: libvirt (default) or virtualbox"),
+    text("provider", NONE, "The format to prefer: libvirt (default), qemu or virtualbox"),
+    text("architecture", 'a', "The box's architecture, which must be this machine's"),
     boolean("insecure", NONE, "Do not verify the server's certificate"),
     text("cacert", NONE, "A file of CA certificates to trust"),
     text("capath", NONE, "A directory of CA certificates to trust"),
@@ -36,7 +37,7 @@ const BUILD: &[Flag] = &[
 
 pub(super) const COMMANDS: &[Action] = &[
     Command {
-        usage: "[OPTIONS] [NAME] FILE|URL|USER/BOX",
+        usage: "[OPTIONS] [NAME] FILE|DIRECTORY|URL|USER/BOX",
         operands: Operands::Between(1, 2),
         flags: &[ADD, VERSION],
         ..on_machines(&["box add"], "Add a box from a file, a URL or a catalog", |(), flags| {
@@ -117,6 +118,7 @@ pub(super) const COMMANDS: &[Action] = &[
 
 fn add(flags: &Parsed) -> Result<()> {
     let (address, name) = flags.operands.split_last().context("name the box")?;
+    boxes::check_architecture(flags.get("architecture"))?;
     let path = |name| flags.get(name).map(PathBuf::from);
     let mut transfer = Transfer::from_environment();
     transfer.is_insecure = flags.on("insecure");

@@ -74,6 +74,41 @@ fn boxes_are_updated_within_the_projects_constraints_and_pruned() {
 }
 
 #[test]
+fn a_box_that_vagrant_has_downloaded_is_taken_over() {
+    let project = with_box_files();
+    project.shell(&format!(
+        "kept=$VAGRANT_HOME/boxes/me-VAGRANTSLASH-x
+         for place in 1.2/libvirt 1.10/{own}/qemu 2.0/s390x/libvirt 3.0/{own}/hyperv; do
+             mkdir -p $kept/$place; cp parts/* $kept/$place
+         done
+         mkdir -p $kept/1.1/virtualbox; cp parts/disk.vmdk $kept/1.1/virtualbox
+         echo '{{\"provider\":\"virtualbox\"}}' >$kept/1.1/virtualbox/metadata.json",
+        own = isopod_vm::Architecture::HOST.oci_name()
+    ));
+    let listing = "find $VAGRANT_HOME/boxes -type f | sort | xargs cksum";
+    let before = project.shell(listing);
+
+    // The server knows neither of the addresses that it is asked for.
+    for constraints in ["", "< 1.10", "1.1"] {
+        let (server, _) = serve(vec![Vec::new(); 2]);
+        project.shell(&format!(
+            "VAGRANT_SERVER_URL=http://{server} $ISOPOD devbox box add me/x --box-version '{constraints}'"
+        ));
+    }
+    assert_eq!(
+        project.ok(&["box", "list"]),
+        "me/x (qemu, 1.1)\nme/x (qemu, 1.2)\nme/x (qemu, 1.10)"
+    );
+    assert_eq!(project.shell(listing), before);
+
+    project.ok(&["box", "add", "other", "parts"]);
+    assert!(project.error(&["box", "add", "other", "."]).contains("holds metadata.json"));
+    assert!(
+        project.error(&["box", "add", "-a", "s390x", "y", "parts"]).contains("cannot run here")
+    );
+}
+
+#[test]
 fn an_image_with_a_backing_file_is_refused() {
     let project = with_box_files();
     project.shell("qemu-img create -q -f qcow2 -F qcow2 -b $PWD/parts/box.img box.img; tar -cf bad.box box.img");
