@@ -257,10 +257,10 @@ impl Settings {
             return variable("RESTIC_PASSWORD")
                 .context("no password is set; pass --password-file, or set RESTIC_PASSWORD");
         };
-        let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?;
+        let text = isopod_base::text::read(path).with_context(|| format!("cannot read {path}"))?;
 
         // restic reads the file in the same way.
-        let password = text.trim_start_matches('\u{feff}').trim();
+        let password = text.trim();
         ensure!(!password.is_empty(), "the password file {path} is empty");
         Ok(password.to_owned())
     }
@@ -327,14 +327,14 @@ fn merge_retention(flags: &Parsed, file: &File) -> Retention {
         given.or(configured).and_then(NonZeroU16::new)
     };
 
-    let mut retention = Retention::default();
-    retention.last = count("keep-last", file.keep_last);
-    retention.hourly = count("keep-hourly", file.keep_hourly);
-    retention.daily = count("keep-daily", file.keep_daily);
-    retention.weekly = count("keep-weekly", file.keep_weekly);
-    retention.monthly = count("keep-monthly", file.keep_monthly);
-    retention.yearly = count("keep-yearly", file.keep_yearly);
-    retention
+    Retention {
+        last: count("keep-last", file.keep_last),
+        hourly: count("keep-hourly", file.keep_hourly),
+        daily: count("keep-daily", file.keep_daily),
+        weekly: count("keep-weekly", file.keep_weekly),
+        monthly: count("keep-monthly", file.keep_monthly),
+        yearly: count("keep-yearly", file.keep_yearly),
+    }
 }
 
 /// Returns whether the default file exists. An inaccessible directory gives only a warning, because
@@ -347,7 +347,7 @@ fn exists_or_warn(path: &Path) -> bool {
 }
 
 fn read_file(path: &Path) -> Result<File> {
-    let text = std::fs::read_to_string(path)?;
+    let text = isopod_base::text::read(path)?;
     Ok(isopod_yaml::from_str::<Option<File>>(&text)?.unwrap_or_default())
 }
 

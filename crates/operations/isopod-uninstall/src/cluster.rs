@@ -193,7 +193,7 @@ impl Settings {
 
         let mut settings = Self::default();
         for file in std::iter::once(file.to_owned()).chain(files).filter(|file| file.exists()) {
-            let read = fs::read_to_string(&file).map_err(Into::into);
+            let read = isopod_base::text::read(&file).map_err(Into::into);
             let merged = read.and_then(|text| settings.merge(&text));
             merged.with_context(|| {
                 format!("cannot read the data directory from {}", file.display())

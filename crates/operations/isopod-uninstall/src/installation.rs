@@ -196,7 +196,7 @@ fn socket(is_rootless: bool, is_default: bool, names_data_root: bool) -> Result<
 
 fn read_settings(directory: &Path) -> Result<Settings> {
     let path = directory.join("daemon.json");
-    let text = match fs::read_to_string(&path) {
+    let text = match isopod_base::text::read(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read.with_context(|| format!("cannot read {}", path.display()))?,
     };

@@ -114,8 +114,8 @@ impl Session<'_> {
             return Ok(false);
         }
         let saved = data_root_in(&self.reader.read(&data.saved_path())?);
-        let configured = match fs::read(target) {
-            Ok(daemon_json) => data_root_in(&daemon_json),
+        let configured = match isopod_base::text::read(target) {
+            Ok(daemon_json) => data_root_in(daemon_json.as_bytes()),
             Err(error) if error.kind() == ErrorKind::NotFound => data_root_in(b""),
             Err(error) => {
                 warn(format!("cannot read {}: {error}", target.display()));

@@ -82,10 +82,12 @@ mod tests {
     #[test]
     fn a_long_pause_comes_with_its_alternatives() {
         let text = |seconds, compared_bytes| {
-            let mut estimate = PauseEstimate::default();
-            estimate.time = Duration::from_secs(seconds);
-            estimate.entry_count = 7;
-            estimate.compared_bytes = compared_bytes;
+            let estimate = PauseEstimate {
+                time: Duration::from_secs(seconds),
+                entry_count: 7,
+                compared_bytes,
+                ..PauseEstimate::default()
+            };
             describe("db", &estimate, Duration::from_secs(300)).join("\n")
         };
 

@@ -57,8 +57,7 @@ impl Series {
 
     /// Returns the names of what `--keep-last` deletes, in order.
     fn expired(&self, is_relayed: bool, keep_last: u16) -> Vec<&'static str> {
-        let mut retention = Retention::default();
-        retention.last = NonZeroU16::new(keep_last);
+        let retention = Retention { last: NonZeroU16::new(keep_last), ..Retention::default() };
         let backups = catalog::list(&self.repository).expect("the backups");
         let own = machine("own");
         let origin = Origin { machine: &own, is_relayed };
