@@ -85,13 +85,14 @@ impl Target {
 /// Reads a configuration file, or standard input for `-`.
 pub(crate) fn read_text(path: &Path) -> Result<String, Error> {
     let source = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let read = std::fs::File::open(source)
-        .and_then(|file| file.take(MAX_CONFIG_BYTES + 1).read_to_string(&mut text));
+        .and_then(|file| file.take(MAX_CONFIG_BYTES + 1).read_to_end(&mut bytes));
     if read.map_err(FileError::at("read", path))? as u64 > MAX_CONFIG_BYTES {
         return Err(Error::Input(format!("{} is larger than 16 MiB", path.display())));
     }
-    Ok(text)
+    let text = isopod_base::text::decode(&bytes);
+    Ok(text.map_err(|error| Error::Input(format!("{}: {error}", path.display())))?.into_owned())
 }
 
 fn load(files: &[String]) -> Result<Config, Error> {
@@ -103,10 +104,9 @@ fn load(files: &[String]) -> Result<Config, Error> {
         let items =
             config.sections_mut().into_iter().flat_map(|(_, items)| items).chain([&mut kernel]);
         for item in items.filter(|item| !item.image().is_empty()) {
-            let name = item
-                .image()
-                .strip_prefix("@pkg:")
-                .map_or(Ok(item.image().into()), |path| package::tag_of(&directory.join(path)));
+            let name = item.image().strip_prefix("@pkg:").map_or(Ok(item.image().into()), |path| {
+                package::name_of(&directory.join(path)).map(|name| name.to_string())
+            });
             let checked = name.and_then(|name| canonical_name(&name).map(|_| name));
             item.fields["image"] =
                 checked.map_err(|error| item.error(isopod_base::chain(&error)))?.into();

@@ -1,6 +1,7 @@
 //! The command line of isopod assemble, which also answers to the name `linuxkit`.
 
 mod build;
+mod build_arguments;
 mod cache;
 mod package;
 mod run;

@@ -1,12 +1,13 @@
 //! `pkg`: builds a directory with a `build.yml` and a Dockerfile, through the engine.
 
+use std::fmt;
 use std::path::Path;
 
 use isopod_assemble::Error;
 use isopod_command::{Flag, Operands, Parsed, boolean, text};
 use isopod_linuxkit::{CONFIG_LABEL, Item, Package};
 
-use crate::{Command, NO_LETTER, cache, print};
+use crate::{Command, NO_LETTER, build_arguments, cache, print};
 
 const FLAGS: &[Flag] = &[
     text("build-yml", NO_LETTER, "Name of the package's description")
@@ -43,12 +44,28 @@ pub(crate) static SHOW_TAG: Command = Command {
     summary: "Print the image name of a package",
     flags: &[FLAGS],
     operands: Operands::Exactly(1),
-    run: |(), flags| print(&describe(flags.operands[0].as_ref(), &|name| flags.get(name))?.1),
+    run: |(), flags| {
+        print(&describe(flags.operands[0].as_ref(), &|name| flags.get(name))?.1.to_string())
+    },
     ..Command::DEFAULT
 };
 
+/// The name of a package's image.
+pub(crate) struct ImageName {
+    /// `ORG/IMAGE`
+    pub(crate) repository: String,
+    tag: String,
+    hash: String,
+}
+
+impl fmt::Display for ImageName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.repository, self.tag)
+    }
+}
+
 /// Returns the image name that `@pkg:DIRECTORY` stands for.
-pub(crate) fn tag_of(directory: &Path) -> Result<String, Error> {
+pub(crate) fn name_of(directory: &Path) -> Result<ImageName, Error> {
     Ok(describe(directory, &|_| None)?.1)
 }
 
@@ -56,34 +73,53 @@ pub(crate) fn tag_of(directory: &Path) -> Result<String, Error> {
 fn describe<'a>(
     directory: &Path,
     flag: &dyn Fn(&str) -> Option<&'a str>,
-) -> Result<(Item, String), Error> {
+) -> Result<(Item, ImageName), Error> {
     let path = directory.join(flag("build-yml").unwrap_or("build.yml"));
     let Package(package) =
         Package::parse(&path.to_string_lossy(), &crate::build::read_text(&path)?)?;
     let setting = |name, default| flag(name).or(package.fields[name].as_str()).unwrap_or(default);
     let hash = flag("hash").map_or_else(|| tree_hash(directory), str::to_owned);
     let tag = setting("tag", "{{.Hash}}").replace("{{.Hash}}", &hash);
-    let name = format!("{}/{}:{tag}", setting("org", "linuxkit"), package.image());
-    Ok((package, name))
+    let repository = format!("{}/{}", setting("org", "linuxkit"), package.image());
+    Ok((package, ImageName { repository, tag, hash }))
+}
+
+/// Returns the output of git in a directory, or `None` if git does not track it.
+fn git(directory: &Path, arguments: &[&str]) -> Option<String> {
+    let output =
+        std::process::Command::new("git").current_dir(directory).args(arguments).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 /// Returns the directory's git tree hash, or `latest` if git does not track it.
 fn tree_hash(directory: &Path) -> String {
-    let git = |arguments: &[&str]| {
-        let output = std::process::Command::new("git")
-            .current_dir(directory)
-            .args(arguments)
-            .output()
-            .ok()?;
-        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
-    };
-    let is_dirty = git(&["status", "--porcelain", "."]).is_some_and(|changes| !changes.is_empty());
-    git(&["rev-parse", "HEAD:./"])
+    let is_dirty =
+        git(directory, &["status", "--porcelain", "."]).is_some_and(|changes| !changes.is_empty());
+    git(directory, &["rev-parse", "HEAD:./"])
         .map_or("latest".into(), |hash| hash + if is_dirty { "-dirty" } else { "" })
 }
 
+/// Returns the arguments that LinuxKit passes to every build, and then the package's own, which win.
+fn all_arguments(
+    directory: &Path,
+    package: &Item,
+    image: &ImageName,
+) -> Result<Vec<String>, Error> {
+    let mut arguments =
+        vec![format!("PKG_HASH={}", image.hash), format!("PKG_IMAGE={}", image.repository)];
+    arguments.extend(package.fields["gitrepo"].as_str().map(|url| format!("SOURCE={url}")));
+    arguments
+        .extend(git(directory, &["rev-parse", "HEAD"]).map(|commit| format!("REVISION={commit}")));
+    for argument in package.texts("buildArgs") {
+        arguments.extend(build_arguments::expand(argument, directory)?);
+    }
+    Ok(arguments)
+}
+
 fn build(directory: &Path, flags: &Parsed) -> Result<(), Error> {
-    let (package, name) = describe(directory, &|name| flags.get(name))?;
+    let (package, image) = describe(directory, &|name| flags.get(name))?;
+    let name = image.to_string();
+    let arguments = all_arguments(directory, &package, &image)?;
     if let Some(key) =
         ["extra-sources", "depends"].into_iter().find(|key| !package.fields[key].is_null())
     {
@@ -103,8 +139,7 @@ fn build(directory: &Path, flags: &Parsed) -> Result<(), Error> {
         .arg(directory.join(package.fields["dockerfile"].as_str().unwrap_or("Dockerfile")));
     command.args((!package.flag("network") && !flags.on("network")).then_some("--network=none"));
     command.args(package.flag("disable-cache").then_some("--no-cache"));
-    command
-        .args(package.texts("buildArgs").iter().map(|argument| format!("--build-arg={argument}")));
+    command.args(arguments.iter().map(|argument| format!("--build-arg={argument}")));
     let config = &package.fields["config"];
     command.args(config.is_object().then(|| format!("--label={CONFIG_LABEL}={config}")));
     if !command.arg(directory).status()?.success() {

@@ -56,7 +56,9 @@ pub(crate) fn start(name: &str, bundle: &Path) -> Result<i32> {
 
 /// Kills and removes the container, if there is one.
 pub(crate) fn delete(name: &str) -> Result<()> {
-    Runtime::new(STATE).load(name).map_or(Ok(()), |container| Ok(container.delete(true)?))
+    Runtime::new(STATE)
+        .load(name)
+        .map_or(Ok(()), |container| Ok(container.delete(true).map(drop)?))
 }
 
 /// Starts a command in the container, as its main process's user.
