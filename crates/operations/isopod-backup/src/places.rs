@@ -70,8 +70,16 @@ fn configured(file: &Path) -> Option<PathBuf> {
     files.insert(0, file.to_owned());
 
     files.iter().rev().find_map(|file| {
-        let text = fs::read_to_string(file).ok()?;
-        isopod_yaml::from_str::<Option<NodeSettings>>(&text).ok()??.data_dir
+        // Passing over a file in silence could leave a whole cluster out of the backup.
+        let read = || -> Result<Option<NodeSettings>> {
+            match isopod_base::text::read(file) {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+                text => Ok(isopod_yaml::from_str(&text?)?),
+            }
+        };
+        let unread =
+            |error: &_| warn(format!("cannot read data-dir in {}: {error:#}", file.display()));
+        read().inspect_err(unread).ok()??.data_dir
     })
 }
 

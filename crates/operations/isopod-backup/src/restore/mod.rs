@@ -31,7 +31,7 @@ pub(crate) mod verify;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use isopod_client::api::apps;
 use isopod_command::output::local_time;
 use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
@@ -356,21 +356,18 @@ fn lock_applications(engine: &Engine, manifest: &Manifest) -> Result<Vec<apps::L
     let mut projects = BTreeSet::from_iter(labels.filter_map(|labels| labels.get(PROJECT_LABEL)));
     projects.extend(manifest.projects.keys());
 
+    // A damaged record is left out, since the restore may be its cure.
+    let known = engine.run(engine.client.apps().list_readable());
+    let known = known.context("cannot list the applications, and so cannot lock them")?;
+    // Each name is locked once, even if the remains of an interrupted restore repeat its record.
+    projects.retain(|name| known.records.iter().any(|record| record.name == **name));
+
     let mut locks = Vec::new();
-    // The restore may be the cure for a damaged record.
-    let known = engine.run(engine.client.apps().list_readable()).unwrap_or_else(|error| {
-        warn(format!("cannot list the applications: {error}"));
-        apps::Listing::default()
-    });
-    for application in known.records.iter().filter(|it| projects.contains(&it.name)) {
+    for name in projects {
         let on_wait = |holder: &apps::Author| {
             note(format!("Waiting for `{}` of {}", holder.command, holder.name))
         };
-        locks.extend(engine.run(engine.client.apps().lock(
-            &application.name,
-            "restore",
-            on_wait,
-        ))?);
+        locks.extend(engine.run(engine.client.apps().lock(name, "restore", on_wait))?);
     }
     Ok(locks)
 }

@@ -20,19 +20,29 @@ pub(crate) struct Identity<'a> {
 }
 
 impl<'a> Identity<'a> {
-    /// Looks up an application's ID. An unreadable record is no error, since the restore may be meant
-    /// to repair it. There is no ID then, and only this site's own backups are chosen.
+    /// Looks up an application's ID. An unreadable record only gets a warning, since the restore may
+    /// be meant to repair it. There is no ID then, and only this site's own backups are chosen.
     pub(crate) fn of(settings: &Settings, engine: &Engine, name: &'a str) -> Result<Self> {
         let on_cluster = || {
-            let all = Cluster::of_server(settings, engine).ok()??.applications("").ok()?;
-            all.into_iter().rfind(|it| it.name == name).map(|it| it.id)
+            let Some(cluster) = Cluster::of_server(settings, engine)? else { return Ok(None) };
+            Ok(cluster.applications("")?.into_iter().rfind(|it| it.name == name).map(|it| it.id))
         };
-        let on_engine = || match engine.run(engine.client.apps().find(name)) {
-            Ok(Lookup::Known(record)) if record.place == Place::Engine => Some(record.id),
-            _ => None,
+        let on_engine = || match engine.run(engine.client.apps().find(name))? {
+            Lookup::Known(record) if record.place == Place::Engine => Ok(Some(record.id)),
+            Lookup::Known(_) | Lookup::Unknown | Lookup::Unsupported => Ok(None),
+        };
+        let or_warn = |place: &str, found: Result<Option<String>>| {
+            found.unwrap_or_else(|error| {
+                warn(format!(
+                    "cannot look for {name} on the {place}, so a backup of it from another site or \
+                     of a namesake is not recognized: {error:#}"
+                ));
+                None
+            })
         };
 
-        let id = on_cluster().or_else(on_engine).filter(|id| !id.is_empty());
+        let id = or_warn("cluster", on_cluster()).or_else(|| or_warn("engine", on_engine()));
+        let id = id.filter(|id| !id.is_empty());
         Ok(Self {
             name,
             id,
