@@ -7,7 +7,7 @@ use isopod_apk_db::{Error, download, local_path, printable};
 use isopod_base::Digest;
 
 /// The release whose layout and `apk` the base image has.
-pub(crate) const BRANCH: &str = "v3.23";
+pub(crate) const BRANCH: &str = "v3.25";
 pub(crate) const MIRROR: &str = "https://dl-cdn.alpinelinux.org/alpine";
 pub(crate) const KEYS: &str = "https://alpinelinux.org/keys";
 

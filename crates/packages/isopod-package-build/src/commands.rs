@@ -41,8 +41,8 @@ const ALPINE: &[Flag] = &[
 pub(crate) static PACKAGE: [Command; 6] = [
     Command {
         names: &["build"],
-        usage: "[OPTIONS] RECIPE.yaml",
-        summary: "Build packages from a melange recipe in a container",
+        usage: "[OPTIONS] RECIPE.yaml|APKBUILD",
+        summary: "Build packages from a melange recipe or an APKBUILD in a container",
         examples: &[(
             "build hello.yaml --signing-key local.rsa",
             "Build, sign and index into ./packages",
@@ -51,6 +51,7 @@ pub(crate) static PACKAGE: [Command; 6] = [
             SIGNING,
             OUT_DIR,
             APPEND,
+            ALPINE,
             &[
                 text(
                     "source-dir",
@@ -224,22 +225,32 @@ fn out_dir(flags: &Parsed) -> &Path {
 
 fn build(flags: &Parsed) -> Result<(), Error> {
     let recipe = Path::new(&flags.operands[0]);
+    let is_apkbuild = crate::recipe::is_apkbuild(recipe);
+    let mut extra = Contents {
+        repositories: flags.list("repository-append").to_vec(),
+        keyring: flags.list("keyring-append").to_vec(),
+        packages: flags.list("package-append").to_vec(),
+        ..Contents::default()
+    };
+
+    // An APKBUILD names no repository. Unless the user does, it is meant for Alpine's.
+    let scratch = tempfile::tempdir().map_err(Error::io("create a temporary directory"))?;
+    if wants_alpine(flags) || (is_apkbuild && extra.repositories.is_empty()) {
+        add_alpine(flags, &mut extra, scratch.path())?;
+        extra.repositories.append(&mut extra.runtime_repositories);
+    }
+
     let beside = Some(recipe.with_extension("")).filter(|directory| directory.is_dir());
     let build = PackageBuild {
         repository: out_dir(flags),
         keys: &keys(flags)?,
         source: flags.get("source-dir").map(Path::new).or(beside.as_deref()),
         pipeline_directories: flags.list("pipeline-dir").iter().map(PathBuf::from).collect(),
-        extra: Contents {
-            repositories: flags.list("repository-append").to_vec(),
-            keyring: flags.list("keyring-append").to_vec(),
-            packages: flags.list("package-append").to_vec(),
-            ..Contents::default()
-        },
+        extra,
         runtime: flags.get("runtime"),
         allow_untrusted: flags.on("ignore-signatures"),
     };
-    build.run(recipe)
+    if is_apkbuild { build.run_apkbuild(recipe) } else { build.run(recipe) }
 }
 
 fn build_image(flags: &Parsed) -> Result<(), Error> {
@@ -286,9 +297,7 @@ fn build_base(flags: &Parsed) -> Result<(), Error> {
         packages: base::PACKAGES.map(String::from).into(),
         repositories: Vec::new(),
     };
-    let has_alpine_option =
-        ["alpine-branch", "alpine-mirror", "alpine-keys"].iter().any(|name| flags.given(name));
-    if flags.on("alpine") || has_alpine_option {
+    if wants_alpine(flags) {
         add_alpine(flags, &mut contents, scratch.path())?;
         sources.alpine_release =
             alpine::release(flags.get("alpine-branch").unwrap_or(alpine::BRANCH));
@@ -317,6 +326,12 @@ fn build_base(flags: &Parsed) -> Result<(), Error> {
     flags
         .get("output")
         .map_or_else(|| load(&archive), |path| crate::write_file(Path::new(path), &archive))
+}
+
+fn wants_alpine(flags: &Parsed) -> bool {
+    let has_alpine_option =
+        ["alpine-branch", "alpine-mirror", "alpine-keys"].iter().any(|name| flags.given(name));
+    flags.on("alpine") || has_alpine_option
 }
 
 /// Adds Alpine's repositories, and its verified key by way of a file in `scratch`.

@@ -149,6 +149,62 @@ fn recipes_build_reproducibly_in_a_container() {
 }
 
 #[test]
+fn an_apkbuild_is_built_and_split_in_a_container() {
+    if !isopod_testkit::is_root() {
+        return isopod_testkit::skip("an_apkbuild_is_built_and_split_in_a_container", "needs root");
+    }
+    check(
+        r#"base -o base.tar --out-dir packages --signing-key key
+        mkdir hello-1.2; echo 'echo helo' >hello-1.2/hello; tar -czf hello.tar.gz hello-1.2
+        printf -- '--- a/hello\n+++ b/hello\n@@ -1 +1 @@\n-echo helo\n+echo hello\n' >typo.patch
+        printf '#!/bin/sh\n' >hello.post-install
+        cat >APKBUILD <<'END'
+        pkgname=hello pkgver=1.2 pkgrel=3 pkgdesc=Greeting arch=all license=MIT pkgusers=greeter
+        subpackages="$pkgname-dev $pkgname-doc $pkgname-extra:_extra"
+        source="hello.tar.gz typo.patch" install=$pkgname.post-install
+        build() { [ ! -e "$startdir/key" ]; echo manual >hello.1; }
+        check() { [ "$(sh hello)" = hello ]; }
+        package() {
+            mkdir -p "$pkgdir"/usr/bin "$pkgdir"/usr/lib "$pkgdir"/usr/include "$pkgdir"/usr/share/man/man1
+            cp hello.1 "$pkgdir"/usr/share/man/man1; cp hello "$pkgdir"/usr/bin; cd "$pkgdir"/usr
+            touch include/hello.h lib/libh.so.1 'lib/an extra'; ln -s libh.so.1 lib/libh.so
+            chmod +x bin/hello; chown greeter bin/hello
+        }
+        _extra() { depends=$pkgname; amove 'usr/lib/an*'; }
+        END
+        build() { isopod package build -r ./packages -k keys/key.pub --signing-key key APKBUILD; }
+        build 2>&1 | grep -o 'no line for hello.tar.gz'
+        echo "sha512sums='$(sha512sum hello.tar.gz typo.patch)'" >>APKBUILD
+        build >log 2>&1 || cat log
+        for name in hello hello-dev hello-doc hello-extra; do
+            echo "[$name]"; file=$(echo packages/*/$name-1.2-r3.apk)
+            tar -tzf $file 2>/dev/null | grep -v '/$\|^\.SIGN\|^\.PKGINFO'
+            tar -xzOf $file .PKGINFO 2>/dev/null | grep '^depend\|^provides\|^install_if'
+        done
+        tar -tvzf packages/*/hello-1.2-r3.apk usr/bin/hello 2>/dev/null | grep -o greeter/root
+        echo >>typo.patch; build 2>&1 | grep -o 'typo.patch: the checksum is'"#,
+        "no line for hello.tar.gz
+        [hello]
+        .post-install
+        usr/bin/hello
+        usr/lib/libh.so.1
+        provides = cmd:hello=1.2-r3
+        [hello-dev]
+        usr/include/hello.h
+        usr/lib/libh.so
+        depend = hello=1.2-r3
+        [hello-doc]
+        usr/share/man/man1/hello.1.gz
+        install_if = docs hello=1.2-r3
+        [hello-extra]
+        usr/lib/an extra
+        depend = hello
+        greeter/root
+        typo.patch: the checksum is",
+    );
+}
+
+#[test]
 fn the_base_image_has_the_layout_of_alpine() {
     if !isopod_testkit::is_root() {
         return isopod_testkit::skip("the_base_image_has_the_layout_of_alpine", "needs root");

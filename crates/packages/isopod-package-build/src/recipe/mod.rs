@@ -1,5 +1,6 @@
-//! Builds packages from a recipe in melange's format.
+//! Builds packages from a recipe in melange's format, or from an APKBUILD.
 
+mod apkbuild;
 mod condition;
 mod container;
 mod format;
@@ -20,6 +21,7 @@ use sha2::Digest;
 use crate::image::config::Contents;
 use crate::tree::Tree;
 use crate::{package, repository, say};
+pub(crate) use apkbuild::is_apkbuild;
 use container::Container;
 use format::{Recipe, Strings};
 
