@@ -365,8 +365,11 @@ pub(crate) fn reaches(mount: &MountPoint, path: &Path, volume: Option<&str>) -> 
 
 /// Returns whether a mount binds a directory above `path`. A monitor that binds `/` does not count.
 pub(crate) fn surrounds(mount: &MountPoint, path: &Path) -> bool {
+    if mount.kind != "bind" {
+        return false;
+    }
     let source = resolved(&mount.source);
-    mount.kind == "bind" && source.parent().is_some() && path.starts_with(source)
+    source.parent().is_some() && path.starts_with(source)
 }
 
 #[cfg(test)]

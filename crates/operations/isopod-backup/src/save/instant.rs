@@ -19,7 +19,7 @@ use super::inventory::{DumpCommand, Inventory, matches};
 use super::locks::Locks;
 use super::releases::Releases;
 use super::store::{Job, why_unreadable};
-use super::units::{Scope, Unit};
+use super::units::Unit;
 use super::writers::{self, Survey};
 use crate::manifest::{Data, Owner};
 use crate::output::{note, with_progress};
@@ -29,8 +29,8 @@ use crate::settings::Settings;
 
 /// The number of times that data is read while new writers keep starting.
 const ATTEMPTS: u32 = 3;
-/// The number of times that the inventory is taken while releases keep outdating it.
-const MAX_INVENTORIES: u32 = 10;
+/// The number of times that one unit is begun while releases keep outdating it.
+const MAX_BEGINNINGS: u32 = 10;
 /// A round that reads or copies fewer bytes than this is so short that little changes meanwhile.
 const SETTLED_BYTES: u64 = 16 << 20;
 const MAX_CATCH_UPS: u32 = 3;
@@ -43,9 +43,9 @@ pub(super) struct UnitJob<'a> {
     pub(super) unit: &'a Unit,
     /// The unit's releases, as the inventory describes them.
     pub(super) releases: &'a Releases,
-    /// The number of inventories so far. At `MAX_INVENTORIES`, a further release is reported as a
-    /// gap, and the backup does not begin again.
-    pub(super) inventory_count: u32,
+    /// The number of this attempt at the unit, from 1. At `MAX_BEGINNINGS`, a further release is
+    /// reported as a gap, and the unit is not begun again.
+    pub(super) attempt: u32,
     /// Present if other machines save their share of the unit at the same instant.
     pub(super) party: Option<&'a Party>,
 }
@@ -95,7 +95,7 @@ impl UnitJob<'_> {
             self.meet(Vote::Proceed)?;
         }
 
-        let may_begin_again = self.inventory_count < MAX_INVENTORIES;
+        let may_begin_again = self.attempt < MAX_BEGINNINGS;
         let mut doubts = self.lock(locks)?;
         let must_repeat = may_begin_again && self.is_outdated()?;
         if self.await_locks(Vote::object_if(must_repeat))? == Vote::Object {
@@ -107,7 +107,7 @@ impl UnitJob<'_> {
         // One machine cannot read again by itself: its data would be of another instant.
         let retries_jointly = self.party.is_some()
             && matches!(reading, Reading::Disturbed(_))
-            && self.inventory_count < ATTEMPTS;
+            && self.attempt < ATTEMPTS;
         let must_repeat = (may_begin_again && is_outdated) || retries_jointly;
         if self.meet(Vote::object_if(must_repeat))? == Vote::Object {
             return self.abandon(writer);
@@ -184,9 +184,7 @@ impl UnitJob<'_> {
             return Ok(false);
         }
 
-        let has_namespace = scopes.iter().any(|scope| matches!(scope, Scope::Namespace(_)));
-        let server = if has_namespace { self.inventory.server() } else { None };
-        Ok(Releases::observe(self.job.engine, server)?.of(scopes) != *self.releases)
+        Ok(Releases::observe_unit(self.job.engine, self.inventory, self.unit)? != *self.releases)
     }
 
     /// Returns the gap, if the command fails.

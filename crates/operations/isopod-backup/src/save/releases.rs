@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use isopod_app_cluster::backups::Listed;
-use isopod_client::api::apps::Application;
+use isopod_client::api::apps::{Application, Lookup};
 use isopod_docker_types::{ContainerSummary, Filters};
 
 use super::inventory::Inventory;
 use super::pushed::PushedSource;
-use super::units::Scope;
+use super::units::{Scope, Unit};
 use crate::cluster::Cluster;
 use crate::engine::{CONFIG_HASH_LABEL, Engine, PROJECT_LABEL, TASK_LABEL, is_one_off};
 
@@ -26,9 +26,9 @@ impl Releases {
         engine: &Engine,
         take: impl FnOnce() -> Result<Inventory>,
     ) -> Result<(Inventory, Self)> {
-        let before = Self::observe(engine, None)?;
+        let before = Self::observe(engine)?;
         let inventory = take()?;
-        let mut after = Self::observe(engine, None)?;
+        let mut after = Self::observe(engine)?;
 
         // Where a release came between, the inventory may mix the old and the new one. A random fact
         // makes such a scope differ from every later observation.
@@ -40,14 +40,48 @@ impl Releases {
         }
 
         if let Some(cluster) = inventory.server() {
-            after.add_cluster(cluster)?;
+            after.add_cluster(cluster, "")?;
         }
         Ok((inventory, after))
     }
 
-    /// Returns the present facts. Those of a cluster need `server`: only a server may read the
-    /// cluster's records, and only a server saves the objects that they describe.
-    pub(super) fn observe(engine: &Engine, server: Option<&Cluster>) -> Result<Self> {
+    /// Returns the present facts of a unit's scopes. It asks only about those, since a site may have
+    /// hundreds of units.
+    pub(super) fn observe_unit(
+        engine: &Engine,
+        inventory: &Inventory,
+        unit: &Unit,
+    ) -> Result<Self> {
+        let mut releases = Self::default();
+        for scope in &unit.scopes {
+            let mut filters = Filters::default();
+            match scope {
+                Scope::Project(name) => filters.add("label", format!("{PROJECT_LABEL}={name}")),
+                // This also matches longer names, whose facts are dropped below.
+                Scope::Container(name) => filters.add("name", name),
+                Scope::Stack(_) | Scope::Namespace(_) | Scope::Network(_) => continue,
+            }
+            for container in engine.run(engine.client.containers().list(true, &filters))? {
+                releases.add_container(&container);
+            }
+        }
+
+        for name in unit.projects() {
+            // An unreadable record has no facts, here as in the inventory, where it is a gap.
+            if let Ok(Lookup::Known(record)) = engine.run(engine.client.apps().find(name)) {
+                releases.add_record(&record);
+            }
+        }
+
+        // Only a server may read the cluster's records, and only it saves the objects that they describe.
+        if let Some(cluster) = inventory.server() {
+            unit.namespaces().try_for_each(|namespace| releases.add_cluster(cluster, namespace))?;
+        }
+        Ok(releases.of(&unit.scopes))
+    }
+
+    /// Returns the present facts of the whole engine.
+    fn observe(engine: &Engine) -> Result<Self> {
         let mut releases = Self::default();
         for container in engine.run(engine.client.containers().list(true, &Filters::default()))? {
             releases.add_container(&container);
@@ -56,10 +90,6 @@ impl Releases {
         // The error can be dropped here, because the inventory reports a failed listing as a gap.
         if let Ok(listing) = engine.run(engine.client.apps().list_readable()) {
             listing.records.iter().for_each(|application| releases.add_record(application));
-        }
-
-        if let Some(cluster) = server {
-            releases.add_cluster(cluster)?;
         }
         Ok(releases)
     }
@@ -105,8 +135,9 @@ impl Releases {
         }
     }
 
-    fn add_cluster(&mut self, cluster: &Cluster) -> Result<()> {
-        for Listed { name, namespace, revision, id: _ } in cluster.applications("")? {
+    /// Adds the facts of a namespace, or of all for an empty name.
+    fn add_cluster(&mut self, cluster: &Cluster, only: &str) -> Result<()> {
+        for Listed { name, namespace, revision, id: _ } in cluster.applications(only)? {
             self.add(Scope::Namespace(namespace), format!("record {name} {revision}"));
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Writes an inventory to the repository. What cannot be read becomes a gap, and the rest goes on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
@@ -44,6 +44,26 @@ struct SavedUnit {
     gaps: Vec<String>,
 }
 
+/// The attempts that were abandoned, by the scopes of their unit. Each unit has its own allowance,
+/// so that the releases of others on a busy site do not use it up.
+#[derive(Default)]
+struct Restarts(BTreeMap<BTreeSet<Scope>, u32>);
+
+impl Restarts {
+    /// A bound for all units together, since new applications could keep coming.
+    const TOTAL_MAX: u32 = 1000;
+
+    fn count(&mut self, unit: &Unit) {
+        *self.0.entry(unit.scopes.clone()).or_default() += 1;
+    }
+
+    fn next_attempt(&self, unit: &Unit) -> u32 {
+        let total: u32 = self.0.values().sum();
+        let own = self.0.get(&unit.scopes).copied().unwrap_or(0);
+        if total < Self::TOTAL_MAX { own + 1 } else { total }
+    }
+}
+
 impl Job<'_> {
     /// Adds the images and the manifest. Returns the snapshot, and why it is incomplete.
     pub(super) fn commit(
@@ -83,17 +103,23 @@ impl Job<'_> {
     ) -> Result<Inventory> {
         let mut saved = Vec::new();
         let mut locks = Locks::default();
-        let mut count = 1;
+        let mut restarts = Restarts::default();
         loop {
             let (mut inventory, releases) = Releases::around(self.engine, &take)?;
             self.store_objects(writer, &mut inventory)?;
 
-            if self.store_units(writer, &inventory, &releases, &mut saved, &mut locks, count)? {
+            if self.store_units(
+                writer,
+                &inventory,
+                &releases,
+                &mut saved,
+                &mut locks,
+                &mut restarts,
+            )? {
                 inventory.manifest.gaps.extend(saved.into_iter().flat_map(|unit| unit.gaps));
                 return Ok(inventory);
             }
             note("An application has changed meanwhile; taking the inventory again");
-            count += 1;
         }
     }
 
@@ -105,7 +131,7 @@ impl Job<'_> {
         releases: &Releases,
         saved: &mut Vec<SavedUnit>,
         locks: &mut Locks,
-        inventory_count: u32,
+        restarts: &mut Restarts,
     ) -> Result<bool> {
         let manifest = &inventory.manifest;
         let survey = Survey::new(self.engine, inventory);
@@ -137,11 +163,12 @@ impl Job<'_> {
         for (unit, party) in alone.chain(joint_units.iter().map(|unit| (unit, party))) {
             let paths = unit.saved_paths(inventory);
             let releases = releases.of(&unit.scopes);
-            let job =
-                UnitJob { job: self, inventory, unit, releases: &releases, inventory_count, party };
+            let attempt = restarts.next_attempt(unit);
+            let job = UnitJob { job: self, inventory, unit, releases: &releases, attempt, party };
 
             let Attempt::Saved(gaps) = job.run(writer, locks)? else {
                 paths.iter().for_each(|path| writer.remove(path));
+                restarts.count(unit);
                 return Ok(false);
             };
             saved.push(SavedUnit { paths, releases, gaps });
@@ -271,4 +298,23 @@ pub(super) fn why_unreadable(result: Result<(), Error>) -> Result<Option<String>
 fn is_volatile(mount_point: &Path) -> bool {
     rustix::fs::statfs(mount_point)
         .is_ok_and(|it| VOLATILE_FILE_SYSTEMS.contains(&it.f_type.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn releases_of_other_applications_use_up_no_attempts() {
+        let unit = |number: u32| Unit {
+            scopes: [Scope::Project(number.to_string())].into(),
+            ..Unit::default()
+        };
+        let mut restarts = Restarts::default();
+        (0..12).chain([0]).for_each(|number| restarts.count(&unit(number)));
+        assert_eq!([0, 11, 12].map(|number| restarts.next_attempt(&unit(number))), [3, 2, 1]);
+
+        (100..1100).for_each(|number| restarts.count(&unit(number)));
+        assert!(restarts.next_attempt(&unit(12)) > 1000);
+    }
 }

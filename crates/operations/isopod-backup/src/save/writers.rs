@@ -40,6 +40,9 @@ impl<'a> Survey<'a> {
 
     /// Returns the containers that may change the data with these indexes now, and allow a pause.
     pub(super) fn writers(&self, data: &[Data], among: &BTreeSet<usize>) -> Result<Vec<Writer>> {
+        if among.is_empty() {
+            return Ok(Vec::new());
+        }
         let mut writers = self.containers(data, among)?;
         match self.node {
             Some((cluster, node)) => writers.extend(self.pods(cluster, node, data, among)?),
