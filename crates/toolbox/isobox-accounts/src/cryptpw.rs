@@ -42,7 +42,11 @@ fn cryptpw(cx: &mut Context<'_>) -> Result<Status> {
     let mut operands = arguments.operands_between(0, 2)?.into_iter();
     let password = operands.next();
     let salt = salt.or_else(|| operands.next().map(|salt| salt.to_string_lossy().into_owned()));
-    let mut setting = crypt::setting(&method, salt.as_deref())?;
+    let mut setting = match salt.filter(|salt| !salt.is_empty()) {
+        // A stored hash names its own method. Scripts pass one to check a password.
+        Some(stored) if stored.starts_with('$') => stored,
+        salt => crypt::setting(&method, salt.as_deref())?,
+    };
     if let Some(rounds) = rounds
         && (setting.starts_with("$5$") || setting.starts_with("$6$"))
     {

@@ -62,6 +62,14 @@ struct Unit {
 
 struct Line(Vec<Unit>);
 
+/// Parses a size, which may be hexadecimal.
+fn byte_count(text: &str) -> Result<u64> {
+    match text.strip_prefix("0x") {
+        Some(digits) => u64::from_str_radix(digits, 16).map_err(|_| number::invalid(text.as_ref())),
+        None => number::size(text.as_ref()),
+    }
+}
+
 fn hexdump(cx: &mut Context<'_>) -> Result<Status> {
     let mut formats = Vec::new();
     let mut most = u64::MAX;
@@ -92,15 +100,8 @@ fn hexdump(cx: &mut Context<'_>) -> Result<Status> {
                     .map_err(|error| Error::path(&name, error))?;
                 add(&mut formats, &String::from_utf8_lossy(&bytes))?;
             }
-            'n' => most = number::size(&arguments.value())?,
-            's' => {
-                let text = arguments.text()?;
-                skip = match text.strip_prefix("0x") {
-                    Some(digits) => u64::from_str_radix(digits, 16)
-                        .map_err(|_| number::invalid(text.as_ref()))?,
-                    None => number::size(text.as_ref())?,
-                };
-            }
+            'n' => most = byte_count(&arguments.text()?)?,
+            's' => skip = byte_count(&arguments.text()?)?,
             'v' => all = true,
             _ => return Err(arguments.unhandled(option)),
         }

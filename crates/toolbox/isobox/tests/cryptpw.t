@@ -47,3 +47,8 @@ same
 $ cryptpw -m rot13 x 2>/dev/null
 ? 1
 ~ busybox: not in this build
+
+# a salt that names its method
+$ cryptpw x '$5$salt'
+$5$salt$eC8iHMk0B/acxRGi4idWiCK/.xXHLUsxovn4V591t3.
+~ busybox: not in this build

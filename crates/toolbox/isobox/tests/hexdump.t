@@ -61,3 +61,8 @@ $ printf 'ab' | hexdump -v -e '1/1 "%d,"'
 \
 
 $ printf '' | hexdump -C
+
+# a length in hexadecimal
+$ printf abcdef | hexdump -s 0x1 -n 0x2 -e '1/1 "%c"'; echo
+bc
+~ busybox: since 1.38
