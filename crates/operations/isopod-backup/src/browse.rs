@@ -72,7 +72,7 @@ pub(crate) fn files(flags: &Parsed) -> Result<()> {
 
 fn list(reader: &Reader<'_>, name: &str, is_recursive: bool) -> Result<Vec<Row>> {
     let top = reader.entry(&locate(reader, name)?)?;
-    left_behind::warn_of(reader, name);
+    left_behind::describe(reader, name).into_iter().for_each(warn);
     if !is_directory(&top) {
         return Ok(vec![Row::new(name.to_owned(), &top)]);
     }
@@ -101,7 +101,12 @@ pub(crate) fn extract(flags: &Parsed) -> Result<()> {
 
     with_backup(flags, flags.get("backup"), |reader, _| {
         let path = locate(reader, name)?;
-        left_behind::warn_of(reader, name);
+        // A script sees only the content and the exit status, so a warning would not do.
+        if !flags.on("old-copy")
+            && let Some(trouble) = left_behind::describe(reader, name)
+        {
+            bail!("{trouble}; pass --old-copy to extract it all the same");
+        }
         if destination == "-" {
             return print(reader, &path);
         }

@@ -12,23 +12,19 @@ use crate::manifest::Manifest;
 use crate::output::warn;
 use crate::restore::saved_objects;
 
-/// Warns if a path such as `volume/db/base` leads into data that was left behind.
-pub(crate) fn warn_of(reader: &Reader<'_>, path: &str) {
+/// Describes the trouble if a path such as `volume/db/base` leads into data that was left behind.
+pub(crate) fn describe(reader: &Reader<'_>, path: &str) -> Option<String> {
     let found = match Vec::from_iter(path.split('/'))[..] {
         ["volume", name, ..] => successor_of_volume(reader, name),
         ["claim", namespace, name, ..] => successor_of_claim(reader, namespace, name),
-        _ => return,
+        _ => return None,
     };
-    match found {
-        Ok(None) => {}
-        Ok(Some(place)) => {
-            warn(format!(
-                "{path} is an old copy, since its project has moved; later data is {place}"
-            ));
-        }
-        // A damaged record must not keep the user from the files.
-        Err(error) => warn(format!("cannot tell if {path} was still in use: {error:#}")),
-    }
+    // A damaged record must not keep the user from the files.
+    let place = found.unwrap_or_else(|error| {
+        warn(format!("cannot tell if {path} was still in use: {error:#}"));
+        None
+    })?;
+    Some(format!("{path} is an old copy, since its project has moved; later data is {place}"))
 }
 
 /// Returns where the later data of an engine's volume is, if its project had moved.
