@@ -8,7 +8,6 @@ import { configureBackups, isopod, visit } from "./harness";
 import {
   card,
   confirm,
-  dialog,
   eventually,
   follow,
   page,
@@ -81,7 +80,7 @@ async function downloaded(name: string): Promise<string> {
 
 export function deployTests(): void {
   if (!process.env.DASHBOARD_LONG) return;
-  scenario("a compose file is deployed, broken, diagnosed and rolled back", "deploy", async () => {
+  scenario("a compose file is deployed, kept from a crash, and rolled back", "deploy", async () => {
     await type("Name", "notes");
     await type("Definition", NOTES.replace("environment", "enviroment"));
     await press("Check and preview");
@@ -99,11 +98,14 @@ export function deployTests(): void {
     await see("DB_HOST: bd", card("Review").locator("ins"));
     assert.equal(await card("Review").locator("del, ins").count(), 2);
     await shoot("deploy");
+    await press("Deploy notes");
+    await see("bad address", page.getByRole("alert"));
+    assert.match(await isopod("exec", "notes-app-1", "env"), /DB_HOST=db/);
+
+    await type("Definition", NOTES.replace("DB_HOST: db", "DB_HOST: db, EXTRA: x"));
+    await press("Check and preview");
     await deploy("notes");
     await visit(page, "containers");
-    await press("Why? Explain container notes-app-1");
-    await see("Did you mean db?", dialog());
-    await press("Close");
     await shoot("containers");
 
     await visit(page, "deploy/notes");
@@ -111,6 +113,19 @@ export function deployTests(): void {
     await deploy("notes");
     await visit(page, "containers");
     await see("Running", row("notes-app-1"));
+  });
+
+  scenario("nothing is deployed under the name of a cluster's application", "deploy", async () => {
+    const project = (service: string) => `services: {${service}: {image: "shop/db:16"}}\n`;
+    await mkdir("/run/taken");
+    await writeFile("/run/taken/compose.yaml", project("kept"));
+    await isopod("up", "--cluster", "/run/taken");
+
+    await type("Name", "taken");
+    await type("Definition", project("other"));
+    await press("Check and preview");
+    await see("taken runs on the cluster", page.getByRole("alert"));
+    await isopod("down", "--cluster", "--project-name", "taken");
   });
 
   scenario("a deployed volume is browsed, backed up and restored", "backups", async () => {

@@ -1,5 +1,6 @@
 //! Previews and deploys an application, with `isopod up` or `isopod kubectl apply`.
 
+mod namesakes;
 mod record;
 
 use std::fs;
@@ -18,8 +19,6 @@ use crate::reply::Failure;
 use crate::server::Dashboard;
 use record::{Application, Draft, Format};
 
-const PROJECT_LABEL: &str = "com.docker.compose.project";
-const DIRECTORY_LABEL: &str = "com.docker.compose.project.working_dir";
 const TEXT_BYTES_MAX: u64 = 512 << 10;
 
 /// The result of a dry run.
@@ -104,8 +103,8 @@ pub(crate) async fn apply(dashboard: &Dashboard, draft: Draft) -> Result<String,
 
 /// Opens a draft's application, unless the draft would take over something else.
 async fn open(dashboard: &Dashboard, draft: &Draft) -> Result<Application, Failure> {
-    let (name, application) =
-        (&draft.name, Application::open(&dashboard.options.applications, &draft.name)?);
+    let name = &draft.name;
+    let application = Application::open(&dashboard.options.applications, name)?;
     if let Some(last) = application.revisions.last()
         && (last.draft.format != draft.format || last.draft.git.is_some() != draft.git.is_some())
     {
@@ -116,38 +115,19 @@ async fn open(dashboard: &Dashboard, draft: &Draft) -> Result<Application, Failu
 
     match draft.format {
         Format::Manifests => dashboard.cluster.check_unchanged().await?,
-        Format::Compose => {
-            let containers =
-                dashboard.engine.0.containers().list(true, &Default::default()).await?;
-            let members = containers.iter().filter(|it| it.labels.get(PROJECT_LABEL) == Some(name));
-            let mut directories =
-                members.map(|it| it.labels.get(DIRECTORY_LABEL).map_or("", String::as_str));
-            if let Some(other) =
-                directories.find(|it| !Path::new(it).starts_with(&application.folder))
-            {
-                return Err(Failure::refused(format!(
-                    "the project {name} runs from {other:?}, and would be replaced: choose another name"
-                )));
-            }
-
-            let volumes = dashboard.engine.0.volumes().list(&Default::default()).await?;
-            let left = volumes.iter().find(|it| it.labels.get(PROJECT_LABEL) == Some(name));
-            if let Some(volume) = left.filter(|_| application.revisions.is_empty()) {
-                return Err(Failure::refused(format!(
-                    "the volume {} of another project {name} would be reused: choose another name",
-                    volume.name
-                )));
-            }
-        }
+        Format::Compose => namesakes::refuse(dashboard, &application).await?,
     }
     application.prepare()?;
     Ok(application)
 }
 
-/// Returns the command that makes a release, which the application's record then lists. It does not
-/// use `--wait`, which fails if a service ends by itself.
+/// Returns the command that makes a release, which the application's record then lists.
+///
+/// Only with `--wait` does a service that crashes fail the release. Without `--cluster=false`, the
+/// command would follow the name to an application on the cluster, and remove its services.
 fn up(name: &str, file: &Path) -> Vec<String> {
-    let fixed = ["up", "--detach", "--build", "--remove-orphans", "--progress=plain"];
+    let fixed =
+        ["up", "--wait", "--cluster=false", "--build", "--remove-orphans", "--progress=plain"];
     let own = [format!("--project-name={name}"), format!("--file={}", file.display())];
     fixed.map(str::to_owned).into_iter().chain(own).collect()
 }
