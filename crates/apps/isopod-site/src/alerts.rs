@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use isopod_status::monitor::{self, Findings, Ledger, Problem};
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +12,7 @@ use crate::channel::{Channel, Kind};
 use crate::cluster::{Cluster, Stored};
 use crate::now_s;
 use crate::report::{self, Report};
+use crate::smtp::PartlyDelivered;
 
 const SECRET: &str = "isopod-site-alerts";
 /// The least time between health pings. It is just under two rounds of 30 s, so that every second
@@ -22,6 +23,8 @@ const ROUND_ALLOWANCE: Duration = Duration::from_secs(30);
 /// The number of failed alerts after which a channel is skipped for the round. A receiver that
 /// refuses an alert may accept the next, but a receiver that is down must not hold up the round.
 const FAILURES_MAX: usize = 2;
+/// The time for which refused recipients are reported. The alert about its end tries them again.
+const REFUSAL_LIFE_S: i64 = 24 * 3600;
 
 type Channels = BTreeMap<String, Channel>;
 
@@ -32,6 +35,18 @@ pub(crate) struct Outbox {
     ledgers: BTreeMap<String, Ledger>,
     /// The time of a channel's last health ping, or of the newest backup that it was pinged for.
     pinged_s: BTreeMap<String, i64>,
+    /// The last alert of a channel, if it reached only some recipients.
+    refusals: BTreeMap<String, Refusal>,
+}
+
+/// An alert that counts as sent, since the other recipients must not get it twice.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Refusal {
+    message: String,
+    time_s: i64,
+    /// The channel's recipients at that time. Changing them ends the report.
+    kind: Kind,
 }
 
 impl Outbox {
@@ -43,6 +58,10 @@ impl Outbox {
         subject: &str,
     ) -> Vec<Problem> {
         self.ledgers.retain(|name, _| channels.contains_key(name));
+        self.refusals.retain(|name, refusal| {
+            let is_unchanged = channels.get(name).is_some_and(|it| it.kind == refusal.kind);
+            is_unchanged && (now_s() - refusal.time_s).abs() < REFUSAL_LIFE_S
+        });
 
         let mut failures = Vec::new();
         for (name, channel) in channels {
@@ -56,7 +75,17 @@ impl Outbox {
             let mut errors = Vec::new();
             for alert in due {
                 match channel.send(&alert, subject) {
-                    Ok(()) => ledger.confirm(&alert),
+                    Ok(()) => {
+                        ledger.confirm(&alert);
+                        self.refusals.remove(name);
+                    }
+                    Err(error) if error.is::<PartlyDelivered>() => {
+                        ledger.confirm(&alert);
+                        let message = error.root_cause().to_string();
+                        let refusal =
+                            Refusal { message, time_s: now_s(), kind: channel.kind.clone() };
+                        self.refusals.insert(name.clone(), refusal);
+                    }
                     Err(error) => errors.push(error),
                 }
                 if errors.len() == FAILURES_MAX {
@@ -65,6 +94,8 @@ impl Outbox {
             }
             if let Some(error) = errors.last() {
                 failures.push(undelivered(name, error));
+            } else if let Some(refusal) = self.refusals.get(name) {
+                failures.push(undelivered(name, &anyhow!("{}", refusal.message)));
             }
         }
         failures

@@ -1,33 +1,49 @@
 //! Submits one line of text as an e-mail: RFC 5321, with STARTTLS (RFC 3207) and AUTH (RFC 4954).
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{self, Poll};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use base64::prelude::{BASE64_STANDARD, Engine};
-use isopod_client::Transport;
 use isopod_command::output::{ellipsis, sanitize};
 use isopod_http::{Url, split_authority};
-use time::format_description::well_known::Rfc2822;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use lettre::message::header::{HeaderName, HeaderValue};
+use lettre::message::{Mailbox, SinglePart};
+use lettre::transport::smtp::authentication::{Credentials, Mechanism};
+use lettre::transport::smtp::client::{AsyncSmtpConnection, AsyncTokioStream};
+use lettre::transport::smtp::commands::{Data, Mail, Rcpt, Starttls};
+use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::response::Severity;
+use lettre::{Address, Message};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio_rustls::client::TlsStream;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
-const REPLY_BYTES_MAX: u64 = 16 << 10;
+/// The wait for each step up to the message. Giving up there delivers nothing, so it costs little.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The wait for the confirmation of the message (RFC 5321, section 4.5.3.2.6). The server has the
+/// message by then, so another attempt would deliver it twice.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(600);
+const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 const SUBJECT_CHARACTERS_MAX: usize = 120;
-/// The bytes that fill a line of 76 characters in base64.
-const BODY_LINE_BYTES: usize = 57;
 const USAGE: &str = "expected smtp://[USER:PASSWORD@]HOST[:PORT] or smtps://…";
 
-pub(crate) struct Mailer<'a> {
+pub(crate) struct Mailer {
     host: String,
     port: u16,
     security: Security,
-    login: Option<(String, String)>,
-    from: &'a str,
-    to: &'a [String],
+    login: Option<Credentials>,
+    from: Address,
+    to: Vec<Address>,
 }
+
+/// The server has delivered a message to some recipients, and refused these.
+#[derive(Debug, thiserror::Error)]
+#[error("the e-mail reached only some recipients: {}", .0.join("; "))]
+pub(crate) struct PartlyDelivered(Vec<String>);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Security {
@@ -37,16 +53,18 @@ enum Security {
     Loopback,
 }
 
-struct Session(BufReader<Box<dyn Transport>>);
+/// A connection with isopod's TLS settings, for which lettre's own have no place.
+#[derive(Debug)]
+struct Encrypted {
+    stream: TlsStream<TcpStream>,
+    /// Read before the stream. lettre begins with a greeting, and none follows STARTTLS.
+    greeting: &'static [u8],
+}
 
-impl<'a> Mailer<'a> {
-    pub(crate) fn new(url: &str, from: &'a str, to: &'a [String]) -> Result<Self> {
-        for address in to.iter().map(String::as_str).chain([from]) {
-            ensure!(
-                is_address(address),
-                "invalid e-mail address {address:?}: expected NAME@DOMAIN"
-            );
-        }
+impl Mailer {
+    pub(crate) fn new(url: &str, from: &str, to: &[String]) -> Result<Self> {
+        let from = parse_address(from)?;
+        let to = to.iter().map(|address| parse_address(address)).collect::<Result<_>>()?;
 
         let (scheme, rest) = url.trim_end_matches('/').split_once("://").context(USAGE)?;
         // The parser's own message would repeat the password.
@@ -63,153 +81,177 @@ impl<'a> Mailer<'a> {
             "smtp" => (Security::StartTls, 587),
             _ => bail!(USAGE),
         };
+        let login = login.map(Credentials::from);
         Ok(Self { host, port: port.unwrap_or(default_port), security, login, from, to })
     }
 
+    /// Sends a line. After [`PartlyDelivered`] it must not be sent again.
     pub(crate) fn send(&self, line: &str) -> Result<()> {
-        let in_time = async {
-            tokio::time::timeout(TIMEOUT, self.submit(line)).await.context("it does not answer")?
-        };
-        crate::block_on(in_time)
+        crate::block_on(self.submit(line))
             .with_context(|| format!("cannot send an e-mail through {}:{}", self.host, self.port))
     }
 
     async fn submit(&self, line: &str) -> Result<()> {
-        let (mut session, extensions) = self.open().await?;
-        if let Some((user, password)) = &self.login {
-            session.log_in(&extensions, user, password).await.context("cannot log in")?;
+        let message = self.message(line)?.formatted();
+        let mut server = self.open().await?;
+        if let Some(login) = &self.login {
+            let mechanisms = [Mechanism::Plain, Mechanism::Login];
+            step(server.auth(&mechanisms, login)).await.context("cannot log in")?;
         }
+        step(server.command(Mail::new(Some(self.from.clone()), Vec::new()))).await?;
 
-        session.ask(&format!("MAIL FROM:<{}>", self.from), '2').await?;
-        for recipient in self.to {
-            session.ask(&format!("RCPT TO:<{recipient}>"), '2').await?;
+        // Each recipient is accepted or refused by itself (RFC 5321, section 3.3).
+        let mut refusals = Vec::new();
+        for recipient in &self.to {
+            let reply = server.command(Rcpt::new(recipient.clone(), Vec::new()));
+            match within(STEP_TIMEOUT, reply).await? {
+                Err(error) if error.status().is_some() => {
+                    refusals.push(format!("{recipient}: {}", explain(error)));
+                }
+                reply => drop(reply.map_err(explain)?),
+            }
         }
-        session.ask("DATA", '3').await?;
-        session.ask(&format!("{}.", self.message(line)?), '2').await?;
+        ensure!(
+            refusals.len() < self.to.len(),
+            "no recipient is accepted: {}",
+            refusals.join("; ")
+        );
+
+        let go_on = step(server.command(Data)).await?.code();
+        ensure!(go_on.severity == Severity::PositiveIntermediate, "it answered {go_on} to DATA");
+        within(CONFIRMATION_TIMEOUT, server.message(&message)).await?.map_err(explain)?;
 
         // The server has accepted the message, and a failure now would only repeat it.
-        session.write("QUIT").await.ok();
+        within(QUIT_TIMEOUT, server.quit()).await.ok();
+        ensure!(refusals.is_empty(), PartlyDelivered(refusals));
         Ok(())
     }
 
-    /// Connects, and returns the server's answer to EHLO.
-    async fn open(&self) -> Result<(Session, String)> {
-        let addresses = match self.host.parse() {
-            Ok(address) => vec![address],
-            Err(_) => isopod_dns::lookup(&self.host)?,
-        };
-        let addresses = Vec::from_iter(addresses.iter().map(|it| SocketAddr::new(*it, self.port)));
-        let stream = TcpStream::connect(&addresses[..]).await?;
-        let hello = match stream.local_addr()?.ip() {
-            IpAddr::V4(address) => format!("EHLO [{address}]"),
-            IpAddr::V6(address) => format!("EHLO [IPv6:{address}]"),
+    /// Connects, with TLS unless the server is on this machine, and says EHLO.
+    async fn open(&self) -> Result<AsyncSmtpConnection> {
+        let stream = within(STEP_TIMEOUT, isopod_http::connect(&self.host, self.port)).await??;
+        let name = match stream.local_addr()?.ip() {
+            IpAddr::V4(address) => ClientId::Ipv4(address),
+            IpAddr::V6(address) => ClientId::Ipv6(address),
         };
 
-        let mut session = Session(BufReader::new(Box::new(stream)));
-        if self.security == Security::Tls {
-            session = session.encrypt(&self.host).await?;
-        }
-        session.expect('2').await?;
-        if self.security == Security::StartTls {
-            session.ask(&hello, '2').await?;
-            session.ask("STARTTLS", '2').await.context("it must offer STARTTLS")?;
-            session = session.encrypt(&self.host).await?;
-        }
-
-        let extensions = session.ask(&hello, '2').await?;
-        Ok((session, extensions))
+        let stream: Box<dyn AsyncTokioStream> = match self.security {
+            Security::Loopback => Box::new(stream),
+            Security::Tls => Box::new(self.encrypt(stream, b"").await?),
+            Security::StartTls => {
+                // This session ends with its buffer, so that nothing that came in plain text passes
+                // for an encrypted reply.
+                let socket = stream.into_std()?;
+                let copy = Box::new(TcpStream::from_std(socket.try_clone()?)?);
+                let mut plain =
+                    step(AsyncSmtpConnection::connect_with_transport(copy, &name)).await?;
+                step(plain.command(Starttls)).await.context("it must offer STARTTLS")?;
+                drop(plain);
+                Box::new(self.encrypt(TcpStream::from_std(socket)?, b"220 ready\r\n").await?)
+            }
+        };
+        step(AsyncSmtpConnection::connect_with_transport(stream, &name)).await
     }
 
-    /// The line holds text that others have chosen. In base64 it can end neither a header nor the
-    /// message, and the subject gets only its printable ASCII.
-    fn message(&self, line: &str) -> Result<String> {
-        let printable = line.chars().map(|c| if c.is_ascii_graphic() { c } else { ' ' });
-        let domain = self.from.rsplit('@').next().unwrap_or_default();
-        let mut lines = vec![
-            format!("From: isopod <{}>", self.from),
-            format!("To: {}", self.to.join(",\r\n ")),
-            format!("Subject: {}", String::from_iter(printable.take(SUBJECT_CHARACTERS_MAX))),
-            format!("Date: {}", time::OffsetDateTime::now_utc().format(&Rfc2822)?),
-            format!("Message-ID: <{}@{domain}>", isopod_base::id::full()),
-            "Auto-Submitted: auto-generated".to_owned(),
-            "MIME-Version: 1.0".to_owned(),
-            "Content-Type: text/plain; charset=utf-8".to_owned(),
-            "Content-Transfer-Encoding: base64".to_owned(),
-            String::new(),
-        ];
-        lines.extend(line.as_bytes().chunks(BODY_LINE_BYTES).map(|it| BASE64_STANDARD.encode(it)));
-        Ok(lines.join("\r\n") + "\r\n")
-    }
-}
-
-impl Session {
-    /// Drops the buffer, so that nothing that came in plain text passes for an encrypted reply.
-    async fn encrypt(self, host: &str) -> Result<Self> {
+    async fn encrypt(&self, stream: TcpStream, greeting: &'static [u8]) -> Result<Encrypted> {
         let settings = isopod_tls::client(isopod_tls::system_roots(), None)?;
         let connector = tokio_rustls::TlsConnector::from(Arc::new(settings));
-        let stream = connector.connect(host.to_owned().try_into()?, self.0.into_inner()).await?;
-        Ok(Self(BufReader::new(Box::new(stream))))
+        let handshake = connector.connect(self.host.clone().try_into()?, stream);
+        Ok(Encrypted { stream: within(STEP_TIMEOUT, handshake).await??, greeting })
     }
 
-    async fn log_in(&mut self, extensions: &str, user: &str, password: &str) -> Result<()> {
-        if extensions.split_whitespace().any(|word| word.eq_ignore_ascii_case("PLAIN")) {
-            let response = BASE64_STANDARD.encode(format!("\0{user}\0{password}"));
-            return self.ask(&format!("AUTH PLAIN {response}"), '2').await.map(drop);
+    /// The line holds text that others have chosen, so the subject gets only its printable ASCII.
+    fn message(&self, line: &str) -> Result<Message> {
+        let printable = line.chars().map(|c| if c.is_ascii_graphic() { c } else { ' ' });
+        let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
+        let mut message = Message::builder()
+            .from(Mailbox::new(Some("isopod".into()), self.from.clone()))
+            .subject(String::from_iter(printable.take(SUBJECT_CHARACTERS_MAX)))
+            .message_id(Some(format!("<{}@{}>", isopod_base::id::full(), self.from.domain())))
+            .raw_header(HeaderValue::new(automatic, "auto-generated".into()));
+        for recipient in &self.to {
+            message = message.to(recipient.clone().into());
         }
-
-        self.ask("AUTH LOGIN", '3').await?;
-        self.ask(&BASE64_STANDARD.encode(user), '3').await?;
-        self.ask(&BASE64_STANDARD.encode(password), '2').await.map(drop)
-    }
-
-    async fn ask(&mut self, command: &str, class: char) -> Result<String> {
-        self.write(command).await?;
-        self.expect(class).await
-    }
-
-    async fn write(&mut self, command: &str) -> std::io::Result<()> {
-        self.0.write_all(format!("{command}\r\n").as_bytes()).await?;
-        self.0.flush().await
-    }
-
-    /// Reads a reply, whose code must begin with the digit `class`.
-    async fn expect(&mut self, class: char) -> Result<String> {
-        let mut lines = (&mut self.0).take(REPLY_BYTES_MAX).lines();
-        let mut reply = String::new();
-        while let Some(line) = lines.next_line().await? {
-            reply = format!("{reply} {line}");
-            if line.get(3..4) != Some("-") {
-                ensure!(line.starts_with(class), "it answered{}", sanitize(&ellipsis(&reply, 300)));
-                return Ok(reply);
-            }
-        }
-        bail!("it has closed the connection")
+        Ok(message.singlepart(SinglePart::plain(line.to_owned()))?)
     }
 }
 
-fn is_address(text: &str) -> bool {
-    let is_atom = |part: &str| {
-        let is_allowed = |c: char| c.is_ascii_alphanumeric() || ".!#$%&'*+-/=?^_`{|}~".contains(c);
-        !part.is_empty() && part.chars().all(is_allowed)
+/// Reads an address. One outside ASCII would need an extension that not every server has.
+fn parse_address(text: &str) -> Result<Address> {
+    let address = text.parse().ok().filter(|_| text.is_ascii());
+    address.with_context(|| format!("invalid e-mail address {text:?}: expected NAME@DOMAIN"))
+}
+
+async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Result<T> {
+    tokio::time::timeout(limit, work).await.map_err(|_| anyhow!("it does not answer"))
+}
+
+async fn step<T>(
+    work: impl Future<Output = Result<T, lettre::transport::smtp::Error>>,
+) -> Result<T> {
+    within(STEP_TIMEOUT, work).await?.map_err(explain)
+}
+
+/// Words an error, whose text the server may have chosen, for a terminal.
+fn explain(error: lettre::transport::smtp::Error) -> anyhow::Error {
+    let text = match (error.status(), std::error::Error::source(&error)) {
+        (Some(code), Some(reply)) => format!("it answered {code} {reply}"),
+        _ => error.to_string(),
     };
-    text.split_once('@').is_some_and(|(name, domain)| is_atom(name) && is_atom(domain))
+    anyhow!("{}", sanitize(&ellipsis(&text, 300)))
 }
 
-/// Reads a line as a URL, and the rest as the replies to EHLO and a login. It connects to nothing.
+impl AsyncTokioStream for Encrypted {
+    fn peer_addr(&self) -> io::Result<SocketAddr> {
+        self.stream.get_ref().0.peer_addr()
+    }
+}
+
+impl AsyncRead for Encrypted {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut task::Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.greeting.is_empty() {
+            return Pin::new(&mut self.stream).poll_read(context, buffer);
+        }
+        Pin::new(&mut self.greeting).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Encrypted {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut task::Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(
+        mut self: Pin<&mut Self>,
+        context: &mut task::Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(
+        mut self: Pin<&mut Self>,
+        context: &mut task::Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+/// Reads a line as a URL, and the rest as an alert's text. It connects to nothing.
 pub fn fuzz(input: &[u8]) {
-    let mut parts = input.splitn(2, |byte| *byte == b'\n');
-    Mailer::new(&String::from_utf8_lossy(parts.next().unwrap_or_default()), "a@b", &[]).ok();
+    let input = String::from_utf8_lossy(input);
+    let (url, line) = input.split_once('\n').unwrap_or((&input, ""));
+    let Ok(mailer) = Mailer::new(url, "a@b", &["c@d".to_owned()]) else { return };
 
-    let replies = std::io::Cursor::new(parts.next().unwrap_or_default().to_vec());
-    let mut session =
-        Session(BufReader::new(Box::new(tokio::io::join(replies, tokio::io::sink()))));
-    let dialogue = async {
-        let extensions = session.expect('2').await?;
-        session.log_in(&extensions, "user", "password").await
-    };
-    if let Err(error) = crate::block_on(dialogue) {
-        assert!(!error.to_string().contains('\x1b'), "a reply must not drive the terminal");
-    }
+    let message = mailer.message(line).expect("any text can be sent");
+    assert!(message.formatted().is_ascii(), "a server need not take other bytes");
 }
 
 #[cfg(test)]
@@ -218,51 +260,67 @@ mod tests {
 
     use super::*;
 
-    /// Sends a line to a server with these replies. Returns the result, and all that the server got.
-    fn send(security: Security, replies: &'static str, line: &str) -> (Result<()>, String) {
+    const LOGGED_IN: &str = "220 a|250-a|250 AUTH LOGIN PLAIN|235 ok|250 ok";
+
+    /// Sends a line to two recipients at a server with these replies. Returns the result, and all
+    /// that the server got.
+    fn send(security: Security, replies: &str, line: &str) -> (Result<()>, String) {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("smtp://me%40a.test:p%2Fw@{}", listener.local_addr().unwrap());
+        let replies = replies.replace('|', "\r\n") + "\r\n221 bye\r\n";
         let server = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
-            stream.write_all(replies.replace('|', "\r\n").as_bytes()).unwrap();
+            stream.write_all(replies.as_bytes()).unwrap();
             std::io::read_to_string(stream).unwrap()
         });
 
-        let to = ["you@b.test".to_owned()];
+        let to = ["you@b.test", "old@b.test"].map(String::from);
         let mailer = Mailer { security, ..Mailer::new(&url, "me@a.test", &to).unwrap() };
         (mailer.send(line), server.join().unwrap())
     }
 
     #[test]
     fn a_line_stays_text() {
-        let replies = "220|250-a|250 AUTH LOGIN PLAIN|235|250|250|354|250|";
-        let (result, got) = send(Security::Loopback, replies, "full\r\n.\r\nBcc: c@c.test");
+        let replies = format!("{LOGGED_IN}|250 ok|250 ok|354 go on|250 ok");
+        let (result, got) = send(Security::Loopback, &replies, "full\r\n.\r\nBcc: c@c.test");
         result.unwrap();
 
-        assert!(got.contains(&BASE64_STANDARD.encode("\0me@a.test\0p/w")), "{got}");
+        assert!(got.contains("AUTH PLAIN AG1lQGEudGVzdABwL3c="), "{got}");
         assert!(got.contains("\r\nSubject: full  .  Bcc: c@c.test\r\n"), "{got}");
         assert_eq!(got.matches("\r\n.\r\n").count(), 1);
     }
 
     #[test]
-    fn a_refusal_is_a_failure() {
-        let replies = "220|250 AUTH LOGIN|334|334|235|250|250|354|554 spam|";
-        let (result, _) = send(Security::Loopback, replies, "full");
-        assert!(format!("{:#}", result.unwrap_err()).ends_with("it answered 554 spam"));
+    fn only_accepted_recipients_get_the_message() {
+        // The replies to both recipients and what follows, whether any gets it, and the error's end.
+        for (replies, is_delivered, expected) in [
+            ("250 ok|550 gone|354 go on|250 ok", true, "old@b.test: it answered 550 gone"),
+            ("450 later|250 ok|354 go on|250 ok", true, "you@b.test: it answered 450 later"),
+            ("550 gone|550 gone", false, "old@b.test: it answered 550 gone"),
+            ("250 ok|550 gone|354 go on|554 spam", false, "it answered 554 spam"),
+            ("250 ok|250 ok|354 go on|554 \x1b[2Jspam", false, "spam"),
+        ] {
+            let (result, got) = send(Security::Loopback, &format!("{LOGGED_IN}|{replies}"), "full");
+            let error = result.unwrap_err();
+            assert_eq!(error.is::<PartlyDelivered>(), is_delivered, "{replies}");
+            assert_eq!(got.contains("Subject: full"), replies.contains("354"), "{replies}");
+
+            let message = format!("{error:#}");
+            assert!(message.ends_with(expected) && !message.contains('\x1b'), "{message}");
+        }
     }
 
     #[test]
     fn no_password_is_sent_without_tls() {
         let remote = Mailer::new("smtp://mail.test", "a@b", &[]).unwrap();
-        let (result, got) = send(remote.security, "220|250 AUTH PLAIN|502|", "full");
+        let (result, got) = send(remote.security, "220 a|250 AUTH PLAIN|502 no", "full");
         assert!(result.is_err() && got.ends_with("STARTTLS\r\n") && !got.contains("AUTH"), "{got}");
     }
 
     #[test]
-    fn damaged_replies_cause_no_panic() {
-        let input = b"smtp://me:p@[::1]:25\n250-a\r\n250 AUTH LOGIN\r\n334\r\n334\r\n535 no\r\n";
+    fn damaged_input_causes_no_panic() {
+        let input = b"smtp://me:p@[::1]:25\nfull\r\n.\r\n";
         for (head, tail) in (0..input.len()).map(|at| input.split_at(at)) {
-            fuzz(head);
             for noise in ["é".as_bytes(), b"\xff", b"\x1b[2J", b"\n"] {
                 fuzz(&[head, noise, tail].concat());
             }
