@@ -12,7 +12,7 @@ use isopod_client::api::apps::Lookup;
 use isopod_compose::{Project, UpOptions, labels, ordered, split_command};
 use isopod_compose_executor::{
     ContainerSpec, container_spec, create_container, ensure_images, plan_up, read_env_files,
-    start_container,
+    remove_copies, start_container,
 };
 use isopod_docker_cli::args::{Flag, Parsed, boolean, list, switch_on, text};
 use isopod_docker_cli::commands::{Command, Operands};
@@ -127,18 +127,32 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let generated = || format!("{}-{name}-run-{}", project.name, &id::full()[..12]);
     let container = flags.get("name").map_or_else(generated, str::to_owned);
     let interactive = spec.request.config.attach_stdin;
+    let own_volumes = spec.own_volumes();
     create_container(&executor, service, &container, spec).await?;
     if flags.on("detach") {
         start_container(&executor, &container).await?;
         writeln!(stdout(), "{container}").context("write to standard output")?;
         return Ok(0);
     }
-    each::run(
-        &session,
-        "start",
-        vec!["--attach".to_owned(), format!("--interactive={interactive}"), container],
-    )
-    .await
+
+    let words =
+        vec!["--attach".to_owned(), format!("--interactive={interactive}"), container.clone()];
+    let mut attached = std::pin::pin!(each::run(&session, "start", words));
+    let has_hooks = service.at("post_start").is_some();
+
+    // As in Compose, a failed hook is reported once the command has ended.
+    let (code, hooks) = tokio::select! {
+        code = &mut attached => (code, Ok(())),
+        hooks = executor.post_start_when_started(&container), if has_hooks => (attached.await, hooks),
+    };
+
+    // This leaves the volumes of a container that still exists.
+    if let Err(error) = remove_copies(&session.client, own_volumes).await {
+        warn(format!("cannot remove the container's secrets: {}", isopod_base::chain(&error)));
+    }
+    let code = code?;
+    hooks?;
+    Ok(code)
 }
 
 /// Reports whether the container gets a TTY: as a flag says, or else if a user is at a terminal.

@@ -5,6 +5,7 @@ use isopod_client::api::{RemoveOptions, optional};
 use isopod_compose::Service;
 use isopod_docker_types::{ContainerCreateRequest, ContainerInspect, EndpointSettings, MountPoint};
 
+use crate::copies::TEXT_INFIX;
 use crate::error::Result;
 use crate::event::{Object, Status};
 use crate::execute::Executor;
@@ -23,6 +24,16 @@ pub struct ContainerSpec {
     pub request: ContainerCreateRequest,
     /// The other networks, by name.
     pub more_networks: Vec<(String, EndpointSettings)>,
+}
+
+impl ContainerSpec {
+    /// Returns the volumes that hold secrets and configs for this container alone.
+    #[must_use]
+    pub fn own_volumes(&self) -> Vec<String> {
+        let mounts = self.request.host_config.iter().flat_map(|host| &host.mounts);
+        let own = mounts.filter(|it| it.kind == "volume" && it.source.contains(TEXT_INFIX));
+        own.map(|mount| mount.source.clone()).collect()
+    }
 }
 
 /// Returns the definition of a service's container. `previous` are the mounts of its predecessor.

@@ -142,6 +142,10 @@ impl<'a> Executor<'a> {
             // A limited socket may not list volumes, and the next plan tries again.
             copies::remove_unused(self.client, &self.project.name).await.ok();
         }
+        // These hold secrets, and a server's record does not know them. A failure is as above.
+        if !plan.steps.is_empty() {
+            copies::remove_unused_texts(self.client, &self.project.name).await.ok();
+        }
     }
 
     /// Returns the limits of waits that begin now.

@@ -1,5 +1,7 @@
 //! Commands that run in a service's containers: `post_start`, `pre_stop` and those of `watch`.
 
+use std::time::Duration;
+
 use isopod_client::api::{Output, optional};
 use isopod_compose::{Node, labels};
 use isopod_docker_types::ExecCreateRequest;
@@ -12,6 +14,29 @@ use crate::observe::text;
 /// The end of a command's output that its error repeats.
 const TAIL_LINES: usize = 10;
 const TAIL_BYTES: usize = 16 << 10;
+
+/// The pause between two looks at a container that is about to start.
+const START_POLL: Duration = Duration::from_millis(20);
+
+impl Executor<'_> {
+    /// Runs the `post_start` hooks of a container once somebody else has started it. A container
+    /// that ends before its hooks do takes them along, which is no failure.
+    pub async fn post_start_when_started(&self, container: &str) -> Result<()> {
+        let state = async || {
+            let inspected = optional(self.client.containers().inspect(container).await)?;
+            Ok::<_, Error>(inspected.map(|it| it.state.status).unwrap_or_default())
+        };
+        while state().await? == "created" {
+            tokio::time::sleep(START_POLL).await;
+        }
+
+        let outcome = post_start(self, container).await;
+        if outcome.is_err() && state().await? != "running" {
+            return Ok(());
+        }
+        outcome
+    }
+}
 
 pub(crate) async fn post_start(executor: &Executor<'_>, container: &str) -> Result<()> {
     run_all(executor, container, "post_start").await

@@ -23,12 +23,14 @@ use crate::observe::{Labeled, containers, text};
 pub use relay::{relay_copy, uncopied_files};
 use tree::Tree;
 pub use volume::remove_copies;
-pub(crate) use volume::{Uploads, remove_unused, store_text};
+pub(crate) use volume::{Uploads, remove_unused, remove_unused_texts, store_text};
 
 /// The field of a bind mount, secret or config that names its copy.
 const FIELD: &str = "x-isopod-copy";
 /// The middle of a copy's name, between the project and the digest.
 const INFIX: &str = "_isopod-files-";
+/// The same for the copy of a text, before a random part. It begins with [`INFIX`].
+pub(crate) const TEXT_INFIX: &str = "_isopod-files-text-";
 /// The file or directory in the volume that is mounted.
 const CONTENT: &str = "content";
 /// The first version of the API that mounts a part of a volume.

@@ -22,7 +22,7 @@ use isopod_tar::{Entry, Kind, Writer};
 use tokio::sync::Mutex;
 
 use super::tree::Tree;
-use super::{CONTENT, FIELD, INFIX};
+use super::{CONTENT, FIELD, TEXT_INFIX};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::execute::Executor;
@@ -91,7 +91,7 @@ pub(crate) async fn store_text(
     archive.copy(&entry, &mut content.as_bytes()).map_err(Error::io("archive a secret"))?;
     let bytes = archive.finish().map_err(Error::io("archive a secret"))?;
 
-    let volume = format!("{}{INFIX}{}", executor.project.name, &isopod_base::id::full()[..32]);
+    let volume = format!("{}{TEXT_INFIX}{}", executor.project.name, &isopod_base::id::full()[..32]);
     let container = create_uploader(executor, service, image, &volume).await?;
     let containers = executor.client.containers();
     let payload = Payload::read_from(io::Cursor::new(bytes));
@@ -216,6 +216,16 @@ pub(crate) async fn remove_unused(client: &Client, project: &str) -> Result<()> 
         unused.retain(|volume| !kept.iter().any(|release| release.copies.contains(&volume.name)));
     }
     remove_copies(client, unused.into_iter().map(|volume| volume.name)).await
+}
+
+/// Removes a project's stored texts that no container mounts. No release needs them, since each
+/// container gets its own.
+pub(crate) async fn remove_unused_texts(client: &Client, project: &str) -> Result<()> {
+    let mut filters = Filters::default();
+    filters.add("label", format!("{LABEL}={project}"));
+    let names = client.volumes().list(&filters).await?.into_iter().map(|volume| volume.name);
+    let prefix = format!("{project}{TEXT_INFIX}");
+    remove_copies(client, Vec::from_iter(names.filter(|name| name.starts_with(&prefix)))).await
 }
 
 /// Removes the volumes of copies, except those that a container mounts (status 409).
