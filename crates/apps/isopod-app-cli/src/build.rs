@@ -10,7 +10,8 @@ use isopod_app_service::{can_keep_image, logins};
 use isopod_client::api::optional;
 use isopod_client::{Client, Endpoint};
 use isopod_compose::{
-    Node, Project, Service, build_order, is_remote_context, is_true, labels, ordered,
+    Node, Project, Service, build_order, check_build_platform, is_remote_context, is_true, labels,
+    ordered,
 };
 use isopod_compose_executor::{
     BoxError, Event, ImageOptions, ImageSource, Labeled, Object, Reporter, Status, containers,
@@ -83,6 +84,9 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let console = Console { quiet: images.quiet_build, ..Console::default() };
     let order =
         build_order(&project, &ordered(&project, &services, !flags.on("with-dependencies")))?;
+    for service in &order {
+        check_build_platform(&project, service)?;
+    }
     if flags.on("print") {
         let file = super::bake::file(&project, &order, &flags)?;
         writeln!(isopod_docker_cli::output::stdout(), "{file:#}")
@@ -164,6 +168,8 @@ pub(super) struct Images<'a> {
     built: RefCell<BTreeMap<String, String>>,
     /// Whether an image stays on the server if a build has the same inputs.
     keeps_equivalents: bool,
+    /// Whether builds print on standard output, as Compose's do.
+    prints_on_stdout: bool,
 }
 
 impl<'a> Images<'a> {
@@ -185,6 +191,7 @@ impl<'a> Images<'a> {
             options,
             built: RefCell::default(),
             keeps_equivalents: false,
+            prints_on_stdout: true,
         }
     }
 
@@ -194,7 +201,11 @@ impl<'a> Images<'a> {
         project: &'a Project,
         flags: &Parsed,
     ) -> Self {
-        Self { keeps_equivalents: true, ..Self::new(session, project, flags) }
+        Self {
+            keeps_equivalents: true,
+            prints_on_stdout: false,
+            ..Self::new(session, project, flags)
+        }
     }
 
     /// Returns the ID of the image that was built under a name, which another client may have
@@ -405,6 +416,7 @@ impl<'a> Images<'a> {
         let id_file = line.temporary("")?;
         line.add("iidfile", [&id_file]);
         line.add("no-image-id", [true]);
+        line.add("progress-on-stdout", [self.prints_on_stdout]);
         line.add("push", push.then_some(true));
         line.words.extend(self.options.iter().cloned());
         line.words.push(service.text("build.context").unwrap_or(".").to_owned());

@@ -90,8 +90,10 @@ each!(
 );
 
 /// Flags that only compose passes to the engine's commands.
-static INTERNAL_FLAGS: &[Flag] =
-    &[boolean("no-image-id", ' ', "Do not print the ID of a quiet build")];
+static INTERNAL_FLAGS: &[Flag] = &[
+    boolean("no-image-id", ' ', "Do not print the ID of a quiet build"),
+    boolean("progress-on-stdout", ' ', "Print a build's progress as Compose does"),
+];
 
 /// Runs one of the engine's own commands.
 pub(super) async fn run(session: &Rc<Session>, name: &str, words: Vec<String>) -> Result<i32> {
@@ -162,7 +164,9 @@ async fn kill(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 
 async fn pause(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let refusal = Some(("pause", "use `compose stop`"));
-    let names = names(&session, &flags, refusal, |state| state == "running").await?;
+    // As in Compose, the engine's refusal to pause a paused container is the answer.
+    let fits = |state: &str| matches!(state, "running" | "paused");
+    let names = names(&session, &flags, refusal, fits).await?;
     act(&session, "pause", Vec::new(), names).await
 }
 

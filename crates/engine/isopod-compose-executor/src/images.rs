@@ -2,7 +2,7 @@
 
 use isopod_base::times::Timestamp;
 use isopod_client::api::optional;
-use isopod_compose::{Service, build_order, check_runnable};
+use isopod_compose::{Service, build_order, check_deployable};
 use isopod_docker_types::ImageInspect;
 
 use crate::error::{BoxError, Error, Result};
@@ -55,7 +55,7 @@ pub async fn plan_images<'a>(
     let builders = if options.no_build { Vec::new() } else { build_order(project, services)? };
     let (mut pulls, mut builds) = (Vec::new(), Vec::new());
     for service in services.iter().copied().filter(|service| service.scale() > 0) {
-        check_runnable(project, service)?;
+        check_deployable(project, service)?;
     }
     for service in services.iter().copied() {
         for mount in service.items("volumes").iter().filter(|mount| text(mount, "type") == "image")

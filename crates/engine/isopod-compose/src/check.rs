@@ -51,6 +51,33 @@ fn is_needed_by(service: &Service, others: &[&Service]) -> bool {
     dependencies.any(|dependency| dependency.service == service.name)
 }
 
+/// Checks what Compose refuses only when it deploys a file. A stored release is exempt, so that a
+/// rollback to it works.
+pub fn check_deployable(project: &Project, service: &Service) -> Result<()> {
+    check_runnable(project, service)?;
+    check_build_platform(project, service)?;
+
+    let has = |field| service.at(field).is_some();
+    if has("healthcheck.start_interval") && !has("healthcheck.start_period") {
+        let reason = "requires healthcheck.start_period to be set";
+        return refuse(service, "healthcheck.start_interval", reason);
+    }
+    Ok(())
+}
+
+/// Checks that a service is built for the platform that it runs on.
+pub fn check_build_platform(project: &Project, service: &Service) -> Result<()> {
+    let platforms = service.words("build.platforms");
+    match project.platform_of(service) {
+        // Loading has checked the service's own `platform`.
+        Some(platform) if !platforms.is_empty() && !platforms.iter().any(|it| it == platform) => {
+            let reason = format!("must include {platform:?}, the value of DOCKER_DEFAULT_PLATFORM");
+            refuse(service, "build.platforms", reason)
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Checks that containers of a service can be created: that it uses no unsupported feature.
 pub fn check_runnable(project: &Project, service: &Service) -> Result<()> {
     crate::jobs::check(project, service)?;
@@ -133,7 +160,7 @@ fn warn_about_watch_and_healthcheck(service: &Service, context: &mut Context) {
         && service.at("healthcheck.start_period").is_none()
     {
         let field = format!("services.{}.healthcheck.start_interval", service.name);
-        context.warn(&node.place, format!("{field} has no effect without a start_period"));
+        context.warn(&node.place, format!("{field} needs a start_period"));
     }
 }
 

@@ -55,7 +55,7 @@ mod shape;
 mod short;
 mod yaml;
 
-pub use check::{MAX_SCALE, check_runnable};
+pub use check::{MAX_SCALE, check_build_platform, check_deployable, check_runnable};
 pub use command::{SplitCommand, split_command};
 pub use error::{ComposeError, Warning};
 pub use interpolate::{Variable, find_variables};

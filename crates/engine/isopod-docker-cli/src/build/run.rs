@@ -18,7 +18,7 @@ use super::transfer::{self, Uploader};
 use crate::args::Parsed;
 use crate::container::Unpack;
 use crate::image::{all_credentials, load_directory, push_image};
-use crate::output::{stderr, stdout};
+use crate::output::{Out, stderr, stdout};
 use crate::reference::split_tag;
 use crate::session::Session;
 use isopod_client::{JsonLines, Payload, image_path, query};
@@ -71,7 +71,9 @@ pub(super) async fn build(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     } else {
         (bundle::pack(&inputs)?, None)
     };
-    let Some(mut built) = follow(&session, &path, &headers, body, uploader, mode).await? else {
+    let Some(mut built) =
+        follow(&session, &path, &headers, body, uploader, mode, progress_output(&flags)).await?
+    else {
         if !flags.on("check") {
             bail!("the engine aborted the build; see its log");
         }
@@ -117,12 +119,17 @@ fn places(flags: &Parsed, flag: &str) -> Result<Vec<(Place, bool)>> {
     flags.list(flag).iter().map(|text| cache::parse(flag, text)).collect()
 }
 
+/// `docker build` prints its progress on standard error, and Compose on standard output.
+fn progress_output(flags: &Parsed) -> Out {
+    if flags.on("progress-on-stdout") { stdout() } else { stderr() }
+}
+
 fn mode(flags: &Parsed) -> Result<Mode> {
     if flags.on("quiet") {
         return Ok(Mode::Quiet);
     }
     match flags.text("progress").as_str() {
-        "" | "auto" if stderr().is_terminal() => Ok(Mode::Terminal),
+        "" | "auto" if progress_output(flags).is_terminal() => Ok(Mode::Terminal),
         "" | "auto" | "plain" => Ok(Mode::Plain),
         "tty" => Ok(Mode::Terminal),
         "quiet" => Ok(Mode::Quiet),
@@ -138,10 +145,11 @@ async fn follow(
     body: Payload,
     mut uploader: Option<Uploader>,
     mode: Mode,
+    out: Out,
 ) -> Result<Option<Built>> {
     let response = session.client.stream(Method::POST, path, headers, body).await?;
     let mut documents = JsonLines::new(response.into_body());
-    let mut display = Display::new(mode, stderr());
+    let mut display = Display::new(mode, out);
     let mut built = None;
     let tick = std::time::Duration::from_millis(250);
     loop {
