@@ -122,6 +122,10 @@ pub fn read_file(path: &str) -> std::io::Result<Arc<Source>> {
     if text.contains("<<") {
         text = text::decode(&bytes)?;
     }
+    // If only carriage returns end its lines, a file's first comment would swallow all the rest.
+    if !text.contains('\n') {
+        text = text.replace('\r', "\n").into();
+    }
     Ok(Source::new(path, text))
 }
 

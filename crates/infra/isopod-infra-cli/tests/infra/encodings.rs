@@ -36,3 +36,9 @@ fn only_a_comment_may_be_in_another_encoding() {
     project.write("main.tf", b"locals {\na = <<END\n# Caf\xe9\nEND\n}\n");
     project.fails("validate", "line 3 is not valid UTF-8");
 }
+
+#[test]
+fn a_comment_ends_with_its_line_in_a_file_without_line_feeds() {
+    let project = Project::with("# The shop\rresource \"terraform_data\" \"a\" {}\r");
+    assert!(project.ok("plan").contains("1 to add"));
+}
