@@ -154,10 +154,16 @@ impl Controller<'_> {
         let mut spares = self.candidates(&pods);
         spares.retain(|node| record.roles.member(node).is_none());
         let report = record.reports.get(group.primary());
+        let primary = self.health_for(group.primary(), &pods);
+        let standby = match primary {
+            // One pod that cannot follow must not keep the others down.
+            Health::Down | Health::Removed => self.health(group.standby()),
+            Health::Open | Health::Cordoned => self.health_for(group.standby(), &pods),
+        };
         let survey = Survey {
-            primary: self.health_for(group.primary(), &pods),
+            primary,
             is_primary_sound: report.is_some_and(|it| it.is_complete && it.problem.is_none()),
-            standby: self.health_for(group.standby(), &pods),
+            standby,
             spare: spares.first().map(String::as_str),
             are_pods_settled: self.are_pods_settled(group),
             degraded_for: since.elapsed(),
@@ -192,7 +198,7 @@ impl Controller<'_> {
         health(self.nodes.get(&Key::new("", node)).as_deref())
     }
 
-    /// A node on which the pods may not run counts as cordoned. So the volumes are not handed over to
+    /// A node on which the pods may not run counts as cordoned. So no drain hands the volumes to
     /// it, and they leave it when the other node can run the pods.
     fn health_for(&self, node: &str, pods: &[Arc<Pod>]) -> Health {
         match self.health(node) {
