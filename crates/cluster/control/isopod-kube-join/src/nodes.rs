@@ -41,7 +41,9 @@ impl Claimant {
             Self::Trusted => claimed_s.is_none(),
             // A restored snapshot can bring back the password of the machine's predecessor. The
             // holder of an older certificate has lost the name, and must not take it back.
-            Self::Certified { issued_s } => claimed_s.is_none_or(|time_s| time_s < issued_s),
+            // A time in the future comes from a lifetime that has been lowered, and proves nothing.
+            Self::Certified { issued_s } => claimed_s
+                .is_none_or(|time_s| time_s < issued_s && issued_s <= Timestamp::now().seconds()),
             Self::Newcomer => false,
         }
     }
@@ -217,7 +219,13 @@ mod tests {
     fn only_a_later_certificate_replaces_a_password() {
         let certified = |issued_s| Claimant::Certified { issued_s };
         assert!(certified(101).is_entitled(Some(100)) && certified(99).is_entitled(None));
-        for claimant in [certified(100), certified(99), Claimant::Trusted, Claimant::Newcomer] {
+        for claimant in [
+            certified(100),
+            certified(99),
+            certified(i64::MAX),
+            Claimant::Trusted,
+            Claimant::Newcomer,
+        ] {
             assert!(!claimant.is_entitled(Some(100)));
         }
     }
