@@ -29,7 +29,8 @@ pub(crate) async fn get(context: &Context) -> Result<(), Failure> {
         request.revision =
             past::revision_at(context, &client, context.flags.text("at-time")).await?;
     }
-    let response = match context.flags.is_on("stream") {
+    // Only the plain read falls back on the history, which an earlier revision may need.
+    let response = match context.flags.is_on("stream") && request.revision == 0 {
         true => context.call(|| read_in_pieces(&client, &request)).await?,
         false => past::read(context, &client, &request).await?,
     };
