@@ -26,7 +26,6 @@ const READERS_MAX: usize = 2;
 
 pub(super) struct AgentApi {
     relay: Arc<Relay>,
-    /// Without them, no sandbox can be read.
     directories: PodDirectories,
     readers: Arc<Semaphore>,
 }
