@@ -1,6 +1,6 @@
 //! The body of `PUT /v1/operations/ID`. It may hold secrets, so nothing here implements `Debug`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_app::Submission;
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,9 @@ pub struct Request {
     /// Whether the server only checks the change, and prints its plan.
     #[serde(default)]
     pub is_dry_run: bool,
+    /// The IDs of the losses to which the sender consents.
+    #[serde(default)]
+    pub accepted_losses: BTreeSet<String>,
     /// Whether the change is dropped if its sender stops reading the events while it waits.
     #[serde(default)]
     pub is_attached: bool,
@@ -129,6 +132,8 @@ pub struct SetVariables {
     pub generate: Vec<String>,
     /// Whether the values belong to the data, so that only a rollback of the data takes them back.
     pub password: bool,
+    /// Whether the change fails if it gives a stored password another value.
+    pub keep_passwords: bool,
     /// Whether they are for the application's previews.
     pub previews: bool,
     /// Whether they are only stored, for the next deployment.
@@ -227,6 +232,7 @@ impl Request {
             change,
             scope: Scope::default(),
             is_dry_run: false,
+            accepted_losses: BTreeSet::new(),
             is_attached: false,
             author: String::new(),
             checkout: None,

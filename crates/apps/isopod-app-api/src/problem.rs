@@ -1,5 +1,6 @@
 //! Refusals and failures.
 
+use isopod_app::Loss;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -11,6 +12,9 @@ pub struct Problem {
     pub code: Code,
     /// The cause and what to do, for people.
     pub message: String,
+    /// With the code `losses`: those that the request has not accepted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<Loss>,
 }
 
 /// The kind of a [`Problem`].
@@ -31,6 +35,8 @@ pub enum Code {
     Busy,
     /// The operation was dropped before it began.
     Canceled,
+    /// The change has losses that the request does not accept.
+    Losses,
     /// The server lacks the files of the release that runs, and the request has no stand-in.
     NoSource,
     /// The release has failed, and the events have the cause.
@@ -43,6 +49,6 @@ pub enum Code {
 impl Problem {
     /// Creates a problem.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self { code, message: message.into(), losses: Vec::new() }
     }
 }

@@ -31,6 +31,7 @@ pub(super) fn submission(
         options,
         source: Some(loaded.source.clone()),
         commit: commit.cloned(),
+        ..Submission::default()
     })
 }
 

@@ -458,7 +458,7 @@ pub(super) fn run(
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use isopod_app_cluster::given_wait_timeout;
 
     #[test]
     fn a_timeout_of_zero_is_the_default_as_on_the_engine() {

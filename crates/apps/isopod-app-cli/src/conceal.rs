@@ -1,7 +1,7 @@
 //! Keeps stored values out of a project that is printed.
 
 use anyhow::Result;
-use isopod_client::api::apps::conceal_values;
+use isopod_client::api::apps::{Lookup, conceal_values};
 use isopod_compose::{Kind, Node, Project};
 use isopod_compose_executor::stored_variables;
 use isopod_docker_cli::session::Session;
@@ -11,7 +11,15 @@ pub(super) async fn conceal(session: &Session, project: &mut Project) -> Result<
     let stored = stored_variables(&session.client, &project.name).await?;
     project.environment.retain(|name, _| !stored.contains_key(name));
 
-    let hide = |text: &str| conceal_values(text, &stored);
+    // A release may still run with a value that is no longer the stored one.
+    let mut all = vec![stored];
+    if let Lookup::Known(_) = session.client.apps().find(&project.name).await? {
+        all.extend(
+            session.client.apps().sources(&project.name).await?.into_values().map(|it| it.stored),
+        );
+    }
+    let hide =
+        |text: &str| all.iter().fold(text.to_owned(), |text, values| conceal_values(&text, values));
     for service in project.services.values_mut() {
         let Kind::Map(fields) = &mut service.node.kind else { continue };
         // The settings in `x-isopod` must stay valid, and are no secret.

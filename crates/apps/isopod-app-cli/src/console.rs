@@ -73,14 +73,7 @@ impl Reporter for Console {
             return self.yes;
         }
 
-        // A question that cannot be asked or answered leaves the answer empty, which is no.
-        let _ = write!(
-            stderr(),
-            "Volume {name} differs from its definition. Recreate it, and lose its data? [y/N] "
-        );
-        let mut answer = String::new();
-        let _ = std::io::stdin().lock().take(1024).read_line(&mut answer);
-        matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+        ask(&format!("Volume {name} differs from its definition. Recreate it, and lose its data?"))
     }
 }
 
@@ -95,4 +88,12 @@ pub(super) fn progress(flags: &Parsed) -> Option<&str> {
 /// Prints a warning.
 pub(super) fn warn(message: impl std::fmt::Display) {
     Console::default().report(Event::Warning(&message.to_string()));
+}
+
+/// Asks a question on the terminal. One that cannot be asked or answered is answered with no.
+pub(super) fn ask(question: &str) -> bool {
+    let mut answer = String::new();
+    let asked = write!(stderr(), "{question} [y/N] ");
+    let read = asked.and_then(|()| std::io::stdin().lock().take(1024).read_line(&mut answer));
+    read.is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }

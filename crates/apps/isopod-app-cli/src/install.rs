@@ -1,8 +1,6 @@
 //! `up --install`: puts isopod on a server that has none.
 
-use std::io::{BufRead, Read, Write};
-
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use isopod_client::install::{install, probe};
 use isopod_compose_executor::{Event, Reporter};
 use isopod_docker_cli::args::{Flag, Parsed, boolean};
@@ -42,7 +40,7 @@ pub(super) async fn ensure_engine(session: &Session, flags: &Parsed) -> Result<(
         (machine, _) => machine?,
     };
 
-    if !is_requested && (flags.given("install") || flags.on("dry-run") || !is_confirmed(session)?) {
+    if !is_requested && (flags.given("install") || flags.on("dry-run") || !is_confirmed(session)) {
         bail!("{endpoint} has no isopod: install its package there, or add --install");
     }
     let console = Console::new(flags);
@@ -66,14 +64,8 @@ pub(super) async fn explained<T>(session: &Session, result: Result<T>) -> Result
     result
 }
 
-fn is_confirmed(session: &Session) -> Result<bool> {
-    if !stdin_is_terminal() || !stderr().is_terminal() {
-        return Ok(false);
-    }
+fn is_confirmed(session: &Session) -> bool {
     let endpoint = &session.client.endpoint;
-    write!(stderr(), "{endpoint} has no isopod. Install this one, with its systemd units? [y/N] ")?;
-
-    let mut answer = String::new();
-    std::io::stdin().lock().take(1024).read_line(&mut answer).context("read the answer")?;
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+    let question = format!("{endpoint} has no isopod. Install this one, with its systemd units?");
+    stdin_is_terminal() && stderr().is_terminal() && super::console::ask(&question)
 }

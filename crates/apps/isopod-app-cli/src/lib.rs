@@ -18,6 +18,7 @@ mod console;
 mod data;
 mod digests;
 mod each;
+mod env_file;
 mod foreground;
 mod git;
 mod https;

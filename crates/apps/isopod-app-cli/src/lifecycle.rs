@@ -24,7 +24,7 @@ use super::project::{
     DRY_RUN, Existing, PROJECT, PROJECT_WITH_SHORT_FORMS, is_selected, removes_orphans,
 };
 use super::release::waiting_options;
-use super::site::Site;
+use super::site::{ACCEPT, Site};
 
 pub(super) static TIMEOUT: &[Flag] =
     &[typed("timeout", 't', "int", "Seconds to wait for a container to stop before killing it")];
@@ -118,6 +118,7 @@ pub(super) static DOWN: Command = Command {
     ],
     flags: &[
         DOWN_FLAGS,
+        ACCEPT,
         ORPHANS,
         TIMEOUT,
         PROJECT_WITH_SHORT_FORMS,
@@ -134,7 +135,12 @@ pub(super) static WAIT: Command = Command {
     usage: "[OPTIONS] [SERVICE...]",
     summary: "Wait until services exit, and return their exit code",
     examples: &[("compose wait tests", "Wait for a service and return its exit code")],
-    flags: &[&[boolean("down-project", ' ', "Take the project down afterwards")], PROJECT, CLUSTER],
+    flags: &[
+        &[boolean("down-project", ' ', "Take the project down afterwards")],
+        ACCEPT,
+        PROJECT,
+        CLUSTER,
+    ],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(wait(session, flags)),
     ..Command::DEFAULT

@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
+use isopod_app_service::exposure;
 use isopod_client::Endpoint;
-use isopod_client::api::apps::{DataPaths, Lookup, Source, StoredVariables};
+use isopod_client::api::apps::{Application, DataPaths, Lookup, Source, StoredVariables};
 use isopod_compose::{LoadOptions, Project, Skip, is_true};
 use isopod_compose_executor::{
-    Error, FoundProject, Labeled, LoadedProject, ProjectFiles, ProjectLookup, adopt, data,
-    find_project, mark_copies, read_recorded, stored_variables,
+    Error, FoundProject, Labeled, LoadedProject, ProjectFiles, ProjectLookup, adopt, containers,
+    data, find_project, mark_copies, read_recorded, stored_variables,
 };
 use isopod_docker_cli::args::{Flag, Parsed, boolean, list, text};
 use isopod_docker_cli::session::Session;
@@ -201,6 +202,9 @@ pub(super) async fn prepare(
             warnings.iter().for_each(warn);
         }
     }
+    if (is_remote || checkout.is_some()) && rule == DataRule::Application {
+        keep_ports_private(session, &mut project).await?;
+    }
     if (is_remote || rule == DataRule::Application) && data::has_relative_data(&project) {
         source.data = place_data(session, &mut project, is_remote).await?;
         // On a server, the paths of a laptop's checkout or of pushed files mean nothing to anybody.
@@ -211,21 +215,78 @@ pub(super) async fn prepare(
     Ok(Loaded { project, services, files, source })
 }
 
+/// Publishes a server's databases and guarded services on its loopback address. A port that is open
+/// already may be in use, so the server asks about that one.
+async fn keep_ports_private(session: &Session, project: &mut Project) -> Result<()> {
+    let exposed = exposure::exposed_ports(project);
+    if exposed.is_empty() {
+        return Ok(());
+    }
+    let running = containers(&session.client, &project.name).await?;
+    let is_open = |name: &str| {
+        let mut ports = running.iter().flat_map(|container| &container.ports);
+        ports.any(|port| {
+            matches!(&*port.ip, "0.0.0.0" | "::") && port.public_port.to_string() == name
+        })
+    };
+
+    for (port, service) in exposed.iter().filter(|(port, _)| !is_open(port)) {
+        warn(format!(
+            "port {port} of {service} is only on the server's 127.0.0.1: write 0.0.0.0:{port}:… to open it"
+        ));
+    }
+    exposure::keep_on_loopback(project, is_open);
+    Ok(())
+}
+
 /// Leads a project's relative paths to its application's data.
 async fn place_data(
     session: &Session,
     project: &mut Project,
     is_remote: bool,
 ) -> Result<DataPaths> {
-    let Lookup::Known(record) = session.client.apps().find(&project.name).await? else {
-        return Ok(DataPaths::new());
+    let record = match session.client.apps().find(&project.name).await? {
+        Lookup::Known(record) => *record,
+        Lookup::Unknown if is_remote => Application::default(),
+        Lookup::Unknown | Lookup::Unsupported => return Ok(DataPaths::new()),
     };
-    let checkout = match is_remote {
-        true => data::Checkout::Remote,
-        false => data::Checkout::Local { is_running: record.current.is_some() },
-    };
+    let mut recorded = record.inventory.data_paths();
+    if !is_remote {
+        let checkout = data::Checkout::Local { is_running: record.current.is_some() };
+        return Ok(data::place_data(project, &recorded, checkout)?);
+    }
 
-    Ok(data::place_data(project, &record.inventory.data_paths(), checkout)?)
+    let mut new = data::place_data(&mut project.clone(), &recorded, data::Checkout::Remote)?;
+    new.retain(|relative, _| {
+        !recorded.keys().any(|known| known.starts_with(relative) || relative.starts_with(known))
+    });
+    if !new.is_empty() {
+        recorded.extend(avoid_others(session, project, new).await?);
+    }
+    Ok(data::place_data(project, &recorded, data::Checkout::Remote)?)
+}
+
+/// Returns other locations for the new paths at which another application has its data, as when one
+/// checkout deploys production and staging. They are in `DIRECTORY--NAME`, beside the project's.
+async fn avoid_others(
+    session: &Session,
+    project: &Project,
+    mut new: DataPaths,
+) -> Result<DataPaths> {
+    let mut others = session.client.apps().list_readable().await?.records;
+    others.retain(|other| other.name != project.name);
+    let taken =
+        Vec::from_iter(others.iter().flat_map(|other| other.inventory.data_paths().into_values()));
+
+    let mut own = project.directory.clone().into_os_string();
+    own.push(format!("--{}", project.name));
+    new.retain(|_, location| {
+        taken.iter().any(|it| it.starts_with(&*location) || location.starts_with(it))
+    });
+    for (relative, location) in &mut new {
+        *location = Path::new(&own).join(relative);
+    }
+    Ok(new)
 }
 
 /// Warns of each relative path that does not lead into this checkout.

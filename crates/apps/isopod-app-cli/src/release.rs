@@ -2,6 +2,8 @@
 
 use anyhow::{Context, Result};
 use isopod_app_api::{Change, Deploy, Request};
+use isopod_app_service::{Lineage, Provenance};
+use isopod_client::Endpoint;
 use isopod_client::api::apps::{Commit, Operation, Options, Submission};
 use isopod_compose::{Kind, Project, Service, UpOptions};
 use isopod_compose_executor::{Executor, Model, Reporter, changed_volumes};
@@ -17,10 +19,12 @@ use super::site::Site;
 /// An `up` as the engine is to see it.
 pub(super) struct Draft<'a> {
     session: &'a Session,
-    flags: &'a Parsed,
+    site: Site<'a>,
     project: &'a Project,
     loaded: &'a Loaded,
-    commit: Option<&'a Commit>,
+    commit: Option<Commit>,
+    lineage: Lineage,
+    is_sent: bool,
     model: Model,
     options: Options,
 }
@@ -29,14 +33,26 @@ impl<'a> Draft<'a> {
     pub(super) fn new(
         session: &'a Session,
         loaded: &'a Loaded,
-        commit: Option<&'a Commit>,
+        provenance: Option<&Provenance>,
         executor: &Executor<'_>,
         options: &UpOptions,
         flags: &'a Parsed,
-    ) -> Self {
+    ) -> Result<Self> {
         let project = &loaded.project;
         let mut model = Model::of(project);
-        model.default_environment.clone_from(&executor.default_environment);
+        let is_remote = !matches!(session.client.endpoint, Endpoint::Unix(_));
+        // The proxies of a laptop's network, and their passwords, are not for a server's release.
+        if !is_remote || provenance.is_none() {
+            model.default_environment.clone_from(&executor.default_environment);
+        }
+
+        let is_sent = provenance.is_some_and(|it| is_remote || matches!(it, Provenance::Sent(_)));
+        let mut commit = provenance.and_then(|it| it.commit(&project.directory));
+        let mut lineage = Lineage::default();
+        if let Some((provenance, commit)) = provenance.zip(commit.as_mut()) {
+            lineage = provenance.lineage(&project.directory, &loaded.files);
+            commit.root.clone_from(&lineage.root);
+        }
 
         let UpOptions {
             services,
@@ -63,7 +79,8 @@ impl<'a> Draft<'a> {
             backup: flags.on("backup"),
             ..waiting_options(flags)
         };
-        Self { session, flags, project, loaded, commit, model, options }
+        let site = Site::on_engine(session, flags, &project.name)?;
+        Ok(Self { session, site, project, loaded, commit, lineage, is_sent, model, options })
     }
 
     /// Lets the server look for conflicts, before anything is built.
@@ -101,14 +118,21 @@ impl<'a> Draft<'a> {
     }
 
     async fn submit(&self, is_dry_run: bool) -> Result<()> {
-        let site = Site::on_engine(self.session, self.flags, &self.project.name)?;
+        let site = &self.site;
         let change = Change::Deploy(Deploy { submission: self.submission()? }.into());
         site.change(Request { is_dry_run, ..site.request(change) }).await.map(drop)
     }
 
     fn submission(&self) -> Result<Submission> {
         let Self { session, loaded, commit, model, options, .. } = self;
-        application::submission(session, loaded, model, *commit, options.clone())
+        let mut submission =
+            application::submission(session, loaded, model, commit.as_ref(), options.clone())?;
+        submission.is_sent = self.is_sent;
+        submission.ancestors.clone_from(&self.lineage.ancestors);
+        if let Some(source) = &mut submission.source {
+            source.untracked.clone_from(&self.lineage.untracked);
+        }
+        Ok(submission)
     }
 }
 

@@ -3,6 +3,8 @@
 //! Two documented cases have no server: an engine that keeps no records, and a cluster that only this
 //! client's kubeconfig names. For those the server's own functions run in this process.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io::Write;
 
 use anyhow::{Context, Result, bail};
@@ -16,12 +18,19 @@ use isopod_app_server::{changes, reads};
 use isopod_client::Endpoint;
 use isopod_client::api::apps::{self, Lookup, Place};
 use isopod_compose::jobs::JobHistory;
-use isopod_docker_cli::args::Parsed;
-use isopod_docker_cli::output::{stderr, stdout};
+use isopod_docker_cli::args::{Flag, Parsed, list};
+use isopod_docker_cli::output::{sanitize, stderr, stdout};
 use isopod_docker_cli::session::{Exit, Session};
+use isopod_docker_cli::terminal::stdin_is_terminal;
 
-use super::console::{Console, warn};
+use super::console::{Console, ask, warn};
 use super::{cluster, pushed};
+
+pub(super) static ACCEPT: &[Flag] = &[list(
+    "accept",
+    ' ',
+    "Consent to a loss that the server has named, as CLASS:NAME (repeatable)",
+)];
 
 /// One application of a site, which need not exist.
 pub(super) struct Site<'a> {
@@ -32,6 +41,8 @@ pub(super) struct Site<'a> {
     /// Whether the server finds the application's place. Otherwise this process does.
     is_placed_by_server: bool,
     server: Client<'a>,
+    /// The losses to which the user has consented, by a flag or at the terminal.
+    accepted: RefCell<BTreeSet<String>>,
 }
 
 /// The side that answers a call.
@@ -56,6 +67,7 @@ impl<'a> Site<'a> {
             scope: cluster::scope(flags)?,
             is_placed_by_server: shares_view(session, flags),
             server,
+            accepted: RefCell::new(flags.list("accept").iter().cloned().collect()),
         })
     }
 
@@ -116,9 +128,26 @@ impl<'a> Site<'a> {
         }
     }
 
-    /// Makes a change, and prints its events. Fails unless it succeeds.
-    pub(super) async fn change(&self, request: Request) -> Result<Verdict> {
-        ensure_success(self.attempt(request).await?)
+    /// Makes a change, and prints its events. Fails unless it succeeds. A terminal is asked about losses.
+    pub(super) async fn change(&self, mut request: Request) -> Result<Verdict> {
+        loop {
+            request.accepted_losses = self.accepted.borrow().clone();
+            let verdict = self.attempt(request.clone()).await?;
+            let losses = verdict.problem.as_ref().map_or(&[][..], |problem| &problem.losses);
+            let is_dry_run = self.flags.on("dry-run");
+            let may_ask = stdin_is_terminal() && stderr().is_terminal();
+            if losses.is_empty() || !(is_dry_run || may_ask) {
+                return ensure_success(verdict);
+            }
+
+            for loss in losses {
+                warn(sanitize(&format!("{} ({})", loss.text, loss.id)));
+            }
+            if !is_dry_run && !ask(&format!("Change {} all the same?", self.name)) {
+                bail!("nothing was changed");
+            }
+            self.accepted.borrow_mut().extend(losses.iter().map(|loss| loss.id.clone()));
+        }
     }
 
     /// Like [`Self::change`], but a failed change is a verdict.

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::Path;
 use std::rc::Rc;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use isopod_app_api::{Change, Scale};
 use isopod_app_cluster::UpRequest;
 use isopod_app_service::{Provenance, ensure_same_variables, logins};
@@ -31,7 +31,7 @@ use super::project::{
     removes_orphans,
 };
 use super::release::Draft;
-use super::site::Site;
+use super::site::{ACCEPT, Site};
 use super::{application, data, https, install, ps, pushed};
 
 static CREATE_FLAGS: &[Flag] = &[
@@ -93,6 +93,7 @@ static UP_TABLES: &[&[Flag]] = &[
     git::FLAGS,
     install::FLAGS,
     data::UP_FLAGS,
+    ACCEPT,
     CLUSTER_WITH_SHORT_FORMS,
     CLUSTER_UP,
 ];
@@ -337,6 +338,8 @@ async fn run(
     }
 
     let read = read?;
+    // A generator that has failed leaves such a file, and `--remove-orphans` would remove everything.
+    ensure!(!read.found.project.services.is_empty(), "no service selected");
     if let Some(checked) = checked {
         ensure_same_variables(&read.found.project.name, checked, &read.source.stored)?;
     }
@@ -367,9 +370,10 @@ async fn run_on_engine(
     let is_attached = !options.no_start && !flags.on("detach") && !options.wait;
     let place = application::place(&session, &project.name).await?;
     let is_owned = place.is_some();
-    let commit = (mode == Mode::Release).then(|| provenance.commit(&project.directory)).flatten();
+    let provenance = (mode == Mode::Release).then_some(&provenance);
     let draft = is_owned
-        .then(|| Draft::new(&session, loaded, commit.as_ref(), &executor, &options, &flags));
+        .then(|| Draft::new(&session, loaded, provenance, &executor, &options, &flags))
+        .transpose()?;
     let is_release = mode == Mode::Release && !options.no_start;
 
     // Everything that can be checked is, before the first build.

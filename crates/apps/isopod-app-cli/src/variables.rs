@@ -21,7 +21,7 @@ use isopod_docker_cli::terminal::stdin_is_terminal;
 use super::cluster::CLUSTER_WITH_SHORT_FORMS;
 use super::project::{DataRule, PROJECT_WITH_SHORT_FORMS, lookup, prepare};
 use super::site::{Site, ensure_success};
-use super::{application, install, pushed, releases};
+use super::{application, env_file, install, pushed, releases};
 
 const INPUT_BYTES_MAX: u64 = 1 << 20;
 
@@ -41,8 +41,8 @@ pub(super) static SET: Command = Command {
     names: &["env set"],
     usage: "[OPTIONS] [NAME]",
     summary: "Store a variable on the server, and release the change",
-    details: "The value is standard input, without one line feed at its end. Without NAME, each line \
-              is NAME=VALUE, taken literally. A stored variable wins over the shell, .env and \
+    details: "The value is standard input, without one line feed at its end. Without NAME, it is \
+              read as --env-file reads a file, and replaces no password. A stored variable wins over the shell, .env and \
               env_file, and is never printed. The server releases the running services with it, \
               without their files or a build, and stores it only if that succeeds.",
     examples: &[
@@ -86,6 +86,7 @@ async fn set(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             name.filter(|name| is_name(name)).context("--generate needs a variable's name")?;
         terms.generate.push(name.clone());
     } else {
+        terms.keep_passwords = name.is_none() && !terms.password;
         terms
             .values
             .extend(read_values(name)?.into_iter().map(|(name, value)| (name, Some(value))));
@@ -181,7 +182,8 @@ fn read_values(name: Option<&String>) -> Result<BTreeMap<String, String>> {
         read.context("read standard input")? as u64 <= INPUT_BYTES_MAX,
         "the input is over 1 MiB"
     );
-    parse_values(name, &text::decode(&bytes).context("standard input")?)
+    let decode = if name.is_some() { text::decode } else { text::decode_with_comments };
+    parse_values(name, &decode(&bytes).context("standard input")?)
 }
 
 fn parse_values(name: Option<&String>, text: &str) -> Result<BTreeMap<String, String>> {
@@ -192,24 +194,7 @@ fn parse_values(name: Option<&String>, text: &str) -> Result<BTreeMap<String, St
         return Ok([(name.clone(), value.to_owned())].into());
     }
 
-    let mut values = BTreeMap::new();
-    for (index, line) in text.lines().enumerate() {
-        let line = line.trim_start();
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-
-        let number = index + 1;
-        let entry =
-            line.trim_start_matches("export ").split_once('=').filter(|(it, _)| is_name(it));
-        let (name, value) = entry.with_context(|| format!("line {number} is not NAME=VALUE"))?;
-        // An environment file would drop the quotes, and `docker run --env-file` would keep them.
-        ensure!(
-            !value.starts_with(['"', '\'']),
-            "line {number}: the value of {name} is taken literally: remove its quotes, or set it alone"
-        );
-        values.insert(name.to_owned(), value.to_owned());
-    }
+    let values = env_file::parse(text)?;
     ensure!(!values.is_empty(), "standard input has no line of the form NAME=VALUE");
     Ok(values)
 }
@@ -219,16 +204,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_taken_literally_and_never_quoted_in_errors() {
+    fn values_are_read_as_compose_reads_them_and_never_quoted_in_errors() {
         for (name, input, expected) in [
             (Some("A"), "one\ntwo\n\n", r#"{"A": "one\ntwo\n"}"#),
             (Some("A"), "$x \r\n", r#"{"A": "$x "}"#),
             (Some("A"), "\n", r#"{"A": ""}"#),
             (Some("A"), "", "standard input is empty"),
             (Some("A"), "secret\0", "NUL"),
-            (None, "# note\r\nexport A=a=$b #c\r\n\nB=\n", r#"{"A": "a=$b #c", "B": ""}"#),
-            (None, "A=1\nsecret\n", "line 2 is not NAME=VALUE"),
-            (None, "A='secret'", "remove its quotes"),
+            (
+                None,
+                "# note\r\nexport A=a=b #c\r\n\nB=\nC=c \n",
+                r#"{"A": "a=b", "B": "", "C": "c"}"#,
+            ),
+            (None, "A='$b #c'\nB=\"1\n2\"\nC=${A}", r#"{"A": "$b #c", "B": "1\n2", "C": "$b #c"}"#),
+            (None, "A=1\nB=pa$secret\n", "line 2 has no value, or names a variable"),
+            (None, "A=1\nsecret\n", "line 2 has no value"),
+            (None, "A='secret", "is no environment file"),
         ] {
             let outcome = match parse_values(name.map(String::from).as_ref(), input) {
                 Ok(values) => format!("{values:?}"),

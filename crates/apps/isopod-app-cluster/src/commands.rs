@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use isopod_app_service::Provenance;
 use isopod_command::output::stdout;
-use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, boolean, text, typed};
+use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, boolean, list, text, typed};
 use isopod_compose_executor::git::GitSource;
 use isopod_kube_client::{Client, Discovery, Object, Patch, Query, Resource};
 use serde_json::{Value, json};
@@ -46,6 +46,7 @@ const UP_FLAGS: &[Flag] = &[
     typed("wait-timeout", ' ', "uint16", "Seconds to wait for the workloads").default("300"),
 ];
 const DOWN_FLAGS: &[Flag] = &[
+    list("accept", ' ', "Consent to a loss that the server has named, as CLASS:NAME (repeatable)"),
     boolean("dry-run", ' ', "Print what would be deleted"),
     boolean("volumes", 'v', "Also delete persistent volumes, with their data"),
 ];

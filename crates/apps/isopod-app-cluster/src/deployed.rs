@@ -148,7 +148,7 @@ impl Deployed {
         let name = Some(self.name.clone());
         let project = Project::empty(&LoadOptions { name, ..LoadOptions::default() });
         let volumes = Volumes::Keep { flags: "--cluster --volumes" };
-        let removal = Removal { named, is_dry_run, volumes };
+        let removal = Removal { named, is_dry_run, volumes, accepted: None };
         removal::remove(&self.connection.client, &project, &self.query, removal).await
     }
 

@@ -1,6 +1,6 @@
 //! The one decision on what a caller may do.
 
-use isopod_app::parent_of;
+use isopod_app::{LossClass, parent_of};
 use isopod_app_api::{Caller, Change, Code, Problem, Request, Role, Scope};
 
 /// Something that a caller asks for.
@@ -67,6 +67,15 @@ pub(crate) fn covers(role: &Role, name: &str) -> bool {
 }
 
 fn level_of(request: &Request, is_confined: bool) -> Level {
+    let takes_data = |consent: &String| {
+        [LossClass::Delete, LossClass::Share, LossClass::OtherProject]
+            .iter()
+            .any(|it| it.has(consent))
+    };
+    if request.accepted_losses.iter().any(takes_data) {
+        return Level::Admin;
+    }
+
     // A loaded project can mount the host, in a container or in a hook.
     let has_project = match &request.change {
         Change::Deploy(_) => true,

@@ -123,7 +123,8 @@ fn project_of(request: &Request) -> Result<WholeModel> {
 }
 
 fn variable_update(terms: &SetVariables, caller: &Caller) -> VariableUpdate {
-    let SetVariables { values, generate, password, previews, no_release, stand_in } = terms.clone();
+    let SetVariables { values, generate, password, keep_passwords, previews, no_release, stand_in } =
+        terms.clone();
     let keeps_values = !generate.is_empty();
     let random = |digits: usize| isopod_base::id::full()[..digits].to_owned();
     let variable = |value: String| Variable {
@@ -141,6 +142,7 @@ fn variable_update(terms: &SetVariables, caller: &Caller) -> VariableUpdate {
         is_deferred: no_release,
         is_limited: caller.role != Role::Admin,
         keeps_values,
+        keeps_passwords: keep_passwords,
         stand_in,
     }
 }

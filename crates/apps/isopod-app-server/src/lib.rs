@@ -52,6 +52,12 @@ fn problem_of(error: &anyhow::Error) -> Problem {
     };
     let code = match (error.downcast_ref::<Problem>(), refusal) {
         (Some(problem), _) => problem.code,
+        (_, Some(refusal @ Refusal::Losses(losses))) => {
+            return Problem {
+                losses: losses.clone(),
+                ..Problem::new(Code::Losses, refusal.to_string())
+            };
+        }
         (_, Some(Refusal::NoSource { .. })) => Code::NoSource,
         (_, Some(Refusal::NoOutput(_))) => Code::NotFound,
         (_, Some(Refusal::VariablesTooLarge(..) | Refusal::VariableTooLong { .. })) => {

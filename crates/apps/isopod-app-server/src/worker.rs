@@ -98,6 +98,9 @@ impl Worker {
         }
         // Without this mark, the next worker could run a job twice or drop a release that is half done.
         lock(&self.events).push(EventKind::Started, "")?;
+        if self.is_resumed {
+            self.push(EventKind::Warning, "the server was interrupted, and goes on");
+        }
 
         let requester =
             Requester { id: self.stored.id.clone(), author: self.header.author.clone() };

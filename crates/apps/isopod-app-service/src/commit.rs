@@ -1,6 +1,7 @@
 //! The commit that a release's files come from. The client asks Git, and the record keeps the answer.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use isopod_app::Commit;
@@ -19,12 +20,27 @@ pub enum Provenance {
     Sent(Option<Commit>),
 }
 
+/// The ancestors that a release names. A commit that runs and is further back counts as missing.
+const ANCESTORS_MAX: usize = 5000;
+const SHORT_ID_DIGITS: usize = 10;
+
+/// The place of a checkout's files in the history of their repository. Whatever Git cannot tell is empty.
+#[derive(Clone, Debug, Default)]
+pub struct Lineage {
+    /// The ID of the first commit.
+    pub root: String,
+    /// The short IDs of the checkout's commit and its recent ancestors.
+    pub ancestors: Vec<String>,
+    /// The project's files that the commit lacks.
+    pub untracked: BTreeSet<PathBuf>,
+}
+
 /// Reads the answer to [`COMMIT_QUERY`].
 #[must_use]
 pub fn parse_commit(text: &str) -> Commit {
     let mut lines = text.lines().map(|line| line.chars().take(LINE_CHARACTERS_MAX).collect());
     let mut next = || lines.next().unwrap_or_default();
-    Commit { id: next(), author: next(), subject: next(), is_modified: false }
+    Commit { id: next(), author: next(), subject: next(), ..Commit::default() }
 }
 
 impl Provenance {
@@ -36,19 +52,48 @@ impl Provenance {
             Self::Sent(commit) => commit.clone(),
         }
     }
+
+    /// Asks Git about a project's `files`. Call it only if the project has a [`Self::commit`].
+    #[must_use]
+    pub fn lineage(&self, directory: &Path, files: &[PathBuf]) -> Lineage {
+        if let Self::Sent(_) = self {
+            return Lineage::default();
+        }
+        let lines = |words: &[&str]| git(directory, words).unwrap_or_default();
+
+        let mut lineage = Lineage::default();
+        // The history of a shallow clone, as CI makes them, ends anywhere.
+        if lines(&["rev-parse", "--is-shallow-repository"]).trim() == "false" {
+            let count = format!("--max-count={ANCESTORS_MAX}");
+            let short = |id: &str| id.chars().take(SHORT_ID_DIGITS).collect();
+            lineage.ancestors = lines(&["rev-list", &count, "HEAD"]).lines().map(short).collect();
+            let root = lines(&["rev-list", "--first-parent", "--max-parents=0", "HEAD"]);
+            root.trim().clone_into(&mut lineage.root);
+        }
+
+        let inside = files.iter().filter_map(|file| file.strip_prefix(directory).ok()?.to_str());
+        let query = Vec::from_iter(
+            ["--literal-pathspecs", "ls-files", "-z", "--others", "--"].into_iter().chain(inside),
+        );
+        let untracked = lines(&query);
+        let untracked = untracked.split_terminator('\0').map(|path| directory.join(path));
+        lineage.untracked = untracked.filter(|path| files.contains(path)).collect();
+        lineage
+    }
 }
 
 /// A commit is only a note, so any failure means that there is none.
 fn checkout_commit(directory: &Path) -> Option<Commit> {
-    let git = |words: &[&str]| {
-        let mut command = Command::new("git");
-        command.args(["--no-optional-locks", "-c", "core.fsmonitor="]).args(words);
-        let output = command.current_dir(directory).stdin(Stdio::null()).output().ok()?;
-        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
-    };
-
+    let git = |words: &[&str]| git(directory, words);
     // An untracked project may lie in another repository, such as that of a home directory.
     git(&["rev-parse", "--verify", "--quiet", "HEAD:./"])?;
     let is_modified = !git(&["status", "--porcelain", "--untracked-files=no", "."])?.is_empty();
     Some(Commit { is_modified, ..parse_commit(&git(&COMMIT_QUERY)?) })
+}
+
+fn git(directory: &Path, words: &[&str]) -> Option<String> {
+    let mut command = Command::new("git");
+    command.args(["--no-optional-locks", "-c", "core.fsmonitor="]).args(words);
+    let output = command.current_dir(directory).stdin(Stdio::null()).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -13,6 +13,7 @@ use isopod_transaction::plan::{self, Before};
 use isopod_transaction::{baseline, history, summary};
 
 use crate::conclusion::Conclusion;
+use crate::secrets::conceal;
 use crate::site::{Event, Guidance, Runtime};
 use crate::variables::settle_variables;
 use crate::verify::{Outcome, POLL_INTERVAL, Watch};
@@ -60,7 +61,7 @@ pub async fn conclude<R: Runtime>(
                     Next::Perform(_) => undo(site, application).await?,
                     Next::GiveUp(_) => (Return::Incomplete, GIVEN_UP.to_owned()),
                 };
-                conclusion.return_cause = cause;
+                conclusion.return_cause = conceal(&*site, application, cause).await;
                 keep_spared_definitions(site, application)?;
                 break machine::end_return(application, result).unwrap_or(Verdict::Failed);
             }
@@ -71,7 +72,7 @@ pub async fn conclude<R: Runtime>(
             Err(failure) => {
                 tracing::warn!(?next, "the phase has failed: {}", without_checks(&failure.cause));
                 let remains = remains(site, application, &failure, &mut conclusion).await?;
-                conclusion.cause = failure.cause;
+                conclusion.cause = conceal(&*site, application, failure.cause).await;
                 machine::fail(application, &conclusion.cause, remains)
             }
         };

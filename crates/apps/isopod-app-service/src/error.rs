@@ -1,5 +1,7 @@
 //! The reasons for which the service refuses an operation. Nothing has changed then.
 
+use isopod_app::Loss;
+
 /// A refusal.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe the variants")]
@@ -21,6 +23,13 @@ pub enum Error {
          it to the service as a secret"
     )]
     VariableTooLong { service: String, name: String },
+    #[error("{}", describe(.0))]
+    Losses(Vec<Loss>),
+    #[error(
+        "{0} is a password, and the data has its present value: take it out of the file, or set it \
+         alone to replace it"
+    )]
+    IsPassword(String),
     #[error("{0}")]
     NoBackup(String),
     #[error(transparent)]
@@ -67,4 +76,10 @@ pub enum Error {
         old: String,
         new: String,
     },
+}
+
+fn describe(losses: &[Loss]) -> String {
+    let lines = String::from_iter(losses.iter().map(|loss| format!("- {}\n", loss.text)));
+    let flags = shell_words::join(losses.iter().flat_map(|loss| ["--accept", &loss.id]));
+    format!("nothing was changed, because:\n{lines}To go on all the same, add: {flags}")
 }

@@ -13,7 +13,8 @@
 //! [`plan_variables`]. After a commit, [`review`] keeps watching.
 //!
 //! ```
-//! use isopod_app_service::{Mount, check_mounts};
+//! use isopod_app_service::check_mounts;
+//! use isopod_transaction::review::Mount;
 //!
 //! let mount = |source: &str, has_data| Mount {
 //!     service: "db".to_owned(),
@@ -30,9 +31,11 @@ mod conclude;
 mod conclusion;
 pub mod data;
 mod error;
+pub mod exposure;
 mod faults;
 mod finish;
 mod images;
+mod inputs;
 pub mod logins;
 mod mounts;
 mod policy;
@@ -40,19 +43,21 @@ mod reverted;
 mod review;
 mod revision;
 mod rollback;
+mod secrets;
 mod site;
 mod variables;
 mod verify;
 
 pub use begin::{Deployment, Proposal, Requester, assess, begin, describe, ensure_same_variables};
-pub use commit::{COMMIT_QUERY, Provenance, parse_commit};
+pub use commit::{COMMIT_QUERY, Lineage, Provenance, parse_commit};
 pub use conclude::{CANCELED, conclude, without_checks};
 pub use conclusion::{Conclusion, open_release, recorded_cancellation, recorded_result};
 pub use error::Error;
 pub use faults::faults;
 pub use finish::{finish, recover};
 pub use images::can_keep_image;
-pub use mounts::{Mount, check_mounts, is_data_path};
+pub use inputs::{consent, inputs_of};
+pub use mounts::{check_mounts, is_data_path};
 pub use review::review;
 pub use revision::Revision;
 pub use rollback::target::{DATA_STAYS, DataTarget, check_base, data_target};

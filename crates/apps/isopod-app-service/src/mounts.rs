@@ -1,25 +1,14 @@
 //! Keeps a release from exchanging a service's data for an empty directory.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+use isopod_transaction::review::Mount;
 
 use crate::error::Error;
 
 /// The paths of a host that are mounted for their sockets, devices or settings.
 const HOST_PATHS: [&str; 7] =
     ["/dev", "/etc/localtime", "/etc/timezone", "/proc", "/run", "/sys", "/var/run"];
-
-/// A writable mount of a volume or of a host's path.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mount {
-    /// The service that has it.
-    pub service: String,
-    /// Its path in the container.
-    pub target: PathBuf,
-    /// The volume or path, for people. Equal texts mean the same data.
-    pub source: String,
-    /// Whether that holds data.
-    pub has_data: bool,
-}
 
 /// Reports whether a writable bind mount of this path may hold an application's data.
 #[must_use]

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_app::{
-    Application, Outcome, PREVIEW_INFIX, Release, Source, StoredVariables, VariableChanges,
-    VariableUpdate, Variables,
+    Application, Outcome, PREVIEW_INFIX, Release, Source, StoredVariables, Variable,
+    VariableChanges, VariableUpdate, Variables,
 };
 use isopod_transaction::baseline::Findings;
 use isopod_transaction::{history, plan};
@@ -130,6 +130,15 @@ async fn changes_to_make<S: Store>(
         }
     }
 
+    let replaces_password = |(name, new): &(&String, &Option<Variable>)| {
+        let old = stored.get(*name).filter(|old| old.is_password);
+        old.zip(new.as_ref()).is_some_and(|(old, new)| old.value != new.value)
+    };
+    if update.keeps_passwords
+        && let Some((name, _)) = update.changes.values.iter().find(replaces_password)
+    {
+        return Err(Error::IsPassword(name.clone()).into());
+    }
     let requested = with_stored(update, stored);
     let Some(pending) = store.pending().await? else {
         // After a rollback or `--no-release`, the stored value is not the one that runs.

@@ -12,6 +12,7 @@
 //! ```
 
 mod journal;
+mod loss;
 mod operation;
 mod output;
 mod policy;
@@ -24,6 +25,7 @@ pub mod verdict;
 pub use journal::{
     Action, Baseline, Phase, Plan, Scrutiny, ServiceBaseline, ServicePlan, Transaction,
 };
+pub use loss::{Loss, LossClass};
 pub use operation::{
     Message, OPERATIONS_DIRECTORY, Operation, Options, PROTOCOL, PROTOCOL_HEADER, REVIEW_TIMES,
     Request, SITE_SOCKET, Submission, VariableUpdate,

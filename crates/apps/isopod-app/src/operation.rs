@@ -75,6 +75,12 @@ pub struct Submission {
     /// The commit that has those files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub commit: Option<Commit>,
+    /// The short IDs of that commit and its recent ancestors. It is empty if they are not known.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<String>,
+    /// Whether it comes from another machine, or was pushed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_sent: bool,
 }
 
 /// The request of `env set` or `env unset`.
@@ -88,6 +94,8 @@ pub struct VariableUpdate {
     pub is_limited: bool,
     /// `--generate`: a value that is stored already stays.
     pub keeps_values: bool,
+    /// Whether another value for a stored password is refused.
+    pub keeps_passwords: bool,
     /// The project as the client has it, for a release that has no source. The server uses it only
     /// if it gives exactly the services that run.
     pub stand_in: Option<Submission>,

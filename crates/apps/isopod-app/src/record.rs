@@ -51,6 +51,9 @@ pub struct Application {
     /// The changes of variables that the last rollback holds back until the next deployment.
     #[serde(skip_serializing_if = "Reverted::is_empty")]
     pub reverted: Reverted,
+    /// Whether it was ever deployed from another machine or by a push. See [`Self::is_guarded`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub was_sent: bool,
 }
 
 /// Changes of variables that were stored before a rollback. A variable's random revision stands
@@ -180,6 +183,9 @@ pub struct Commit {
     pub subject: String,
     /// Its author's name.
     pub author: String,
+    /// The ID of the repository's first commit, if that is known.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub root: String,
     /// Whether tracked files of the checkout differed from it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_modified: bool,
@@ -288,6 +294,16 @@ impl Application {
     #[must_use]
     pub fn new(name: &str) -> Self {
         Self { version: VERSION, name: name.to_owned(), ..Self::default() }
+    }
+
+    /// Reports whether it is a server's, so that changes are reviewed. A developer's own project keeps
+    /// Compose's behaviour, and a preview is meant to be thrown away.
+    #[must_use]
+    pub fn is_guarded(&self) -> bool {
+        // A record of isopod 0.3 knows only where its last release came from.
+        let is_released = self.current_release().is_some_and(|it| it.origin != Origin::Adopted);
+        let was_sent = self.was_sent || (self.inventory.is_remote && is_released);
+        was_sent && crate::parent_of(&self.name).is_none()
     }
 
     /// Returns the release with this number.

@@ -36,6 +36,9 @@ pub struct Source {
     pub texts: BTreeMap<PathBuf, String>,
     /// The optional files that were looked for and not found.
     pub absent: BTreeSet<PathBuf>,
+    /// The files among those that lay in a Git checkout, and were not part of its commit.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub untracked: BTreeSet<PathBuf>,
     /// The variables of the client's shell that the files mention.
     pub shell: BTreeMap<String, String>,
     /// The stored variables with which it was released.

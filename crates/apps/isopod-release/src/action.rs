@@ -1,6 +1,6 @@
 //! The changes that the site's server hands to an engine.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use isopod_app::{Options, Submission, VariableUpdate};
@@ -69,18 +69,19 @@ impl Directories<'_> {
     }
 }
 
-/// Makes a change. If the record has a release of this requester's ID, that one's result is returned
+/// Makes a change, unless it has a loss that is not `accepted`. If the record has a release of this requester's ID, that one's result is returned
 /// and nothing begins again.
 pub async fn perform(
     directories: Directories<'_>,
     name: &str,
     requester: Requester,
     action: Action,
+    accepted: &BTreeSet<String>,
     audience: &dyn Audience,
 ) -> Result<()> {
     let client = Directories::engine();
     let peer = Peer::new(audience);
-    Worker::new(&client, directories, name, &peer)?.perform(requester, action).await
+    Worker::new(&client, directories, name, &peer)?.perform(requester, action, accepted).await
 }
 
 /// Returns what a release has printed.

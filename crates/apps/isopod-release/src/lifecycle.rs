@@ -60,12 +60,13 @@ pub enum Outcome {
 }
 
 impl Lifecycle {
-    /// Plans the change for an application, and executes that.
+    /// Plans the change for an application, and executes that if `review` passes the plan.
     pub async fn run(
         &self,
         client: &Client,
         name: &str,
         reporter: &dyn Reporter,
+        review: impl AsyncFnOnce(&Plan) -> Result<()>,
     ) -> Result<Outcome> {
         let mut project = self.project.project(name);
         if self.is_by_name {
@@ -109,6 +110,7 @@ impl Lifecycle {
                 plan
             }
         };
+        review(&plan).await?;
         if self.is_dry_run {
             return Ok(Outcome::Planned(plan.to_string()));
         }

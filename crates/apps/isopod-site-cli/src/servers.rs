@@ -1,8 +1,8 @@
-//! `.isopod-servers`: the servers of the project in the working directory, in place of `--host`.
+//! `.isopod-servers`: the servers of the project in or above the working directory, in place of `--host`.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -31,16 +31,18 @@ enum Scope {
 /// Adds `--host` to the words after `isopod`, if the working directory names servers for them.
 pub(crate) fn add_host(words: &mut Vec<String>) -> Result<()> {
     let Some(scope) = scope(words) else { return Ok(()) };
-    let text = match isopod_base::text::read(FILE_NAME) {
+    let directory = project_directory();
+    let file = directory.join(FILE_NAME);
+    let text = match isopod_base::text::read(&file) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         // The directory itself may be closed to this account, as after `sudo -u`.
-        Err(_) if std::fs::symlink_metadata(FILE_NAME).is_err() => return Ok(()),
-        _ if !is_users_command() => return Ok(()),
+        Err(_) if std::fs::symlink_metadata(&file).is_err() => return Ok(()),
+        _ if !is_users_command(&directory) => return Ok(()),
         read => read.with_context(|| format!("cannot read {FILE_NAME}"))?,
     };
 
     let servers = parse(&text)?;
-    if let Some(doubt) = find_doubt(words, scope) {
+    if let Some(doubt) = find_doubt(words, scope, &directory) {
         bail!("this directory has {FILE_NAME}, but {doubt}: add --host, or run this elsewhere");
     }
     let (server, guard) = choose(&servers, scope)?;
@@ -50,6 +52,15 @@ pub(crate) fn add_host(words: &mut Vec<String>) -> Result<()> {
     let end = flags_end(words);
     words.splice(end..end, added);
     Ok(())
+}
+
+/// Returns the nearest directory from here upwards that has the file or a compose file. Compose
+/// searches upwards too, so a command in a subfolder is about that project.
+fn project_directory() -> PathBuf {
+    let here = std::env::current_dir().unwrap_or_default();
+    let has_project = |it: &&Path| FILE_NAMES.iter().any(|name| it.join(name).is_file());
+    let is_own = Path::new(FILE_NAME).exists() || Path::new("Dockerfile").is_file();
+    here.ancestors().find(has_project).filter(|_| !is_own).unwrap_or(Path::new(".")).to_owned()
 }
 
 /// Returns the scope of a command that follows the file. `compose` never does: it is Docker's, and
@@ -71,31 +82,44 @@ fn scope(words: &[String]) -> Option<Scope> {
 }
 
 /// Reports whether a person or a script has run this command in a project, and named no engine.
-fn is_users_command() -> bool {
+fn is_users_command(directory: &Path) -> bool {
     // A path that cannot be examined equals no other. The parent's program is such a path if it runs
     // under another account, as `sudo` does.
     let identity = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
-    let is_same = |one: &str, other: &Path| {
-        identity(one.as_ref()).is_some_and(|one| Some(one) == identity(other))
-    };
+    let is_same =
+        |one: &Path, other: &Path| identity(one).is_some_and(|one| Some(one) == identity(other));
 
     // The dashboard runs `up` in checkouts, whose files must not send it elsewhere.
     let parent = format!("/proc/{}/exe", std::os::unix::process::parent_id());
-    let is_internal = is_same("/proc/self/exe", parent.as_ref());
+    let is_internal = is_same("/proc/self/exe".as_ref(), parent.as_ref());
     // A command that arrives over SSH starts in the home directory, and must not be sent on. `sudo`
     // changes $HOME, so `.ssh` also marks a home directory. The caller has just examined a file in
     // this directory, so `is_dir` does not fail for lack of permission to search it.
-    let is_home =
-        std::env::home_dir().is_some_and(|home| is_same(".", &home)) || Path::new(".ssh").is_dir();
+    let is_home = std::env::home_dir().is_some_and(|home| is_same(directory, &home))
+        || directory.join(".ssh").is_dir();
     let names_engine = ["ISOPOD_HOST", "ISOPOD_ENGINE_FLAGS", REMOTE_NAME].into_iter().any(is_set);
     !is_internal && !is_home && !names_engine
 }
 
 /// Returns a reason why the command may be meant for another machine than the file's.
-fn find_doubt(words: &[String], scope: Scope) -> Option<String> {
+fn find_doubt(words: &[String], scope: Scope, directory: &Path) -> Option<String> {
     if scope == Scope::Unclear {
         return Some("this command must name its machine".to_owned());
     }
+    // These tie the services to the command, which then stops them. Tests are run that way.
+    let attaching = [
+        "--abort-on-container-exit",
+        "--abort-on-container-failure",
+        "--exit-code-from",
+        "--watch",
+        "-w",
+    ];
+    if words.iter().any(|word| word == "up") && has_flag(words, &attaching) {
+        return Some(
+            "this `up` stops the services when it ends, as `compose up` does here".to_owned(),
+        );
+    }
+
     let mut variables = vec!["DOCKER_HOST", "DOCKER_CONTEXT"];
     if has_flag(words, &["--cluster"]) {
         variables.push("KUBECONFIG");
@@ -106,18 +130,19 @@ fn find_doubt(words: &[String], scope: Scope) -> Option<String> {
 
     // Anybody can leave a file in a shared directory, so the file must belong to the directory's
     // owner or to this process's account. An owner that cannot be read matches nobody.
-    let owner = |path: &str| std::fs::symlink_metadata(path).map(|it| it.uid()).ok();
-    let is_trusted = owner(FILE_NAME)
-        .is_some_and(|uid| Some(uid) == owner(".") || Some(uid) == owner("/proc/self/"));
+    let owner = |path: &Path| std::fs::symlink_metadata(path).map(|it| it.uid()).ok();
+    let is_trusted = owner(&directory.join(FILE_NAME)).is_some_and(|uid| {
+        Some(uid) == owner(directory) || Some(uid) == owner("/proc/self/".as_ref())
+    });
     if !is_trusted {
         return Some("another account owns that file".to_owned());
     }
 
-    find_outside_path(words).map(|path| format!("{path} lies outside it"))
+    find_outside_path(words, directory).map(|path| format!("{path} lies outside it"))
 }
 
-/// Returns a compose file or project directory of the command that is outside the working directory.
-fn find_outside_path(words: &[String]) -> Option<String> {
+/// Returns a compose file or project directory of the command that is outside the project's.
+fn find_outside_path(words: &[String], directory: &Path) -> Option<String> {
     let mut operands = words.to_vec();
     let files = take_values(&mut operands, "--file", "-f");
     let directories = take_values(&mut operands, "--project-directory", "--project-directory");
@@ -126,7 +151,7 @@ fn find_outside_path(words: &[String]) -> Option<String> {
 
     // A path that cannot be resolved is left to the command, which cannot open it either. If the
     // working directory cannot be resolved, every other path counts as outside.
-    let here = Path::new(".").canonicalize();
+    let here = directory.canonicalize();
     let is_here = |path: &Path| here.as_ref().is_ok_and(|here| path.starts_with(here));
     let is_outside = |path: &String| Path::new(path).canonicalize().is_ok_and(|it| !is_here(&it));
     [files, directories, operands].into_iter().flatten().find(is_outside)

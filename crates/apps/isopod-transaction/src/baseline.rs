@@ -200,7 +200,8 @@ pub fn patience(
     let of = |name: &String, service: &ServiceSummary| {
         let own = Duration::from_secs(service.policy.patience_s);
         let limit = |default: Duration| timeout.unwrap_or(default).max(own);
-        let crashing = limit(crash_patience(release, baseline, name, has_fallback));
+        // `monitor` is time for a migration, and a program that keeps exiting migrates nothing.
+        let crashing = timeout.unwrap_or(crash_patience(release, baseline, name, has_fallback));
 
         // Many images report "unhealthy", or an error page, while they migrate their data.
         let is_migrating = may_migrate(release, baseline, name)

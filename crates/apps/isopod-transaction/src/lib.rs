@@ -16,5 +16,6 @@ pub mod baseline;
 pub mod history;
 pub mod machine;
 pub mod plan;
+pub mod review;
 
 pub use machine::summary;

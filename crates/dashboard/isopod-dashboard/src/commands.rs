@@ -62,7 +62,7 @@ const ALLOWED: &[(&str, Subject, &[&str])] = &[
     ("compose start", Subject::Project, &["project-name", "cluster", "namespace"]),
     ("compose stop", Subject::Project, &["project-name", "cluster", "namespace"]),
     ("compose restart", Subject::Project, &["project-name", "cluster", "namespace"]),
-    ("compose down --remove-orphans", Subject::Project, &["project-name"]),
+    ("compose down --remove-orphans --accept=stop", Subject::Project, &["project-name"]),
     ("rollback", Subject::Project, &["project-name", "cluster", "namespace", "wait"]),
     ("releases", Subject::ProjectQuery, &["project-name", "cluster", "namespace", "log"]),
     ("env ls", Subject::ProjectQuery, &["project-name", "cluster", "namespace", "output"]),

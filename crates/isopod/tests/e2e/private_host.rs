@@ -113,6 +113,11 @@ fn operations_apply_once_and_in_order() {
 }
 
 #[test]
+fn a_servers_application_loses_nothing_without_consent() {
+    run("review");
+}
+
+#[test]
 fn a_release_is_judged_against_what_ran_before() {
     run("verdict");
 }

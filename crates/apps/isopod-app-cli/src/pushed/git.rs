@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_api::Problem;
 use isopod_app_source::{
     AcceptedPush, Account, Deployment, Repository, Source, Sources, Version, check_name, git,
 };
@@ -56,6 +57,14 @@ pub(crate) static RECEIVE: Command = Command {
     ..Command::DEFAULT
 };
 
+/// The options of `git push -o`.
+#[derive(Default)]
+struct PushOptions {
+    is_forced: bool,
+    /// The losses to which the push consents.
+    accepted: Vec<String>,
+}
+
 /// A reference that a push changes.
 struct Update {
     reference: String,
@@ -83,7 +92,7 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let _lock = keys::enter_hook(&flags)?;
     let settings = Settings::read(Path::new("."))?;
 
-    let is_forced = is_forced()?;
+    let PushOptions { is_forced, accepted } = push_options()?;
     let updates = read_updates(std::io::stdin().lock())?;
     let Some((branch, update)) = only_branch(&updates)? else { return Ok(0) };
 
@@ -95,7 +104,8 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     // A record says where the application runs, also after a move back to the engine. So only an
     // application without a record gets `--cluster`.
     let has_record = crate::releases::find_record(&session, &project).await?.is_some();
-    let words = up_flags(&settings, is_on_cluster && !has_record);
+    let mut words = up_flags(&settings, is_on_cluster && !has_record);
+    words.extend(accepted.iter().map(|id| format!("--accept={id}")));
 
     share(&session, &project).await;
     let Some(commit) = &update.commit else {
@@ -120,7 +130,14 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let deployment = add_commit(&source, commit, words, preview)?;
     writeln!(stderr(), "Deploying {commit:.12} as {project}")?;
 
-    let outcome = deploy(&session, &source, &deployment).await;
+    let outcome = deploy(&session, &source, &deployment).await.map_err(|error| {
+        match error.downcast_ref::<Problem>().filter(|problem| !problem.losses.is_empty()) {
+            Some(problem) => {
+                anyhow::anyhow!("{}", problem.message.replace(" --accept ", " -o accept="))
+            }
+            None => error,
+        }
+    });
     if matches!(outcome, Ok(0)) {
         let Update { reference, base, .. } = update;
         source
@@ -212,15 +229,16 @@ fn check_other_repositories(source: &Source, update: &Update, commit: &str) -> R
     Ok(())
 }
 
-/// Reports whether the push has the option `-o force`. Fails for any other option.
-fn is_forced() -> Result<bool> {
-    let options = Vec::from_iter(
-        (0..).map_while(|index| std::env::var(format!("GIT_PUSH_OPTION_{index}")).ok()),
-    );
-    match options.iter().find(|option| *option != "force") {
-        Some(other) => bail!("unknown push option {other:?}: expected force"),
-        None => Ok(!options.is_empty()),
+fn push_options() -> Result<PushOptions> {
+    let mut options = PushOptions::default();
+    for option in (0..).map_while(|index| std::env::var(format!("GIT_PUSH_OPTION_{index}")).ok()) {
+        match option.split_once('=') {
+            None if option == "force" => options.is_forced = true,
+            Some(("accept", id)) => options.accepted.push(id.to_owned()),
+            _ => bail!("unknown push option {option:?}: expected force or accept=LOSS"),
+        }
     }
+    Ok(options)
 }
 
 /// Fails if another push has moved the branch while this push waited for the source's lock. Git

@@ -34,7 +34,10 @@ static LIMIT: OnceLock<Limit> = OnceLock::new();
 
 /// The commands of a limited key, each with its flags beside `--project-name`.
 const ALLOWED: [(&str, &[&str]); 10] = [
-    ("up", &["file", "profile", "progress", "quiet-build", "wait", "wait-timeout", "build"]),
+    (
+        "up",
+        &["accept", "file", "profile", "progress", "quiet-build", "wait", "wait-timeout", "build"],
+    ),
     ("releases", &["format", "log", "output"]),
     ("rollback", &["cancel", "wait", "wait-timeout"]),
     ("env set", &["generate", "password", "no-release", "previews"]),

@@ -32,7 +32,7 @@ const FIND_FILES: &str = concat!(
 );
 const ANSWER_MAX_BYTES: u64 = 1 << 20;
 
-/// Names the engine's data that the services would start without, and asks on a terminal.
+/// Names the engine's data that the services would start without, and needs consent to that.
 ///
 /// Returns whether the cluster becomes the project's place: the engine runs no copy of it.
 pub(super) async fn check(
@@ -108,6 +108,9 @@ pub(super) async fn check(
         warn("`isopod move --to cluster` moves a project with its data");
         if std::io::stdin().is_terminal() && !request.is_confirmed {
             ensure!(super::super::confirm("Go on without it?")?, "nothing was deployed");
+        } else {
+            let may_go_on = left.is_empty() || request.is_confirmed;
+            ensure!(may_go_on, "nothing was deployed: add --yes to start without that data");
         }
     }
     Ok(!is_running)

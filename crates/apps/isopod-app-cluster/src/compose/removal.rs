@@ -1,23 +1,27 @@
 //! Deletes the objects that a project no longer has, or all of them.
 
-use std::io::Write;
+use std::collections::BTreeSet;
+use std::io::{IsTerminal, Write, stderr, stdin};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use isopod_app::Application;
+use isopod_app_service::{Error as Refusal, consent};
 use isopod_command::Parsed;
 use isopod_compose::{Node, Project};
 use isopod_kube_client::{Client, Object, Query, Resource};
 use isopod_kube_compose::{ANONYMOUS_VOLUME, VOLUME_NAME};
 use isopod_kube_workload::object_name;
+use isopod_transaction::review;
 use serde_json::Value;
 
 use super::super::manifests::label;
 use super::super::server::{self, Policy};
 use super::history::History;
 use super::{Loaded, load, lock, of_services, warn};
-use crate::Address;
 use crate::commands::{delete, delete_quietly};
 use crate::console::stdout;
+use crate::{Address, confirm};
 
 /// The kinds of a service's objects, in the order of deletion.
 pub(super) const RESOURCES: [Resource; 9] = [
@@ -88,6 +92,8 @@ pub(crate) struct Removal<'a> {
     pub(crate) named: &'a [String],
     pub(crate) is_dry_run: bool,
     pub(crate) volumes: Volumes,
+    /// The losses to which the user consents, or `None` if deleting data needs no consent.
+    pub(crate) accepted: Option<BTreeSet<String>>,
 }
 
 /// The fate of a project's claims.
@@ -112,7 +118,8 @@ pub(crate) async fn down(address: &Address, flags: &Parsed) -> Result<()> {
         true => Volumes::DeleteDeclared,
         false => Volumes::Keep { flags: "--volumes" },
     };
-    let removal = Removal { named: &named, is_dry_run: flags.on("dry-run"), volumes };
+    let accepted = address.ssh_host()?.map(|_| flags.list("accept").iter().cloned().collect());
+    let removal = Removal { named: &named, is_dry_run: flags.on("dry-run"), volumes, accepted };
     remove(&connection.client, &project, &address.query(&project.name), removal).await
 }
 
@@ -121,7 +128,7 @@ pub(crate) async fn remove(
     client: &Client,
     project: &Project,
     whole: &Query,
-    Removal { named, is_dry_run, volumes }: Removal<'_>,
+    Removal { named, is_dry_run, volumes, accepted }: Removal<'_>,
 ) -> Result<()> {
     let names = Vec::from_iter(named.iter().map(|name| object_name(name)));
     let selected = if named.is_empty() { whole.clone() } else { of_services(whole, &names) };
@@ -134,12 +141,19 @@ pub(crate) async fn remove(
     };
 
     let doomed = objects(client, &selected).await?;
+    let data = own_claims.iter().filter(|claim| why_kept(claim).is_none());
     if is_dry_run {
-        let data = own_claims.iter().filter(|claim| why_kept(claim).is_none());
         for object in doomed.iter().map(|(_, object)| object).chain(data) {
             writeln!(stdout(), "delete {}", label(object))?;
         }
         return Ok(());
+    }
+    if let Some(accepted) = &accepted {
+        review_deletion(
+            &project.name,
+            data.map(|claim| claim.name().to_owned()).collect(),
+            accepted,
+        )?;
     }
     if doomed.is_empty() && matches!(volumes, Volumes::Keep { .. }) {
         warn(format!("nothing to remove in the namespace {}", whole.namespace));
@@ -164,6 +178,19 @@ pub(crate) async fn remove(
         Ok(())
     };
     lock::hold(client, &project.name, whole, "down", work).await
+}
+
+/// Fails unless a flag, or the person at the terminal, consents to the deletion of each claim.
+fn review_deletion(name: &str, claims: Vec<String>, accepted: &BTreeSet<String>) -> Result<()> {
+    let application = Application { was_sent: true, ..Application::new(name) };
+    match consent(review::removal(&application, false, &claims), accepted) {
+        Err(Refusal::Losses(losses)) if stdin().is_terminal() && stderr().is_terminal() => {
+            losses.iter().for_each(|loss| warn(&loss.text));
+            ensure!(confirm(&format!("Change {name} all the same?"))?, "nothing was changed");
+            Ok(())
+        }
+        outcome => Ok(outcome?),
+    }
 }
 
 /// Returns why `down --volumes` keeps a claim of the project. Compose deletes the volumes that the

@@ -86,6 +86,7 @@ async fn build_and_convert(
     Loaded { mut project, named, mut source }: Loaded,
 ) -> Result<Draft> {
     inputs::narrow(&mut project, &named, &request.scale)?;
+    anyhow::ensure!(!project.services.is_empty(), "no service selected");
     let client = &connection.client;
     let query = request.address.query(&project.name);
     let mut target = request.new_volumes.target(&query);

@@ -275,7 +275,14 @@ pub(super) async fn remove_containers(engine: &Client, containers: &[Container])
 pub(super) async fn remove(engine: &Client, project: &str) -> Result<()> {
     let mut command = tokio::process::Command::new("/proc/self/exe");
     command.arg0("isopod").arg(format!("--host={}", engine.endpoint));
-    command.args(["compose", "down", "--cluster=false", "--project-name", project]);
+    command.args([
+        "compose",
+        "down",
+        "--cluster=false",
+        "--accept=stop",
+        "--project-name",
+        project,
+    ]);
 
     let output = command.current_dir("/").stdin(Stdio::null()).output().await?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());

@@ -158,7 +158,8 @@ pub(super) fn extract(backup: &str, path: &str, bytes: u64, data: &Path) -> Resu
     // The command outlives a killed server, and must then not reach the directory that pods use.
     let staged = parent.join(format!("restore-{}", &isopod_base::id::full()[..12]));
     let mut command = backup_command();
-    command.args(["extract", &format!("--backup={backup}"), "--", path]).arg(&staged);
+    // A claim that a move has left behind is restored as what it is.
+    command.args(["extract", "--old-copy", &format!("--backup={backup}"), "--", path]).arg(&staged);
     let output = command.output().map_err(FileError::at("restore", data))?;
     if !output.status.success() {
         let cause = String::from_utf8_lossy(&output.stderr);

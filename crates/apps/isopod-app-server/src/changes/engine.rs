@@ -45,7 +45,15 @@ pub(crate) async fn on_engine(
         }
         Change::Cancel => Action::Cancel,
     };
-    Box::pin(isopod_release::perform(directories, name, requester, action, audience)).await?;
+    Box::pin(isopod_release::perform(
+        directories,
+        name,
+        requester,
+        action,
+        &request.accepted_losses,
+        audience,
+    ))
+    .await?;
     Ok(None)
 }
 
@@ -55,7 +63,7 @@ pub async fn without_record(
     request: &Request,
     reporter: &dyn Reporter,
 ) -> Result<String> {
-    match lifecycle(request)?.run(engine, &request.application, reporter).await? {
+    match lifecycle(request)?.run(engine, &request.application, reporter, async |_| Ok(())).await? {
         lifecycle::Outcome::Planned(plan) => Ok(plan),
         lifecycle::Outcome::Executed(_) => Ok(String::new()),
     }

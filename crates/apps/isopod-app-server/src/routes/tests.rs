@@ -123,6 +123,12 @@ fn a_deployer_gets_neither_the_host_nor_the_data() {
         (json!({"change": {"set_variables": {}}}), true, true),
         (json!({"change": {"set_variables": {"stand_in": {}}}}), false, true),
         (json!({"change": {"deploy": {}}}), false, true),
+        (json!({"change": {"deploy": {}}, "accepted_losses": ["older"]}), false, true),
+        (
+            json!({"change": {"deploy": {}}, "accepted_losses": ["other-project:shop"]}),
+            false,
+            false,
+        ),
         (json!({"change": {"restart": {}}, "checkout": project}), false, true),
         (json!({"change": {"run_job": {}}}), true, true),
         (json!({"change": {"down": {}}}), false, false),

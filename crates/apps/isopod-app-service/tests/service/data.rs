@@ -5,9 +5,9 @@ use std::cell::Cell;
 use isopod_app::{Application, Outcome, PendingVariables};
 use isopod_app_service::data::{Failure, UNCHANGED_CODE, restore};
 use isopod_app_service::{
-    Mount, Requester, RollbackRequest, assess, begin, check_mounts, finish, is_data_path,
-    plan_rollback,
+    Requester, RollbackRequest, assess, begin, check_mounts, finish, is_data_path, plan_rollback,
 };
+use isopod_transaction::review::Mount;
 
 use crate::fake::{Fake, Fault};
 use crate::shop::{Command, FIRST, Version, deployed, now, proposal_of, update};

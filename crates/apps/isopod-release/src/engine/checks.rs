@@ -29,7 +29,7 @@ struct Publication<'a> {
 }
 
 impl Engine<'_> {
-    /// Checks the session, the disk, bind mounts, data, ports and domains.
+    /// Checks the session, the disk, bind mounts, ports and domains.
     pub(crate) async fn check_host(&self, goal: &Goal, submission: &Submission) -> Result<()> {
         if submission.inventory.is_remote {
             self.check_lingering().await?;
@@ -40,9 +40,6 @@ impl Engine<'_> {
         let services = Vec::from_iter(services_to_run(&project, goal));
         for service in &services {
             check_binds(service, submission)?;
-        }
-        if !goal.options.no_recreate {
-            self.check_data(goal).await?;
         }
         self.check_ports(&project, &services).await?;
         self.check_domains(&project).await?;

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use isopod_app_service::{Mount, check_mounts};
+use isopod_app_service::check_mounts;
 use isopod_client::api::optional;
 use isopod_compose::{Node, Project, Service};
 use isopod_compose_executor::Labeled;
 use isopod_compose_executor::data::has_data;
+use isopod_transaction::review::Mount;
 
 use super::survey::is_writable_data;
 use super::{Engine, services_to_run};
@@ -17,6 +18,15 @@ use crate::store::Goal;
 impl Engine<'_> {
     /// Fails if a goal would give a service an empty directory where it has data now.
     pub(crate) async fn check_data(&self, goal: &Goal) -> Result<()> {
+        let running = self.running_mounts().await?;
+        if running.is_empty() {
+            return Ok(());
+        }
+        Ok(check_mounts(self.name, &running, &self.planned_mounts(goal, &running).await?)?)
+    }
+
+    /// Returns the writable mounts of the present containers.
+    pub(crate) async fn running_mounts(&self) -> Result<Vec<Mount>> {
         let mut running = Vec::new();
         for container in self.members().await? {
             for mount in container.mounts.iter().filter(|mount| is_writable_data(mount)) {
@@ -32,10 +42,15 @@ impl Engine<'_> {
                 });
             }
         }
-        if running.is_empty() {
-            return Ok(());
-        }
+        Ok(running)
+    }
 
+    /// Returns the mounts that a goal gives its services, as far as their content can be seen.
+    pub(crate) async fn planned_mounts(
+        &self,
+        goal: &Goal,
+        running: &[Mount],
+    ) -> Result<Vec<Mount>> {
         // A stopped service counts too: its next start would be compared with the new container.
         let project = self.project(goal);
         let idle = goal.idle.keys().filter_map(|name| project.service(name));
@@ -47,10 +62,10 @@ impl Engine<'_> {
                 planned.extend(self.planned_mount(&project, service, node).await?);
             }
             for target in self.anonymous_targets(&project, goal, service).await? {
-                planned.extend(anonymous_volume_for_bind(service, &target, &running));
+                planned.extend(anonymous_volume_for_bind(service, &target, running));
             }
         }
-        Ok(check_mounts(self.name, &running, &planned)?)
+        Ok(planned)
     }
 
     /// Returns the paths at which a service gets an anonymous volume: those that the compose file

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use isopod_app::{Author, Bind, Message, Place};
-use isopod_compose_executor::containers;
-use isopod_transaction::history;
+use isopod_app::{Application, Author, Bind, Message, Place};
+use isopod_app_service::consent;
+use isopod_compose::{Plan, Step};
+use isopod_compose_executor::{Labeled, containers};
+use isopod_docker_types::ContainerSummary;
+use isopod_transaction::{history, review};
 
 use super::Worker;
 use crate::client::Progress;
@@ -13,7 +16,12 @@ use crate::lifecycle::{Lifecycle, Outcome, Verb};
 
 impl Worker<'_> {
     /// Changes the state of containers. That works with a damaged record, and on a full disk.
-    pub(super) async fn change_state(&self, author: &Author, change: &Lifecycle) -> Result<()> {
+    pub(super) async fn change_state(
+        &self,
+        author: &Author,
+        change: &Lifecycle,
+        accepted: &BTreeSet<String>,
+    ) -> Result<()> {
         let place_before = self.place();
         let _lock = if change.is_dry_run { None } else { Some(self.lock(author).await?) };
         let was_here = place_before.as_ref().is_none_or(|place| *place == Place::Engine);
@@ -32,13 +40,15 @@ impl Worker<'_> {
         }
 
         let progress = Progress { peer: Some(self.peer), recreate_volumes: &BTreeSet::new() };
-        let stopped = match change.run(self.engine.client, self.engine.name, &progress).await? {
-            Outcome::Executed(stopped) => stopped,
-            Outcome::Planned(plan) => {
-                self.peer.send(&Message::Output(plan));
-                return Ok(());
-            }
-        };
+        let review = async |plan: &Plan| self.review_removal(change, plan, accepted).await;
+        let stopped =
+            match change.run(self.engine.client, self.engine.name, &progress, review).await? {
+                Outcome::Executed(stopped) => stopped,
+                Outcome::Planned(plan) => {
+                    self.peer.send(&Message::Output(plan));
+                    return Ok(());
+                }
+            };
 
         let recorded = match change.verb {
             Verb::Down { volumes, .. } => self.down(volumes && change.services.is_empty()).await,
@@ -53,6 +63,54 @@ impl Worker<'_> {
             self.peer.warn(format!("the record of {} is out of date: {cause}", self.engine.name));
         }
         Ok(())
+    }
+
+    /// Fails unless the losses of `down` are accepted. A dry run only names them.
+    async fn review_removal(
+        &self,
+        change: &Lifecycle,
+        plan: &Plan,
+        accepted: &BTreeSet<String>,
+    ) -> Result<()> {
+        let Verb::Down { volumes, .. } = change.verb else { return Ok(()) };
+        let application = match self.store.find() {
+            // What a move has left behind is no longer the application's data.
+            Ok(Some(application)) if application.place == Place::Engine => application,
+            Ok(_) => return Ok(()),
+            // A damaged record may be that of a server's application.
+            Err(_) if volumes => {
+                Application { was_sent: true, ..Application::new(self.engine.name) }
+            }
+            Err(_) => return Ok(()),
+        };
+        if !application.is_guarded() {
+            return Ok(());
+        }
+
+        let steps = || plan.steps.iter().map(|(step, _)| step);
+        let is_removed = |container: &ContainerSummary| {
+            steps()
+                .any(|step| matches!(step, Step::Remove { name, .. } if name == container.name()))
+        };
+        let all = containers(self.engine.client, self.engine.name).await?;
+        let is_whole = !all.is_empty() && all.iter().all(is_removed);
+
+        let mut deleted = Vec::from_iter(steps().filter_map(|step| match step {
+            Step::RemoveVolume(name) => Some(name.clone()),
+            _ => None,
+        }));
+        let mounts = all.iter().filter(|it| volumes && is_removed(it)).flat_map(|it| &it.mounts);
+        let is_declared =
+            |name: &String| application.inventory.volumes.iter().any(|it| it.name == *name);
+        let anonymous = mounts.filter(|it| it.kind == "volume" && it.rw && !is_declared(&it.name));
+        deleted.extend(anonymous.map(|mount| mount.name.clone()));
+
+        let losses = review::removal(&application, is_whole, &deleted);
+        if change.is_dry_run {
+            losses.iter().for_each(|loss| self.peer.warn(format!("{} ({})", loss.text, loss.id)));
+            return Ok(());
+        }
+        Ok(consent(losses, accepted)?)
     }
 
     /// Returns the place in the record. No move can have used a record that is missing or damaged.
@@ -112,4 +170,22 @@ impl Worker<'_> {
 /// cannot be examined, as by a rootless engine, counts as having data.
 fn may_hold_data(bind: &Bind) -> bool {
     bind.is_writable && !matches!(bind.source.try_exists(), Ok(false))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_path_is_known_to_have_no_data() {
+        let root = tempfile::tempdir().expect("a directory");
+        // Even root cannot examine a link to itself.
+        std::os::unix::fs::symlink("closed", root.path().join("closed")).expect("a link");
+
+        for (name, expected) in [(".", true), ("closed", true), ("missing", false)] {
+            let source = root.path().join(name);
+            let bind = Bind { source, service: "db".to_owned(), is_writable: true };
+            assert_eq!(may_hold_data(&bind), expected, "{name}");
+        }
+    }
 }

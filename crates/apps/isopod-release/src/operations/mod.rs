@@ -4,6 +4,7 @@ mod adopt;
 mod data;
 mod lifecycle;
 mod plan;
+mod review;
 mod transact;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,12 +56,17 @@ impl<'a> Worker<'a> {
     }
 
     /// Makes a change for the site's server.
-    pub(crate) async fn perform(&self, requester: Requester, action: Action) -> Result<()> {
+    pub(crate) async fn perform(
+        &self,
+        requester: Requester,
+        action: Action,
+        accepted: &BTreeSet<String>,
+    ) -> Result<()> {
         let author = requester.author.clone();
         let _lock = match &action {
-            Action::Check(submission) => return self.check(submission).await.map(drop),
+            Action::Check(submission) => return self.check(submission, accepted).await.map(drop),
             Action::Cancel => return self.cancel(&author).await,
-            Action::Lifecycle(change) => return self.change_state(&author, change).await,
+            Action::Lifecycle(change) => return self.change_state(&author, change, accepted).await,
             _ => self.lock_in_place(&author).await?,
         };
 
@@ -72,7 +78,7 @@ impl<'a> Worker<'a> {
 
         match action {
             Action::Release(submission) => {
-                self.release(requester, submission).await?;
+                self.release(requester, submission, accepted).await?;
                 self.remind_of_backups(&author);
                 Ok(())
             }
@@ -158,21 +164,32 @@ impl<'a> Worker<'a> {
     }
 
     /// Checks a submission against the server, and returns its goal.
-    async fn check(&self, submission: &Submission) -> Result<Goal> {
-        let goal = Goal {
+    async fn check(&self, submission: &Submission, accepted: &BTreeSet<String>) -> Result<Goal> {
+        let mut goal = Goal {
             model: model_of(submission)?,
             options: submission.options.clone(),
             removed: BTreeSet::new(),
             idle: BTreeMap::new(),
             is_return: false,
         };
+        if goal.model.services.is_empty() {
+            return Err(Error::Failed("no service selected".to_owned()));
+        }
+        self.review_release(&mut goal, submission, accepted).await?;
         self.engine.check_host(&goal, submission).await?;
         Ok(goal)
     }
 
-    async fn release(&self, requester: Requester, submission: Submission) -> Result<()> {
-        let goal = self.check(&submission).await?;
-        let (application, survey, findings) = self.assess(&requester.author, &goal.model).await?;
+    async fn release(
+        &self,
+        requester: Requester,
+        submission: Submission,
+        accepted: &BTreeSet<String>,
+    ) -> Result<()> {
+        let goal = self.check(&submission, accepted).await?;
+        let (mut application, survey, findings) =
+            self.assess(&requester.author, &goal.model).await?;
+        application.was_sent = application.is_guarded() || submission.is_sent;
 
         let situation = Situation { application: &application, survey: &survey };
         let proposal = self.plan_release(&situation, goal, submission).await?;
@@ -318,22 +335,4 @@ impl<'a> Worker<'a> {
 
 fn model_of(submission: &Submission) -> Result<Model> {
     serde::Deserialize::deserialize(&submission.model).map_err(Error::Request)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_missing_path_is_known_to_have_no_data() {
-        let root = tempfile::tempdir().expect("a directory");
-        // Even root cannot examine a link to itself.
-        std::os::unix::fs::symlink("closed", root.path().join("closed")).expect("a link");
-
-        for (name, expected) in [(".", true), ("closed", true), ("missing", false)] {
-            let source = root.path().join(name);
-            let bind = Bind { source, service: "db".to_owned(), is_writable: true };
-            assert_eq!(may_hold_data(&bind), expected, "{name}");
-        }
-    }
 }

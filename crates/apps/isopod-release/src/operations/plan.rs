@@ -122,6 +122,7 @@ impl Worker<'_> {
 
         let goal = goal_of(model, plan);
         self.engine.check_host(&goal, &Submission::default()).await?;
+        self.engine.check_data(&goal).await?;
         let situation = Situation { application, survey: &self.engine.survey().await? };
         let mut proposal = self.propose(&situation, goal, &plan.replicas(), Origin::Up).await?;
 

@@ -68,7 +68,7 @@ export function containerActions(container: Container): Action[] {
 /** The commands of compose follow `depends_on`, which the engine does not know. */
 export function projectActions(project: string, containers: Container[]): Action[] {
   return actionsOn(`project ${project}`, containers, (verb) => {
-    const command = `compose ${verb === "delete" ? "down --remove-orphans" : verb}`;
+    const command = `compose ${verb === "delete" ? "down --remove-orphans --accept=stop" : verb}`;
     return runCommand({ command, flags: { "project-name": project } });
   });
 }

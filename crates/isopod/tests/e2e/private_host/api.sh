@@ -25,7 +25,7 @@ put() {
 step() { echo "{\"set_variables\": {\"values\": {\"STEP\": \"$1\"}}}"; }
 events() { site "/operations/operation-number-$1/events${2:-}"; }
 succeeds() { await says '"verdict":{"problem":null' events "$1"; }
-current() { isopod exec shop-web-1 printenv STEP; }
+current() { isopod exec shop-web-1 sh -c 'echo $STEP'; }
 history() { isopod releases -p shop | awk 'NR > 1 { printf "%s%s ", $1, $2 == "*" ? $2 $3 : $2 }'; }
 hold() { rm -f gate/begun && touch gate/hold; }
 isopod up --wait

@@ -91,7 +91,7 @@ is '8*good 7good 6good 5good 4failed 3failed 2failed 1good ' history
 # It goes on without its worker, and without its engine. The client learns the outcome.
 begin 9
 kill -KILL "$(worker_pid)"
-await grep -q 'connection was lost' 9.log
+await grep -q 'was interrupted' 9.log
 go
 wait $client
 runs 9

@@ -59,7 +59,7 @@ remote volume ls -q -f dangling=true | while read -r name; do remote volume rm "
 fails "lacks this release's copy" remote rollback
 serves two one two
 
-remote down
+remote down --accept stop
 is 0 copies
 
 # Once the server has built a project, as for a CI job, this machine's `up` replaces nothing either.

@@ -263,7 +263,8 @@ class History:
             self.release(self.random.choice(list(DEFECTS)) if kind == "broken" else None, victim)
 
     def down(self, project):
-        run("on", "server", "isopod", "down", "-p", project, "--volumes", *self.flags, check=False)
+        down = " ".join(["isopod", "down", "-p", project, "--volumes", *self.flags])
+        run("on", "server", "sh", "-c", f"{down} 2>&1 | sed -n 's/.*same, add: //p' | xargs -r {down}", check=False)
 
     def play(self, steps, is_plain):
         self.release()

@@ -297,7 +297,7 @@ class Team:
         self.home = "a" if self.site.is_cluster else "b"
 
     def down(self) -> None:
-        self._ask("down")
+        self._ask("down --accept stop")
 
     def _visit(self, query: str) -> list[str]:
         address = self.site.addresses[self.home]
@@ -365,7 +365,8 @@ def play(site: Site, history: dict[str, Any]) -> bool:
         return False
     finally:
         with site.turn(is_alone=False):
-            shell(team.home, f"isopod down -p {team.name} --volumes || true")
+            down = f"isopod down -p {team.name} --volumes"
+            shell(team.home, f"{down} 2>&1 | sed -n 's/.*same, add: //p' | xargs -r {down} || true")
 
 
 def main() -> int:

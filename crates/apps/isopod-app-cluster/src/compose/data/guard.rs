@@ -3,13 +3,14 @@
 use std::path::Path;
 
 use anyhow::Result;
-use isopod_app_service::{Mount, check_mounts, is_data_path};
+use isopod_app_service::{check_mounts, is_data_path};
 use isopod_compose::Project;
 use isopod_compose_executor::data;
 use isopod_kube_client::Object;
 use isopod_kube_compose::Application;
 use isopod_kube_types::core::Volume;
 use isopod_kube_workload::object_name;
+use isopod_transaction::review::Mount;
 
 use super::{controllers, written_mounts};
 use crate::compose::volumes::Deployed;

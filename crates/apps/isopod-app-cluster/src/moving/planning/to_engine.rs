@@ -138,7 +138,8 @@ impl Planner<'_> {
             self.match_containers(&services, plan).await
         };
         let outcome = create.await;
-        if outcome.is_err() && !matches!(self.run_compose("down", Vec::new()), Ok(true)) {
+        let remove = || self.run_compose("down", vec!["--accept=stop".to_owned()]);
+        if outcome.is_err() && !matches!(remove(), Ok(true)) {
             compose::warn("the new containers stay; `isopod down --cluster=false` removes them");
         }
         outcome

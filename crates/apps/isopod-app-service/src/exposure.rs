@@ -1,0 +1,90 @@
+//! Published ports that a server should keep private: a database's, and those that pass a route's guard.
+//!
+//! `5432:5432` is for the tools on a developer's laptop. An address in the file is a decision.
+
+use std::collections::BTreeMap;
+
+use isopod_compose::{Kind, Node, Project, Service};
+
+/// The images of servers that hold data, by the last part of their repositories.
+const DATA_IMAGES: [&str; 16] = [
+    "clickhouse-server",
+    "couchdb",
+    "elasticsearch",
+    "mariadb",
+    "memcached",
+    "mongo",
+    "mongodb",
+    "mysql",
+    "opensearch",
+    "pgvector",
+    "postgis",
+    "postgres",
+    "postgresql",
+    "redis",
+    "timescaledb",
+    "valkey",
+];
+/// The keys of `x-isopod` that keep visitors out.
+const GUARDS: [&str; 3] = ["allow", "basic_auth", "forward_auth"];
+
+/// Returns the ports that should be private and name no address, each with its service.
+#[must_use]
+pub fn exposed_ports(project: &Project) -> BTreeMap<String, String> {
+    let mut exposed = BTreeMap::new();
+    for service in project.services.values().filter(|it| is_private(it)) {
+        let ports = service.items("ports").iter().filter(|port| lacks_address(port));
+        exposed.extend(ports.map(|port| (name_of(port), service.name.clone())));
+    }
+    exposed
+}
+
+/// Publishes those ports on the loopback address, apart from the ones that `stays_open` chooses.
+pub fn keep_on_loopback(project: &mut Project, stays_open: impl Fn(&str) -> bool) {
+    for service in project.services.values_mut().filter(|it| is_private(it)) {
+        service.node.visit("ports.*", &mut |port| {
+            if !lacks_address(port) || stays_open(&name_of(port)) {
+                return;
+            }
+            let address = Node { kind: Kind::Text("127.0.0.1".to_owned()), ..port.clone() };
+            if let Kind::Map(fields) = &mut port.kind {
+                fields.retain(|(field, _)| field != "host_ip");
+                fields.push(("host_ip".to_owned(), address));
+            }
+        });
+    }
+}
+
+fn is_private(service: &Service) -> bool {
+    let image = service.text("image").unwrap_or_default();
+    let name = image.rsplit('/').next().and_then(|it| it.split([':', '@']).next());
+    name.is_some_and(|name| DATA_IMAGES.contains(&name))
+        || service.at("x-isopod").is_some_and(has_guard)
+}
+
+/// A service may have several routes, so a guard can be at any depth.
+fn has_guard(node: &Node) -> bool {
+    match &node.kind {
+        Kind::Map(fields) => {
+            fields.iter().any(|(key, value)| GUARDS.contains(&&**key) || has_guard(value))
+        }
+        Kind::List(items) => items.iter().any(has_guard),
+        Kind::Null | Kind::Bool(_) | Kind::Int(_) | Kind::Float(_) | Kind::Text(_) => false,
+    }
+}
+
+fn lacks_address(port: &Node) -> bool {
+    port.get("host_ip").and_then(Node::as_str).is_none_or(str::is_empty)
+}
+
+/// Returns the host's port, or the container's if the engine picks the former.
+fn name_of(port: &Node) -> String {
+    let text = |node: &Node| match &node.kind {
+        Kind::Int(number) => Some(number.to_string()),
+        _ => node.as_str().filter(|it| !it.is_empty()).map(str::to_owned),
+    };
+    port.get("published")
+        .and_then(text)
+        .or_else(|| port.get("target").and_then(text))
+        .unwrap_or_default()
+}

@@ -1,0 +1,111 @@
+//! The inputs of a project as the review compares them, and the consent to its losses.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use isopod_app::{Loss, Source};
+use isopod_compose::FILE_NAMES;
+use isopod_compose_executor::load_source;
+use isopod_transaction::review::{Inputs, ValueSource};
+
+use crate::Error;
+
+/// Every shell has these, with values that are expected to differ.
+const AMBIENT_VARIABLES: [&str; 2] = ["HOME", "PWD"];
+
+/// Fails with the losses that `accepted` does not cover.
+pub fn consent(losses: BTreeSet<Loss>, accepted: &BTreeSet<String>) -> Result<(), Error> {
+    let open = Vec::from_iter(losses.into_iter().filter(|loss| !loss.is_accepted(accepted)));
+    if open.is_empty() { Ok(()) } else { Err(Error::Losses(open)) }
+}
+
+/// Describes where a project's files and variables come from.
+///
+/// # Errors
+/// It does not load from its source.
+pub fn inputs_of(source: &Source) -> Result<Inputs, isopod_compose_executor::Error> {
+    let environment = load_source(source)?.environment;
+    let names = source.texts.values().flat_map(|text| used_variables(text));
+    let variables = names.filter(|name| !AMBIENT_VARIABLES.contains(name)).map(|name| {
+        let value_source = match environment.get(name) {
+            _ if source.stored.contains_key(name) => ValueSource::Stored,
+            _ if source.shell.contains_key(name) => ValueSource::Shell,
+            Some(value) if !value.is_empty() => ValueSource::File,
+            _ => ValueSource::Unset,
+        };
+        (name.to_owned(), value_source)
+    });
+
+    let relative =
+        |path: &PathBuf| path.strip_prefix(&source.directory).unwrap_or(path).display().to_string();
+    let is_override = |path: &&PathBuf| name_of(path).contains(".override.");
+    let is_default = |path: &&PathBuf| FILE_NAMES.contains(&name_of(path)) || is_override(path);
+    let named =
+        source.compose_files.iter().filter(|path| !is_default(path)).chain(&source.env_files);
+    // The variables of `.env` are compared one by one, since they may have moved to the server.
+    let untracked = source.untracked.iter().filter(|path| name_of(path) != ".env");
+    let overrides = source.compose_files.iter().filter(is_override);
+
+    Ok(Inputs {
+        variables: variables.collect(),
+        files: source.texts.keys().map(relative).collect(),
+        optional_files: named.chain(untracked).map(relative).collect(),
+        stray_overrides: overrides
+            .filter(|it| source.untracked.contains(*it))
+            .map(relative)
+            .collect(),
+    })
+}
+
+fn name_of(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+/// Returns the words of a file that may take a value from the environment: `$NAME`, `${NAME}`, and a
+/// name without a value, as in `environment: [NAME]`. A word that is no variable is never set.
+fn used_variables(text: &str) -> impl Iterator<Item = &str> {
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+    lines.flat_map(move |line| {
+        let starts = line
+            .char_indices()
+            .filter(move |(at, c)| is_in_name(*c) && !line[..*at].ends_with(is_in_name));
+        starts.filter_map(move |(at, _)| {
+            let (before, rest) = line.split_at(at);
+            let (name, after) = rest.split_at(rest.find(|c| !is_in_name(c)).unwrap_or(rest.len()));
+
+            // `$$` is a literal dollar sign.
+            let before_brace = before.strip_suffix('{').unwrap_or(before);
+            let dollars = before_brace.len() - before_brace.trim_end_matches('$').len();
+            let lead = before.trim_end_matches([' ', '"', '\'']);
+            let is_item = lead.is_empty()
+                || lead.ends_with(['[', '{', ',', '-'])
+                || lead.ends_with("environment:");
+            let rest = after.trim_start_matches(['"', '\'', ':', ' ']);
+            let has_no_value = rest.is_empty() || rest.starts_with([',', ']', '}', '#']);
+            let is_used = if dollars > 0 { dollars % 2 == 1 } else { is_item && has_no_value };
+            is_used.then_some(name)
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_variable_is_used_by_interpolation_or_without_a_value() {
+        for (line, expected) in [
+            ("image: app:${TAG:-1}", "TAG"),
+            ("command: echo $A $$B $${C} $$$D", "A D"),
+            ("environment: [A, B=1, \"C\"]", "A C"),
+            ("environment: {A:, TZ: UTC}", "A"),
+            ("  - A # passed on", "A"),
+            ("  TZ: UTC", ""),
+            ("key: {environment: SECRET}", "SECRET"),
+            ("# ${GONE}", ""),
+        ] {
+            assert_eq!(Vec::from_iter(used_variables(line)).join(" "), expected, "{line}");
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Gathers the facts for the review of a release on the engine, and takes its safe course.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use isopod_app::{Application, Inventory, Place, Submission};
+use isopod_app_service::{consent, exposure, inputs_of, is_data_path};
+use isopod_compose::Project;
+use isopod_transaction::review::{self, Inputs, Mount, Present, Proposal};
+
+use super::Worker;
+use crate::error::Result;
+use crate::store::Goal;
+
+/// The hexadecimal digits in the name of an anonymous volume.
+const ANONYMOUS_NAME_LENGTH: usize = 64;
+
+impl Worker<'_> {
+    /// Fails unless every loss of a release is accepted. Makes the goal stop each dropped service
+    /// before a successor starts on its data.
+    pub(super) async fn review_release(
+        &self,
+        goal: &mut Goal,
+        submission: &Submission,
+        accepted: &BTreeSet<String>,
+    ) -> Result<()> {
+        let application = self.store.load()?;
+        let project = goal.model.project(self.engine.name, &[]);
+        let running = self.engine.running_mounts().await?;
+        let mut planned = self.engine.planned_mounts(goal, &running).await?;
+        if goal.options.no_recreate {
+            planned.retain(|new| running.iter().all(|old| old.service != new.service));
+        }
+        goal.removed.extend(predecessors(&project, &running, &planned));
+
+        let mut sources = sources_of(&submission.inventory, |_| true);
+        // An anonymous volume passes from a container to its successor.
+        let is_passed_on =
+            |old: &&Mount| is_anonymous(old) && project.service(&old.service).is_some();
+        sources.extend(running.iter().filter(is_passed_on).map(|old| old.source.clone()));
+
+        let is_guarded = application.is_guarded() || submission.is_sent;
+        let (old_inputs, inputs) =
+            if is_guarded { self.inputs(&application, submission)? } else { Default::default() };
+        let present = Present {
+            inputs: old_inputs,
+            foreign: self.foreign_writers(&running, &planned, &submission.inventory).await?,
+            mounts: running,
+        };
+        let proposal = Proposal {
+            is_sent: submission.is_sent,
+            services: goal.model.services.keys().cloned().collect(),
+            domains: submission.inventory.domains.clone(),
+            commit: submission.commit.clone(),
+            ancestors: submission.ancestors.clone(),
+            inputs,
+            mounts: planned,
+            sources,
+            exposed_ports: exposure::exposed_ports(&project),
+        };
+        Ok(consent(review::release(&application, &present, &proposal), accepted)?)
+    }
+
+    /// Returns the inputs of the last deployment that runs, and those of a submission.
+    fn inputs(
+        &self,
+        application: &Application,
+        submission: &Submission,
+    ) -> Result<(Option<Inputs>, Inputs)> {
+        let Some(new) = &submission.source else { return Ok(Default::default()) };
+        let services =
+            application.current_release().into_iter().flat_map(|it| it.services.values());
+        // After `up SERVICE` there are several sources. That of most services stands for the release.
+        let mut counts = BTreeMap::<&str, usize>::new();
+        for service in services.filter(|it| !it.source_id.is_empty()) {
+            *counts.entry(&service.source_id).or_default() += 1;
+        }
+        let old = match counts.into_iter().max_by_key(|(_, count)| *count) {
+            Some((id, _)) => self.store.source(id)?,
+            None => None,
+        };
+        if old.as_ref() == Some(new) {
+            return Ok(Default::default());
+        }
+
+        // A source that this version cannot load any more must not keep its own fix out.
+        let old = old.and_then(|source| inputs_of(&source).ok());
+        Ok((old, inputs_of(new)?))
+    }
+
+    /// Returns the other applications that write to a source which this one does not mount yet.
+    async fn foreign_writers(
+        &self,
+        running: &[Mount],
+        planned: &[Mount],
+        inventory: &Inventory,
+    ) -> Result<BTreeMap<String, Application>> {
+        // An external volume is shared on purpose.
+        let mut new = sources_of(inventory, |is_private| is_private);
+        new.retain(|source| planned.iter().any(|it| it.source == *source));
+        new.retain(|source| running.iter().all(|it| it.source != *source));
+        if new.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+
+        let mut writers = BTreeMap::new();
+        for other in self.engine.client.apps().list_readable().await?.records {
+            if other.name != self.engine.name && other.place == Place::Engine {
+                let shared = &sources_of(&other.inventory, |is_private| is_private) & &new;
+                writers.extend(shared.into_iter().map(|source| (source, other.clone())));
+            }
+        }
+        Ok(writers)
+    }
+}
+
+/// Returns the sources of an inventory as a [`Mount`] names them. `keeps` is told whether a source is
+/// data that only this application should write.
+fn sources_of(inventory: &Inventory, keeps: fn(bool) -> bool) -> BTreeSet<String> {
+    let volumes = inventory.volumes.iter().filter(|volume| keeps(!volume.is_external));
+    let binds =
+        inventory.binds.iter().filter(|bind| keeps(bind.is_writable && is_data_path(&bind.source)));
+    let paths = binds.map(|bind| bind.source.display().to_string());
+    volumes.map(|volume| format!("the volume {}", volume.name)).chain(paths).collect()
+}
+
+fn is_anonymous(mount: &Mount) -> bool {
+    let name = mount.source.strip_prefix("the volume ").unwrap_or_default();
+    name.len() == ANONYMOUS_NAME_LENGTH && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Returns the services that the files have dropped, and whose data a new service takes over. Two
+/// database servers on one volume destroy it.
+fn predecessors(project: &Project, running: &[Mount], planned: &[Mount]) -> BTreeSet<String> {
+    let is_taken_over = |old: &&Mount| {
+        let mut writers = planned.iter().filter(|new| new.source == old.source);
+        writers.any(|new| {
+            running.iter().all(|it| it.service != new.service || it.source != new.source)
+        })
+    };
+    let dropped = running.iter().filter(|old| project.service(&old.service).is_none());
+    dropped.filter(is_taken_over).map(|old| old.service.clone()).collect()
+}

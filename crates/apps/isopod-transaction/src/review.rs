@@ -1,0 +1,462 @@
+//! The review: compares a change with what the application was, and lists its losses.
+//!
+//! An ordinary release has none. A question that people meet every day teaches them to say yes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use isopod_app::{Application, Commit, Loss, LossClass};
+
+/// A writable mount of a volume or of a host's path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mount {
+    /// The service that has it.
+    pub service: String,
+    /// Its path in the container.
+    pub target: PathBuf,
+    /// The volume or path, for people. Equal texts mean the same data.
+    pub source: String,
+    /// Whether that holds data.
+    pub has_data: bool,
+}
+
+/// The place from which a project has a variable's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ValueSource {
+    /// The server.
+    Stored,
+    /// The sender's shell.
+    Shell,
+    /// An environment file.
+    File,
+    /// Nowhere.
+    Unset,
+}
+
+/// The inputs of a project that differ between checkouts. Paths are relative to the project.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Inputs {
+    /// The variables that its files use.
+    pub variables: BTreeMap<String, ValueSource>,
+    /// All files that were read.
+    pub files: BTreeSet<String>,
+    /// Those that another checkout may lack, or not name: they are untracked, or a flag chose them.
+    pub optional_files: BTreeSet<String>,
+    /// The override files that Compose found by itself, and that are untracked.
+    pub stray_overrides: BTreeSet<String>,
+}
+
+/// A release as the review sees it.
+#[derive(Clone, Debug, Default)]
+pub struct Proposal {
+    /// Whether it comes from another machine, or was pushed.
+    pub is_sent: bool,
+    /// All services of its files.
+    pub services: BTreeSet<String>,
+    /// Their domains.
+    pub domains: BTreeSet<String>,
+    /// Its commit.
+    pub commit: Option<Commit>,
+    /// Prefixes of the IDs of that commit and its recent ancestors, if they are known.
+    pub ancestors: Vec<String>,
+    /// Its inputs.
+    pub inputs: Inputs,
+    /// The mounts of the services that it starts.
+    pub mounts: Vec<Mount>,
+    /// The sources of all mounts in its files, read-only and inactive ones included.
+    pub sources: BTreeSet<String>,
+    /// The ports that it publishes on every address, and that should be private, with their services.
+    pub exposed_ports: BTreeMap<String, String>,
+}
+
+/// The application and its site before a release.
+#[derive(Clone, Debug, Default)]
+pub struct Present {
+    /// The inputs of the release that runs, if the server has them.
+    pub inputs: Option<Inputs>,
+    /// The mounts of its containers.
+    pub mounts: Vec<Mount>,
+    /// The sources among the proposal's to which another application writes, with that one's record.
+    pub foreign: BTreeMap<String, Application>,
+}
+
+/// Returns the losses of a release.
+#[must_use]
+pub fn release(
+    application: &Application,
+    present: &Present,
+    proposal: &Proposal,
+) -> BTreeSet<Loss> {
+    let is_preview = isopod_app::parent_of(&application.name).is_some();
+    let is_guarded = application.is_guarded() || (proposal.is_sent && !is_preview);
+
+    let mut losses = BTreeSet::from_iter(exchanged_data(present, proposal));
+    losses.extend(shared_data(present, proposal, is_guarded));
+    if !is_guarded {
+        return losses;
+    }
+    // Everything else would only repeat that the projects differ.
+    if let Some(loss) = other_project(application, proposal) {
+        return [loss].into();
+    }
+
+    let is_new = |loss: &Loss| losses.iter().all(|known| known.id != loss.id);
+    let abandoned = Vec::from_iter(unused_data(present, proposal).filter(is_new));
+    losses.extend(abandoned);
+    losses.extend(older_commit(application, proposal));
+    losses.extend(changed_inputs(application, present.inputs.as_ref(), &proposal.inputs));
+    losses.extend(proposal.exposed_ports.iter().map(|(port, service)| {
+        let text = format!(
+            "port {port} of {service} is open to the whole network: publish it as 127.0.0.1:{port}:…, \
+             or as 0.0.0.0:{port}:… if it must stay open"
+        );
+        Loss::new(LossClass::Expose, port, text)
+    }));
+    losses
+}
+
+/// Returns the losses of `down`. `is_whole` says that it removes every container that runs.
+#[must_use]
+pub fn removal(
+    application: &Application,
+    is_whole: bool,
+    deleted_volumes: &[String],
+) -> BTreeSet<Loss> {
+    if !application.is_guarded() {
+        return BTreeSet::new();
+    }
+    let name = &application.name;
+    let deletion = |volume: &String| {
+        Loss::new(
+            LossClass::Delete,
+            volume,
+            format!("the volume {volume} is deleted with its data"),
+        )
+    };
+
+    let mut losses = BTreeSet::from_iter(deleted_volumes.iter().map(deletion));
+    if is_whole {
+        let text = format!("{name} stops serving, and no rollback can bring its releases back");
+        losses.insert(Loss::new(LossClass::Stop, name, text));
+    }
+    losses
+}
+
+/// Finds the services that would leave their data for another place. Even one with data loses the
+/// writes since it was last used, so this holds for every application.
+fn exchanged_data<'a>(
+    present: &'a Present,
+    proposal: &'a Proposal,
+) -> impl Iterator<Item = Loss> + 'a {
+    proposal.mounts.iter().filter_map(|new| {
+        let is_left = |old: &&Mount| {
+            old.has_data
+                && old.service == new.service
+                && old.target == new.target
+                && old.source != new.source
+        };
+        let old = present.mounts.iter().find(is_left)?;
+        let content = if new.has_data { "which has other data" } else { "which is empty" };
+        let text = format!(
+            "{} has its data at {} in {}, and this release would give it {}, {content}: mount the \
+             former, or copy the data over",
+            new.service,
+            new.target.display(),
+            old.source,
+            new.source
+        );
+        Some(Loss::new(LossClass::Abandon, subject(&old.source), text))
+    })
+}
+
+/// Finds the data that no service of the files mounts any more.
+fn unused_data<'a>(
+    present: &'a Present,
+    proposal: &'a Proposal,
+) -> impl Iterator<Item = Loss> + 'a {
+    let unused =
+        present.mounts.iter().filter(|old| old.has_data && !proposal.sources.contains(&old.source));
+    // Several replicas and services may mount one source.
+    let by_source = BTreeMap::from_iter(unused.map(|old| (&old.source, &old.service)));
+    by_source.into_iter().map(|(source, service)| {
+        let text =
+            format!("{service} has data in {source}, which no service of this release mounts");
+        Loss::new(LossClass::Abandon, subject(source), text)
+    })
+}
+
+/// Finds the data of other applications that this one begins to write to.
+fn shared_data<'a>(
+    present: &'a Present,
+    proposal: &'a Proposal,
+    is_guarded: bool,
+) -> impl Iterator<Item = Loss> + 'a {
+    present.foreign.iter().filter_map(move |(source, other)| {
+        let writer = proposal.mounts.iter().find(|new| new.source == *source)?;
+        let is_new = present.mounts.iter().all(|old| old.source != *source);
+        let text = format!(
+            "{} would write to {source}, which is data of {}: give it a place of its own",
+            writer.service, other.name
+        );
+        (is_new && (is_guarded || other.is_guarded()))
+            .then(|| Loss::new(LossClass::Share, subject(source), text))
+    })
+}
+
+fn other_project(application: &Application, proposal: &Proposal) -> Option<Loss> {
+    // After `down` the data and the variables are still those of the last release.
+    let last = application.current_release().or(application.releases.last())?;
+    let root = |commit: &Option<Commit>| {
+        commit.as_ref().map(|it| it.root.clone()).filter(|it| !it.is_empty())
+    };
+
+    let cause = match (root(&last.commit), root(&proposal.commit)) {
+        (Some(old), Some(new)) if old == new => return None,
+        (Some(_), Some(_)) => "comes from another Git repository",
+        _ => {
+            let old_domains = &application.inventory.domains;
+            let shares_domain = !old_domains.is_disjoint(&proposal.domains);
+            let has_other_domains = !old_domains.is_empty() && !proposal.domains.is_empty();
+            let shares_service = last.services.keys().any(|name| proposal.services.contains(name));
+            // A lone service may just have been renamed.
+            let has_evidence = has_other_domains || last.services.len() > 1;
+            if shares_domain || shares_service || !has_evidence {
+                return None;
+            }
+            "has none of its services or domains"
+        }
+    };
+    let name = &application.name;
+    let text = format!(
+        "this project would take over {name} with its data and variables, but {cause}: give it \
+         another name with `-p NAME`, or as `name:` in the compose file"
+    );
+    Some(Loss::new(LossClass::OtherProject, name, text))
+}
+
+fn older_commit(application: &Application, proposal: &Proposal) -> Option<Loss> {
+    let current = application.current_release()?;
+    let running = current.commit.as_ref()?;
+    let has_it = proposal.ancestors.iter().any(|prefix| running.id.starts_with(prefix));
+    if has_it || proposal.ancestors.is_empty() {
+        return None;
+    }
+
+    let id = running.id.get(..7).unwrap_or(&running.id);
+    let text = format!(
+        "this checkout lacks the commit {id} \"{}\", which {} has deployed: pull and merge it, or use \
+         `isopod rollback`",
+        running.subject, current.author.name
+    );
+    Some(Loss::new(LossClass::Older, id, text))
+}
+
+fn changed_inputs(application: &Application, old: Option<&Inputs>, new: &Inputs) -> Vec<Loss> {
+    use ValueSource::{File, Shell, Stored, Unset};
+
+    let loss = |name: &String, text: String| Loss::new(LossClass::Input, name, text);
+    let none = Inputs::default();
+    let old = match old {
+        Some(old) => old,
+        None if application.releases.is_empty() => &none,
+        // The server does not know what the application was made from.
+        None => return Vec::new(),
+    };
+
+    let mut losses = Vec::new();
+    for file in new.stray_overrides.difference(&old.files) {
+        let text = format!(
+            "{file} is not in Git, and would change the application: name the files to deploy with -f"
+        );
+        losses.push(loss(file, text));
+    }
+    for file in old.optional_files.difference(&new.files) {
+        let text = format!(
+            "the release that runs has read {file}, and this one does not: name it with -f or --env-file"
+        );
+        losses.push(loss(file, text));
+    }
+    for (name, now) in &new.variables {
+        let text = match (old.variables.get(name), now) {
+            (Some(File | Unset), Shell) => {
+                format!("{name} would now come from your shell: unset it")
+            }
+            (Some(Shell), File) => {
+                format!("{name} came from the shell, and would now come from a file")
+            }
+            (Some(File | Shell), Unset) => {
+                format!(
+                    "{name} had a value, and would now have none: store it with `isopod env set`"
+                )
+            }
+            // Storing and removing a variable are deliberate, and a new one replaces nothing.
+            (None | Some(Stored), _) | (_, Stored) => continue,
+            (Some(File), File) | (Some(Shell), Shell) | (Some(Unset), Unset | File) => continue,
+        };
+        losses.push(loss(name, text));
+    }
+    losses
+}
+
+/// Returns the name of a mount's source, without the words before it.
+fn subject(source: &str) -> &str {
+    source.strip_prefix("the volume ").unwrap_or(source)
+}
+
+#[cfg(test)]
+mod tests {
+    use isopod_app::{Release, ServiceSummary};
+
+    use super::ValueSource::{File, Shell, Stored, Unset};
+    use super::*;
+
+    type Edit = fn(&mut Application, &mut Present, &mut Proposal);
+
+    fn mount(service: &str, volume: &str) -> Mount {
+        let source = format!("the volume {volume}");
+        Mount { service: service.into(), target: "/data".into(), source, has_data: true }
+    }
+
+    fn set(names: &[&str]) -> BTreeSet<String> {
+        names.iter().map(|it| it.to_string()).collect()
+    }
+
+    fn mount_only(proposal: &mut Proposal, mount: Mount) {
+        proposal.sources = [mount.source.clone()].into();
+        proposal.mounts = vec![mount];
+    }
+
+    /// Reviews the next commit of a server's application, after an edit.
+    fn losses(edit: Edit) -> String {
+        let commit =
+            |id: &str| Some(Commit { id: id.into(), root: "first".into(), ..Commit::default() });
+        let services = ["db", "web"].map(|name| (name.to_owned(), ServiceSummary::default()));
+        let release = Release {
+            number: 1,
+            commit: commit("aaaaaaa1"),
+            services: services.into(),
+            ..Release::default()
+        };
+        let mut application = Application {
+            releases: vec![release],
+            current: Some(1),
+            was_sent: true,
+            ..Application::new("shop")
+        };
+
+        let inputs = Inputs {
+            variables: [("KEY".into(), File), ("TAG".into(), Shell), ("MODE".into(), Unset)].into(),
+            files: set(&["compose.yaml", "production.env"]),
+            optional_files: set(&["production.env"]),
+            ..Inputs::default()
+        };
+        let mut present = Present {
+            inputs: Some(inputs.clone()),
+            mounts: vec![mount("db", "rows")],
+            ..Present::default()
+        };
+        let mut proposal = Proposal {
+            services: set(&["db", "web"]),
+            commit: commit("bbbbbbb2"),
+            ancestors: vec!["bbbbbbb".into(), "aaaaaaa".into()],
+            inputs,
+            ..Proposal::default()
+        };
+        mount_only(&mut proposal, mount("db", "rows"));
+
+        edit(&mut application, &mut present, &mut proposal);
+        Vec::from_iter(
+            super::release(&application, &present, &proposal).into_iter().map(|it| it.id),
+        )
+        .join(" ")
+    }
+
+    #[test]
+    fn ordinary_work_asks_nothing() {
+        let edits: [Edit; 10] = [
+            |_, _, _| {},
+            |_, _, new| new.services.extend(set(&["worker"])),
+            |_, _, new| new.services = set(&["postgres", "front"]),
+            |_, _, new| mount_only(new, mount("postgres", "rows")),
+            |_, _, new| new.inputs.variables.extend([("NEW".into(), Shell), ("MODE".into(), File)]),
+            |_, _, new| {
+                new.inputs.variables.extend([("KEY".into(), Stored), ("TAG".into(), Stored)])
+            },
+            |_, _, new| new.inputs.variables.clear(),
+            // A shallow clone, and a folder without Git.
+            |_, _, new| new.ancestors.clear(),
+            |_, _, new| (new.commit, new.ancestors) = (None, Vec::new()),
+            |_, present, new| {
+                present.mounts[0].has_data = false;
+                mount_only(new, mount("db", "other"));
+            },
+        ];
+        for (index, edit) in edits.into_iter().enumerate() {
+            assert_eq!(losses(edit), "", "edit {index}");
+        }
+    }
+
+    #[test]
+    fn each_loss_has_its_name() {
+        let cases: [(Edit, &str); 14] = [
+            (|_, _, new| mount_only(new, mount("db", "stale")), "abandon:rows"),
+            (|_, _, new| mount_only(new, mount("postgres", "fresh")), "abandon:rows"),
+            (|_, _, new| (new.mounts, new.sources) = Default::default(), "abandon:rows"),
+            (|_, _, new| new.ancestors.truncate(1), "older:aaaaaaa"),
+            (|_, _, new| new.commit.as_mut().unwrap().root = "other".into(), "other-project:shop"),
+            (|_, _, new| (new.commit, new.services) = (None, set(&["blog"])), "other-project:shop"),
+            (|_, _, new| new.inputs.variables.extend([("KEY".into(), Shell)]), "input:KEY"),
+            (|_, _, new| new.inputs.variables.extend([("KEY".into(), Unset)]), "input:KEY"),
+            (|_, _, new| new.inputs.variables.extend([("TAG".into(), File)]), "input:TAG"),
+            (|_, _, new| new.inputs.variables.extend([("MODE".into(), Shell)]), "input:MODE"),
+            (|_, _, new| new.inputs.files = set(&["compose.yaml"]), "input:production.env"),
+            (
+                |_, _, new| new.inputs.stray_overrides = set(&["a.override.yaml"]),
+                "input:a.override.yaml",
+            ),
+            (|_, _, new| new.exposed_ports.extend([("5432".into(), "db".into())]), "expose:5432"),
+            (
+                |_, present, new| {
+                    present.foreign.insert("the volume posts".into(), Application::new("blog"));
+                    new.mounts.push(mount("web", "posts"));
+                },
+                "share:posts",
+            ),
+        ];
+        for (index, (edit, expected)) in cases.into_iter().enumerate() {
+            assert_eq!(losses(edit), expected, "case {index}");
+        }
+    }
+
+    #[test]
+    fn a_developers_project_is_asked_only_before_a_service_leaves_its_data() {
+        let anything: Edit = |application, _, new| {
+            application.was_sent = false;
+            *new = Proposal { ancestors: vec!["ccc".into()], ..Proposal::default() };
+        };
+        let exchange: Edit = |application, _, new| {
+            application.was_sent = false;
+            mount_only(new, mount("db", "stale"));
+        };
+        assert_eq!((losses(anything), losses(exchange)), (String::new(), "abandon:rows".into()));
+    }
+
+    #[test]
+    fn only_the_exact_name_accepts_a_loss_of_data() {
+        let server = Application { was_sent: true, ..Application::new("shop") };
+        let all = removal(&server, true, &["rows".into()]);
+        let open = |consents: &[&str]| {
+            Vec::from_iter(
+                all.iter().filter(|it| !it.is_accepted(&set(consents))).map(|it| it.id.as_str()),
+            )
+        };
+
+        assert_eq!(open(&[]), ["delete:rows", "stop:shop"]);
+        assert_eq!(open(&["delete", "delete:other", "stop"]), ["delete:rows"]);
+        assert_eq!(open(&["delete:rows", "stop:blog"]), ["stop:shop"]);
+        for other in [Application::new("shop"), Application { name: "shop--fix".into(), ..server }]
+        {
+            assert!(removal(&other, true, &["rows".into()]).is_empty());
+        }
+    }
+}
