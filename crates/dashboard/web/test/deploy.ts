@@ -8,6 +8,7 @@ import { configureBackups, isopod, visit } from "./harness";
 import {
   card,
   confirm,
+  dialog,
   eventually,
   follow,
   page,
