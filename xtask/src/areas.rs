@@ -40,6 +40,8 @@ const SERVICES: &[(&str, &[&str])] = &[
     (
         "operations",
         &[
+            "isopod-app-api",
+            "isopod-app-client",
             "isopod-app-cluster",
             "isopod-app-service",
             "isopod-app-source",

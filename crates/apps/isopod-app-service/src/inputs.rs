@@ -79,7 +79,8 @@ fn used_variables(text: &str) -> impl Iterator<Item = &str> {
             let dollars = before_brace.len() - before_brace.trim_end_matches('$').len();
             let lead = before.trim_end_matches([' ', '"', '\'']);
             let is_item = lead.is_empty()
-                || lead.ends_with(['[', '{', ',', '-'])
+                || lead.trim_start() == "-"
+                || lead.ends_with(['[', '{', ','])
                 || lead.ends_with("environment:");
             let rest = after.trim_start_matches(['"', '\'', ':', ' ']);
             let has_no_value = rest.is_empty() || rest.starts_with([',', ']', '}', '#']);

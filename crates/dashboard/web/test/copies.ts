@@ -99,7 +99,8 @@ async function followCopies(): Promise<void> {
   await see("Degraded", header);
   await shoot("one-copy");
 
-  await record("Syncing", ["b", "a"], "a is catching up");
+  // The cluster has no node b, so the only complete copy counts as lost.
+  await record("Syncing", ["b", "a"], "the copy on a is incomplete");
   await see("Catching up", row("a"));
 
   const report = { reservedBytes: 0, isComplete: true, problem: "<b>the disk</b> is full" };

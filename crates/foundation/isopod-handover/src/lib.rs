@@ -13,7 +13,6 @@
 //! # Ok::<(), std::io::Error>(())
 //! ```
 
-
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;

@@ -85,10 +85,14 @@ async fn current(
     let digest = target.digest.clone();
     let store = store.clone();
     let wanted = wanted.cloned();
-    blocking(move || {
-        Ok(store.resolve(&name, wanted.as_ref()).ok().filter(|it| it.target.digest == digest))
-    })
-    .await
+    let found = blocking(move || Ok(store.resolve(&name, wanted.as_ref()).ok())).await?;
+
+    // The store finds a digest under any name. If it lacks this one, the pull has to add it.
+    let has_name = |image: &Image| {
+        let mut names = image.names.iter().flat_map(|name| Reference::parse(name));
+        names.any(|own| own.repository() == reference.repository())
+    };
+    Ok(found.filter(|image| image.target.digest == digest && has_name(image)))
 }
 
 /// One image on its way into the store.

@@ -78,7 +78,8 @@ pub(super) enum Part {
 
 impl Part {
     /// The parts that need no peers.
-    pub(super) const LONG: [Self; 5] = [Self::Tests, Self::Release, Self::Demos, Self::Fuzz, Self::Soaks];
+    pub(super) const LONG: [Self; 5] =
+        [Self::Tests, Self::Release, Self::Demos, Self::Fuzz, Self::Soaks];
 
     fn name(self) -> &'static str {
         match self {

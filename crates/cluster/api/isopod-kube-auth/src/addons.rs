@@ -98,10 +98,16 @@ pub fn reads_ingress_secret(cluster: &dyn Cluster, node: &str, action: &Attribut
 
 /// Returns whether the administrator has given the add-on ingress-nginx's Ingresses too.
 fn serves_nginx(cluster: &dyn Cluster) -> bool {
+    #[derive(serde::Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Settings {
+        serves_nginx: bool,
+    }
+
     let Some(service) = cluster.get("Service", "kube-system", CLASS) else { return false };
     let text = Object(&service).metadata().annotations().get(INGRESS_SETTINGS_ANNOTATION);
-    let settings = serde_json::from_str::<Value>(text.unwrap_or_default());
-    settings.is_ok_and(|settings| settings["servesNginx"] == true)
+    let settings = serde_json::from_str::<Settings>(text.unwrap_or_default());
+    settings.is_ok_and(|settings| settings.serves_nginx)
 }
 
 /// Returns whether an Ingress needs a Secret. Its keys must fit the use, or whoever writes

@@ -55,9 +55,10 @@ impl OidcProvider {
 
     /// Returns a token's user. `keys` is the provider's JSON Web Key Set.
     pub fn authenticate(&self, token: &str, keys: &Value, now_s: i64) -> Result<User, OidcError> {
+        let keys = keys.get("keys").map_or(&[][..], items);
         // Only a configured algorithm counts, so a token cannot choose `none`.
         let verify = |algorithm: &String| {
-            items(&keys["keys"]).iter().find_map(|jwk| Key::from_jwk(algorithm, jwk)?.claims(token))
+            keys.iter().find_map(|jwk| Key::from_jwk(algorithm, jwk)?.claims(token))
         };
         let claims = self.algorithms.iter().find_map(verify).ok_or(OidcError::Signature)?;
 

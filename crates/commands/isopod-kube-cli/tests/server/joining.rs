@@ -245,9 +245,11 @@ fn a_skewed_clock_another_version_and_an_impostor_are_named() -> Result<()> {
         let server = Mock::start(move |request| {
             assert!(!request.body.to_string().contains("hunter2"));
             let certificates = json!({"node": "", "network": "", "kubelet": ""});
+            let trust = json!({"id": "", "ca": "", "bundle": "", "hashes": []});
             json!({"version": version, "time_s": Timestamp::now().seconds() + skew_s, "ca": own.get(),
                 "proof": request.body["proof"],
-                "content": {"certificates": certificates, "lifetime_s": 60, "settings": {}, "servers": []}})
+                "content": {"certificates": certificates, "lifetime_s": 60, "settings": {}, "servers": [],
+                    "trust": trust}})
         })?;
         ca.get_or_init(|| server.certificate.clone());
         Machine::agent("a")?

@@ -1,3 +1,4 @@
+# shellcheck shell=dash
 # The variables and functions that an APKBUILD may use, as APKBUILD(5) describes them.
 # This runs inside the build's container, with `set -e`, and with $startdir and $CARCH set.
 
@@ -9,8 +10,8 @@ export CARCH CBUILD_ARCH=$CARCH CTARGET_ARCH=$CARCH CLIBC=musl CTARGET_LIBC=musl
 export CBUILD=$CARCH-alpine-linux-musl CHOST=$CARCH-alpine-linux-musl CTARGET=$CARCH-alpine-linux-musl
 export CC=gcc CXX=g++ CFLAGS="-Os -fstack-clash-protection -Wformat -Werror=format-security"
 export CXXFLAGS=$CFLAGS LDFLAGS=-Wl,--as-needed,-O1,--sort-common
-export JOBS=$(nproc)
-export MAKEFLAGS=-j$JOBS CMAKE_BUILD_PARALLEL_LEVEL=$JOBS CMAKE_GENERATOR=Ninja
+JOBS=$(nproc)
+export JOBS MAKEFLAGS=-j$JOBS CMAKE_BUILD_PARALLEL_LEVEL=$JOBS CMAKE_GENERATOR=Ninja
 export GOFLAGS="-buildmode=pie -modcacherw -trimpath -buildvcs=false"
 
 msg() { echo ">>> ${subpkgname:-$pkgname}: $*" >&2; }
@@ -27,6 +28,7 @@ list_has() {
 	return 1
 }
 options_has() { list_has "$1" $options; }
+# shellcheck disable=SC2046 # Each name is an argument.
 subpackages_has() { list_has "$1" $(printf '%s\n' $subpackages | cut -d: -f1); }
 want_check() { ! options_has '!check'; }
 cross_compiling() { false; }
@@ -59,8 +61,8 @@ default_unpack() {
 	for entry in $source; do
 		file=$srcdir/$(filename_from_uri "$entry")
 		case $file in
-		*.tar) reader=cat ;;
-		*.tar.gz | *.tgz) reader=zcat ;;
+		*.tar) reader='cat' ;;
+		*.tar.gz | *.tgz) reader='zcat' ;;
 		*.tar.bz2) reader=bzcat ;;
 		*.tar.xz) reader=xzcat ;;
 		*.tar.lzma) reader=lzcat ;;
@@ -85,8 +87,8 @@ default_prepare() {
 	for entry in $source; do
 		file=$(filename_from_uri "$entry")
 		case $file in
-		*.patch) reader=cat ;;
-		*.patch.gz) reader=zcat ;;
+		*.patch) reader='cat' ;;
+		*.patch.gz) reader='zcat' ;;
 		*.patch.xz) reader=xzcat ;;
 		*) continue ;;
 		esac
@@ -297,7 +299,7 @@ _add_accounts() {
 _run() {
 	is_function "$1" || die "the APKBUILD has no function $1"
 	mkdir -p "$tmpdir"
-	[ ! -d "$builddir" ] || cd "$builddir"
+	[ ! -d "$builddir" ] || cd "$builddir" || exit
 	"$1"
 }
 
