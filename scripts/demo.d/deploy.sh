@@ -173,7 +173,7 @@ hosts power-off server
 hosts power-on server
 await serves "release $previous"
 show visit
-show isopod down --host ssh://root@server
+show isopod down --host ssh://root@server --accept stop
 
 say "4. The same project on the server's cluster, which the command starts"
 printf 'acme-server: %s\nacme-ca-file: %s\n' "$ca" "$work/pebble.crt" | on server tee /etc/isopod/server.yaml
@@ -190,4 +190,4 @@ say "6. The other commands follow the project"
 show isopod compose ps --host ssh://root@server
 show isopod compose exec --host ssh://root@server -T web busybox cat /srv/index.html </dev/null
 show isopod --host ssh://root@server kubectl get ingress --namespace shop
-show isopod down --host ssh://root@server
+show isopod down --host ssh://root@server --accept stop

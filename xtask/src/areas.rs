@@ -55,6 +55,7 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-network",
             "isopod-pods",
             "isopod-runtime",
+            "isopod-trash",
         ],
     ),
     ("dashboard", &["isopod-client", "isopod-compose-executor", "isopod-kube-client"]),

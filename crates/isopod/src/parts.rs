@@ -201,6 +201,12 @@ fn status(arguments: Vec<std::ffi::OsString>) -> i32 {
 fn engine(arguments: Vec<std::ffi::OsString>) -> i32 {
     use isopod_docker_api::{Additions, Extension};
 
+    #[cfg(feature = "operations")]
+    if let Err(error) = isopod_site::resume_rehearsal() {
+        isopod_site::note(format!("isopod: {error:#}"));
+        return 1;
+    }
+
     const EXTENSIONS: &[Extension] =
         &[Extension { name: "registry", serve: isopod_registry_server::ride }];
     let additions = Additions {

@@ -85,6 +85,10 @@ pub enum Change {
     Down(Down),
     /// Runs a scheduled service now.
     RunJob(RunJob),
+    /// Brings back an entry of the trash, and starts its release.
+    Undelete(TrashId),
+    /// Deletes an entry of the trash for good.
+    Erase(TrashId),
     /// Makes the release that is under way fail, which undoes it.
     Cancel,
 }
@@ -199,6 +203,8 @@ pub struct Down {
     pub remove_orphans: bool,
     /// On the engine: the images that are removed.
     pub images: Option<Images>,
+    /// Whether the data is deleted at once, and does not go to the trash. On a cluster it always is.
+    pub now: bool,
     /// On the engine: the seconds that a container gets to stop.
     pub stop_timeout_s: Option<i64>,
 }
@@ -223,6 +229,14 @@ pub struct RunJob {
     pub detach: bool,
 }
 
+/// The terms of `undelete` and `erase`.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TrashId {
+    /// The entry's ID.
+    pub id: String,
+}
+
 impl Request {
     /// Returns a request with the default terms.
     #[must_use]
@@ -242,7 +256,7 @@ impl Request {
 
 impl Change {
     /// The names of the kinds.
-    pub const KINDS: [&str; 10] = [
+    pub const KINDS: [&str; 12] = [
         "deploy",
         "rollback",
         "set_variables",
@@ -252,6 +266,8 @@ impl Change {
         "restart",
         "down",
         "run_job",
+        "undelete",
+        "erase",
         "cancel",
     ];
 
@@ -269,6 +285,8 @@ impl Change {
             Self::Restart(_) => "compose restart",
             Self::Down(_) => "down",
             Self::RunJob(_) => "jobs run",
+            Self::Undelete(_) => "trash restore",
+            Self::Erase(_) => "trash erase",
         }
     }
 
@@ -285,6 +303,8 @@ impl Change {
             | Self::SetVariables(_)
             | Self::Scale(_)
             | Self::RunJob(_)
+            | Self::Undelete(_)
+            | Self::Erase(_)
             | Self::Cancel => &[],
         }
     }

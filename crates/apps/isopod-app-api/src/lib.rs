@@ -21,11 +21,13 @@ mod reads;
 pub use caller::{CALLER_HEADER, Caller, Role};
 pub use change::{
     Change, Checkout, Deploy, Down, Images, Request, Restart, Rollback, RunJob, Scale, Scope,
-    SetVariables, Start, Stop,
+    SetVariables, Start, Stop, TrashId,
 };
 pub use event::{Event, EventKind, Operation, Verdict};
 pub use problem::{Code, Problem};
-pub use reads::{App, AppList, AppSummary, Info, Limits, Output, VariableSummary};
+pub use reads::{
+    App, AppList, AppSummary, Info, Limits, Output, TrashEntry, TrashList, VariableSummary,
+};
 
 /// The header of every answer, with the server's version. An engine without the API lacks it.
 pub const VERSION_HEADER: &str = "isopod-version";

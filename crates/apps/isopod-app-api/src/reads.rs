@@ -1,6 +1,6 @@
 //! The answers of the routes that change nothing. They are the same for the engine and the cluster.
 
-use isopod_app::{Application, Commit, Outcome, Place, Release, parent_of};
+use isopod_app::{Application, Author, Commit, Outcome, Place, Release, parent_of};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -93,6 +93,30 @@ pub struct VariableSummary {
 pub struct Output {
     /// The text.
     pub text: String,
+}
+
+/// The trash of a server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TrashList {
+    /// The entries, the oldest first.
+    pub entries: Vec<TrashEntry>,
+    /// The reason for each entry that cannot be read.
+    pub problems: Vec<String>,
+}
+
+/// The data and the record that one command has deleted or replaced.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TrashEntry {
+    /// Its ID.
+    pub id: String,
+    /// The application's name.
+    pub application: String,
+    /// The command.
+    pub author: Author,
+    /// The time at which it is erased, unless the disk needs the space earlier, in RFC 3339.
+    pub expires: String,
+    /// The volumes and paths that it holds.
+    pub data: Vec<String>,
 }
 
 impl App {

@@ -53,6 +53,7 @@ fn inventory(
         binds: data::binds(project),
         domains: routes::domains(project)?,
         data: source.data.clone(),
+        ..Inventory::default()
     })
 }
 

@@ -28,6 +28,7 @@ mod install;
 mod jobs;
 mod lifecycle;
 mod logs;
+mod named_files;
 mod once;
 mod one;
 mod project;
@@ -39,6 +40,7 @@ mod rollback;
 mod ship;
 mod shorthand;
 mod site;
+mod trash;
 mod up;
 mod variables;
 mod watch;
@@ -59,6 +61,9 @@ pub const COMMANDS: &[&Command] = &[
     &rollback::ROLLBACK,
     &releases::RELEASES,
     &apps::APPS,
+    &trash::LIST,
+    &trash::RESTORE,
+    &trash::ERASE,
     &jobs::LIST,
     &jobs::RUNS,
     &jobs::RUN,

@@ -102,6 +102,7 @@ pub(super) static REMOVE: Command = Command {
 
 static DOWN_FLAGS: &[Flag] = &[
     boolean("volumes", 'v', "Remove named and anonymous volumes too"),
+    boolean("now", ' ', "On a server, delete the data at once, and keep nothing in the trash"),
     text("rmi", ' ', "Remove images too: all, or local (built images without a custom name)"),
 ];
 
@@ -253,6 +254,7 @@ async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         volumes: flags.on("volumes"),
         remove_orphans: removes_orphans(&existing.project, &flags),
         images,
+        now: flags.on("now"),
         stop_timeout_s: flags.int("timeout"),
     };
     submit(&session, &flags, &existing, Change::Down(down)).await.map(|_| 0)

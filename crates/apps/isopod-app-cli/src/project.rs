@@ -3,13 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use isopod_app_service::exposure;
 use isopod_client::Endpoint;
 use isopod_client::api::apps::{Application, DataPaths, Lookup, Source, StoredVariables};
 use isopod_compose::{LoadOptions, Project, Skip, is_true};
 use isopod_compose_executor::{
     Error, FoundProject, Labeled, LoadedProject, ProjectFiles, ProjectLookup, adopt, containers,
-    data, find_project, mark_copies, read_recorded, stored_variables,
+    data, exposure, find_project, mark_copies, read_recorded, stored_variables,
 };
 use isopod_docker_cli::args::{Flag, Parsed, boolean, list, text};
 use isopod_docker_cli::session::Session;
@@ -203,7 +202,7 @@ pub(super) async fn prepare(
         }
     }
     if (is_remote || checkout.is_some()) && rule == DataRule::Application {
-        keep_ports_private(session, &mut project).await?;
+        keep_ports_private(session, &mut project, &mut source).await?;
     }
     if (is_remote || rule == DataRule::Application) && data::has_relative_data(&project) {
         source.data = place_data(session, &mut project, is_remote).await?;
@@ -215,27 +214,23 @@ pub(super) async fn prepare(
     Ok(Loaded { project, services, files, source })
 }
 
-/// Publishes a server's databases and guarded services on its loopback address. A port that is open
-/// already may be in use, so the server asks about that one.
-async fn keep_ports_private(session: &Session, project: &mut Project) -> Result<()> {
-    let exposed = exposure::exposed_ports(project);
-    if exposed.is_empty() {
-        return Ok(());
+/// Publishes a server's databases and guarded services on its loopback address.
+async fn keep_ports_private(
+    session: &Session,
+    project: &mut Project,
+    source: &mut Source,
+) -> Result<()> {
+    let mut running = Vec::new();
+    if !exposure::exposed_ports(project).is_empty() {
+        running = containers(&session.client, &project.name).await?;
     }
-    let running = containers(&session.client, &project.name).await?;
     let is_open = |name: &str| {
         let mut ports = running.iter().flat_map(|container| &container.ports);
         ports.any(|port| {
             matches!(&*port.ip, "0.0.0.0" | "::") && port.public_port.to_string() == name
         })
     };
-
-    for (port, service) in exposed.iter().filter(|(port, _)| !is_open(port)) {
-        warn(format!(
-            "port {port} of {service} is only on the server's 127.0.0.1: write 0.0.0.0:{port}:… to open it"
-        ));
-    }
-    exposure::keep_on_loopback(project, is_open);
+    exposure::make_private(project, source, is_open).iter().for_each(warn);
     Ok(())
 }
 

@@ -1,18 +1,22 @@
 //! Hands `up` to the engine: sends what the server lacks, and follows its release transaction.
 
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
 use anyhow::{Context, Result};
 use isopod_app_api::{Change, Deploy, Request};
-use isopod_app_service::{Lineage, Provenance};
+use isopod_app_service::{Lineage, Provenance, has_tracked_files};
 use isopod_client::Endpoint;
-use isopod_client::api::apps::{Commit, Operation, Options, Submission};
+use isopod_client::api::apps::{Commit, NamedFiles, Operation, Options, Submission};
 use isopod_compose::{Kind, Project, Service, UpOptions};
-use isopod_compose_executor::{Executor, Model, Reporter, changed_volumes};
+use isopod_compose_executor::{Executor, Model, Reporter, changed_volumes, data};
 use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::session::Session;
 
 use super::application;
 use super::build::Images;
 use super::console::Console;
+use super::named_files;
 use super::project::Loaded;
 use super::site::Site;
 
@@ -25,6 +29,8 @@ pub(super) struct Draft<'a> {
     commit: Option<Commit>,
     lineage: Lineage,
     is_sent: bool,
+    unsent: BTreeSet<PathBuf>,
+    named_files: NamedFiles,
     model: Model,
     options: Options,
 }
@@ -47,12 +53,11 @@ impl<'a> Draft<'a> {
         }
 
         let is_sent = provenance.is_some_and(|it| is_remote || matches!(it, Provenance::Sent(_)));
-        let mut commit = provenance.and_then(|it| it.commit(&project.directory));
-        let mut lineage = Lineage::default();
-        if let Some((provenance, commit)) = provenance.zip(commit.as_mut()) {
-            lineage = provenance.lineage(&project.directory, &loaded.files);
-            commit.root.clone_from(&lineage.root);
-        }
+        let traced = provenance.map(|it| it.trace(&project.directory, &loaded.files));
+        let (commit, lineage) = traced.unwrap_or_default();
+        let is_checkout = matches!(provenance, Some(Provenance::Checkout)) && commit.is_some();
+        let unsent = if is_remote && is_checkout { unsent_mounts(loaded) } else { BTreeSet::new() };
+        let named_files = named_files::of(flags, &loaded.source);
 
         let UpOptions {
             services,
@@ -80,7 +85,19 @@ impl<'a> Draft<'a> {
             ..waiting_options(flags)
         };
         let site = Site::on_engine(session, flags, &project.name)?;
-        Ok(Self { session, site, project, loaded, commit, lineage, is_sent, model, options })
+        Ok(Self {
+            session,
+            site,
+            project,
+            loaded,
+            commit,
+            lineage,
+            is_sent,
+            unsent,
+            named_files,
+            model,
+            options,
+        })
     }
 
     /// Lets the server look for conflicts, before anything is built.
@@ -100,7 +117,11 @@ impl<'a> Draft<'a> {
             let built = images.built_id(&self.project.image_of(service));
             executor.supervision.image_ids.extend(built.map(|id| (service.name.clone(), id)));
             let id = executor.provide(service).await?;
-            self.model.services.entry(service.name.clone()).and_modify(|it| it.image_id = id);
+            let mounted_images = executor.mounted_images(service).await?;
+            if let Some(model) = self.model.services.get_mut(&service.name) {
+                model.image_id = id;
+                model.mounted_images = mounted_images;
+            }
         }
 
         let mut changed = changed_volumes(executor, services).await?;
@@ -128,12 +149,28 @@ impl<'a> Draft<'a> {
         let mut submission =
             application::submission(session, loaded, model, commit.as_ref(), options.clone())?;
         submission.is_sent = self.is_sent;
+        submission.unsent.clone_from(&self.unsent);
+        submission.inventory.named_files.clone_from(&self.named_files);
         submission.ancestors.clone_from(&self.lineage.ancestors);
         if let Some(source) = &mut submission.source {
             source.untracked.clone_from(&self.lineage.untracked);
         }
         Ok(submission)
     }
+}
+
+/// Returns the server's paths for the writable bind mounts that have committed files in this checkout.
+fn unsent_mounts(Loaded { project, source, .. }: &Loaded) -> BTreeSet<PathBuf> {
+    let data = source.data.iter().map(|(relative, location)| (relative.as_path(), location));
+    let locations = Vec::from_iter(data.chain([(Path::new("."), &project.directory)]));
+
+    let binds = data::binds(project).into_iter().filter(|bind| bind.is_writable);
+    let mut paths = BTreeSet::from_iter(binds.map(|bind| bind.source));
+    paths.retain(|path| {
+        let mut own = locations.iter().filter(|(_, location)| *location == path);
+        own.any(|(relative, _)| has_tracked_files(&project.directory, relative))
+    });
+    paths
 }
 
 /// Reads `--wait`, `--wait-timeout` and `--timeout`.

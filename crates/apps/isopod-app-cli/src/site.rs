@@ -7,9 +7,9 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use isopod_app_api::{
-    App, AppList, Caller, Change, Code, Event, EventKind, Output, Request, Role, Scope,
+    App, AppList, Caller, Change, Code, Event, EventKind, Output, Request, Role, Scope, TrashList,
     VariableSummary, Verdict,
 };
 use isopod_app_client::{Client, Stream};
@@ -83,6 +83,11 @@ impl<'a> Site<'a> {
             return Ok(site.server.apps(&site.scope).await?);
         }
         reads::apps(&cluster::search(session, flags, &site.scope)?).await
+    }
+
+    pub(super) async fn trash(session: &'a Session, flags: &'a Parsed) -> Result<TrashList> {
+        ensure!(has_records(session).await?, "this engine or socket has no trash");
+        Ok(Self::new(session, flags, "")?.server.trash().await?)
     }
 
     /// Returns the application, unless the site has no record of it.

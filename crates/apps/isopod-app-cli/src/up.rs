@@ -32,7 +32,7 @@ use super::project::{
 };
 use super::release::Draft;
 use super::site::{ACCEPT, Site};
-use super::{application, data, https, install, ps, pushed};
+use super::{application, data, https, install, named_files, ps, pushed};
 
 static CREATE_FLAGS: &[Flag] = &[
     boolean("no-build", ' ', "Do not build images, even missing ones"),
@@ -306,7 +306,7 @@ pub(super) fn is_attached(flags: &Parsed) -> bool {
 /// Loads the project, and brings it up where it belongs.
 async fn run(
     session: Rc<Session>,
-    flags: Parsed,
+    mut flags: Parsed,
     mode: Mode,
     sent: Option<Sent<'_>>,
 ) -> Result<i32> {
@@ -314,7 +314,18 @@ async fn run(
     let checked = sent.and_then(|it| it.checked_variables);
     let provenance = provenance(sent);
 
-    let files = ProjectFiles::read(&lookup(&flags, &flags.operands), None);
+    let mut files = ProjectFiles::read(&lookup(&flags, &flags.operands), None);
+    let is_from_laptop =
+        mode == Mode::Release && sent.is_none() && session.client.endpoint.is_ssh();
+    // Standard input cannot be read twice.
+    let reads_input = flags.list("file").iter().any(|file| file == "-");
+    if is_from_laptop
+        && !reads_input
+        && let Some(recalled) = named_files::recall(&session, &flags, &files).await?
+    {
+        flags = recalled;
+        files = ProjectFiles::read(&lookup(&flags, &flags.operands), None);
+    }
     let name = files.name().map(str::to_owned);
     let read = files.load_on(&session.client).await;
     if let Ok(read) = &read {

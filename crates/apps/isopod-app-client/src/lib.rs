@@ -24,7 +24,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use isopod_app_api::{
-    App, AppList, CALLER_HEADER, Caller, Code, Output, Problem, Scope, VERSION_HEADER,
+    App, AppList, CALLER_HEADER, Caller, Code, Output, Problem, Scope, TrashList, VERSION_HEADER,
     VariableSummary, WARNING_HEADER,
 };
 use isopod_base::percent;
@@ -114,6 +114,11 @@ impl<'a> Client<'a> {
     /// Lists the scheduled services, with their runs.
     pub async fn jobs(&self, name: &str, scope: &Scope) -> Result<Vec<JobHistory>, Error> {
         self.get(&path(name, "/jobs", scope)).await
+    }
+
+    /// Lists the trash.
+    pub async fn trash(&self) -> Result<TrashList, Error> {
+        self.get("/v1/trash").await
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {

@@ -144,11 +144,17 @@ impl Deployed {
     }
 
     /// Deletes the named services, or all of them. The volumes stay.
-    pub async fn remove(&self, named: &[String], is_dry_run: bool) -> Result<()> {
+    pub async fn remove(
+        &self,
+        named: &[String],
+        is_dry_run: bool,
+        accepted: &BTreeSet<String>,
+    ) -> Result<()> {
         let name = Some(self.name.clone());
         let project = Project::empty(&LoadOptions { name, ..LoadOptions::default() });
         let volumes = Volumes::Keep { flags: "--cluster --volumes" };
-        let removal = Removal { named, is_dry_run, volumes, accepted: None };
+        let removal =
+            Removal { named, is_dry_run, volumes, accepted: accepted.clone(), is_sent: false };
         removal::remove(&self.connection.client, &project, &self.query, removal).await
     }
 

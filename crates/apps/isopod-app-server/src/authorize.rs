@@ -67,12 +67,7 @@ pub(crate) fn covers(role: &Role, name: &str) -> bool {
 }
 
 fn level_of(request: &Request, is_confined: bool) -> Level {
-    let takes_data = |consent: &String| {
-        [LossClass::Delete, LossClass::Share, LossClass::OtherProject]
-            .iter()
-            .any(|it| it.has(consent))
-    };
-    if request.accepted_losses.iter().any(takes_data) {
+    if request.accepted_losses.iter().any(|consent| LossClass::needs_admin(consent)) {
         return Level::Admin;
     }
 
@@ -82,6 +77,7 @@ fn level_of(request: &Request, is_confined: bool) -> Level {
         Change::SetVariables(terms) => terms.stand_in.is_some(),
         Change::Rollback(terms) if terms.data || terms.passwords => return Level::Admin,
         Change::Down(_) if parent_of(&request.application).is_none() => return Level::Admin,
+        Change::Undelete(_) | Change::Erase(_) => return Level::Admin,
         Change::Rollback(_)
         | Change::Scale(_)
         | Change::Start(_)

@@ -32,9 +32,12 @@ pub fn check(request: &Request) -> Result<(), Problem> {
     let (has_dry_run, has_checkout) = match &request.change {
         Change::Start(_) | Change::Stop(_) | Change::Restart(_) | Change::Down(_) => (true, true),
         Change::Deploy(_) | Change::Rollback(_) => (true, false),
-        Change::SetVariables(_) | Change::Scale(_) | Change::RunJob(_) | Change::Cancel => {
-            (false, false)
-        }
+        Change::SetVariables(_)
+        | Change::Scale(_)
+        | Change::RunJob(_)
+        | Change::Undelete(_)
+        | Change::Erase(_)
+        | Change::Cancel => (false, false),
     };
     if request.is_dry_run && !has_dry_run {
         return invalid("this change has no dry run".to_owned());
@@ -96,6 +99,8 @@ pub async fn locate(search: &Search<'_>, request: &Request) -> Result<Option<OnC
     let effect = match request.change {
         Change::Deploy(_) | Change::SetVariables(_) | Change::Scale(_) => Effect::Starts,
         Change::Down(_) => Effect::Removes,
+        // The trash is the engine's, wherever the application runs now.
+        Change::Undelete(_) | Change::Erase(_) => return Ok(None),
         Change::Rollback(_)
         | Change::Start(_)
         | Change::Stop(_)

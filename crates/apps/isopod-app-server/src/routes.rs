@@ -5,6 +5,7 @@ mod apps;
 mod operations;
 #[cfg(test)]
 mod tests;
+mod trash;
 
 use std::sync::Arc;
 
@@ -31,6 +32,7 @@ pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
         .routes(routes!(apps::variables))
         .routes(routes!(apps::preview_variables))
         .routes(routes!(apps::jobs))
+        .routes(routes!(trash::trash))
         .routes(routes!(operations::submit, operations::inspect))
         .routes(routes!(operations::follow))
         .routes(routes!(operations::cancel))

@@ -3,12 +3,15 @@
 
 use std::ffi::OsString;
 use std::io::{ErrorKind, Write};
+use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use isopod_app::{OPERATIONS_DIRECTORY, SITE_SOCKET};
 use isopod_daemon::log;
 use isopod_http::server::{Http, serve_forever};
+use isopod_trash::Trash;
 use tokio::net::UnixListener;
 
 use crate::operations::queue::Queue;
@@ -19,6 +22,8 @@ const CONNECTIONS_MAX: usize = 1024;
 const READS_MAX: usize = 32;
 /// The cluster's futures are large in an unoptimised build.
 const STACK_BYTES: usize = 8 << 20;
+/// The trash must give way before a growing database meets a full disk.
+const TIDY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs the server. `arguments` begin with the part's name. Returns the exit code.
 pub fn main(arguments: Vec<OsString>) -> i32 {
@@ -47,6 +52,9 @@ fn run(arguments: &[OsString]) -> Result<()> {
 }
 
 async fn serve(machine: Machine) -> Result<()> {
+    let data_root = machine.data_root.clone();
+    std::thread::Builder::new().spawn(move || tidy_trash(&data_root))?;
+
     let queue = Queue::open(OPERATIONS_DIRECTORY.into(), machine);
     let queue = Arc::new(queue.context("cannot read the operations")?);
     match std::fs::remove_file(SITE_SOCKET) {
@@ -70,5 +78,20 @@ async fn serve(machine: Machine) -> Result<()> {
         never = serving => match never {},
         // A failure to read ends the input as well.
         _ = tokio::io::copy(&mut input, &mut sink) => Ok(()),
+    }
+}
+
+/// Erases the entries of the trash in time. A lasting failure is logged once.
+fn tidy_trash(data_root: &Path) {
+    let mut has_failed = false;
+    loop {
+        let result = Trash::of(data_root).tidy();
+        if let Err(error) = &result
+            && !has_failed
+        {
+            tracing::warn!("cannot empty the trash: {}", isopod_base::chain(error));
+        }
+        has_failed = result.is_err();
+        std::thread::sleep(TIDY_INTERVAL);
     }
 }

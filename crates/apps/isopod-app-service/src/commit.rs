@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use isopod_app::Commit;
+use isopod_compose_executor::data::is_placeholder;
 
 /// The arguments of `git` whose output [`parse_commit`] reads.
 pub const COMMIT_QUERY: [&str; 4] = ["log", "-1", "--no-show-signature", "--format=%H%n%an%n%s"];
@@ -53,9 +54,15 @@ impl Provenance {
         }
     }
 
-    /// Asks Git about a project's `files`. Call it only if the project has a [`Self::commit`].
+    /// Returns that commit, and the place of the project's `files` in its history.
     #[must_use]
-    pub fn lineage(&self, directory: &Path, files: &[PathBuf]) -> Lineage {
+    pub fn trace(&self, directory: &Path, files: &[PathBuf]) -> (Option<Commit>, Lineage) {
+        let Some(commit) = self.commit(directory) else { return Default::default() };
+        let lineage = self.lineage(directory, files);
+        (Some(Commit { root: lineage.root.clone(), ..commit }), lineage)
+    }
+
+    fn lineage(&self, directory: &Path, files: &[PathBuf]) -> Lineage {
         if let Self::Sent(_) = self {
             return Lineage::default();
         }
@@ -80,6 +87,16 @@ impl Provenance {
         lineage.untracked = untracked.filter(|path| files.contains(path)).collect();
         lineage
     }
+}
+
+/// Reports whether Git tracks files at a path of a checkout, apart from those that only keep a directory.
+#[must_use]
+pub fn has_tracked_files(directory: &Path, relative: &Path) -> bool {
+    let query = ["--literal-pathspecs", "ls-files", "-z", "--", &relative.to_string_lossy()];
+    let files = git(directory, &query).unwrap_or_default();
+    files
+        .split_terminator('\0')
+        .any(|file| !is_placeholder(file.rsplit('/').next().unwrap_or(file)))
 }
 
 /// A commit is only a note, so any failure means that there is none.

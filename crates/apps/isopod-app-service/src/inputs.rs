@@ -1,9 +1,9 @@
 //! The inputs of a project as the review compares them, and the consent to its losses.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use isopod_app::{Loss, Source};
+use isopod_app::{Application, Loss, Source};
 use isopod_compose::FILE_NAMES;
 use isopod_compose_executor::load_source;
 use isopod_transaction::review::{Inputs, ValueSource};
@@ -19,11 +19,35 @@ pub fn consent(losses: BTreeSet<Loss>, accepted: &BTreeSet<String>) -> Result<()
     if open.is_empty() { Ok(()) } else { Err(Error::Losses(open)) }
 }
 
-/// Describes where a project's files and variables come from.
+/// Returns the ID of the source that stands for the release which runs. After `up SERVICE` there are
+/// several, and it is that of most services.
+#[must_use]
+pub fn prevailing_source_id(application: &Application) -> Option<&str> {
+    let services = application.current_release()?.services.values();
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for service in services.filter(|it| !it.source_id.is_empty()) {
+        *counts.entry(&service.source_id).or_default() += 1;
+    }
+    counts.into_iter().max_by_key(|(_, count)| *count).map(|(id, _)| id)
+}
+
+/// Returns the inputs of the source that runs, if those are known, and the inputs of a new one.
 ///
 /// # Errors
-/// It does not load from its source.
-pub fn inputs_of(source: &Source) -> Result<Inputs, isopod_compose_executor::Error> {
+/// The new project does not load from its source.
+pub fn compare_inputs(
+    old: Option<&Source>,
+    new: &Source,
+) -> Result<(Option<Inputs>, Inputs), isopod_compose_executor::Error> {
+    if old == Some(new) {
+        return Ok(Default::default());
+    }
+    // A source that this version cannot load any more must not keep its own fix out.
+    Ok((old.and_then(|source| inputs_of(source).ok()), inputs_of(new)?))
+}
+
+/// Describes where a project's files and variables come from.
+fn inputs_of(source: &Source) -> Result<Inputs, isopod_compose_executor::Error> {
     let environment = load_source(source)?.environment;
     let names = source.texts.values().flat_map(|text| used_variables(text));
     let variables = names.filter(|name| !AMBIENT_VARIABLES.contains(name)).map(|name| {

@@ -189,7 +189,9 @@ async fn differs_beyond<S: Store>(
         let source = without_passwords(&service.source_id).await?;
         let has_same_source =
             source.is_some() && source == without_passwords(&counterpart.source_id).await?;
-        if !has_same_source || service.image_id != counterpart.image_id {
+        let has_same_images = service.image_id == counterpart.image_id
+            && service.mounted_image_ids == counterpart.mounted_image_ids;
+        if !has_same_source || !has_same_images {
             return Ok(true);
         }
     }

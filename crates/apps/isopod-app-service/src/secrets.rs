@@ -1,7 +1,7 @@
-//! Keeps stored values out of the cause of a failure, which quotes containers and health checks. The
-//! cause reaches the record, CI's log and the alerts.
+//! Keeps stored values out of the texts that quote containers, hooks and health checks. Those reach
+//! the record, CI's log and the alerts.
 
-use isopod_app::{Application, conceal_values};
+use isopod_app::{Application, StoredVariables, conceal_values};
 
 use crate::conclude::without_checks;
 use crate::site::Store;
@@ -10,7 +10,33 @@ use crate::variables::{effective_variables, variables_of};
 /// A shorter value, such as `1` or `true`, is in the message's own words by chance.
 const SECRET_BYTES_MIN: usize = 6;
 
-/// Conceals the present values, and those of all kept releases.
+/// An application's present values, and those of all its kept releases.
+#[derive(Default)]
+pub struct Secrets(Vec<StoredVariables>);
+
+impl Secrets {
+    /// Reads them.
+    ///
+    /// # Errors
+    /// The site was lost.
+    pub async fn read<S: Store>(store: &S, application: &Application) -> Result<Self, S::Error> {
+        let kept = application.releases.iter().filter(|release| release.is_kept);
+        let mut all = variables_of(store, kept.collect()).await?;
+        all.push(effective_variables(store).await?);
+        for values in &mut all {
+            values.retain(|_, it| it.is_password || it.value.len() >= SECRET_BYTES_MIN);
+        }
+        Ok(Self(all))
+    }
+
+    /// Returns a text with `<stored NAME>` in place of each.
+    #[must_use]
+    pub fn conceal(&self, text: String) -> String {
+        self.0.iter().fold(text, |text, values| conceal_values(&text, values))
+    }
+}
+
+/// Conceals the secrets in the cause of a failure.
 pub(crate) async fn conceal<S: Store>(
     store: &S,
     application: &Application,
@@ -19,17 +45,9 @@ pub(crate) async fn conceal<S: Store>(
     if cause.is_empty() {
         return cause;
     }
-    let read = async {
-        let kept = application.releases.iter().filter(|release| release.is_kept);
-        let mut all = variables_of(store, kept.collect()).await?;
-        all.push(effective_variables(store).await?);
-        Ok::<_, S::Error>(all)
-    };
-    // A release must end even if its variables cannot be read. It then quotes nothing.
-    let Ok(all) = read.await else { return without_checks(&cause).to_owned() };
-
-    all.into_iter().fold(cause, |text, mut values| {
-        values.retain(|_, it| it.is_password || it.value.len() >= SECRET_BYTES_MIN);
-        conceal_values(&text, &values)
-    })
+    match Secrets::read(store, application).await {
+        Ok(secrets) => secrets.conceal(cause),
+        // A release must end even if its variables cannot be read. It then quotes nothing.
+        Err(_) => without_checks(&cause).to_owned(),
+    }
 }

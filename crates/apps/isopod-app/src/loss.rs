@@ -54,6 +54,12 @@ impl Loss {
 }
 
 impl LossClass {
+    /// Reports whether a consent gives away data, which only an admin may do.
+    #[must_use]
+    pub fn needs_admin(consent: &str) -> bool {
+        [Self::Delete, Self::Share, Self::OtherProject].iter().any(|class| class.has(consent))
+    }
+
     /// Reports whether a loss's name, or a consent, is of this class.
     #[must_use]
     pub fn has(self, id: &str) -> bool {

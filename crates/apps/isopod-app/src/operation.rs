@@ -78,6 +78,9 @@ pub struct Submission {
     /// The short IDs of that commit and its recent ancestors. It is empty if they are not known.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<String>,
+    /// The sources of writable bind mounts whose files are in the client's commit, and were not sent.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unsent: BTreeSet<PathBuf>,
     /// Whether it comes from another machine, or was pushed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_sent: bool,

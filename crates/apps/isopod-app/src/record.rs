@@ -15,6 +15,8 @@ use crate::source::DataPaths;
 pub const VERSION: u32 = 1;
 /// The directory of the applications, in an engine's data root.
 pub const DIRECTORY: &str = "apps";
+/// The directory of deleted and replaced data, in an engine's data root.
+pub const TRASH_DIRECTORY: &str = "trash";
 /// The record's file, in an application's directory.
 pub const RECORD_FILE: &str = "record.json";
 /// The file of a move to another machine. While it exists, the engine keeps a worker running.
@@ -111,6 +113,25 @@ pub struct Inventory {
     /// The location on the server of each relative writable path. See [`Self::data_paths`].
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub data: DataPaths,
+    /// The files that flags have named, which a deployment without those flags uses again.
+    #[serde(skip_serializing_if = "NamedFiles::is_empty")]
+    pub named_files: NamedFiles,
+}
+
+/// The values of `-f` and `--env-file`, relative to the project's directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NamedFiles {
+    /// `-f`
+    pub compose_files: Vec<PathBuf>,
+    /// `--env-file`
+    pub env_files: Vec<PathBuf>,
+}
+
+impl NamedFiles {
+    fn is_empty(&self) -> bool {
+        self.compose_files.is_empty() && self.env_files.is_empty()
+    }
 }
 
 /// A named volume.
@@ -248,6 +269,9 @@ pub struct ServiceSummary {
     pub image: String,
     /// The image's ID.
     pub image_id: String,
+    /// The IDs of the images that it mounts, sorted by their names and separated by spaces.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub mounted_image_ids: String,
     /// The hash of the definition, which its containers have as a label.
     pub config_hash: String,
     /// The number of containers.
@@ -262,10 +286,12 @@ pub struct ServiceSummary {
 }
 
 impl ServiceSummary {
-    /// Reports whether both have the same definition and image.
+    /// Reports whether both have the same definition and images.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
-        self.config_hash == other.config_hash && self.image_id == other.image_id
+        self.config_hash == other.config_hash
+            && self.image_id == other.image_id
+            && self.mounted_image_ids == other.mounted_image_ids
     }
 }
 

@@ -45,6 +45,10 @@ pub struct Source {
     pub stored: StoredVariables,
     /// The locations that its data had.
     pub data: DataPaths,
+    /// On a server: the ports of databases and guarded services that stay open to the network without
+    /// an address. The others are published on the loopback address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub open_ports: Option<BTreeSet<String>>,
     /// Whatever else the runtime needs in order to translate the project again.
     pub runtime_inputs: serde_json::Value,
 }

@@ -36,6 +36,10 @@ pub enum Action {
     Scale(Options),
     /// Starts, stops, restarts or removes containers.
     Lifecycle(Lifecycle),
+    /// Brings back the entry of the trash with this ID.
+    Undelete(String),
+    /// Deletes that entry for good.
+    Erase(String),
     /// Makes the release that is under way fail.
     Cancel,
 }

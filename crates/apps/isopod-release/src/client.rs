@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use isopod_app::{Message, Transcript};
-use isopod_app_service::without_checks;
+use isopod_app_service::{Secrets, without_checks};
 use isopod_base::lock;
 use isopod_compose_executor::{Event, Reporter};
 
@@ -21,11 +21,17 @@ pub trait Audience: Send + Sync {
 pub(crate) struct Peer<'a> {
     audience: &'a dyn Audience,
     transcript: Mutex<Transcript>,
+    secrets: Mutex<Secrets>,
 }
 
 impl<'a> Peer<'a> {
     pub(crate) fn new(audience: &'a dyn Audience) -> Self {
-        Self { audience, transcript: Mutex::default() }
+        Self { audience, transcript: Mutex::default(), secrets: Mutex::default() }
+    }
+
+    /// Conceals these values in the output of hooks from now on.
+    pub(crate) fn conceal(&self, secrets: Secrets) {
+        *lock(&self.secrets) = secrets;
     }
 
     pub(crate) fn has_left(&self) -> bool {
@@ -52,9 +58,11 @@ impl<'a> Peer<'a> {
 
     /// Sends a line of progress in Compose's words.
     pub(crate) fn progress(&self, event: Event<'_>) {
-        let text = String::from_utf8_lossy(&event.text()).into_owned();
+        let mut text = String::from_utf8_lossy(&event.text()).into_owned();
         // A hook's output may hold secrets.
-        if !matches!(event, Event::Output(_)) {
+        if matches!(event, Event::Output(_)) {
+            text = lock(&self.secrets).conceal(text);
+        } else {
             tracing::debug!("{}", text.trim());
         }
         self.send(&Message::Progress(text));

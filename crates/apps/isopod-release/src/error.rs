@@ -20,6 +20,8 @@ pub enum Error {
     #[error(transparent)]
     Rollback(#[from] RollbackError),
     #[error(transparent)]
+    Trash(#[from] isopod_trash::Error),
+    #[error(transparent)]
     Refused(#[from] isopod_app_service::Error),
     #[error("{} is damaged: restore it from a backup, or delete its directory to forget the application's history", path.display())]
     Damaged { path: PathBuf, source: serde_json::Error },

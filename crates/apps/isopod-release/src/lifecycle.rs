@@ -37,7 +37,7 @@ pub enum Verb {
     Start { wait: bool, wait_timeout: Option<Duration> },
     Stop,
     Restart { no_deps: bool },
-    Down { volumes: bool, remove_orphans: bool, images: Images },
+    Down { volumes: bool, remove_orphans: bool, images: Images, now: bool },
 }
 
 /// The images that `down` removes.
@@ -98,7 +98,7 @@ impl Lifecycle {
                 let observed = observe(client, &project).await?;
                 isopod_compose::restart(&project, &observed, &self.services, no_deps)
             }
-            Verb::Down { volumes, remove_orphans, images } => {
+            Verb::Down { volumes, remove_orphans, images, now: _ } => {
                 executor.remove_volumes = volumes;
                 let plan = plan_down(&executor, &self.services, volumes, remove_orphans).await?;
                 if plan.is_empty() && images == Images::Keep {

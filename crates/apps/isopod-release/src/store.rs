@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use isopod_app::{
     Application, DIRECTORY, Inventory, Options, Outputs, PENDING_FILE, PendingVariables, Place,
-    RECORD_FILE, Source, VARIABLES_FILE, VERSION,
+    RECORD_FILE, Source, VARIABLES_FILE, VERSION, Variables,
 };
 use isopod_base::files::{self, FileError};
 use isopod_compose_executor::Model;
@@ -85,6 +85,37 @@ impl Store {
         }
     }
 
+    /// Returns the store of this application's files in another directory, to be read.
+    pub(crate) fn in_directory(&self, directory: &Path) -> Self {
+        let Self { name, write_lock, .. } = self;
+        Self { name: name.clone(), directory: directory.to_owned(), write_lock: write_lock.clone() }
+    }
+
+    /// Takes over the record and the kept releases of another store, without its open transaction.
+    pub(crate) fn replace_with(&self, other: &Self) -> Result<Application> {
+        let mut application = other.load()?;
+        if application.transaction.take().is_some() {
+            application.releases.pop();
+        }
+
+        for release in application.releases.iter().filter(|release| release.is_kept) {
+            self.save_model(release.number, &other.model(release.number)?)?;
+            for id in release.services.values().map(|service| &service.source_id) {
+                if let Some(source) = other.source(id)? {
+                    self.save_source(id, &source)?;
+                }
+            }
+        }
+        self.save_outputs(&other.outputs()?)?;
+        self.save(&application)?;
+        Ok(application)
+    }
+
+    /// Reads the variables' file. Only the engine writes that of a live application.
+    pub(crate) fn variables(&self) -> Result<Variables> {
+        Ok(read(&self.directory.join(VARIABLES_FILE))?.unwrap_or_default())
+    }
+
     /// Returns the record, if there is one.
     pub(crate) fn find(&self) -> Result<Option<Application>> {
         read(&self.directory.join(RECORD_FILE))
@@ -106,7 +137,7 @@ impl Store {
         let holds = Holds {
             version: VERSION,
             images: services
-                .map(|service| service.image_id.as_str())
+                .flat_map(|it| it.mounted_image_ids.split(' ').chain([it.image_id.as_str()]))
                 .filter(|id| !id.is_empty())
                 .collect(),
             volumes: kept().flat_map(|release| &release.copies).map(String::as_str).collect(),

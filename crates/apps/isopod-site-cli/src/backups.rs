@@ -104,11 +104,40 @@ pub(crate) static RECOVER: Action = Action {
     names: &["recover"],
     usage: "[OPTIONS] RECOVERY-FILE [BACKUP]",
     summary: "Bring a lost server back on a new one, with its applications and settings",
-    details: "It restores the newest backup unless one is named. Turn the old server off first.",
-    examples: &[("recover -H ssh://me@new --install ~/a.recovery", "Recover on a fresh machine")],
-    flags: &[server::FLAGS, RESTORE_FLAGS],
+    details: "It restores the newest backup unless one is named. Without --take-over the server is a rehearsal: its containers have no route out, and it makes no backups and sends no alerts.",
+    examples: &[
+        (
+            "recover -H ssh://me@new --install --take-over ~/a.recovery",
+            "Replace a server that is off",
+        ),
+        ("recover -H ssh://me@spare --install ~/a.recovery", "Rehearse that while it runs"),
+    ],
+    flags: &[
+        server::FLAGS,
+        RESTORE_FLAGS,
+        &[boolean("take-over", ' ', "Act as production at once; turn the old server off first")],
+    ],
     operands: Operands::Between(1, 2),
     run: |site, flags| recover(&site, &flags),
+    ..Action::DEFAULT
+};
+
+pub(crate) static TAKE_OVER: Action = Action {
+    names: &["take-over"],
+    usage: "[OPTIONS]",
+    summary: "Make a recovered server production",
+    details: "Its containers get their route out, and backups and alerts begin. Turn the old server off first.",
+    examples: &[("take-over -H ssh://me@new", "End the rehearsal that `recover` has begun")],
+    flags: &[server::FLAGS],
+    operands: Operands::None,
+    run: |site, _| {
+        let was_rehearsal = site.call(Call::TakeOver)?;
+        say(if was_rehearsal {
+            "This server is production now"
+        } else {
+            "This server is no rehearsal"
+        })
+    },
     ..Action::DEFAULT
 };
 
@@ -270,8 +299,13 @@ fn recover(site: &Site, flags: &Parsed) -> Result<()> {
     arguments.push("--".to_owned());
     arguments.extend_from_slice(&flags.operands[1..]);
 
-    site.call::<()>(Call::Recover(access, arguments))?;
-    crate::show::print(site)
+    if flags.on("take-over") {
+        site.call::<()>(Call::Recover(access, arguments))?;
+        return crate::show::print(site);
+    }
+    site.call::<()>(Call::Rehearse(access, arguments))?;
+    crate::show::print(site)?;
+    say("This server is a rehearsal, and is cut off. `isopod site take-over` makes it production.")
 }
 
 /// A recovery file that is written in two steps, so that no password is lost.

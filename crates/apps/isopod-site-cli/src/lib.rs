@@ -38,6 +38,7 @@ pub fn main(arguments: Vec<OsString>) -> i32 {
         &backups::SET,
         &backups::EXPORT,
         &backups::RECOVER,
+        &backups::TAKE_OVER,
         &alerts::ADD,
         &alerts::REMOVE,
         &alerts::TEST,

@@ -71,7 +71,7 @@ fn scope(words: &[String]) -> Option<Scope> {
             "up" | "env" => Scope::Site(Some("--existing")),
             "apps" | "dashboard" | "explain" | "jobs" | "releases" | "rollback" | "site"
             | "status" => Scope::Site(None),
-            "backup" | "deploy" | "down" | "move" | "proxy" => Scope::Machine,
+            "backup" | "deploy" | "down" | "move" | "proxy" | "trash" => Scope::Machine,
             "cluster" | "restore" => Scope::Unclear,
             _ => return None,
         };

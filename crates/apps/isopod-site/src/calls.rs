@@ -13,9 +13,10 @@ use serde_json::{Value, to_value};
 
 use crate::channel::Channel;
 use crate::record::{Access, Backups, Record};
+use crate::recovery::Role;
 pub use crate::repository::Need;
 use crate::upgrade::Upgrade;
-use crate::{operations, recovery, remotes, repository, upgrade};
+use crate::{operations, recovery, rehearsal, remotes, repository, upgrade};
 
 /// The internal command that answers one call.
 pub const PART: &str = "site-call";
@@ -47,6 +48,10 @@ pub enum Call {
     TestChannel(String),
     /// Restores a lost server on this one, with the user's arguments for `isopod restore`.
     Recover(Access, Vec<String>),
+    /// The same, but the server stays cut off from the outside.
+    Rehearse(Access, Vec<String>),
+    /// Ends a rehearsal. Returns whether there was one.
+    TakeOver,
     /// Installs the staged release. Returns the names of the cluster's other machines.
     Upgrade(Upgrade),
     /// Tests a repository with this process's environment.
@@ -127,7 +132,13 @@ fn answer(call: Call) -> Result<Value> {
         Call::AddChannel(name, channel) => to_value(operations::add_channel(name, channel)?),
         Call::RemoveChannel(name) => to_value(operations::remove_channel(&name)?),
         Call::TestChannel(name) => to_value(operations::test_channel(&name)?),
-        Call::Recover(access, arguments) => to_value(recovery::recover(access, &arguments)?),
+        Call::Recover(access, arguments) => {
+            to_value(recovery::recover(access, &arguments, Role::Production)?)
+        }
+        Call::Rehearse(access, arguments) => {
+            to_value(recovery::recover(access, &arguments, Role::Rehearsal)?)
+        }
+        Call::TakeOver => to_value(rehearsal::end()?),
         Call::Upgrade(request) => to_value(upgrade::run(request)?),
         Call::TestRepository(access, need) => to_value(repository::test_here(access, need)?),
     }?)

@@ -20,6 +20,7 @@ mod launcher;
 mod operations;
 pub mod record;
 mod recovery;
+mod rehearsal;
 mod remotes;
 mod report;
 mod repository;
@@ -33,6 +34,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 pub use launcher::launch_agent;
+pub use rehearsal::resume_rehearsal;
 pub use report::status_part;
 pub use repository::adopt_credentials;
 pub use smtp::fuzz as fuzz_smtp;

@@ -48,11 +48,6 @@ pub(crate) fn set_backups(base: Option<String>, mut backups: Backups) -> Result<
     let rival = crate::agent::rival_note();
     let chosen_before = record.backups.as_ref().map_or(&manual_ages, |it| &it.chosen_ages);
     ages::settle(&mut backups, chosen_before, rival.as_deref())?.into_iter().for_each(note);
-    if backups.verifies && Cluster::of_this_machine()?.is_some() {
-        note(
-            "warning: verification runs a copy of each application with production's secrets. On a cluster, the copy can reach programs that listen on its node",
-        );
-    }
 
     // A repository that was there before must not be replaced by an empty one on the wrong disk.
     let stored_revision = record.backups.as_ref().map(|it| it.revision.clone());

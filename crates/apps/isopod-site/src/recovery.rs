@@ -11,8 +11,16 @@ use crate::cluster::Cluster;
 use crate::record::{Access, Backups};
 use crate::repository::{self, Need};
 use crate::{
-    CONFIG_DIRECTORY, STATE_DIRECTORY, backup_files, block_on, document, engine, launcher, store,
+    CONFIG_DIRECTORY, STATE_DIRECTORY, backup_files, block_on, document, engine, launcher,
+    rehearsal, store,
 };
+
+/// The part that a recovered server plays.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Production,
+    Rehearsal,
+}
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -26,7 +34,7 @@ fn path() -> PathBuf {
 }
 
 /// Runs `isopod restore` with the `arguments`, and waits for the agent of the restored site.
-pub(crate) fn recover(access: Access, arguments: &[String]) -> Result<()> {
+pub(crate) fn recover(access: Access, arguments: &[String], role: Role) -> Result<()> {
     let directory = Path::new(CONFIG_DIRECTORY);
     if let Some(own) = backup_files::adopt(directory)? {
         ensure!(
@@ -36,6 +44,9 @@ pub(crate) fn recover(access: Access, arguments: &[String]) -> Result<()> {
     }
     repository::test(&access, Need::Read)?;
     block_on(engine(true).version())?;
+    if role == Role::Rehearsal {
+        rehearsal::begin()?;
+    }
 
     // The agent starts as soon as the record is restored, and the journal suspends backups until the
     // restore has ended. A site that is set up gets no journal: if this command was a mistake, the
@@ -56,6 +67,9 @@ pub(crate) fn recover(access: Access, arguments: &[String]) -> Result<()> {
 
     document::write(&path(), &Journal { access, is_restored: true })?;
     conclude(None)?;
+    if role == Role::Production {
+        rehearsal::end()?;
+    }
     launcher::await_agent()
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Cluster, Stored};
 use crate::record::Record;
-use crate::{RUN_DIRECTORY, document, launcher, now_s, store};
+use crate::{RUN_DIRECTORY, document, launcher, now_s, rehearsal, store};
 
 pub(crate) const SILENT: &str = "it does not report; it may be down, or run an older isopod";
 /// A report that has not changed is written again after this time.
@@ -125,6 +125,10 @@ fn examine(part: &mut SitePart) -> Result<()> {
     } else {
         let line = "no backups or alerts run on this machine: start or restart the engine";
         part.problems.push(Problem::new("agent", line));
+    }
+
+    if rehearsal::is_on()? {
+        part.problems.push(Problem::new("rehearsal", rehearsal::PROBLEM));
     }
 
     let Some(cluster) = Cluster::of_this_machine()? else { return Ok(()) };

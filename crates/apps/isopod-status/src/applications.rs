@@ -4,7 +4,10 @@ use isopod_base::times::Timestamp;
 use isopod_client::api::apps::{Application, Outcome, Place, Release};
 use isopod_command::output::{ago, ellipsis};
 use isopod_compose::labels;
+use isopod_compose_executor::Labeled;
+use isopod_compose_executor::exposure::is_data_image;
 use isopod_diagnosis::Cause;
+use isopod_docker_types::ContainerSummary;
 use isopod_engine_diagnosis::command_advice;
 use serde_json::Value;
 
@@ -42,7 +45,28 @@ pub(crate) fn flaws(application: &Application, all: &[Value]) -> Vec<Flaw> {
             flaws.push(Flaw { key: format!("service {name}"), cause });
         }
     }
+    // The first reviewed deployment sets `was_sent`, and asks for a decision on each such port.
+    if application.is_guarded() && !application.was_sent {
+        flaws.extend(members(application, all).flat_map(open_data_ports));
+    }
     flaws
+}
+
+/// Returns the ports at which the whole network reaches a container that holds data.
+fn open_data_ports(container: &Value) -> Vec<Flaw> {
+    let Ok(container) = ContainerSummary::deserialize(container) else { return Vec::new() };
+    let ports =
+        container.ports.iter().filter(|it| it.ip == "0.0.0.0" && is_data_image(&container.image));
+    let flaw = |number: u16| {
+        let problem =
+            format!("port {number} of {} is open to the whole network", container.service());
+        let advice = format!(
+            "Publish it as 127.0.0.1:{number}:…, or as 0.0.0.0:{number}:… if it must stay open, and \
+             run `isopod up`."
+        );
+        Flaw { key: format!("port {number}"), cause: Cause::new(problem, advice) }
+    };
+    ports.map(|port| flaw(port.public_port)).collect()
 }
 
 fn members<'a>(application: &'a Application, all: &'a [Value]) -> impl Iterator<Item = &'a Value> {
@@ -118,6 +142,24 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_servers_open_database_is_reported_until_a_deployment_has_decided() {
+        for (image, address, was_sent, expected) in [
+            ("postgres:17", "0.0.0.0", false, 1),
+            ("postgres:17", "0.0.0.0", true, 0),
+            ("postgres:17", "127.0.0.1", false, 0),
+            ("nginx", "0.0.0.0", false, 0),
+        ] {
+            let mut application =
+                Application { was_sent, current: Some(1), ..Application::new("shop") };
+            application.releases.push(Release { number: 1, ..Release::default() });
+            application.inventory.is_remote = true;
+            let all = [json!({"Image": image, "Labels": {labels::PROJECT: "shop"},
+                "Ports": [{"IP": address, "PublicPort": 5432}]})];
+            assert_eq!(flaws(&application, &all).len(), expected, "{image}, {address}, {was_sent}");
+        }
+    }
 
     /// Returns a shop whose second release, with a new image for `web`, runs.
     fn shop() -> Application {

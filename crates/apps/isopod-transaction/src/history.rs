@@ -69,12 +69,14 @@ pub(crate) fn commit(application: &mut Application) -> u64 {
     number
 }
 
-/// Returns what tells releases apart: the name, configuration hash and image ID of each `named`
+/// Returns what tells releases apart: the name, configuration hash and image IDs of each `named`
 /// service, or of all if `named` is empty. Replicas do not count.
-fn content<'a>(release: &'a Release, named: &[String]) -> Vec<[&'a str; 3]> {
+fn content<'a>(release: &'a Release, named: &[String]) -> Vec<[&'a str; 4]> {
     let services = release.services.iter();
     let selected = services.filter(|(name, _)| named.is_empty() || named.contains(name));
-    selected.map(|(name, it)| [name.as_str(), &it.config_hash, &it.image_id]).collect()
+    selected
+        .map(|(name, it)| [name.as_str(), &it.config_hash, &it.image_id, &it.mounted_image_ids])
+        .collect()
 }
 
 /// Updates the outcome of the current release from the health of its containers. This applies only

@@ -65,6 +65,8 @@ pub struct Proposal {
     pub mounts: Vec<Mount>,
     /// The sources of all mounts in its files, read-only and inactive ones included.
     pub sources: BTreeSet<String>,
+    /// The sources whose files are in its commit, and do not reach the server.
+    pub unsent: BTreeSet<String>,
     /// The ports that it publishes on every address, and that should be private, with their services.
     pub exposed_ports: BTreeMap<String, String>,
 }
@@ -78,6 +80,17 @@ pub struct Present {
     pub mounts: Vec<Mount>,
     /// The sources among the proposal's to which another application writes, with that one's record.
     pub foreign: BTreeMap<String, Application>,
+}
+
+/// A `down` as the review sees it.
+#[derive(Clone, Debug, Default)]
+pub struct Removal {
+    /// Whether it removes every container.
+    pub is_whole: bool,
+    /// The volumes that it deletes.
+    pub deleted: BTreeSet<String>,
+    /// The anonymous volumes with data that stay, and lose their containers.
+    pub detached: BTreeSet<String>,
 }
 
 /// Returns the losses of a release.
@@ -103,6 +116,7 @@ pub fn release(
     let is_new = |loss: &Loss| losses.iter().all(|known| known.id != loss.id);
     let abandoned = Vec::from_iter(unused_data(present, proposal).filter(is_new));
     losses.extend(abandoned);
+    losses.extend(hidden_files(present, proposal));
     losses.extend(older_commit(application, proposal));
     losses.extend(changed_inputs(application, present.inputs.as_ref(), &proposal.inputs));
     losses.extend(proposal.exposed_ports.iter().map(|(port, service)| {
@@ -115,13 +129,9 @@ pub fn release(
     losses
 }
 
-/// Returns the losses of `down`. `is_whole` says that it removes every container that runs.
+/// Returns the losses of `down`.
 #[must_use]
-pub fn removal(
-    application: &Application,
-    is_whole: bool,
-    deleted_volumes: &[String],
-) -> BTreeSet<Loss> {
+pub fn removal(application: &Application, removal: &Removal) -> BTreeSet<Loss> {
     if !application.is_guarded() {
         return BTreeSet::new();
     }
@@ -134,12 +144,56 @@ pub fn removal(
         )
     };
 
-    let mut losses = BTreeSet::from_iter(deleted_volumes.iter().map(deletion));
-    if is_whole {
-        let text = format!("{name} stops serving, and no rollback can bring its releases back");
+    let abandonment = |volume: &String| {
+        let text = format!(
+            "the anonymous volume {volume} has data, and the next container gets an empty one: give \
+             it a name in the compose file"
+        );
+        Loss::new(LossClass::Abandon, volume, text)
+    };
+
+    let mut losses = BTreeSet::from_iter(removal.deleted.iter().map(deletion));
+    losses.extend(removal.detached.iter().map(abandonment));
+    if removal.is_whole {
+        let text = format!("{name} stops serving");
         losses.insert(Loss::new(LossClass::Stop, name, text));
     }
     losses
+}
+
+/// Returns the losses of a return from the trash, which replaces data and whatever runs now.
+#[must_use]
+pub fn undeletion(name: &str, has_containers: bool, replaced: &[String]) -> BTreeSet<Loss> {
+    let replacement = |data: &String| {
+        let text = format!("{data} has other data now, which goes to the trash");
+        Loss::new(LossClass::Delete, data, text)
+    };
+
+    let mut losses = BTreeSet::from_iter(replaced.iter().map(replacement));
+    if has_containers {
+        let text = format!("{name} stops, and returns to the release of that time");
+        losses.insert(Loss::new(LossClass::Stop, name, text));
+    }
+    losses
+}
+
+/// Finds the new mounts that would put an empty directory over the project's files, as the
+/// `./src:/app` of a developer does on a server.
+fn hidden_files<'a>(
+    present: &'a Present,
+    proposal: &'a Proposal,
+) -> impl Iterator<Item = Loss> + 'a {
+    let is_new = |new: &&Mount| present.mounts.iter().all(|old| old.source != new.source);
+    let empty = proposal.mounts.iter().filter(|new| !new.has_data).filter(is_new);
+    empty.filter(|new| proposal.unsent.contains(&new.source)).map(|new| {
+        let text = format!(
+            "{} would find {} empty, since the files of a writable mount are not sent: add `:ro`, \
+             or move the mount to an override file",
+            new.service,
+            new.target.display()
+        );
+        Loss::new(LossClass::Abandon, &new.source, text)
+    })
 }
 
 /// Finds the services that would leave their data for another place. Even one with data loses the
@@ -300,7 +354,7 @@ fn changed_inputs(application: &Application, old: Option<&Inputs>, new: &Inputs)
 
 /// Returns the name of a mount's source, without the words before it.
 fn subject(source: &str) -> &str {
-    source.strip_prefix("the volume ").unwrap_or(source)
+    source.strip_prefix("the volume ").or(source.strip_prefix("the claim ")).unwrap_or(source)
 }
 
 #[cfg(test)]
@@ -398,7 +452,18 @@ mod tests {
 
     #[test]
     fn each_loss_has_its_name() {
-        let cases: [(Edit, &str); 14] = [
+        let cases: [(Edit, &str); 15] = [
+            (
+                |_, _, new| {
+                    new.mounts.push(Mount {
+                        source: "/src".into(),
+                        has_data: false,
+                        ..mount("web", "")
+                    });
+                    new.unsent = set(&["/src"]);
+                },
+                "abandon:/src",
+            ),
             (|_, _, new| mount_only(new, mount("db", "stale")), "abandon:rows"),
             (|_, _, new| mount_only(new, mount("postgres", "fresh")), "abandon:rows"),
             (|_, _, new| (new.mounts, new.sources) = Default::default(), "abandon:rows"),
@@ -444,7 +509,8 @@ mod tests {
     #[test]
     fn only_the_exact_name_accepts_a_loss_of_data() {
         let server = Application { was_sent: true, ..Application::new("shop") };
-        let all = removal(&server, true, &["rows".into()]);
+        let down = Removal { is_whole: true, deleted: set(&["rows"]), ..Removal::default() };
+        let all = removal(&server, &down);
         let open = |consents: &[&str]| {
             Vec::from_iter(
                 all.iter().filter(|it| !it.is_accepted(&set(consents))).map(|it| it.id.as_str()),
@@ -456,7 +522,7 @@ mod tests {
         assert_eq!(open(&["delete:rows", "stop:blog"]), ["stop:shop"]);
         for other in [Application::new("shop"), Application { name: "shop--fix".into(), ..server }]
         {
-            assert!(removal(&other, true, &["rows".into()]).is_empty());
+            assert!(removal(&other, &down).is_empty());
         }
     }
 }

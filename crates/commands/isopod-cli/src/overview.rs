@@ -19,6 +19,7 @@ const GROUPS: &[Group] = &[
     Group { name: "proxy", summary: "Manage the reverse proxy that serves domains with HTTPS" },
     Group { name: "socket", summary: "Manage limited API sockets" },
     Group { name: "system", summary: "Manage the engine" },
+    Group { name: "trash", summary: "Bring back data that was deleted or replaced" },
     Group { name: "volume", summary: "Manage volumes" },
 ];
 

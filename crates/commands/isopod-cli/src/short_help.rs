@@ -12,7 +12,7 @@ const APPLICATION: Lines = &[
     (&["deploy"], "Take deployments by git push and from CI"),
     (&["apps", "status", "dashboard"], "Show what runs"),
     (&["logs", "exec", "jobs", "explain"], "Look inside, and learn why something fails"),
-    (&["releases", "rollback"], "Return to an earlier release"),
+    (&["releases", "rollback", "trash"], "Return to an earlier release, or undo a deletion"),
     (&["site", "backup", "restore"], "Set up backups and alerts, upgrade, recover"),
     (&["cluster", "move"], "Grow to several machines"),
     (&["down"], "Remove the application, and keep its data"),

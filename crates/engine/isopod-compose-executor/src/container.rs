@@ -78,6 +78,9 @@ pub async fn container_spec(
         executor.default_environment.iter().filter(|variable| !declared(variable)).cloned(),
     );
     if let Some(host) = &mut request.host_config {
+        for mount in host.mounts.iter_mut().filter(|mount| mount.kind == "image") {
+            mount.source = executor.mounted_reference(service, &mount.source).to_owned();
+        }
         host.mounts.extend(text_mounts(executor, service, &around.image).await?);
 
         let record = release::record(project, service, &around.image, executor.deployed_at_ns);

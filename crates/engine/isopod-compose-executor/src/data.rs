@@ -158,8 +158,13 @@ pub fn has_data(path: &Path) -> bool {
     }
 
     let Ok(mut entries) = path.read_dir() else { return true };
-    !entries
-        .all(|entry| entry.is_ok_and(|it| PLACEHOLDERS.iter().any(|name| it.file_name() == *name)))
+    !entries.all(|entry| entry.is_ok_and(|it| is_placeholder(&it.file_name().to_string_lossy())))
+}
+
+/// Reports whether a file's name is one that only keeps an empty directory in a repository.
+#[must_use]
+pub fn is_placeholder(name: &str) -> bool {
+    PLACEHOLDERS.contains(&name)
 }
 
 /// Rewrites the paths of bind mounts, and of volumes that are bind mounts, to their locations.

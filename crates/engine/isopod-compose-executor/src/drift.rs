@@ -195,7 +195,9 @@ async fn stale_reason(
         let mounted =
             container.mounts.iter().find(|it| Path::new(&it.destination) == Path::new(&target));
         let Some(mounted) = mounted.filter(|it| it.name.starts_with("sha256:")) else { continue };
-        let image = optional(executor.client.images().inspect(&text(mount, "source")).await)?;
+        let name = text(mount, "source");
+        let reference = executor.mounted_reference(service, &name);
+        let image = optional(executor.client.images().inspect(reference).await)?;
         if image.is_some_and(|image| image.id != mounted.name) {
             return Ok(Some("an image that it mounts has changed"));
         }

@@ -34,6 +34,7 @@ mod early;
 mod error;
 mod event;
 mod execute;
+pub mod exposure;
 pub mod git;
 mod hooks;
 mod images;
@@ -55,7 +56,7 @@ mod wait;
 mod watch;
 
 pub use container::{ContainerSpec, container_spec, create_container, start_container};
-pub use copies::{mark_copies, remove_copies};
+pub use copies::{is_copy, mark_copies, remove_copies};
 pub use copies::{relay_copy, uncopied_files};
 pub use discover::{FoundProject, ProjectLookup, find_project};
 pub use discover::{

@@ -41,6 +41,9 @@ pub struct ServiceModel {
     pub image: String,
     /// The image's ID. It is empty for a service that is not about to run.
     pub image_id: String,
+    /// The IDs of the images that it mounts, by their names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub mounted_images: BTreeMap<String, String>,
     /// The hash that its containers have as a label.
     pub config_hash: String,
     /// Whether an active profile has it.
@@ -169,6 +172,7 @@ impl ServiceModel {
         Self {
             image: project.image_of(&service),
             image_id: String::new(),
+            mounted_images: BTreeMap::new(),
             config_hash: config_hash(project, &service),
             is_enabled: project.services.contains_key(&service.name),
             definition: StoredNode::of(&service.node, None),

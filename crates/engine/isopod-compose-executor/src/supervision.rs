@@ -13,7 +13,7 @@ use isopod_engine_diagnosis::instance_of;
 
 use crate::error::{Error, Result};
 use crate::execute::Executor;
-use crate::observe::{Labeled, containers};
+use crate::observe::{Labeled, containers, text};
 use crate::wait::last_check;
 
 /// Options that make an executor stricter than Compose.
@@ -23,6 +23,8 @@ pub struct Supervision {
     pub is_on_server: bool,
     /// The images of services by ID, whatever their names mean by now.
     pub image_ids: BTreeMap<String, String>,
+    /// For each service, the IDs of the images that it mounts, by their names.
+    pub mounted_images: BTreeMap<String, BTreeMap<String, String>>,
     /// Leaves out `pre_start` hooks, which may be migrations.
     pub skips_pre_start: bool,
     /// Recreates containers that never started, since an interrupted plan may not have finished them.
@@ -124,6 +126,24 @@ impl Executor<'_> {
     pub(crate) fn image_reference(&self, service: &Service) -> String {
         let pinned = self.supervision.image_ids.get(&service.name);
         pinned.cloned().unwrap_or_else(|| self.project.image_of(service))
+    }
+
+    /// Returns the reference by which a service's containers get an image that they mount.
+    pub(crate) fn mounted_reference<'a>(&'a self, service: &Service, name: &'a str) -> &'a str {
+        let pinned = self.supervision.mounted_images.get(&service.name);
+        pinned.and_then(|ids| ids.get(name)).map_or(name, String::as_str)
+    }
+
+    /// Returns the IDs of the images that a service mounts, by their names. Fails if the engine lacks one.
+    pub async fn mounted_images(&self, service: &Service) -> Result<BTreeMap<String, String>> {
+        let mut ids = BTreeMap::new();
+        for mount in service.items("volumes").iter().filter(|it| text(it, "type") == "image") {
+            let name = text(mount, "source");
+            let image =
+                self.client.images().inspect(self.mounted_reference(service, &name)).await?;
+            ids.insert(name, image.id);
+        }
+        Ok(ids)
     }
 
     /// Uploads a service's copies of files, and returns the ID of its image. Fails if the engine

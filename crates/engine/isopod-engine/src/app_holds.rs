@@ -27,19 +27,27 @@ pub(crate) struct AppHolds {
 
 impl AppHolds {
     pub(crate) fn read(data_root: &Path) -> Self {
-        let directory = data_root.join("apps");
+        let mut holds = Self::default();
+        // An entry of the trash has the files of its application, whose images must outlast it.
+        for directory in ["apps", "trash"] {
+            holds.add(&data_root.join(directory));
+        }
+        holds
+    }
+
+    fn add(&mut self, directory: &Path) {
         let listed: std::io::Result<Vec<_>> =
-            std::fs::read_dir(&directory).and_then(Iterator::collect);
+            std::fs::read_dir(directory).and_then(Iterator::collect);
         let applications = match listed {
             Ok(applications) => applications,
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             Err(error) => {
                 tracing::warn!(path = %directory.display(), %error, "cannot list the applications, so no image or volume is pruned");
-                return Self { holds_all: true, ..Self::default() };
+                self.holds_all = true;
+                return;
             }
         };
 
-        let mut holds = Self::default();
         for application in applications {
             let path = application.path().join("holds.json");
             let bytes = match std::fs::read(&path) {
@@ -50,21 +58,20 @@ impl AppHolds {
                 }
                 Err(error) => {
                     tracing::warn!(path = %path.display(), %error, "cannot read the file, so no image or volume is pruned");
-                    holds.holds_all = true;
+                    self.holds_all = true;
                     continue;
                 }
                 Ok(bytes) => bytes,
             };
 
             if let Ok(HoldFile { version: 1, images, volumes }) = serde_json::from_slice(&bytes) {
-                holds.image_ids.extend(images);
-                holds.volumes.extend(volumes);
+                self.image_ids.extend(images);
+                self.volumes.extend(volumes);
             } else {
                 tracing::warn!(path = %path.display(), "the file is damaged or from a newer isopod, so no image or volume is pruned");
-                holds.holds_all = true;
+                self.holds_all = true;
             }
         }
-        holds
     }
 
     /// Returns the IDs that the readable files name.

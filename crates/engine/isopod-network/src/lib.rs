@@ -59,6 +59,7 @@ pub use host_firewall::FirewallMode;
 pub use host_firewall::input::{ClosedPorts, closed_ports};
 pub use host_network::{Attachment, Bridge, HostNetwork, MacvlanMode};
 pub use isopod_netfilter::{Subnet, SubnetError};
+pub use links::BRIDGE_GROUP;
 pub use mac::{Mac, MacError};
 pub use namespace::{Namespace, Pool};
 pub use options::{BridgeOptions, EndpointOptions, MacvlanOptions};

@@ -25,7 +25,7 @@ const NDA_DST: u16 = 1;
 
 /// The group of interfaces that all engines' bridges are in, by which their rules know each
 /// other's: "isop" as a number.
-pub(crate) const BRIDGE_GROUP: u32 = 0x6973_6f70;
+pub const BRIDGE_GROUP: u32 = 0x6973_6f70;
 
 const IFLA_ADDRESS: u16 = 1;
 const IFLA_IFNAME: u16 = 3;

@@ -18,6 +18,8 @@ const POD_OWNER: &str = "pods";
 const POD_TABLE: &str = "isopod-pods";
 /// The start of the names of a node's other tables: Services, policies and the overlay.
 const NODE_TABLES: &str = "isopod-kube";
+/// The table that cuts a recovered server's containers off.
+pub const REHEARSAL_TABLE: &str = "isopod-rehearsal";
 /// The kinds and names of a node's tunnels.
 const NODE_TUNNELS: [(&str, &str); 2] = [("vxlan", "isopod-vxlan"), ("wireguard", "isopod-wg")];
 /// The protocol of a node's routes.
@@ -106,7 +108,7 @@ impl Owner {
     }
 
     fn owns_table(&self, name: &str) -> bool {
-        self.engine.as_ref().is_some_and(|(_, table)| table == name)
+        self.engine.as_ref().is_some_and(|(_, table)| table == name || name == REHEARSAL_TABLE)
             || (self.node.is_some() && (name == POD_TABLE || name.starts_with(NODE_TABLES)))
     }
 

@@ -118,6 +118,11 @@ fn a_servers_application_loses_nothing_without_consent() {
 }
 
 #[test]
+fn deleted_and_replaced_data_comes_back_from_the_trash() {
+    run("trash");
+}
+
+#[test]
 fn a_release_is_judged_against_what_ran_before() {
     run("verdict");
 }

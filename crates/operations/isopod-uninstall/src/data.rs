@@ -40,7 +40,7 @@ const EXEC_ROOT: [&str; 17] = [
     EXEC_ROOT_OWNER,
 ];
 /// The entries that isopod creates in a data root.
-const DATA_ROOT: [&str; 28] = [
+const DATA_ROOT: [&str; 29] = [
     "alerts",
     "applications",
     "apps",
@@ -65,6 +65,7 @@ const DATA_ROOT: [&str; 28] = [
     "proxy",
     "site",
     "swarm",
+    "trash",
     "volumes",
     "image-holds",
     "journal",

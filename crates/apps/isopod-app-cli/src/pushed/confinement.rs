@@ -294,7 +294,8 @@ fn allow_only(node: &Node, place: &str, allowed: &str) -> Result<()> {
     for (field, value) in node.entries() {
         // Of isopod's own extensions, only these are the user's to write.
         let is_extension = field.starts_with("x-") && !field.starts_with("x-isopod-")
-            || ["x-isopod-publish-all", "x-isopod-run-once"].contains(&field.as_str());
+            || ["x-isopod-publish-all", "x-isopod-run-once", super::preview::ONLINE_FIELD]
+                .contains(&field.as_str());
         if !is_extension && !allowed.split_whitespace().any(|name| name == field) {
             return refuse(value, &format!("{place}.{field}"), PRIVILEGED);
         }

@@ -16,9 +16,9 @@ use std::io::BufRead;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use isopod_app_source::{Deployment, Source, Sources, Version};
-use isopod_client::api::apps::{Application, Place, StoredVariables};
+use isopod_client::api::apps::{Application, LossClass, Place, StoredVariables};
 use isopod_compose::FILE_NAMES;
 use isopod_compose_executor::{Error, ProjectFiles, ProjectLookup, find_project};
 use isopod_docker_cli::args::{Parsed, reparse, spell};
@@ -303,6 +303,10 @@ async fn confine(
     let project = loaded.found.project;
     confinement::check_data(session, &project, tree).await?;
     if is_limited() {
+        // A deployment to the cluster does not pass the site's server, which has the same rule.
+        if let Some(consent) = flags.list("accept").iter().find(|it| LossClass::needs_admin(it)) {
+            bail!("only an admin may accept {consent}");
+        }
         let data = data::admit(session, &project, tree).await?;
         confinement::check_privileges(&project, tree, &data)?;
     }

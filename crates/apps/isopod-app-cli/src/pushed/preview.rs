@@ -1,5 +1,5 @@
 //! The copy of an application that runs a branch. It is the branch's compose files with one more,
-//! which gives the copy its own images, volumes, networks and domains.
+//! which gives the copy its own images, volumes, networks and domains, and cuts it off from the outside.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,12 +7,17 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail, ensure};
 use isopod_base::{Digest, files};
 use isopod_client::api::apps::PREVIEW_INFIX;
+use isopod_compose::jobs::is_scheduled;
 use isopod_compose::{Node, Project, Service};
 use serde_json::{Value, json};
 
 const FILE_NAME: &str = ".isopod-preview.yaml";
 /// It leaves room in a DNS label, and in the name of a namespace.
 const LABEL_LENGTH_MAX: usize = 24;
+/// The field by which a service keeps its way out in a preview.
+pub(super) const ONLINE_FIELD: &str = "x-isopod-preview-online";
+/// The only network of a preview that has a way out.
+const ONLINE_NETWORK: &str = "isopod-online";
 /// The keys of a route that concern production's names alone.
 const DROPPED_KEYS: [&str; 4] = ["certificate", "certificate_key", "redirect_from", "share_with"];
 
@@ -51,12 +56,21 @@ pub(super) fn compose_files(
                 service.name
             );
         }
+        ensure!(
+            service.text("network_mode") != Some("bridge") || is_online(service),
+            "services.{}.network_mode: a preview has no way out: remove it, or set {ONLINE_FIELD}",
+            service.name
+        );
     }
 
     let path = directory.join(FILE_NAME);
     // It may quote variables.
     files::replace(&path, overrides(project, branch).as_bytes(), 0o600)?;
     Ok(project.files.iter().cloned().chain([path]).collect())
+}
+
+fn is_online(service: &Service) -> bool {
+    service.at(ONLINE_FIELD).and_then(Node::as_bool) == Some(true)
 }
 
 /// Returns whether a label gives the proxy a route.
@@ -86,6 +100,17 @@ fn overrides(project: &Project, branch: &str) -> String {
             format!("environment: {}", literal(&environment(service, branch, &domains))),
         ];
         fields.extend(route.map(|route| format!("x-isopod: !override {}", literal(&route))));
+        if is_scheduled(service) {
+            // Nobody enables this profile, so the schedule rests.
+            fields.push("profiles: !override [isopod-production]".to_owned());
+        }
+        if is_online(service) && service.at("network_mode").is_none() {
+            // A file that names any network loses the default one, unless it names that too.
+            let own = service.at("networks").map(Node::entries).unwrap_or_default();
+            let keys = own.iter().map(|(key, _)| key.as_str()).chain([ONLINE_NETWORK]);
+            let networks = Value::from_iter(keys.map(|key| (key, json!({}))));
+            fields.push(format!("networks: {}", literal(&networks)));
+        }
         if let Some(image) = service.text("image").filter(|image| is_built(image)) {
             let own = format!("{}:{}", project.name, Digest::sha256(image.as_bytes()).short());
             fields.push(format!("image: {}", literal(&own.into())));
@@ -107,10 +132,19 @@ fn overrides(project: &Project, branch: &str) -> String {
     }
 
     for (section, all) in [("volumes", &project.volumes), ("networks", &project.networks)] {
-        let own_name = |key: &String| json!({"name": format!("{}_{key}", project.name)});
-        let own = all.iter().filter(|(_, node)| node.get("external").is_none());
-        let names = Value::from_iter(own.map(|(key, _)| (key.clone(), own_name(key))));
-        text += &format!("{section}: {}\n", literal(&names));
+        let mut definitions = serde_json::Map::new();
+        for (key, _) in all.iter().filter(|(_, node)| node.get("external").is_none()) {
+            let name = format!("{}_{key}", project.name);
+            let definition = match section {
+                "networks" => json!({"name": name, "internal": true}),
+                _ => json!({"name": name}),
+            };
+            definitions.insert(key.clone(), definition);
+        }
+        if section == "networks" && services.iter().any(|service| is_online(service)) {
+            definitions.insert(ONLINE_NETWORK.to_owned(), json!({}));
+        }
+        text += &format!("{section}: {}\n", literal(&definitions.into()));
     }
 
     let moved_config = |(key, node): (&String, &Node)| {
@@ -219,7 +253,8 @@ services:
     ports: ['80:80']
     environment: {URL: 'https://shop.test/$$x', MAIL: me@shop.test, CDN: cdn.shop.test}
     x-isopod: {domain: shop.test, redirect_from: www.shop.test, routes: {a: {domain: ['*.api.test']}}}
-  worker: {image: shop-app, volumes: ['data:/data']}
+  worker: {image: shop-app, volumes: ['data:/data'], x-isopod-preview-online: true}
+  remind: {image: a, x-isopod: {schedule: '@daily'}}
 configs: {site: {content: 'server_name shop.test;'}}
 volumes: {data: {name: production}}";
         std::fs::write(tree.path().join("compose.yaml"), compose).unwrap();
@@ -234,6 +269,13 @@ volumes: {data: {name: production}}";
         let preview = load(compose_files(&production, "x", tree.path()).unwrap());
         let [web, worker] = ["web", "worker"].map(|name| &preview.services[name]);
         assert!(["container_name", "ports", "build.tags"].iter().all(|it| web.at(it).is_none()));
+        assert_eq!(Vec::from_iter(preview.disabled.keys()), ["remind"]);
+        let has_way_out = |service: &Service| {
+            let networks = service.references("networks");
+            assert!(networks.iter().any(|(key, _)| *key == "default"));
+            networks.iter().any(|(key, _)| preview.networks[*key].get("internal").is_none())
+        };
+        assert_eq!([web, worker].map(has_way_out), [false, true]);
         assert!(web.text("image").unwrap().starts_with("shop--x:"));
         assert_eq!(web.text("image"), worker.text("image"));
         assert_eq!(

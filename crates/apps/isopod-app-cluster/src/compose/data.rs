@@ -28,7 +28,7 @@ use serde_json::json;
 
 use self::annotation::{ANNOTATION_PREFIX, write};
 pub(super) use self::annotation::{all_locations, forget, read};
-pub(crate) use self::guard::check;
+pub(crate) use self::guard::{Mounts, check, compare};
 use super::volumes::Deployed;
 use super::{data_node, data_node_annotation, placement, rollout, warn};
 use crate::lifecycle::{Controller, host_path, view};

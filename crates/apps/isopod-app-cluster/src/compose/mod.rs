@@ -16,6 +16,7 @@ pub(super) mod pushes;
 pub(super) mod release;
 pub(super) mod removal;
 mod request;
+mod review;
 pub(super) mod rollout;
 mod up;
 pub(super) mod upkeep;
@@ -55,6 +56,7 @@ pub(super) const PROJECT_FLAGS: &[Flag] = &[
 /// [`PROJECT_FLAGS`] without its last entry, `--remove-orphans`.
 pub(super) const FILE_FLAGS: &[Flag] = PROJECT_FLAGS.split_at(PROJECT_FLAGS.len() - 1).0;
 pub(super) const UP_FLAGS: &[Flag] = &[
+    list("accept", ' ', "Consent to a loss that the server has named, as CLASS:NAME (repeatable)"),
     text(
         "acme-server",
         ' ',

@@ -28,6 +28,7 @@ use isopod_kube_client::{Client, Query};
 use isopod_kube_compose::Application;
 
 use super::history::{History, Services};
+use super::review::Review;
 use super::rollout::Options;
 use super::{Interrupted, lock, variables};
 use crate::console::{self, stdout};
@@ -58,6 +59,8 @@ pub(crate) struct Change {
     /// The project that was converted, and its inputs.
     pub(crate) origin: Option<(Project, Source)>,
     pub(crate) commit: Option<apps::Commit>,
+    /// The review of a user's `up`. A move or a restore has none.
+    pub(super) review: Option<Review>,
 }
 
 /// The request of a `rollback`.
@@ -102,6 +105,7 @@ impl Change {
             image_node: None,
             origin: None,
             commit: None,
+            review: None,
         }
     }
 }
@@ -208,6 +212,10 @@ async fn begin(
         return result.map(|()| None).map_err(anyhow::Error::msg);
     }
     service::check_base(&application, request.base())?;
+    if let Request::Up(Change { review: Some(review), .. }) = request {
+        review.confirm(&application)?;
+        application.was_sent |= review.is_guarded();
+    }
 
     let mut site = ClusterSite::new(client, &mut history, options);
     let findings = service::assess(&mut site, &mut application).await?;

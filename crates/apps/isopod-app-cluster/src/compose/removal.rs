@@ -1,12 +1,11 @@
 //! Deletes the objects that a project no longer has, or all of them.
 
 use std::collections::BTreeSet;
-use std::io::{IsTerminal, Write, stderr, stdin};
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use isopod_app::Application;
-use isopod_app_service::{Error as Refusal, consent};
 use isopod_command::Parsed;
 use isopod_compose::{Node, Project};
 use isopod_kube_client::{Client, Object, Query, Resource};
@@ -18,10 +17,11 @@ use serde_json::Value;
 use super::super::manifests::label;
 use super::super::server::{self, Policy};
 use super::history::History;
+use super::review::settle;
 use super::{Loaded, load, lock, of_services, warn};
+use crate::Address;
 use crate::commands::{delete, delete_quietly};
 use crate::console::stdout;
-use crate::{Address, confirm};
 
 /// The kinds of a service's objects, in the order of deletion.
 pub(super) const RESOURCES: [Resource; 9] = [
@@ -92,8 +92,11 @@ pub(crate) struct Removal<'a> {
     pub(crate) named: &'a [String],
     pub(crate) is_dry_run: bool,
     pub(crate) volumes: Volumes,
-    /// The losses to which the user consents, or `None` if deleting data needs no consent.
-    pub(crate) accepted: Option<BTreeSet<String>>,
+    /// The losses to which the user consents.
+    pub(crate) accepted: BTreeSet<String>,
+    /// Whether the command comes from another machine. The record goes with the services, and so
+    /// cannot tell a later `down --volumes` that the data is a server's.
+    pub(crate) is_sent: bool,
 }
 
 /// The fate of a project's claims.
@@ -118,8 +121,13 @@ pub(crate) async fn down(address: &Address, flags: &Parsed) -> Result<()> {
         true => Volumes::DeleteDeclared,
         false => Volumes::Keep { flags: "--volumes" },
     };
-    let accepted = address.ssh_host()?.map(|_| flags.list("accept").iter().cloned().collect());
-    let removal = Removal { named: &named, is_dry_run: flags.on("dry-run"), volumes, accepted };
+    let removal = Removal {
+        named: &named,
+        is_dry_run: flags.on("dry-run"),
+        volumes,
+        accepted: flags.list("accept").iter().cloned().collect(),
+        is_sent: address.ssh_host()?.is_some(),
+    };
     remove(&connection.client, &project, &address.query(&project.name), removal).await
 }
 
@@ -128,7 +136,7 @@ pub(crate) async fn remove(
     client: &Client,
     project: &Project,
     whole: &Query,
-    Removal { named, is_dry_run, volumes, accepted }: Removal<'_>,
+    Removal { named, is_dry_run, volumes, mut accepted, is_sent }: Removal<'_>,
 ) -> Result<()> {
     let names = Vec::from_iter(named.iter().map(|name| object_name(name)));
     let selected = if named.is_empty() { whole.clone() } else { of_services(whole, &names) };
@@ -148,13 +156,16 @@ pub(crate) async fn remove(
         }
         return Ok(());
     }
-    if let Some(accepted) = &accepted {
-        review_deletion(
-            &project.name,
-            data.map(|claim| claim.name().to_owned()).collect(),
-            accepted,
-        )?;
-    }
+
+    // `down` must work with a damaged record, which may be that of a server's application.
+    let record = History::read(client, whole).await;
+    let was_sent = is_sent || !record.is_ok_and(|history| !history.application.was_sent);
+    let application = Application { was_sent, ..Application::new(&project.name) };
+    let is_whole = named.is_empty() && doomed.iter().any(|(kind, _)| CONTROLLERS.contains(kind));
+    let deleted = data.map(|claim| claim.name().to_owned()).collect();
+    let removal = review::Removal { is_whole, deleted, detached: BTreeSet::new() };
+    settle(&project.name, review::removal(&application, &removal), &mut accepted)?;
+
     if doomed.is_empty() && matches!(volumes, Volumes::Keep { .. }) {
         warn(format!("nothing to remove in the namespace {}", whole.namespace));
     }
@@ -178,19 +189,6 @@ pub(crate) async fn remove(
         Ok(())
     };
     lock::hold(client, &project.name, whole, "down", work).await
-}
-
-/// Fails unless a flag, or the person at the terminal, consents to the deletion of each claim.
-fn review_deletion(name: &str, claims: Vec<String>, accepted: &BTreeSet<String>) -> Result<()> {
-    let application = Application { was_sent: true, ..Application::new(name) };
-    match consent(review::removal(&application, false, &claims), accepted) {
-        Err(Refusal::Losses(losses)) if stdin().is_terminal() && stderr().is_terminal() => {
-            losses.iter().for_each(|loss| warn(&loss.text));
-            ensure!(confirm(&format!("Change {name} all the same?"))?, "nothing was changed");
-            Ok(())
-        }
-        outcome => Ok(outcome?),
-    }
 }
 
 /// Returns why `down --volumes` keeps a claim of the project. Compose deletes the volumes that the

@@ -1,5 +1,6 @@
 //! The choices of an `up` on a cluster, read from the command line once.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -28,6 +29,8 @@ pub struct UpRequest {
     pub(super) must_exist: bool,
     /// Whether data may be left behind on the engine without a question.
     pub(super) is_confirmed: bool,
+    /// The losses to which the user consents.
+    pub(super) accepted: BTreeSet<String>,
     pub(super) builds: bool,
     /// The prefix below which built images are pushed.
     pub(super) registry: Option<String>,
@@ -61,6 +64,7 @@ impl UpRequest {
             backs_up: flags.on("backup"),
             must_exist: flags.on("existing"),
             is_confirmed: flags.on("yes"),
+            accepted: flags.list("accept").iter().cloned().collect(),
             builds: !flags.on("no-build"),
             registry: flags.get("registry").map(str::to_owned),
             progress: flags.get("progress").map(str::to_owned),

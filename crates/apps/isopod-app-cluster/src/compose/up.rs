@@ -15,6 +15,7 @@ use isopod_kube_workload::object_name;
 
 use super::images::logins::Logins;
 use super::inputs::{self, Inputs};
+use super::review::Review;
 use super::{
     Loaded, UpRequest, announce, certificates, copies, data, data_node, images, leftovers, lock,
     namespace_object, placement, release, rollout, variables, volumes, warn,
@@ -49,8 +50,9 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
         return dry_run(request, project).await;
     }
 
-    let (connection, loaded) = connect_and_load(request).await?;
+    let (connection, mut loaded) = connect_and_load(request).await?;
     let client = &connection.client;
+    let mut review = Box::pin(Review::begin(client, request, &mut loaded)).await?;
     let mut draft = Box::pin(build_and_convert(request, &connection, loaded)).await?;
 
     // These checks come before the first change to the project's data and claims.
@@ -62,7 +64,12 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
             .await?;
     deployed.claims.extend(migration.iter().flat_map(copies::Migration::new_claims));
     deployed.check_no_data_is_left_behind(application)?;
-    data::check(project, deployed, application)?;
+    // A migration gives the services other claims on purpose, and brings their data along.
+    if review.is_guarded() && migration.is_none() {
+        review.add_mounts(data::compare(project, deployed, application))?;
+    } else {
+        data::check(project, deployed, application)?;
+    }
     placement::check_singletons(client, application).await?;
     let takes_over = leftovers::check(request, &connection, project, application, deployed).await?;
 
@@ -75,7 +82,9 @@ pub async fn deploy(request: &UpRequest) -> Result<()> {
     if takes_over {
         leftovers::record_place(&request.address, &project.name, &query).await;
     }
-    let change = describe_change(request, &connection, application, &project, source, target)?;
+    let mut change = describe_change(request, &connection, application, &project, source, target)?;
+    change.commit = review.commit();
+    change.review = Some(review);
     submit(request, &connection, &project.name, &query, &change).await
 }
 
@@ -168,7 +177,6 @@ fn describe_change(
     change.disabled = project.disabled.keys().map(|name| object_name(name)).collect();
     change.removes_orphans = request.removes_orphans;
     change.backs_up = request.backs_up;
-    change.commit = request.provenance.commit(&project.directory);
     change.origin = Some((project.clone(), source));
     if request.registry.is_none() {
         // A name with a digest can be pulled from its registry.

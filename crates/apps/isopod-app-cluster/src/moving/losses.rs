@@ -106,6 +106,12 @@ impl Losses {
         Ok(())
     }
 
+    /// Adds the backups of the old machine, which the new one lacks.
+    pub(super) fn add_backups(&mut self, target: &str) {
+        let advice = format!("set them up first, with `isopod site backups set --host {target}`");
+        self.add("backups", &format!("the new machine has none: {advice}"));
+    }
+
     fn add(&mut self, subject: &str, reason: &str) {
         self.0.insert(format!("LOSE\t{}\t{}", sanitize(subject), sanitize(reason)));
     }

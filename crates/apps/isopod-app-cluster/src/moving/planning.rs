@@ -268,11 +268,6 @@ pub(super) fn running_services(
     services
 }
 
-/// Reports whether a volume holds the engine's copy of a project's files.
-pub(super) fn is_copy(volume: &str) -> bool {
-    volume.contains("_isopod-files-")
-}
-
 fn add_transfer(plan: &mut Plan, claim: &str, mount: &MountPoint) -> Result<()> {
     let data = match mount.kind.as_str() {
         "volume" => EngineData::Volume(mount.name.clone()),

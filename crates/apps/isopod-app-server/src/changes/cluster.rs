@@ -52,11 +52,12 @@ async fn change(found: &OnCluster, request: &Request, caller: &Caller) -> Result
                     "the project's volumes on the cluster stay: `down --cluster --volumes` deletes them",
                 );
             }
-            deployed.remove(services, is_dry_run).await?;
+            deployed.remove(services, is_dry_run, &request.accepted_losses).await?;
         }
         Change::RunJob(terms) => {
             return deployed.run_job(&terms.service, terms.detach).await.map(Some);
         }
+        Change::Undelete(_) | Change::Erase(_) => bail!("only an engine has a trash"),
         Change::Cancel => deployed.cancel().await?,
     }
     Ok(None)

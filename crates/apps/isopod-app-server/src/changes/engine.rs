@@ -43,6 +43,8 @@ pub(crate) async fn on_engine(
         Change::RunJob(terms) => {
             return run_job(&Directories::engine(), name, terms).await.map(Some);
         }
+        Change::Undelete(terms) => Action::Undelete(terms.id.clone()),
+        Change::Erase(terms) => Action::Erase(terms.id.clone()),
         Change::Cancel => Action::Cancel,
     };
     Box::pin(isopod_release::perform(
@@ -105,11 +107,12 @@ fn lifecycle(request: &Request) -> Result<Lifecycle> {
                 Some(api::Images::Local) => Images::Local,
                 Some(api::Images::All) => Images::All,
             };
-            let api::Down { volumes, remove_orphans, stop_timeout_s, .. } = *terms;
-            (Verb::Down { volumes, remove_orphans, images }, stop_timeout_s)
+            let api::Down { volumes, remove_orphans, now, stop_timeout_s, .. } = *terms;
+            (Verb::Down { volumes, remove_orphans, images, now }, stop_timeout_s)
         }
         Change::SetVariables(_) => bail!(NO_VARIABLES),
         Change::RunJob(_) => bail!(NO_JOBS),
+        Change::Undelete(_) | Change::Erase(_) => bail!("this engine or socket has no trash"),
         Change::Deploy(_) | Change::Rollback(_) | Change::Scale(_) | Change::Cancel => {
             bail!("this engine or socket keeps no history: it can only undo the last `up`")
         }

@@ -176,6 +176,8 @@ fn is_queued(request: &Request) -> bool {
         | Change::Start(_)
         | Change::Stop(_)
         | Change::Restart(_)
+        | Change::Undelete(_)
+        | Change::Erase(_)
         | Change::Down(_) => !request.is_dry_run,
     }
 }

@@ -86,6 +86,7 @@ async fn every_route_is_called_with_every_role() {
         ("GET /v1/apps/{name}/variables", 1),
         ("GET /v1/operations/{id}", 2),
         ("GET /v1/operations/{id}/events", 2),
+        ("GET /v1/trash", 0),
         ("POST /v1/operations/{id}/cancel", 2),
         ("PUT /v1/operations/{id}", 2),
     ];
@@ -132,6 +133,8 @@ fn a_deployer_gets_neither_the_host_nor_the_data() {
         (json!({"change": {"restart": {}}, "checkout": project}), false, true),
         (json!({"change": {"run_job": {}}}), true, true),
         (json!({"change": {"down": {}}}), false, false),
+        (json!({"change": {"undelete": {"id": "0"}}}), false, false),
+        (json!({"change": {"erase": {"id": "0"}}}), false, false),
         (json!({"change": {"down": {}}, "application": "shop--fix"}), true, true),
         (json!({"change": "cancel", "application": "shopping"}), false, false),
         (json!({"change": "cancel", "scope": {"namespace": "bank"}}), false, false),

@@ -49,6 +49,7 @@ impl<'a> Engine<'a> {
 
         for service in services_to_run(&project, goal) {
             executor.provide(service).await?;
+            executor.mounted_images(service).await?;
             let mut needed = goal.model.services[&service.name].needed_variables();
             if let Some(name) = needed.find(|name| !goal.model.variables.contains_key(name)) {
                 let service = &service.name;
@@ -151,6 +152,9 @@ impl<'a> Engine<'a> {
         let pinned = model.services.iter().filter(|(_, service)| !service.image_id.is_empty());
         executor.supervision.image_ids =
             pinned.map(|(name, service)| (name.clone(), service.image_id.clone())).collect();
+        let mounted =
+            model.services.iter().map(|(name, it)| (name.clone(), it.mounted_images.clone()));
+        executor.supervision.mounted_images = mounted.collect();
         executor.supervision.is_on_server = true;
         executor.supervision.skips_pre_start = goal.is_return;
         executor
@@ -168,6 +172,7 @@ pub(crate) fn summarize(
         let summary = ServiceSummary {
             image: service.image.clone(),
             image_id: service.image_id.clone(),
+            mounted_image_ids: Vec::from_iter(service.mounted_images.values().cloned()).join(" "),
             config_hash: service.config_hash.clone(),
             replicas: *replicas.get(name)?,
             is_job: project.is_job(name),

@@ -186,7 +186,8 @@ pub(crate) fn add_missing_variables(model: &mut Model, source: &Model) {
 /// Adds the files, data and domains of a `new` release to an inventory, and removes nothing, since
 /// the release may still fail.
 pub(super) fn widen(inventory: &mut Inventory, new: &Inventory) {
-    let Inventory { directory, is_remote, files, volumes, binds, domains, data: _ } = new.clone();
+    let Inventory { directory, is_remote, files, volumes, binds, domains, data: _, named_files: _ } =
+        new.clone();
     // A path that has a location already keeps it.
     let mut data = new.data_paths();
     data.extend(inventory.data_paths());

@@ -5,11 +5,14 @@ use std::collections::BTreeSet;
 use isopod_app::{Application, Author, Bind, Message, Place};
 use isopod_app_service::consent;
 use isopod_compose::{Plan, Step};
+use isopod_compose_executor::data::has_data;
 use isopod_compose_executor::{Labeled, containers};
 use isopod_docker_types::ContainerSummary;
-use isopod_transaction::{history, review};
+use isopod_transaction::history;
+use isopod_transaction::review::{self, Removal};
 
 use super::Worker;
+use super::review::is_anonymous;
 use crate::client::Progress;
 use crate::error::{Error, Result};
 use crate::lifecycle::{Lifecycle, Outcome, Verb};
@@ -40,7 +43,7 @@ impl Worker<'_> {
         }
 
         let progress = Progress { peer: Some(self.peer), recreate_volumes: &BTreeSet::new() };
-        let review = async |plan: &Plan| self.review_removal(change, plan, accepted).await;
+        let review = async |plan: &Plan| self.review_removal(author, change, plan, accepted).await;
         let stopped =
             match change.run(self.engine.client, self.engine.name, &progress, review).await? {
                 Outcome::Executed(stopped) => stopped,
@@ -65,14 +68,16 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Fails unless the losses of `down` are accepted. A dry run only names them.
+    /// Fails unless the losses of `down` are accepted, and moves what it deletes to the trash. A dry
+    /// run only names them.
     async fn review_removal(
         &self,
+        author: &Author,
         change: &Lifecycle,
         plan: &Plan,
         accepted: &BTreeSet<String>,
     ) -> Result<()> {
-        let Verb::Down { volumes, .. } = change.verb else { return Ok(()) };
+        let Verb::Down { volumes, now, .. } = change.verb else { return Ok(()) };
         let application = match self.store.find() {
             // What a move has left behind is no longer the application's data.
             Ok(Some(application)) if application.place == Place::Engine => application,
@@ -88,29 +93,44 @@ impl Worker<'_> {
         }
 
         let steps = || plan.steps.iter().map(|(step, _)| step);
-        let is_removed = |container: &ContainerSummary| {
-            steps()
-                .any(|step| matches!(step, Step::Remove { name, .. } if name == container.name()))
-        };
+        let removed = BTreeSet::from_iter(steps().filter_map(|step| match step {
+            Step::Remove { name, .. } => Some(name.as_str()),
+            _ => None,
+        }));
+        let is_removed = |container: &ContainerSummary| removed.contains(container.name());
         let all = containers(self.engine.client, self.engine.name).await?;
         let is_whole = !all.is_empty() && all.iter().all(is_removed);
 
-        let mut deleted = Vec::from_iter(steps().filter_map(|step| match step {
+        let deleted = steps().filter_map(|step| match step {
             Step::RemoveVolume(name) => Some(name.clone()),
             _ => None,
-        }));
-        let mounts = all.iter().filter(|it| volumes && is_removed(it)).flat_map(|it| &it.mounts);
-        let is_declared =
-            |name: &String| application.inventory.volumes.iter().any(|it| it.name == *name);
-        let anonymous = mounts.filter(|it| it.kind == "volume" && it.rw && !is_declared(&it.name));
-        deleted.extend(anonymous.map(|mount| mount.name.clone()));
+        });
+        let mut removal = Removal { is_whole, deleted: deleted.collect(), ..Removal::default() };
+        let mounts = all.iter().filter(|it| is_removed(it)).flat_map(|it| &it.mounts);
+        for mount in mounts.filter(|it| it.kind == "volume" && is_anonymous(&it.name)) {
+            if volumes {
+                removal.deleted.insert(mount.name.clone());
+            } else if mount.rw && has_data(mount.source.as_ref()) {
+                removal.detached.insert(mount.name.clone());
+            }
+        }
 
-        let losses = review::removal(&application, is_whole, &deleted);
+        let losses = review::removal(&application, &removal);
         if change.is_dry_run {
             losses.iter().for_each(|loss| self.peer.warn(format!("{} ({})", loss.text, loss.id)));
             return Ok(());
         }
-        Ok(consent(losses, accepted)?)
+        consent(losses, accepted)?;
+
+        // The return of an entry restarts the whole application, so it is not for a service without data.
+        let is_harmless = !is_whole && removal.deleted.is_empty() && removal.detached.is_empty();
+        if now || is_harmless {
+            return Ok(());
+        }
+        // The end of the application expires its releases, and with them their copies of files.
+        let releases = application.releases.iter().filter(|_| is_whole);
+        removal.deleted.extend(releases.flat_map(|release| release.copies.iter().cloned()));
+        self.keep_removed(author, &removal, &removed).await
     }
 
     /// Returns the place in the record. No move can have used a record that is missing or damaged.

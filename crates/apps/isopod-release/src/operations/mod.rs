@@ -6,6 +6,7 @@ mod lifecycle;
 mod plan;
 mod review;
 mod transact;
+mod trash;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -66,6 +67,7 @@ impl<'a> Worker<'a> {
         let _lock = match &action {
             Action::Check(submission) => return self.check(submission, accepted).await.map(drop),
             Action::Cancel => return self.cancel(&author).await,
+            Action::Erase(id) => return self.erase(id),
             Action::Lifecycle(change) => return self.change_state(&author, change, accepted).await,
             _ => self.lock_in_place(&author).await?,
         };
@@ -85,7 +87,8 @@ impl<'a> Worker<'a> {
             Action::Rollback(rollback) => self.roll_back(requester, rollback).await,
             Action::ChangeVariables(update) => self.change_variables(requester, &update).await,
             Action::Scale(options) => self.scale(requester, options).await,
-            Action::Check(_) | Action::Cancel | Action::Lifecycle(_) => {
+            Action::Undelete(id) => self.undelete(requester, &id, accepted).await,
+            Action::Check(_) | Action::Cancel | Action::Erase(_) | Action::Lifecycle(_) => {
                 unreachable!("they have returned")
             }
         }

@@ -148,6 +148,7 @@ impl Worker<'_> {
             Some(image) => self.fetch(&image, project.platform_of(service)).await?,
             None => old.image_id.clone(),
         };
+        new.mounted_images.clone_from(&old.mounted_images);
         for variable in new.needed_variables() {
             match revision.after.environment.get(&variable) {
                 Some(value) => model.variables.insert(variable, value.clone()),

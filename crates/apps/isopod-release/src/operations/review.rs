@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_app::{Application, Inventory, Place, Submission};
-use isopod_app_service::{consent, exposure, inputs_of, is_data_path};
+use isopod_app_service::{compare_inputs, consent, is_data_path, prevailing_source_id};
 use isopod_compose::Project;
+use isopod_compose_executor::exposure;
 use isopod_transaction::review::{self, Inputs, Mount, Present, Proposal};
 
 use super::Worker;
@@ -34,8 +35,10 @@ impl Worker<'_> {
 
         let mut sources = sources_of(&submission.inventory, |_| true);
         // An anonymous volume passes from a container to its successor.
-        let is_passed_on =
-            |old: &&Mount| is_anonymous(old) && project.service(&old.service).is_some();
+        let is_passed_on = |old: &&Mount| {
+            old.source.strip_prefix("the volume ").is_some_and(is_anonymous)
+                && project.service(&old.service).is_some()
+        };
         sources.extend(running.iter().filter(is_passed_on).map(|old| old.source.clone()));
 
         let is_guarded = application.is_guarded() || submission.is_sent;
@@ -55,6 +58,7 @@ impl Worker<'_> {
             inputs,
             mounts: planned,
             sources,
+            unsent: submission.unsent.iter().map(|path| path.display().to_string()).collect(),
             exposed_ports: exposure::exposed_ports(&project),
         };
         Ok(consent(review::release(&application, &present, &proposal), accepted)?)
@@ -67,24 +71,8 @@ impl Worker<'_> {
         submission: &Submission,
     ) -> Result<(Option<Inputs>, Inputs)> {
         let Some(new) = &submission.source else { return Ok(Default::default()) };
-        let services =
-            application.current_release().into_iter().flat_map(|it| it.services.values());
-        // After `up SERVICE` there are several sources. That of most services stands for the release.
-        let mut counts = BTreeMap::<&str, usize>::new();
-        for service in services.filter(|it| !it.source_id.is_empty()) {
-            *counts.entry(&service.source_id).or_default() += 1;
-        }
-        let old = match counts.into_iter().max_by_key(|(_, count)| *count) {
-            Some((id, _)) => self.store.source(id)?,
-            None => None,
-        };
-        if old.as_ref() == Some(new) {
-            return Ok(Default::default());
-        }
-
-        // A source that this version cannot load any more must not keep its own fix out.
-        let old = old.and_then(|source| inputs_of(&source).ok());
-        Ok((old, inputs_of(new)?))
+        let old = prevailing_source_id(application).map(|id| self.store.source(id)).transpose()?;
+        Ok(compare_inputs(old.flatten().as_ref(), new)?)
     }
 
     /// Returns the other applications that write to a source which this one does not mount yet.
@@ -123,8 +111,8 @@ fn sources_of(inventory: &Inventory, keeps: fn(bool) -> bool) -> BTreeSet<String
     volumes.map(|volume| format!("the volume {}", volume.name)).chain(paths).collect()
 }
 
-fn is_anonymous(mount: &Mount) -> bool {
-    let name = mount.source.strip_prefix("the volume ").unwrap_or_default();
+/// Reports whether a volume has a name that the engine has made up.
+pub(super) fn is_anonymous(name: &str) -> bool {
     name.len() == ANONYMOUS_NAME_LENGTH && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 

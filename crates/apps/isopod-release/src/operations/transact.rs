@@ -1,7 +1,7 @@
 //! Runs a proposal's transaction through the service, and continues one that was interrupted.
 
 use isopod_app::Application;
-use isopod_app_service::{self as service, Proposal, Requester};
+use isopod_app_service::{self as service, Proposal, Requester, Secrets};
 use isopod_compose_executor::Model;
 use isopod_transaction::baseline::Findings;
 
@@ -27,6 +27,8 @@ impl Worker<'_> {
 
         let mut site = EngineSite::new(self);
         service::begin(&mut site, &mut application, findings, proposal, requester).await?;
+        // The release is in the record by now, so its new values are among these.
+        self.peer.conceal(Secrets::read(&site, &application).await?);
         match service::finish(&mut site, &mut application).await {
             Ok(result) => result.map_err(Error::Failed),
             Err(error) => Err(self.classify(error).await),
@@ -43,6 +45,7 @@ impl Worker<'_> {
         let recovery = async {
             if application.transaction.is_some() {
                 site.task = Some(self.store.task()?);
+                self.peer.conceal(Secrets::read(&site, &application).await?);
             }
             service::recover(&mut site, &mut application).await
         };

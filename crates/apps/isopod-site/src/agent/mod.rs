@@ -22,7 +22,8 @@ use crate::record::Record;
 use crate::report::{self, Report};
 use crate::schedule::{Progress, Start};
 use crate::{
-    CONFIG_DIRECTORY, STATE_DIRECTORY, backup_files, document, host_name, now_s, recovery, store,
+    CONFIG_DIRECTORY, STATE_DIRECTORY, backup_files, document, host_name, now_s, recovery,
+    rehearsal, store,
 };
 
 /// The internal command that runs the agent.
@@ -48,6 +49,7 @@ enum Step {
     OwnKeys,
     Record,
     Recovery,
+    Rehearsal,
     Report,
     Schedule,
     Servers,
@@ -124,11 +126,17 @@ impl Agent {
             }
         }
 
-        if !is_half_restored && let Some(backups) = &self.record.backups {
+        // A rehearsal's heartbeat would hide an outage of production.
+        let is_production = self.check(Step::Rehearsal, rehearsal::is_on()) == Some(false);
+        if is_production
+            && !is_half_restored
+            && let Some(backups) = &self.record.backups
+        {
             let result = self.runner.tick(backups, &mut self.state.progress);
             self.check(Step::Schedule, result);
         }
-        if self.last_round.is_none_or(|time| time.elapsed() >= self.round_pause()) {
+        if is_production && self.last_round.is_none_or(|time| time.elapsed() >= self.round_pause())
+        {
             self.round(cluster);
             self.last_round = Some(Instant::now());
         }

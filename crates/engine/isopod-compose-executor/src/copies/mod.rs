@@ -240,7 +240,8 @@ pub(crate) fn name_in(node: &Node) -> Option<&str> {
 }
 
 /// Reports whether a volume's name is that of a copy.
-pub(crate) fn is_copy(volume: &str) -> bool {
+#[must_use]
+pub fn is_copy(volume: &str) -> bool {
     volume.contains(INFIX)
 }
 

@@ -10,6 +10,7 @@ use isopod_compose::{LoadOptions, Project, Skip, load_environment, load_partly};
 use super::{Location, stored};
 use crate::data::relocate;
 use crate::error::Result;
+use crate::exposure::keep_on_loopback;
 
 /// The variables that count although no file mentions them, beside those of `COMPOSE_*`.
 const IMPLICIT_VARIABLES: [&str; 2] = ["DOCKER_DEFAULT_PLATFORM", "HOME"];
@@ -73,6 +74,9 @@ pub fn load_source(source: &Source) -> Result<Project> {
 
     stored::complete(&mut project, &without_files, &source.stored);
     relocate(&mut project, &source.data);
+    if let Some(open_ports) = &source.open_ports {
+        keep_on_loopback(&mut project, open_ports);
+    }
     Ok(project)
 }
 

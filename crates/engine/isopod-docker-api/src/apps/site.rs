@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
-use isopod_app::{DIRECTORY, OPERATIONS_DIRECTORY, SITE_SOCKET};
+use isopod_app::{DIRECTORY, OPERATIONS_DIRECTORY, SITE_SOCKET, TRASH_DIRECTORY};
 use isopod_base::lock;
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
@@ -70,10 +70,14 @@ async fn pass_on(api: &Arc<Api>, request: Request<Incoming>) -> ApiResult<Reply>
     })
 }
 
-/// Starts the server if an earlier engine had one, since that may have left operations unfinished.
+/// Starts the server if an earlier engine had one, since that may have left operations unfinished, or if
+/// the trash has entries, which the server erases in time.
 pub(super) fn resume(api: &Arc<Api>) {
-    let operations = api.engine.config().exec_root.join(DIRECTORY).join(OPERATIONS_DIRECTORY);
-    if matches!(operations.try_exists(), Ok(false)) {
+    let config = api.engine.config();
+    let operations = config.exec_root.join(DIRECTORY).join(OPERATIONS_DIRECTORY);
+    let trash = config.data_root.join(TRASH_DIRECTORY).read_dir();
+    let has_trash = trash.is_ok_and(|mut entries| entries.next().is_some());
+    if !has_trash && matches!(operations.try_exists(), Ok(false)) {
         return;
     }
     let api = Arc::clone(api);

@@ -64,8 +64,44 @@ fails '--accept stop:shop' remote down
 fails '--accept delete:shop_rows' remote down --volumes --accept stop --accept delete
 is "$running" remote ps -q --filter name=shop-store
 
+# A developer's mount of the code would be empty on the server.
+mkdir src && echo code >src/main
+sed -i 's|"./files:/files"|&, "./src:/src"|' compose.yaml
+commit mounted
+# The server has this machine's files, and must lack these.
+rm -r src
+fails 'would find /src empty' up
+git reset -q --hard HEAD~
+
+# A deployment that forgets a flag reads the same files as the last one.
+echo MODE=audited >production.env
+up --env-file production.env
+up
+is audited remote exec shop-store-1 sh -c 'echo $MODE'
+
 # The named consent is enough.
 MODE=debug up --accept input:MODE
 is debug remote exec shop-store-1 sh -c 'echo $MODE'
 remote down --volumes --accept stop:shop --accept delete:shop_rows
 is '' remote volume ls -q --filter name=shop_rows
+
+# A release knows the images that it mounts, and conceals stored values in a hook's output.
+mkdir ../pages && cd ../pages || exit
+pages() { echo "$1" >index && tar -c index | remote import - pages; }
+cat >compose.yaml <<'YAML'
+services:
+  web:
+    image: postgres
+    stop_signal: SIGKILL
+    command: sleep 9999
+    environment: [KEY]
+    post_start: [{command: [sh, -c, 'echo "key $$KEY"']}]
+    healthcheck: {test: grep good /srv/index, interval: 200ms, retries: 1}
+    volumes: [{type: image, source: pages, target: /srv}]
+YAML
+echo hush-hush | remote env set -p pages KEY
+pages good
+[[ $(up 2>&1) == *'key <stored KEY>'* ]]
+pages broken
+fails unhealthy up
+is good remote exec pages-web-1 cat /srv/index

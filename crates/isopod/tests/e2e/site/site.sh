@@ -117,6 +117,17 @@ server() {
     trust_mail new
     says '@every 24h' at new site recover recovery
     [ "$(on new isopod exec shop-web-1 cat '/data/a $b')" = order ]
+
+    # The copy is cut off until it takes over, even if a reboot has dropped its rules.
+    on new isopod system shutdown
+    on new nft delete table inet isopod-rehearsal
+    fails 'refused' on new isopod run --rm demo wget -qO- "http://$laptop:8000/charge"
+    fails 'site take-over' at new status --check
+    at new site take-over
+    on new isopod run --rm demo wget -qO- "http://$laptop:8000/charge"
+    [ "$(received ^/charge)" = 1 ]
+    fails 'in use' at new site recover recovery
+
     on new isopod exec shop-web-1 touch /tmp/ill
     await received '^mail Problem on new: containers'
     fails 'isopod -H ssh://me@new explain' at new status --check

@@ -44,8 +44,10 @@ pub(super) struct Renaming<'a> {
     pub(super) new_name: &'a str,
     /// The directory for the project's files and bind mounts.
     pub(super) directory: Option<&'a Path>,
-    /// Whether the copy is a trial: it gets no route out, no socket and no rights over the machine.
+    /// Whether the copy is a trial: it gets no socket and no rights over the machine.
     pub(super) is_trial: bool,
+    /// Whether it gets a route out, by which it could send production's mail again.
+    pub(super) is_online: bool,
     /// Whether its networks keep their subnets, addresses and options, in namespaces of their own.
     pub(super) keeps_networks: bool,
 }
@@ -217,7 +219,7 @@ impl Renaming<'_> {
             name,
             driver: "bridge".to_owned(),
             enable_ipv4: true,
-            internal: internal || self.is_trial,
+            internal: internal || !self.is_online,
             labels,
             ..NetworkInspect::default()
         };
@@ -244,7 +246,7 @@ impl Renaming<'_> {
                 }
                 endpoint.links = endpoint.links.iter().map(|it| self.rename_link(it)).collect();
                 endpoints.insert(renamed, endpoint);
-            } else if network == "bridge" && !self.is_trial {
+            } else if network == "bridge" && self.is_online {
                 endpoints.insert(network, endpoint);
             }
         }
@@ -448,6 +450,7 @@ mod tests {
             new_name: "old",
             directory: None,
             is_trial: false,
+            is_online: false,
             keeps_networks: false,
         };
         for (external, is_accepted) in [("uploads", true), ("data", false)] {

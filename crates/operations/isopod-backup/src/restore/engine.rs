@@ -52,7 +52,7 @@ impl<'a> EnginePlan<'a> {
         let journal = restarts_users.then(|| Stopped::of_parts(&selection.parts())).transpose()?;
 
         let mut plan = Self { journal, ..Self::default() };
-        let transfers = plan.plan_data(session, outline)?;
+        let transfers = plan.plan_data(session, selection, outline)?;
         plan.plan_networks_and_sockets(session, outline)?;
         plan.containers = ContainerPlan::new(session, &transfers, outline)?;
 
@@ -69,6 +69,7 @@ impl<'a> EnginePlan<'a> {
     fn plan_data(
         &mut self,
         session: &Session<'a>,
+        selection: &Selection,
         outline: &mut Outline,
     ) -> Result<Vec<Transfer<'a>>> {
         let engine = session.engine;
@@ -88,8 +89,18 @@ impl<'a> EnginePlan<'a> {
             self.volumes.push(volume);
         }
 
+        let containers = engine.run(engine.client.containers().list(true, &Filters::default()))?;
         let mut transfers = Vec::new();
         for data in manifest.data.iter().chain(&manifest.unsaved) {
+            let volume = data.volume_name().and_then(find).filter(|_| !session.options.is_copy);
+            if let Some(volume) = volume
+                && let Some(other) = selection.other_writer(volume, &containers)
+            {
+                let advice = format!("`--volume {}` restores it for both", volume.name);
+                outline
+                    .step("keep", format!("{}: {other} writes to it too; {advice}", data.name()));
+                continue;
+            }
             let target = match &data.owner {
                 Owner::Claim(_) => continue,
                 _ if data.outcome != Outcome::Saved => None,

@@ -8,6 +8,7 @@ mod dependencies;
 mod dumps;
 mod engine;
 mod files;
+mod grace;
 mod health;
 mod hold;
 mod images;
@@ -75,6 +76,12 @@ const FLAGS: &[Flag] = &[
     ),
     text("kubeconfig", ' ', "Kubeconfig for --namespace and --claim (default: the server's)"),
     list("namespace", 'n', "Restore only this namespace, with its claims"),
+    boolean("now", ' ', "Delete the replaced data at once, and keep nothing in the trash"),
+    boolean(
+        "online",
+        ' ',
+        "With --as, let the copy reach the outside, with the original's credentials",
+    ),
     list("project", ' ', "Restore only this compose project, on the engine or the cluster"),
     boolean("rejoin", ' ', "Of several servers, restore this one without the cluster's state"),
     text("remote", ' ', "Restore on this SSH destination instead of this machine"),
@@ -123,6 +130,7 @@ struct Options {
     keeps_containers: bool,
     accepts_damage: bool,
     ignores_space: bool,
+    erases_now: bool,
 }
 
 /// The backup to restore.
@@ -150,6 +158,7 @@ impl Options {
             keeps_containers: flags.on("keep-containers"),
             accepts_damage: flags.on("accept-damage"),
             ignores_space: flags.on("ignore-space"),
+            erases_now: flags.on("now"),
         }
     }
 
@@ -319,6 +328,7 @@ fn rename(manifest: Manifest, selection: &Selection, flags: &Parsed) -> Result<M
             directory.is_none(),
             "--to needs --as; `isopod backup extract` restores files elsewhere"
         );
+        ensure!(!flags.on("online"), "--online needs --as");
         return Ok(manifest);
     };
     let renaming = |old_name| Renaming {
@@ -326,6 +336,7 @@ fn rename(manifest: Manifest, selection: &Selection, flags: &Parsed) -> Result<M
         new_name,
         directory: directory.as_deref(),
         is_trial: false,
+        is_online: flags.on("online"),
         keeps_networks: false,
     };
 
@@ -339,6 +350,9 @@ fn rename(manifest: Manifest, selection: &Selection, flags: &Parsed) -> Result<M
             );
             ensure!(project != new_name, "--as must name another project than {project}");
             note("The copy has no published ports and no domains.");
+            if !flags.on("online") {
+                note("It has no route out, unless you pass --online.");
+            }
             renaming(project).of_project(manifest)
         }
         ([], [volume], false) if directory.is_none() => {

@@ -8,6 +8,7 @@ use isopod_base::times::Timestamp;
 
 use super::cluster::ClusterPlan;
 use super::engine::EnginePlan;
+use super::grace::Grace;
 use super::hold::Hold;
 use super::selection::Selection;
 use super::space::Needs;
@@ -195,15 +196,23 @@ impl<'a> Plan<'a> {
             staged.spare_new_files(|data, target| {
                 self.outline.occupied.contains(target)
                     || session.manifest.is_application_record(data)
-            })
+            })?;
+            Grace::begin(session, &staged.transfers(), &self.outline.occupied)
         };
-        if let Err(error) = prepare() {
-            drop(hold);
-            self.engine.resume(session);
-            return Err(error);
-        }
+        let grace = match prepare() {
+            Ok(grace) => grace,
+            Err(error) => {
+                drop(hold);
+                self.engine.resume(session);
+                return Err(error);
+            }
+        };
 
-        staged.install(&self.outline.occupied)?;
+        let replaced = staged.install(&self.outline.occupied)?;
+        // The user has agreed to the loss, and the application must not stay down for the trash.
+        if let Err(error) = grace.keep(session, replaced) {
+            warn(format!("the trash lacks some of the replaced data: {error:#}"));
+        }
         self.links.iter().try_for_each(|link| links::create(session, link))?;
         self.engine.remove_outdated(session)
     }

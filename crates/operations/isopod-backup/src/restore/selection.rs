@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_command::Parsed;
+use isopod_docker_types::{ContainerSummary, Volume};
 
 use crate::engine::{COPY_LABEL, PROJECT_LABEL, name_of};
 use crate::manifest::{Claim, Data, Manifest, Owner};
@@ -95,6 +96,24 @@ impl Selection {
     pub(super) fn includes_claim(&self, namespace: &str, name: &str) -> bool {
         self.namespaces.iter().any(|it| it == namespace)
             || self.claims.iter().any(|it| it.0 == namespace && it.1 == name)
+    }
+
+    /// Returns a project that is not selected and writes to a volume, if the selected ones only borrow
+    /// that volume. Restoring it would undo that project's writes.
+    pub(super) fn other_writer<'a>(
+        &self,
+        volume: &Volume,
+        containers: &'a [ContainerSummary],
+    ) -> Option<&'a String> {
+        let is_own = volume.labels.get(PROJECT_LABEL).is_some_and(|it| self.projects.contains(it));
+        if is_own || self.projects.is_empty() || self.volumes.contains(&volume.name) {
+            return None;
+        }
+        let writes =
+            |it: &&ContainerSummary| it.mounts.iter().any(|it| it.rw && it.name == volume.name);
+        let mut projects =
+            containers.iter().filter(writes).filter_map(|it| it.labels.get(PROJECT_LABEL));
+        projects.find(|project| !self.projects.contains(project))
     }
 
     /// Returns the selected part. Images stay, since the plan picks those that it needs.
@@ -305,6 +324,29 @@ mod tests {
 
         let error = selected(&Selection { projects: one("shpo"), ..none() }).expect_err("a typo");
         assert_eq!(error.to_string(), "the backup has no project shpo; it has: shop");
+        Ok(())
+    }
+
+    #[test]
+    fn a_borrowed_volume_stays_if_another_project_writes_to_it() -> Result<()> {
+        let shop = || Selection::of_project("shop");
+        for (selection, owner, is_writable, expected) in [
+            (shop(), "", true, Some("blog")),
+            (shop(), "blog", true, Some("blog")),
+            (shop(), "shop", true, None),
+            (shop(), "", false, None),
+            (Selection { volumes: vec!["media".into()], ..shop() }, "", true, None),
+            (Selection::default(), "", true, None),
+        ] {
+            let volume =
+                serde_json::from_value(json!({"Name": "media", "Labels": {PROJECT_LABEL: owner}}))?;
+            let containers: Vec<_> = serde_json::from_value(json!([
+                {"Labels": {PROJECT_LABEL: "shop"}, "Mounts": [{"Name": "media", "RW": true}]},
+                {"Labels": {PROJECT_LABEL: "blog"}, "Mounts": [{"Name": "media", "RW": is_writable}]},
+            ]))?;
+            let found = selection.other_writer(&volume, &containers).map(String::as_str);
+            assert_eq!(found, expected, "{selection:?}, {owner:?}, {is_writable}");
+        }
         Ok(())
     }
 

@@ -19,6 +19,14 @@ pub(super) struct Transfer<'a> {
     pub(super) target: PathBuf,
 }
 
+/// Data that the plan has marked as lost, after the exchange.
+pub(super) struct Replaced<'a> {
+    pub(super) data: &'a Data,
+    pub(super) target: PathBuf,
+    /// The previous tree, until [`Staged::remove_previous`]. That of a mount point is gone already.
+    pub(super) previous: Option<PathBuf>,
+}
+
 #[derive(Default)]
 pub(super) struct Staged<'a> {
     stages: Vec<(Transfer<'a>, Stage)>,
@@ -94,7 +102,8 @@ impl<'a> Staged<'a> {
     }
 
     /// Exchanges the trees. `occupied` are the targets that hold something.
-    pub(super) fn install(&mut self, occupied: &BTreeSet<PathBuf>) -> Result<()> {
+    pub(super) fn install(&mut self, occupied: &BTreeSet<PathBuf>) -> Result<Vec<Replaced<'a>>> {
+        let mut replaced = Vec::new();
         for (Transfer { data, target }, stage) in &mut self.stages {
             let name = data.name();
             // The files that the backup lacks may exist only in the previous tree.
@@ -108,6 +117,13 @@ impl<'a> Staged<'a> {
                 if is_elsewhere { format!(" to {}", target.display()) } else { String::new() };
             note(format!("Restoring {name}{place}"));
             let previous = stage.install(keeps_previous).with_context(|| name.clone())?;
+            if occupied.contains(target) && !keeps_previous {
+                replaced.push(Replaced {
+                    data,
+                    target: target.clone(),
+                    previous: previous.clone(),
+                });
+            }
             let Some(previous) = previous else { continue };
             if keeps_previous {
                 say(format!("The previous files of {name} are kept in {}", previous.display()));
@@ -120,7 +136,7 @@ impl<'a> Staged<'a> {
                 );
             }
         }
-        Ok(())
+        Ok(replaced)
     }
 
     /// Deletes the previous trees. That takes time, so the containers start first.

@@ -290,6 +290,7 @@ impl Trial<'_> {
             new_name: &new_name,
             directory: Some(directory),
             is_trial: true,
+            is_online: false,
             keeps_networks: saved.networks.is_empty() || self.can_detach(&new_name)?,
         };
         let mut manifest = copy.of_project(saved)?;

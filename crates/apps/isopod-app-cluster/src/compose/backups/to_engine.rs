@@ -161,6 +161,7 @@ impl<'a> EngineDraft<'a> {
             binds: data::binds(project),
             domains: routes::domains(project)?,
             data: source.data.clone(),
+            ..Inventory::default()
         };
         let submission = Submission {
             model: serde_json::to_value(Model::of(project))?,

@@ -1,5 +1,6 @@
 //! Compares the mounts that run with those of a new release, so that no service loses its data.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::Result;
@@ -16,13 +17,26 @@ use super::{controllers, written_mounts};
 use crate::compose::volumes::Deployed;
 use crate::lifecycle::{Controller, claim_name, host_path};
 
+/// The writable mounts of claims and paths, before and after a release.
+pub(crate) struct Mounts {
+    pub(crate) running: Vec<Mount>,
+    pub(crate) planned: Vec<Mount>,
+    /// The claims and paths that a service of the files mounts afterwards, even if only to read.
+    pub(crate) sources: BTreeSet<String>,
+}
+
 /// Fails if a service would find an empty directory where it has data now.
 pub(crate) fn check(
     project: &Project,
     deployed: &Deployed,
     application: &Application,
 ) -> Result<()> {
-    let running = mounts(project, &deployed.typed_controllers(), &|_| true);
+    let Mounts { running, planned, .. } = compare(project, deployed, application);
+    Ok(check_mounts(&project.name, &running, &planned)?)
+}
+
+/// Returns the mounts of the deployed services, and those of a converted project.
+pub(crate) fn compare(project: &Project, deployed: &Deployed, application: &Application) -> Mounts {
     let has_data = |volume: &Volume| match (claim_name(volume), host_path(volume)) {
         (Some(claim), _) => {
             !application.claims.contains_key(claim)
@@ -35,28 +49,43 @@ pub(crate) fn check(
         }
         _ => true,
     };
-    let planned = mounts(project, &controllers(application), &has_data);
-    Ok(check_mounts(&project.name, &running, &planned)?)
+    let (old, new) = (deployed.typed_controllers(), controllers(application));
+
+    // A service that is not selected, or whose profile is off, stays as it is.
+    let is_left_alone =
+        |it: &&Controller| project.disabled.keys().any(|name| object_name(name) == it.workload());
+    let users = new.iter().chain(old.iter().filter(is_left_alone));
+    let sources = users.flat_map(|it| &it.pod().volumes).filter_map(source_of).collect();
+    Mounts {
+        running: mounts(project, &old, &|_| true),
+        planned: mounts(project, &new, &has_data),
+        sources,
+    }
 }
 
-/// Returns the writable mounts of claims and paths that the project's services have.
 fn mounts(
     project: &Project,
     controllers: &[Controller],
     has_data: &dyn Fn(&Volume) -> bool,
 ) -> Vec<Mount> {
     let mut all = Vec::new();
-    for name in project.services.keys() {
-        let own = controllers.iter().filter(|it| it.workload() == object_name(name));
-        for (target, volume) in own.flat_map(written_mounts) {
-            let source = match (claim_name(volume), host_path(volume)) {
-                (Some(claim), _) => format!("the claim {claim}"),
-                (_, Some(path)) if is_data_path(Path::new(path)) => path.to_owned(),
-                _ => continue,
-            };
-            let service = name.clone();
+    for controller in controllers {
+        // Only the name of its objects is known of a service that the files have dropped.
+        let workload = controller.workload();
+        let named = project.services.keys().find(|name| object_name(name) == workload);
+        for (target, volume) in written_mounts(controller) {
+            let Some(source) = source_of(volume) else { continue };
+            let service = named.map_or(workload, String::as_str).to_owned();
             all.push(Mount { service, target: target.into(), source, has_data: has_data(volume) });
         }
     }
     all
+}
+
+fn source_of(volume: &Volume) -> Option<String> {
+    match (claim_name(volume), host_path(volume)) {
+        (Some(claim), _) => Some(format!("the claim {claim}")),
+        (_, Some(path)) if is_data_path(Path::new(path)) => Some(path.to_owned()),
+        _ => None,
+    }
 }

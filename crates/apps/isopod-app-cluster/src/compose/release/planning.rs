@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use isopod_app_service::{Proposal, Revision, RollbackPlan};
 use isopod_client::api::apps::{Action, Application, Origin, Plan, Release};
 use isopod_kube_client::{Client, Object};
@@ -66,10 +66,14 @@ impl<'a> Planner<'a> {
         };
         let known =
             self.controllers.iter().map(workload).chain(services.keys().map(String::as_str));
-        let orphans = BTreeSet::from_iter(known.filter(is_orphan).map(str::to_owned));
+        let mut orphans = BTreeSet::from_iter(known.filter(is_orphan).map(str::to_owned));
 
         let mut task = self.task(components.iter().map(Step::of).collect());
-        task.removed_first = self.rivals(change, &orphans)?;
+        task.removed_first = self.rivals(change, &orphans);
+        if !change.removes_orphans {
+            services.retain(|name, _| !task.removed_first.contains(name));
+            orphans.retain(|name| !task.removed_first.contains(name));
+        }
         task.built_images.clone_from(&change.built_images);
         task.image_node.clone_from(&change.image_node);
         task.new_hosts =
@@ -248,7 +252,8 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the orphans that write where a service of the release does, as a renamed one would.
-    fn rivals(&self, change: &Change, orphans: &BTreeSet<String>) -> Result<Vec<String>> {
+    /// Two database servers on one volume destroy it, so these go first.
+    fn rivals(&self, change: &Change, orphans: &BTreeSet<String>) -> Vec<String> {
         let mut rivals = Vec::new();
         for old in self.controllers.iter().filter(|old| orphans.contains(workload(old))) {
             let controller: Controller = view(old);
@@ -256,25 +261,17 @@ impl<'a> Planner<'a> {
                 continue;
             }
 
-            for component in &change.application.services {
-                let Some(volume) = shared_storage(old, rollout::controller(component)) else {
-                    continue;
-                };
+            let is_successor = |component: &Component| {
                 let is_new =
                     self.controllers.iter().all(|it| workload(it) != component.object_name);
-                if change.removes_orphans {
-                    rivals.push(workload(old).to_owned());
-                } else if is_new {
-                    bail!(
-                        "{} would write to {volume} beside {}, which the compose file no longer has\n\
-                         Add --remove-orphans, which stops that one first.",
-                        component.name,
-                        workload(old)
-                    );
-                }
+                (is_new || change.removes_orphans)
+                    && shared_storage(old, rollout::controller(component)).is_some()
+            };
+            if change.application.services.iter().any(is_successor) {
+                rivals.push(workload(old).to_owned());
             }
         }
-        Ok(rivals)
+        rivals
     }
 }
 

@@ -13,12 +13,12 @@ use isopod_client::api::apps::{Lookup, Place};
 use isopod_client::{Endpoint, install};
 use isopod_command::Parsed;
 use isopod_compose::Project;
-use isopod_compose_executor::{Labeled, containers, jobs, label_filter};
+use isopod_compose_executor::{Labeled, containers, is_copy, jobs, label_filter};
 use isopod_docker_types::ContainerSummary;
 
 use super::super::engine_proxy::is_in_zone;
 use super::super::losses::Losses;
-use super::super::planning::{is_copy, running_services};
+use super::super::planning::running_services;
 use super::super::record::{EngineData, Workload};
 use super::super::releases::LeftBehind;
 use super::agent::{Agent, Entry, Request};
@@ -26,6 +26,9 @@ use super::forwarder;
 use crate::engine::Engine;
 use crate::wait_timeout;
 use mounts::Fate;
+
+/// The settings of a machine's backups, whether a person or the site has written them.
+const BACKUP_SETTINGS: &str = "/etc/isopod/backup.yaml";
 
 /// One of the two machines.
 struct Machine {
@@ -71,6 +74,12 @@ impl Machine {
         );
         Ok(Self { engine, agent })
     }
+
+    async fn has_backups(&mut self) -> Result<bool> {
+        let request = Request::Look([BACKUP_SETTINGS.into()].into());
+        let found: BTreeMap<PathBuf, Entry> = self.agent.call(&request).await?;
+        Ok(!found.is_empty())
+    }
 }
 
 impl<'a> Planner<'a> {
@@ -108,6 +117,12 @@ impl<'a> Planner<'a> {
             self.check_target(target).await?;
         }
 
+        let is_protected_there = match &mut self.target {
+            Some(target) => target.has_backups().await?,
+            None => false,
+        };
+        let ends_backups = !is_protected_there && self.source.has_backups().await?;
+
         let left_releases = self.plan_history().await?;
         let mut rows = BTreeSet::from_iter(left_releases.rows());
         let engine = &self.source.engine.client;
@@ -127,6 +142,9 @@ impl<'a> Planner<'a> {
         let domains = self.describe_domains(&mut rows).await?;
         let mut losses = Losses::default();
         losses.add_engine_peers(engine, name, &self.containers).await?;
+        if ends_backups {
+            losses.add_backups(&self.target_endpoint.to_string());
+        }
         rows.extend(losses.rows());
 
         let mut proposal =

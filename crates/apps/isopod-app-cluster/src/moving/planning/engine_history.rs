@@ -83,6 +83,7 @@ impl Planner<'_> {
             binds: data::binds(&project),
             domains: routes::domains(&project)?,
             data: self.locations(&history).await?,
+            ..Inventory::default()
         };
         releases::store(engine, &mut Agent::connect(&engine.endpoint, name).await?, archive)
             .await?;

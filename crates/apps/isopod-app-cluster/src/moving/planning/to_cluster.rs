@@ -7,7 +7,7 @@ use anyhow::{Result, bail, ensure};
 use isopod_client::api::{ProxySettings, optional};
 use isopod_command::output::{sanitize, short_id};
 use isopod_compose::Project;
-use isopod_compose_executor::{Labeled, jobs, label_filter};
+use isopod_compose_executor::{Labeled, is_copy, jobs, label_filter};
 use isopod_docker_types::ContainerSummary;
 use isopod_kube_compose::{Application, Component, Target, VOLUME_NAME, convert};
 use isopod_kube_types::core::PersistentVolumeClaim;
@@ -15,7 +15,7 @@ use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Json, Kind, Meta, PartialObject};
 use serde_json::Value;
 
-use super::{Planner, Proposal, add_transfer, domains, is_copy, running_services};
+use super::{Planner, Proposal, add_transfer, domains, running_services};
 use crate::compose::history::ServiceRelease;
 use crate::compose::images::logins::Logins;
 use crate::compose::images::{config_of, digests, read_configs, split_tag};

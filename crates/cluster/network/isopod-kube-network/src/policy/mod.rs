@@ -71,6 +71,9 @@ const EGRESS: Side = Side {
     chain: "from-pods",
 };
 
+/// The connections from pods to their own node, which are delivered locally and not forwarded.
+const TO_NODE: Side = Side { name: "node", chain: "to-node", ..EGRESS };
+
 const INGRESS: Side = Side {
     name: "ingress",
     rules: |policy| policy.ingress.as_deref(),
@@ -94,7 +97,7 @@ pub fn plan(cluster: &Snapshot, placement: &ProxyPlacement) -> Plan {
         let mut has_starting_pod = false;
         let mut may_resolve = BTreeSet::new();
         let mut proxy_clients = proxy::Clients::default();
-        plan.begin_chain(side, &local);
+        plan.begin_chain(side, Hook::Forward, &local);
 
         for policy in &cluster.policies {
             let Some(rules) = (side.rules)(policy) else { continue };
@@ -137,6 +140,14 @@ pub fn plan(cluster: &Snapshot, placement: &ProxyPlacement) -> Plan {
             let all = isolated.iter().flat_map(|&pod| [(pod, UDP), (pod, TCP)]);
             plan.guard_dns(dns, all.filter(|client| !may_resolve.contains(client)));
         }
+    }
+
+    let isolating = cluster.policies.iter().filter(|policy| policy.isolates_node);
+    let pods = Vec::from_iter(isolating.flat_map(|policy| index.subjects(policy)));
+    if !pods.is_empty() {
+        let addresses = pods.iter().flat_map(|pod| pod.addresses()).collect();
+        let has_starting_pod = pods.iter().any(|pod| pod.addresses.is_empty());
+        plan.guard_node(&addresses, &cluster.dns, has_starting_pod.then_some(&cluster.node));
     }
     plan
 }
@@ -190,8 +201,8 @@ impl Plan {
         rule.in_set(&field, &self.fill((name, v6), &field, keys))
     }
 
-    fn begin_chain(&mut self, side: &Side, local: &[IpAddr]) {
-        self.layout.hook(side.chain, "filter", Hook::Forward, PRIORITY);
+    fn begin_chain(&mut self, side: &Side, hook: Hook, local: &[IpAddr]) {
+        self.layout.hook(side.chain, "filter", hook, PRIORITY);
         self.layout.add_rule(side.chain, Rule::new().known_connection().accept());
         let (first, last) = NEIGHBOUR_DISCOVERY;
         let discovery = Rule::new().family(true).protocol(ICMPV6).icmp_types(first, last);
@@ -290,6 +301,23 @@ impl Plan {
                     .add_rule(side.chain, rule.outside_set(&[subject, subject], &known).drop());
             }
         }
+    }
+
+    /// Keeps pods from connecting to any program of this node but the DNS server.
+    fn guard_node(&mut self, pods: &BTreeSet<IpAddr>, dns: &[IpAddr], starting_on: Option<&Node>) {
+        self.begin_chain(&TO_NODE, Hook::Input, &[]);
+        for &server in dns {
+            let address = octets(server);
+            let rule = Rule::new().family(server.is_ipv6());
+            let rule = rule.network(Destination, &address, 8 * address.len() as u8);
+            for protocol in [UDP, TCP] {
+                self.layout
+                    .add_rule(TO_NODE.chain, rule.clone().protocol(protocol).port(53).accept());
+            }
+        }
+        // The node's own address on the bridge is in the pods' range too.
+        self.layout.add_rule(TO_NODE.chain, Rule::new().interface(Source, "lo").accept());
+        self.end_chain(&TO_NODE, pods, starting_on);
     }
 
     /// Blocks queries to the built-in DNS server, which are delivered locally and not forwarded.

@@ -21,6 +21,9 @@ use serde_json::Value;
 use super::PodView;
 use crate::{protocol_number, unknown_fields, valid_port};
 
+/// The annotation of a policy whose pods cannot connect to their own node. The API always allows that.
+const ISOLATE_NODE: &str = "isopod.io/isolate-node";
+
 /// A NetworkPolicy, as it is enforced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
@@ -29,6 +32,7 @@ pub struct Policy {
     /// The rules of each side, or `None` if the policy does not isolate pods there.
     pub(super) ingress: Option<Vec<PolicyRule>>,
     pub(super) egress: Option<Vec<PolicyRule>>,
+    pub(super) isolates_node: bool,
     warnings: Vec<Warning>,
 }
 
@@ -80,8 +84,9 @@ impl Policy {
     pub fn decode(json: &Value) -> Self {
         let (NetworkPolicy { metadata, spec, other: _ }, misfits) = decode_lossy(json);
         let identity = ObjectMeta::named(&metadata.namespace, &metadata.name);
+        let isolates_node = metadata.annotations.get(ISOLATE_NODE).is_some_and(|it| it != "false");
         let metadata = ObjectMeta { uid: metadata.uid, ..identity };
-        let mut policy = Self { metadata, ..Self::default() };
+        let mut policy = Self { metadata, isolates_node, ..Self::default() };
 
         match misfits.first().map(DecodeError::path) {
             // The field that was dropped may have narrowed anything.

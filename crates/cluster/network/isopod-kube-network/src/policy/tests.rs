@@ -134,3 +134,20 @@ fn policy_types_have_the_default_of_the_api_and_switch_rules_off() {
         ["IgnoredFields: spec.egress has no effect, since spec.policyTypes lacks Egress"]
     );
 }
+
+#[test]
+fn only_an_annotation_keeps_pods_from_their_node() {
+    for (value, is_isolated) in
+        [(json!("true"), true), (json!("false"), false), (json!(null), false)]
+    {
+        let annotations =
+            value.as_str().map_or(json!({}), |it| json!({"isopod.io/isolate-node": it}));
+        let policy = json!({"metadata": {"namespace": "shop", "name": "p", "annotations": annotations},
+            "spec": {"podSelector": {}, "policyTypes": ["Egress"]}});
+        let policies = vec![Arc::new(Policy::decode(&policy))];
+        let snapshot = Snapshot { policies, ..cluster("shop", json!({})) };
+
+        let elements = plan(&snapshot, &ProxyPlacement::default()).elements;
+        assert_eq!(format!("{elements:?}").contains("node-isolated"), is_isolated, "{value}");
+    }
+}

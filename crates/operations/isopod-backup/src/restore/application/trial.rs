@@ -196,7 +196,8 @@ fn owner(engine_id: &str) -> String {
     isopod_kube_workload::label_value(engine_id)
 }
 
-/// Returns a namespace whose pods reach only those of the trial, and the cluster's DNS.
+/// Returns a namespace whose pods reach only those of the trial and the cluster's DNS, and no program
+/// of their node.
 fn closed_namespace(name: &str, engine_id: &str) -> [Value; 2] {
     let neighbours =
         json!([{"namespaceSelector": {"matchLabels": {TRIAL_LABEL: owner(engine_id)}}}]);
@@ -210,7 +211,7 @@ fn closed_namespace(name: &str, engine_id: &str) -> [Value; 2] {
     let policy = json!({
         "apiVersion": "networking.k8s.io/v1",
         "kind": "NetworkPolicy",
-        "metadata": {"namespace": name, "name": "trial"},
+        "metadata": {"namespace": name, "name": "trial", "annotations": {"isopod.io/isolate-node": "true"}},
         "spec": {
             "podSelector": {},
             "policyTypes": ["Ingress", "Egress"],

@@ -13,7 +13,7 @@ use isopod_client::api::proxy::ProxyCall;
 use isopod_client::api::{ProxyRoute, ProxySettings};
 use isopod_client::{Client, Endpoint, JsonLines, Payload, install, next_piece, query};
 use isopod_command::output::stderr;
-use isopod_compose_executor::{Labeled, Model, containers, jobs};
+use isopod_compose_executor::{Labeled, Model, containers, is_copy, jobs};
 use isopod_docker_types::{ContainerSummary, JsonMessage};
 
 use super::mounts::{Fate, fate};
@@ -24,7 +24,6 @@ use crate::engine::Engine;
 use crate::moving::machines::access::{Admission, Login};
 use crate::moving::machines::agent::{Agent, Entry, Request, Tls};
 use crate::moving::machines::record::{Move, Side};
-use crate::moving::planning::is_copy;
 use crate::moving::record::{EngineData, Workload};
 use crate::moving::{engine_proxy, engine_side, releases};
 

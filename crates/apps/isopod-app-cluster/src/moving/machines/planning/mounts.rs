@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
 use isopod_compose::{Node, Project};
+use isopod_compose_executor::is_copy;
 use isopod_docker_types::MountPoint;
 
 use crate::moving::machines::agent::Entry;
-use crate::moving::planning::is_copy;
 use crate::moving::record::EngineData;
 
 /// Everything below these belongs to the machine.

@@ -2,8 +2,9 @@
 //!
 //! `5432:5432` is for the tools on a developer's laptop. An address in the file is a decision.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use isopod_client::api::apps::Source;
 use isopod_compose::{Kind, Node, Project, Service};
 
 /// The images of servers that hold data, by the last part of their repositories.
@@ -39,11 +40,29 @@ pub fn exposed_ports(project: &Project) -> BTreeMap<String, String> {
     exposed
 }
 
-/// Publishes those ports on the loopback address, apart from the ones that `stays_open` chooses.
-pub fn keep_on_loopback(project: &mut Project, stays_open: impl Fn(&str) -> bool) {
+/// Publishes those ports on the loopback address, and notes that in the project's source. A port that
+/// `is_open` already may be in use, so it is left to the review. Returns a warning for each other one.
+pub fn make_private(
+    project: &mut Project,
+    source: &mut Source,
+    is_open: impl Fn(&str) -> bool,
+) -> Vec<String> {
+    let (open, closed): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        exposed_ports(project).into_iter().partition(|(port, _)| is_open(port));
+    keep_on_loopback(project, source.open_ports.insert(open.into_keys().collect()));
+
+    let warning = |(port, service)| {
+        format!(
+            "port {port} of {service} is only on the server's 127.0.0.1: write 0.0.0.0:{port}:… to open it"
+        )
+    };
+    closed.into_iter().map(warning).collect()
+}
+
+pub(crate) fn keep_on_loopback(project: &mut Project, open_ports: &BTreeSet<String>) {
     for service in project.services.values_mut().filter(|it| is_private(it)) {
         service.node.visit("ports.*", &mut |port| {
-            if !lacks_address(port) || stays_open(&name_of(port)) {
+            if !lacks_address(port) || open_ports.contains(&name_of(port)) {
                 return;
             }
             let address = Node { kind: Kind::Text("127.0.0.1".to_owned()), ..port.clone() };
@@ -55,10 +74,15 @@ pub fn keep_on_loopback(project: &mut Project, stays_open: impl Fn(&str) -> bool
     }
 }
 
-fn is_private(service: &Service) -> bool {
-    let image = service.text("image").unwrap_or_default();
+/// Reports whether an image is that of a server which holds data.
+#[must_use]
+pub fn is_data_image(image: &str) -> bool {
     let name = image.rsplit('/').next().and_then(|it| it.split([':', '@']).next());
     name.is_some_and(|name| DATA_IMAGES.contains(&name))
+}
+
+fn is_private(service: &Service) -> bool {
+    service.text("image").is_some_and(is_data_image)
         || service.at("x-isopod").is_some_and(has_guard)
 }
 

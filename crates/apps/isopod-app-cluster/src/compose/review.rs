@@ -1,0 +1,125 @@
+//! Gathers the facts for the review of a change on a cluster, and gets the consent to its losses.
+
+use std::collections::BTreeSet;
+use std::io::{IsTerminal, stderr, stdin};
+
+use anyhow::{Result, ensure};
+use isopod_app::{Application, Commit, Loss};
+use isopod_app_service::{Error as Refusal, compare_inputs, consent, prevailing_source_id};
+use isopod_client::api::apps::Source;
+use isopod_compose_executor::{exposure, load_source};
+use isopod_kube_client::Client;
+use isopod_transaction::review::{self, Present, Proposal};
+
+use super::data::Mounts;
+use super::{History, Loaded, UpRequest, warn};
+use crate::confirm;
+
+/// The review of an `up`. It is made before the build, again once the mounts are known, and a last
+/// time under the lock, since a colleague may have deployed meanwhile.
+pub(crate) struct Review {
+    application: Application,
+    present: Present,
+    proposal: Proposal,
+    accepted: BTreeSet<String>,
+}
+
+impl Review {
+    /// Compares a project with the record, and publishes its private ports on the loopback address.
+    pub(super) async fn begin(
+        client: &Client,
+        request: &UpRequest,
+        Loaded { project, source, .. }: &mut Loaded,
+    ) -> Result<Self> {
+        let history = History::read(client, &request.address.query(&project.name)).await?;
+        let files = Vec::from_iter(source.texts.keys().cloned());
+        let (commit, lineage) = request.provenance.trace(&project.directory, &files);
+        source.untracked = lineage.untracked;
+
+        let mut present = Present::default();
+        let mut proposal = Proposal {
+            is_sent: request.has_sent_files()?,
+            services: project.services.keys().chain(project.disabled.keys()).cloned().collect(),
+            commit,
+            ancestors: lineage.ancestors,
+            ..Proposal::default()
+        };
+        if proposal.is_sent || history.application.is_guarded() {
+            let old = running_source(client, &history).await?;
+            let is_open = open_ports(&history.application, old.as_ref());
+            exposure::make_private(project, source, is_open).iter().for_each(warn);
+            proposal.exposed_ports = exposure::exposed_ports(project);
+            (present.inputs, proposal.inputs) = compare_inputs(old.as_ref(), source)?;
+        }
+
+        let accepted = request.accepted.clone();
+        let mut review = Self { application: history.application, present, proposal, accepted };
+        review.settle()?;
+        Ok(review)
+    }
+
+    /// Reports whether the application is a server's, or becomes one.
+    pub(super) fn is_guarded(&self) -> bool {
+        self.proposal.is_sent || self.application.is_guarded()
+    }
+
+    pub(super) fn commit(&self) -> Option<Commit> {
+        self.proposal.commit.clone()
+    }
+
+    /// Repeats the review with the mounts of the converted project.
+    pub(super) fn add_mounts(
+        &mut self,
+        Mounts { running, planned, sources }: Mounts,
+    ) -> Result<()> {
+        self.present.mounts = running;
+        self.proposal.mounts = planned;
+        self.proposal.sources = sources;
+        self.settle()
+    }
+
+    /// Fails if the record has changed so that the release has a loss to which nobody has consented.
+    pub(super) fn confirm(&self, application: &Application) -> Result<()> {
+        Ok(consent(review::release(application, &self.present, &self.proposal), &self.accepted)?)
+    }
+
+    fn settle(&mut self) -> Result<()> {
+        let losses = review::release(&self.application, &self.present, &self.proposal);
+        settle(&self.application.name, losses, &mut self.accepted)
+    }
+}
+
+/// Fails unless `accepted` covers the losses, or the person at the terminal adds them to it.
+pub(super) fn settle(
+    name: &str,
+    losses: BTreeSet<Loss>,
+    accepted: &mut BTreeSet<String>,
+) -> Result<()> {
+    let open = match consent(losses, accepted) {
+        Err(Refusal::Losses(open)) if stdin().is_terminal() && stderr().is_terminal() => open,
+        outcome => return Ok(outcome?),
+    };
+    open.iter().for_each(|loss| warn(format!("{} ({})", loss.text, loss.id)));
+    ensure!(confirm(&format!("Change {name} all the same?"))?, "nothing was changed");
+    accepted.extend(open.into_iter().map(|loss| loss.id));
+    Ok(())
+}
+
+async fn running_source(client: &Client, history: &History) -> Result<Option<Source>> {
+    match prevailing_source_id(&history.application) {
+        Some(id) => history.source(client, id).await,
+        None => Ok(None),
+    }
+}
+
+/// Returns a function that reports whether a port may be open to the network now. Any may, if the
+/// release that runs cannot be loaded.
+fn open_ports(
+    application: &Application,
+    running: Option<&Source>,
+) -> impl Fn(&str) -> bool + use<> {
+    let is_down = application.current.is_none();
+    let project = running.and_then(|source| load_source(source).ok());
+    let exposed = project.as_ref().map(exposure::exposed_ports);
+    move |port| !is_down && exposed.as_ref().is_none_or(|ports| ports.contains_key(port))
+}

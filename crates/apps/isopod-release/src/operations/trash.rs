@@ -1,0 +1,313 @@
+//! The way of an application's data into the trash, and back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use isopod_app::{Application, Author, Options, Place, VariableChanges};
+use isopod_app_service::{Guidance, Requester, consent};
+use isopod_base::files::FileError;
+use isopod_client::api::optional;
+use isopod_compose::labels;
+use isopod_compose_executor::data::has_data;
+use isopod_compose_executor::{Labeled, WholeModel, containers, is_copy};
+use isopod_docker_types::{ContainerSummary, Filters, VolumeCreateRequest};
+use isopod_transaction::review::{self, Removal};
+use isopod_trash::{AnonymousMount, Item, OpenEntry, Origin, Trash};
+
+use super::Worker;
+use super::review::is_anonymous;
+use crate::action::Rollback;
+use crate::client::Progress;
+use crate::error::{Error, Result};
+use crate::lifecycle::{Lifecycle, Verb};
+use crate::store::Goal;
+
+const NO_ROOM: &str = "the disk is short of space, so nothing goes to the trash";
+
+impl Worker<'_> {
+    /// Moves the record and the deleted data to the trash, before `down` removes the containers and
+    /// volumes. A container that still runs shuts down on the data in the trash.
+    pub(super) async fn keep_removed(
+        &self,
+        author: &Author,
+        removal: &Removal,
+        removed_containers: &BTreeSet<&str>,
+    ) -> Result<()> {
+        let trash = Trash::of(self.engine.data_root);
+        let keep = async {
+            let mut entry = trash.create(self.engine.name, author)?;
+            for name in &removal.deleted {
+                let Some((origin, path)) = self.describe(name, removed_containers).await? else {
+                    continue;
+                };
+                entry.add(origin, &path)?;
+                // The volume exists until the end of `down`, which may fail.
+                std::fs::create_dir(&path).map_err(FileError::at("create", &path))?;
+            }
+            for name in &removal.detached {
+                if let Some((origin, path)) = self.describe(name, removed_containers).await? {
+                    entry.note(origin, &path)?;
+                }
+            }
+            Ok(entry)
+        };
+
+        if trash.is_disk_short() {
+            self.peer.warn(NO_ROOM);
+            return Ok(());
+        }
+        match keep.await {
+            Ok(entry) => self.announce(&entry),
+            Err(Error::Trash(error)) if error.is_disk_full() => self.peer.warn(NO_ROOM),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Returns a volume's description and directory, unless its data must stay where it is.
+    async fn describe(
+        &self,
+        name: &str,
+        removed_containers: &BTreeSet<&str>,
+    ) -> Result<Option<(Origin, PathBuf)>> {
+        let Some(volume) = optional(self.engine.client.volumes().inspect(name).await)? else {
+            return Ok(None);
+        };
+        // The engine deletes neither a volume that stays in use, nor the files of a device.
+        let users = self.users_of(name).await?;
+        let stays = users.iter().any(|user| !removed_containers.contains(user.name()));
+        if stays || volume.options.contains_key("device") {
+            return Ok(None);
+        }
+        if volume.driver != "local" || !volume.options.is_empty() {
+            self.peer.warn(format!("the trash cannot keep {name}, which has a driver or options"));
+            return Ok(None);
+        }
+
+        let anonymous = users.first().filter(|_| is_anonymous(name)).and_then(|user| {
+            let target = user.mounts.iter().find(|it| it.name == name)?.destination.clone();
+            let (service, container) = (user.service().to_owned(), user.name().to_owned());
+            Some(AnonymousMount { service, container, target })
+        });
+        let origin = Origin::Volume { name: volume.name, labels: volume.labels, anonymous };
+        Ok(Some((origin, volume.mountpoint.into())))
+    }
+
+    pub(super) fn erase(&self, id: &str) -> Result<()> {
+        Ok(Trash::of(self.engine.data_root).open(self.engine.name, id)?.erase()?)
+    }
+
+    /// Brings back an entry's data, record and variables, and starts its release. Whatever that replaces
+    /// goes to the trash. After an interruption, a second call goes on with the data that is left.
+    pub(super) async fn undelete(
+        &self,
+        requester: Requester,
+        id: &str,
+        accepted: &BTreeSet<String>,
+    ) -> Result<()> {
+        let trash = Trash::of(self.engine.data_root);
+        let entry = trash.open(self.engine.name, id)?;
+        let was_deployed = self.review_undeletion(&entry, accepted).await?;
+
+        let mut replaced = trash.create(self.engine.name, &requester.author)?;
+        self.stop_all().await?;
+        let application = self.restore_record(&entry).await?;
+
+        // A directory returns before the paths inside it. An anonymous volume needs a container, and
+        // that needs the other volumes.
+        let (anonymous, named): (Vec<_>, Vec<_>) =
+            entry.items.iter().rev().partition(|item| mount_of(item).is_some());
+        for item in named {
+            self.put_back(item, &mut replaced).await?;
+        }
+        self.create_users(&application, &anonymous).await?;
+        for item in anonymous {
+            self.put_back(item, &mut replaced).await?;
+        }
+
+        if was_deployed || !replaced.items.is_empty() {
+            self.announce(&replaced);
+        } else {
+            replaced.erase()?;
+        }
+        let started = self.start_release(requester, application.current).await;
+        if !matches!(started, Err(Error::Interrupted)) {
+            entry.erase()?;
+        }
+        started
+    }
+
+    /// Fails unless the losses are accepted. Returns whether the application has containers.
+    async fn review_undeletion(
+        &self,
+        entry: &OpenEntry,
+        accepted: &BTreeSet<String>,
+    ) -> Result<bool> {
+        let name = self.engine.name;
+        if self.store.load()?.place != Place::Engine {
+            return Err(Error::Failed(format!("{name} has moved away: move it back first")));
+        }
+
+        let mut replaced = Vec::new();
+        for item in entry.items.iter().filter(|item| item.is_present()) {
+            if let Origin::Volume { name: volume, .. } = &item.origin {
+                let users = self.users_of(volume).await?;
+                let is_foreign = |it: &&ContainerSummary| it.label(labels::PROJECT) != name;
+                if let Some(user) = users.iter().filter(is_foreign).find(|it| it.state == "running")
+                {
+                    let user = user.name();
+                    return Err(Error::Failed(format!("{user} uses {volume} too: stop it first")));
+                }
+            }
+            // A copy of files is named after its content, so the present one is no loss.
+            let is_copy = is_copy(&item.origin.name());
+            let target = self.find_target(item).await?;
+            if !is_copy && target.is_some_and(|path| path != item.location && has_data(&path)) {
+                replaced.push(item.origin.name());
+            }
+        }
+
+        let has_containers = !containers(self.engine.client, name).await?.is_empty();
+        consent(review::undeletion(name, has_containers, &replaced), accepted)?;
+        Ok(has_containers)
+    }
+
+    async fn stop_all(&self) -> Result<()> {
+        let stop = Lifecycle {
+            verb: Verb::Stop,
+            project: WholeModel::default(),
+            is_by_name: true,
+            services: Vec::new(),
+            stop_timeout_s: None,
+            is_dry_run: false,
+        };
+        let progress = Progress { peer: Some(self.peer), recreate_volumes: &BTreeSet::new() };
+        stop.run(self.engine.client, self.engine.name, &progress, async |_| Ok(())).await.map(drop)
+    }
+
+    /// Makes the entry's record the application's, and stores its variables. Later ones stay.
+    async fn restore_record(&self, entry: &OpenEntry) -> Result<Application> {
+        let saved = self.store.in_directory(entry.record_directory());
+        let application = self.store.replace_with(&saved)?;
+
+        let values = saved.variables()?.own.into_iter().map(|(name, it)| (name, Some(it)));
+        let changes = VariableChanges { is_for_previews: false, values: values.collect() };
+        if !changes.values.is_empty() {
+            self.engine.client.apps().change_variables(self.engine.name, &changes).await?;
+        }
+        Ok(application)
+    }
+
+    /// Creates the containers that had these anonymous volumes, and starts none.
+    async fn create_users(&self, application: &Application, items: &[&Item]) -> Result<()> {
+        let Some(release) = application.current_release() else { return Ok(()) };
+        let services = items.iter().filter_map(|item| Some(&mount_of(item)?.service));
+        let replicas = |name: &String| Some((name.clone(), release.services.get(name)?.replicas));
+        let idle = BTreeMap::from_iter(services.filter_map(replicas));
+        if idle.is_empty() {
+            return Ok(());
+        }
+
+        let model = self.store.model(release.number)?;
+        let options = Options::default();
+        let goal = Goal { model, options, removed: BTreeSet::new(), idle, is_return: true };
+        self.engine.apply(&goal, &Guidance::default(), &|| false).await
+    }
+
+    async fn put_back(&self, item: &Item, replaced: &mut OpenEntry) -> Result<()> {
+        let name = item.origin.name();
+        if !item.is_present() {
+            if item.is_left_in_place {
+                self.peer.warn(format!("the anonymous volume {name} has been deleted since"));
+            }
+            return Ok(());
+        }
+        let target = match (self.find_target(item).await?, &item.origin) {
+            (Some(path), _) => path,
+            (None, Origin::Path(path)) => path.clone(),
+            (None, Origin::Volume { name, labels, .. }) => {
+                let (name, labels) = (name.clone(), labels.clone());
+                let request = VolumeCreateRequest { name, labels, ..Default::default() };
+                self.engine.client.volumes().create(&request).await?.mountpoint.into()
+            }
+        };
+
+        if target == item.location {
+            return Ok(());
+        }
+
+        if has_data(&target) {
+            replaced.add(item.origin.clone(), &target)?;
+        }
+        item.put_back(&target)?;
+        if item.is_left_in_place {
+            self.engine.client.volumes().remove(&name).await?;
+        }
+        if !is_copy(&name) {
+            self.peer.note(format_args!("Data {name}  Restored"));
+        }
+        Ok(())
+    }
+
+    /// Returns the place that an item would return to, unless that is a volume which does not exist.
+    async fn find_target(&self, item: &Item) -> Result<Option<PathBuf>> {
+        let client = self.engine.client;
+        let mut name = match &item.origin {
+            Origin::Path(path) => return Ok(Some(path.clone())),
+            Origin::Volume { name, .. } => name.clone(),
+        };
+        if let Some(AnonymousMount { container, target, .. }) = mount_of(item)
+            && let Some(user) = optional(client.containers().inspect(container).await)?
+            && let Some(mount) = user.mounts.into_iter().find(|it| it.destination == *target)
+            && is_anonymous(&mount.name)
+        {
+            name = mount.name;
+        }
+
+        match optional(client.volumes().inspect(&name).await)? {
+            Some(volume) if volume.driver != "local" || !volume.options.is_empty() => {
+                Err(Error::Failed(format!(
+                    "{name} has a driver or options now: remove the volume first"
+                )))
+            }
+            volume => Ok(volume.map(|it| it.mountpoint.into())),
+        }
+    }
+
+    async fn start_release(&self, requester: Requester, number: Option<u64>) -> Result<()> {
+        if number.is_none() {
+            self.peer.note("The application was down: `isopod up` starts it");
+            return Ok(());
+        }
+        let rollback = Rollback {
+            to: number,
+            base: None,
+            has_data: false,
+            options: Options { wait: true, ..Options::default() },
+            variables: BTreeMap::new(),
+            is_dry_run: false,
+        };
+        let started = self.roll_back(requester, rollback).await;
+        if started.as_ref().is_err_and(|error| !matches!(error, Error::Interrupted)) {
+            self.peer.warn("the data is back, but its release has not started: use `isopod up`");
+        }
+        started
+    }
+
+    async fn users_of(&self, volume: &str) -> Result<Vec<ContainerSummary>> {
+        let mut filters = Filters::default();
+        filters.add("volume", volume.to_owned());
+        Ok(self.engine.client.containers().list(true, &filters).await?)
+    }
+
+    fn announce(&self, entry: &OpenEntry) {
+        self.peer.note(format_args!("For a week, `isopod trash restore {}` undoes this", entry.id));
+    }
+}
+
+fn mount_of(item: &Item) -> Option<&AnonymousMount> {
+    match &item.origin {
+        Origin::Volume { anonymous, .. } => anonymous.as_ref(),
+        Origin::Path(_) => None,
+    }
+}

@@ -1,0 +1,151 @@
+//! Keeps an application's deleted or replaced data for a week, with its record, variables and releases.
+//!
+//! Data is only renamed, so keeping it takes no time and no further space. `crates/apps/DESIGN.md` has
+//! the files and their order.
+//!
+//! ```
+//! let data_root = tempfile::tempdir()?;
+//! assert!(isopod_trash::Trash::of(data_root.path()).list()?.is_empty());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+#![forbid(unsafe_code)]
+
+mod entry;
+#[cfg(test)]
+mod tests;
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use isopod_app::{Author, DIRECTORY, TRASH_DIRECTORY};
+use isopod_base::files::FileError;
+use isopod_base::times::Timestamp;
+
+pub use self::entry::{AnonymousMount, Entry, Item, OpenEntry, Origin};
+
+/// The time for which an entry is kept.
+pub const GRACE: Duration = Duration::from_secs(7 * 24 * 3600);
+/// A disk is short of space if less than a tenth is free, and also less than this.
+const AMPLE_BYTES: u64 = 10 << 30;
+const ID_DIGITS: usize = 8;
+
+/// A failure of the trash.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Error {
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error("the trash has no entry {0:?} of this application: see `isopod trash ls`")]
+    Unknown(String),
+    #[error("another command works on the entry {0} of the trash: try again")]
+    Busy(String),
+    #[error("{} is damaged, or was written by a newer isopod", .0.display())]
+    Unreadable(PathBuf),
+}
+
+type Result<T> = std::result::Result<T, Error>;
+
+/// The trash of an engine.
+pub struct Trash {
+    data_root: PathBuf,
+}
+
+impl Error {
+    /// Reports whether the disk had no room for an entry.
+    #[must_use]
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Self::File(error) if error.source.kind() == ErrorKind::StorageFull)
+    }
+}
+
+impl Trash {
+    /// Returns the trash in a data root.
+    #[must_use]
+    pub fn of(data_root: &Path) -> Self {
+        Self { data_root: data_root.to_owned() }
+    }
+
+    /// Begins an entry with the application's present record. The caller must have its lock.
+    pub fn create(&self, application: &str, author: &Author) -> Result<OpenEntry> {
+        let id = isopod_base::id::full()[..ID_DIGITS].to_owned();
+        let author = Author { time: Timestamp::now().rfc3339(), ..author.clone() };
+        let directory = self.directory().join(&id);
+        let record = self.data_root.join(DIRECTORY).join(application);
+        OpenEntry::create(directory, Entry::new(id, application, author), &record)
+    }
+
+    /// Locks an entry of an application, so that it does not expire meanwhile.
+    pub fn open(&self, application: &str, id: &str) -> Result<OpenEntry> {
+        let unknown = || Error::Unknown(id.to_owned());
+        if id.len() != ID_DIGITS || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return Err(unknown());
+        }
+        let entry = OpenEntry::open(self.directory().join(id))?.ok_or_else(unknown)?;
+        if entry.application == application { Ok(entry) } else { Err(unknown()) }
+    }
+
+    /// Lists the entries, the oldest first. Those that cannot be read come before them.
+    pub fn list(&self) -> Result<Vec<Result<Entry>>> {
+        let directory = self.directory();
+        let listing = match directory.read_dir() {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            listing => listing.map_err(FileError::at("list", &directory))?,
+        };
+
+        let mut entries = Vec::new();
+        for found in listing {
+            let path = found.map_err(FileError::at("list", &directory))?.path();
+            entries.extend(Entry::read(&path).transpose());
+        }
+        entries.sort_by_key(|entry| entry.as_ref().ok().map(|it| it.expires().nanos()));
+        Ok(entries)
+    }
+
+    /// Reports whether the engine's disk is so full that an entry would give way at once.
+    #[must_use]
+    pub fn is_disk_short(&self) -> bool {
+        is_disk_short(&self.data_root)
+    }
+
+    /// Erases the entries whose time has passed, and the oldest ones on a disk that is short of space.
+    pub fn tidy(&self) -> Result<()> {
+        self.tidy_at(Timestamp::now(), &is_disk_short)
+    }
+
+    fn tidy_at(&self, now: Timestamp, is_short: &dyn Fn(&Path) -> bool) -> Result<()> {
+        // An entry that cannot be read may be a newer isopod's, and `trash ls` reports it.
+        for entry in self.list()?.into_iter().flatten() {
+            let has_expired = entry.expires().nanos() <= now.nanos();
+            let must_give_way = entry.own_locations().any(is_short);
+            if !has_expired && !must_give_way {
+                continue;
+            }
+
+            let Entry { id, application, .. } = entry;
+            match self.open(&application, &id) {
+                Err(Error::Busy(_) | Error::Unknown(_)) => continue,
+                opened => opened?.erase()?,
+            }
+            if has_expired {
+                tracing::info!(application, id, "an entry of the trash has expired");
+            } else {
+                tracing::warn!(application, id, "erased an entry of the trash to free the disk");
+            }
+        }
+        Ok(())
+    }
+
+    fn directory(&self) -> PathBuf {
+        self.data_root.join(TRASH_DIRECTORY)
+    }
+}
+
+/// A path that cannot be examined frees nothing, so it counts as being on an ample disk.
+fn is_disk_short(path: &Path) -> bool {
+    rustix::fs::statvfs(path).is_ok_and(|disk| {
+        disk.f_bavail < disk.f_blocks / 10
+            && disk.f_bavail.saturating_mul(disk.f_frsize) < AMPLE_BYTES
+    })
+}
