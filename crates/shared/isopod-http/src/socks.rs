@@ -14,6 +14,9 @@ use crate::error::RequestError;
 use crate::proxy::Proxy;
 use crate::url::{Url, bracketed};
 
+/// The library does not export this type by name.
+type SocksError = <SocksV5<Connected> as Service<Uri>>::Error;
+
 /// A connector that hands out one connection, which is already open.
 struct Connected(Option<Box<dyn Stream>>);
 
@@ -32,8 +35,12 @@ pub(crate) async fn connect(
     if let Some((user, password)) = proxy.login.clone() {
         socks = socks.with_auth(user, password);
     }
-    let tunnel = socks.call(server).await.map_err(|error| refused(error.to_string()))?;
-    Ok(tunnel.into_inner())
+    match socks.call(server).await {
+        Ok(tunnel) => Ok(tunnel.into_inner()),
+        // A broken connection may pass, unlike a refusal.
+        Err(SocksError::Io(cause)) => Err(RequestError::Io(cause)),
+        Err(refusal) => Err(refused(refusal.to_string())),
+    }
 }
 
 impl Service<Uri> for Connected {

@@ -223,6 +223,14 @@ fn socks5_proxies_resolve_names_and_check_passwords() {
 }
 
 #[test]
+fn a_socks5_proxy_that_hangs_up_may_work_later() {
+    let proxy = format!("socks5://{}", listen(drop));
+    let proxies = ProxySettings::new(Some(&proxy), None, None).unwrap();
+    let client = Client::new(&Options { proxies, ..Options::default() }).unwrap();
+    assert!(client.get("http://files.test/").unwrap_err().is_transient());
+}
+
+#[test]
 fn a_host_header_follows_redirects_only_within_an_origin() {
     let first = listen(respond);
     let second = listen(respond);
