@@ -26,11 +26,6 @@ fn main() -> Result<(), Box<dyn Error>> {
                 println!("{} {:?}", loaded.image.id, loaded.names);
             }
         }
-        ("layout", [dir]) => {
-            for loaded in images.load_layout(dir.as_ref(), &LoadOptions::default(), &|_| {})? {
-                println!("{} {:?}", loaded.image.id, loaded.names);
-            }
-        }
         ("save", [name, file]) => {
             let image = images.resolve(name, None)?;
             let names = image.names.iter().map(|name| (name.clone(), name.clone())).collect();

@@ -127,7 +127,7 @@ impl Archive {
 }
 
 /// Checks the layout's version, and reads its index.
-pub(super) fn parse_layout(layout: &[u8], index: &[u8]) -> Result<Index, ImageError> {
+fn parse_layout(layout: &[u8], index: &[u8]) -> Result<Index, ImageError> {
     let refuse = |reason| ImageError::Archive { reason };
     let layout: Layout =
         serde_json::from_slice(layout).map_err(|error| refuse(format!("oci-layout: {error}")))?;

@@ -92,16 +92,16 @@ impl Images {
 }
 
 /// A load under way.
-pub(super) struct Loader<'a> {
+struct Loader<'a> {
     images: &'a Images,
-    pub(super) transaction: &'a Transaction,
+    transaction: &'a Transaction,
     options: &'a LoadOptions<'a>,
     /// Layers being unpacked, by the digest of their blob.
-    pub(super) jobs: BTreeMap<Digest, LayerJob>,
+    jobs: BTreeMap<Digest, LayerJob>,
 }
 
 impl<'a> Loader<'a> {
-    pub(super) fn new(
+    fn new(
         images: &'a Images,
         transaction: &'a Transaction,
         options: &'a LoadOptions<'a>,
@@ -344,7 +344,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Publishes the images of an OCI layout. `names` has further names by image id.
-    pub(super) fn publish_index(
+    fn publish_index(
         &mut self,
         index: &Index,
         names: &BTreeMap<Digest, Vec<String>>,

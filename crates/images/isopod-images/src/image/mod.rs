@@ -15,7 +15,6 @@ mod derived;
 mod documents;
 mod encode;
 mod import;
-mod layout;
 mod load;
 mod query;
 mod referrers;

@@ -47,13 +47,17 @@ fn save(images: &Images, image: &Image, path: &Path) {
     images.save(&[item], &mut File::create(path).unwrap()).unwrap();
 }
 
+/// Loads an archive. The directory of a layout is packed into one first.
 fn load_file(path: &Path) -> (crate::support::Store, Image) {
+    let mut archive = path.to_owned();
+    if path.is_dir() {
+        run("tar", path, &["-cf", "../packed.tar", "oci-layout", "index.json", "blobs"]);
+        archive.set_file_name("packed.tar");
+    }
+
     let store = store();
-    let loaded = if path.is_dir() {
-        store.images.load_layout(path, &LoadOptions::default(), &|_| {})
-    } else {
-        store.images.load(&mut File::open(path).unwrap(), &LoadOptions::default(), &|_| {})
-    };
+    let loaded =
+        store.images.load(&mut File::open(archive).unwrap(), &LoadOptions::default(), &|_| {});
     let image = loaded.unwrap().remove(0).image;
     (store, image)
 }
