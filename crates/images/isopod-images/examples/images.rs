@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::Read;
 use std::time::Instant;
 
-use isopod_images::{CollectPolicy, Images, LoadOptions, Options, SaveItem};
+use isopod_images::{Images, LoadOptions, Options, SaveItem};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -37,7 +37,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
         }
         ("df", []) => println!("{:#?}", images.df()?),
-        ("collect", []) => println!("{:#?}", images.collect(&CollectPolicy::default())?),
+        ("collect", []) => println!("{:#?}", images.collect()?),
         ("verify", []) => println!("{:#?}", images.verify()?),
         _ => return Err(format!("unknown command {command}").into()),
     }

@@ -41,7 +41,7 @@ pub use disk::Disk;
 pub use error::is_disk_full;
 pub use error::{ContentError, ImageError, LayerError, RecordError, SnapshotError};
 pub use image::{
-    CollectPolicy, Collected, CommitOptions, Configuration, ContainerUse, DiskUsage, Evict, Fault,
+    Collected, CommitOptions, Configuration, ContainerUse, DiskUsage, Fault,
     HistoryEntry, Image, ImageBudget, ImageUsage, Images, ImportOptions, Incoming, LayerEncoding,
     LoadOptions, Loaded, Options, Progress, Removal, RemoveOptions, SaveItem, StepLayer,
     Transaction, absolute, chain_ids, get_env, in_shell, set_env, shell,

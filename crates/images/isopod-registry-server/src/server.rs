@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use isopod_http::listener::{Incoming, Listener, ServerTls};
 use isopod_http::server::{self, Http, Shutdown};
-use isopod_images::{CollectPolicy, Images};
+use isopod_images::{Images};
 use tokio::task::JoinSet;
 
 use crate::api::Api;
@@ -109,7 +109,7 @@ async fn tidy(api: Arc<Api>, images: Images) {
         let work = tokio::task::spawn_blocking(move || {
             let expired = repositories.expire(ORPHAN_GRACE, age)?;
             if removed || expired.blobs + expired.manifests > 0 {
-                let collected = images.collect(&CollectPolicy::default())?;
+                let collected = images.collect()?;
                 tracing::info!(bytes = collected.bytes, "garbage collection freed space");
             }
             Ok::<_, isopod_images::ImageError>(())

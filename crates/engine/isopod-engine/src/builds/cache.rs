@@ -6,7 +6,7 @@ use crate::background::blocking;
 use crate::error::{Error, Result};
 use crate::reserve::DiskSpace;
 use isopod_build::{CacheUsage, PruneCache, Pruned};
-use isopod_images::{CollectPolicy, Images};
+use isopod_images::{Images};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ impl BuildService {
         blocking(move || {
             let failed = |source| Error::internal("prune the build cache").because(source);
             if cache.release_images(&images, &image_ids).map_err(failed)? > 0 {
-                images.collect(&CollectPolicy::default())?;
+                images.collect()?;
             }
             Ok(())
         })
@@ -105,7 +105,7 @@ impl BuildService {
             let failed = |source| Error::internal("prune the build cache").because(source);
             let mut pruned = cache.prune(&images, &what).map_err(failed)?;
             if !pruned.ids.is_empty() {
-                images.collect(&CollectPolicy::default())?;
+                images.collect()?;
             }
 
             // Steps cost more to rebuild than contexts do to send, so contexts get only the room that is left.

@@ -219,30 +219,6 @@ impl ContentStore {
         })?;
         Ok(())
     }
-
-    /// Bytes of partial downloads.
-    pub(crate) fn partial_bytes(&self) -> Result<u64, ContentError> {
-        let mut total = 0;
-        for_each_file(&self.ingest_dir(), |_, path| {
-            total += fs::metadata(path).map_or(0, |meta| meta.len());
-            Ok(())
-        })?;
-        Ok(total)
-    }
-
-    /// Removes partial downloads that nobody is writing.
-    pub(crate) fn remove_partials(&self) -> Result<u64, ContentError> {
-        let busy = lock(&self.busy);
-        let mut freed = 0;
-        for_each_file(&self.ingest_dir(), |name, path| {
-            if busy.contains(name) {
-                return Ok(());
-            }
-            freed += fs::metadata(path).map_or(0, |meta| meta.len());
-            fs::remove_file(path)
-        })?;
-        Ok(freed)
-    }
 }
 
 fn key(digest: &Digest) -> String {

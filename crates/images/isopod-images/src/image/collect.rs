@@ -1,13 +1,11 @@
 //! Space: who takes it, and getting it back.
 //!
 //! Held are images and their names, what active snapshots stand on, leases, and running
-//! operations; everything that those reach is kept. The rest goes, or, under a budget, the part
-//! of it that was unused for longest.
+//! operations; everything that those reach is kept. The rest goes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_base::Digest;
-use isopod_base::times::Timestamp;
 use isopod_journal::Batch;
 use isopod_oci::image::Descriptor;
 use std::sync::PoisonError;
@@ -19,35 +17,9 @@ use crate::failpoint;
 use crate::records;
 use crate::snapshot::{SnapshotInfo, SnapshotKind, Usage};
 
-/// The images that a collection may evict to meet its budget.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Evict {
-    /// None.
-    #[default]
-    Nothing,
-    /// Those without a name.
-    Unnamed,
-    /// All that no container stands on.
-    Unused,
-}
-
-/// The options of a garbage collection.
-#[derive(Debug, Clone, Default)]
-pub struct CollectPolicy {
-    /// Bytes that blobs and layers may take in all. What nobody refers to is kept as a cache as
-    /// long as they take less; without a budget it goes.
-    pub budget_bytes: Option<u64>,
-    /// The images that may be evicted, least recently used first, if that is not enough.
-    pub evict: Evict,
-    /// Remove parts of downloads that were given up.
-    pub partials: bool,
-}
-
 /// The objects that a garbage collection removed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Collected {
-    /// Images.
-    pub images: Vec<Digest>,
     /// Snapshots, each before the one that it stood upon.
     pub snapshots: Vec<String>,
     /// Blobs.
@@ -80,9 +52,7 @@ pub struct DiskUsage {
     pub blobs_bytes: u64,
     /// Bytes written by containers, by snapshot.
     pub active: BTreeMap<String, Usage>,
-    /// Bytes of partial downloads.
-    pub partials_bytes: u64,
-    /// Bytes that a collection without a budget would free.
+    /// Bytes that a collection would free.
     pub unreferenced_bytes: u64,
 }
 
@@ -104,32 +74,12 @@ struct Marked {
 }
 
 impl Images {
-    /// Removes what nobody refers to, within a budget if one is given.
-    pub fn collect(&self, policy: &CollectPolicy) -> Result<Collected, ImageError> {
+    /// Removes what nobody refers to.
+    pub fn collect(&self) -> Result<Collected, ImageError> {
         let gate = self.inner.gate.write().unwrap_or_else(PoisonError::into_inner);
-        let mut collected = Collected::default();
-        self.sweep(policy, &mut collected)?;
-        if let Some(budget) = policy.budget_bytes
-            && policy.evict != Evict::Nothing
-        {
-            while self.total_bytes()? > budget {
-                let Some(image) = self.least_recent(policy.evict)? else {
-                    break;
-                };
-                let mut batch =
-                    Batch::new().delete(format!("{}{}", records::IMAGE, image.target.digest));
-                for name in &image.names {
-                    batch = batch.delete(format!("{}{name}", records::NAME));
-                }
-                self.inner.journal.commit(batch)?;
-                collected.images.push(image.id);
-                self.sweep(policy, &mut collected)?;
-            }
-        }
+        let collected = self.sweep()?;
         drop(gate);
-        if policy.partials {
-            collected.bytes += self.content().remove_partials()?;
-        }
+
         self.release_expired()?;
         Ok(collected)
     }
@@ -139,7 +89,7 @@ impl Images {
         let _gate = self.read_gate();
         let marked = self.mark()?;
         let mut usage =
-            DiskUsage { partials_bytes: self.content().partial_bytes()?, ..DiskUsage::default() };
+            DiskUsage::default();
         for (digest, info) in &marked.blobs {
             usage.blobs_bytes += info.size;
             if !marked.live_blobs.contains(digest) {
@@ -233,35 +183,6 @@ impl Images {
         Ok(usage)
     }
 
-    fn total_bytes(&self) -> Result<u64, ImageError> {
-        let mut total: u64 = self.content().list()?.values().map(|info| info.size).sum();
-        for snapshot in self.snapshots().list()? {
-            if snapshot.kind == SnapshotKind::Committed {
-                total += self.snapshots().usage(&snapshot.key)?.bytes;
-            }
-        }
-        Ok(total)
-    }
-
-    /// The image that may go first.
-    fn least_recent(&self, evict: Evict) -> Result<Option<Image>, ImageError> {
-        let held: BTreeSet<String> = self
-            .snapshots()
-            .list()?
-            .into_iter()
-            .filter(|snapshot| snapshot.kind != SnapshotKind::Committed)
-            .filter_map(|snapshot| snapshot.parent)
-            .collect();
-        let images = self.list()?;
-        Ok(images
-            .into_iter()
-            .filter(|image| evict == Evict::Unused || image.names.is_empty())
-            .filter(|image| {
-                image.chain.as_ref().is_none_or(|chain| !held.contains(&chain.to_string()))
-            })
-            .min_by_key(|image| image.used))
-    }
-
     /// Finds out what is held. The gate must be taken.
     fn mark(&self) -> Result<Marked, ImageError> {
         let snapshots: BTreeMap<String, SnapshotInfo> =
@@ -352,12 +273,12 @@ impl Images {
         Ok(())
     }
 
-    fn sweep(&self, policy: &CollectPolicy, collected: &mut Collected) -> Result<(), ImageError> {
+    fn sweep(&self) -> Result<Collected, ImageError> {
         let marked = self.mark()?;
         failpoint::reach("collect.marked");
-        let doomed = self.doomed(&marked, policy.budget_bytes)?;
+        let doomed = self.doomed(&marked)?;
         if doomed.blobs.is_empty() && doomed.snapshots.is_empty() {
-            return Ok(());
+            return Ok(doomed);
         }
         if self.needs_blob(&doomed)? {
             self.sync_trees_within_gate()?;
@@ -390,10 +311,7 @@ impl Images {
             self.content().unlink(digest)?;
         }
         failpoint::reach("collect.removed");
-        collected.snapshots.extend(doomed.snapshots);
-        collected.blobs.extend(doomed.blobs);
-        collected.bytes += doomed.bytes;
-        Ok(())
+        Ok(doomed)
     }
 
     /// Whether a tree that stays may have to be unpacked again from a blob that goes.
@@ -405,41 +323,17 @@ impl Images {
         }))
     }
 
-    /// Selects the unreferenced objects; under a budget, only the oldest.
-    fn doomed(&self, marked: &Marked, budget: Option<u64>) -> Result<Collected, ImageError> {
-        let mut doomed = Collected::default();
-        // (age, is a blob, name): snapshots of one image have one time, and go from the top.
-        let mut candidates: Vec<(Timestamp, u64, Option<Digest>, Option<String>)> = Vec::new();
+    /// Selects the unreferenced objects.
+    fn doomed(&self, marked: &Marked) -> Result<Collected, ImageError> {
+        let mut doomed = Collected { snapshots: marked.dead_snapshots(), ..Collected::default() };
+        for key in &doomed.snapshots {
+            doomed.bytes += self.snapshots().usage(key)?.bytes;
+        }
         for (digest, info) in &marked.blobs {
             if !marked.live_blobs.contains(digest) {
-                candidates.push((info.created, info.size, Some(digest.clone()), None));
+                doomed.blobs.push(digest.clone());
+                doomed.bytes += info.size;
             }
-        }
-        for key in marked.dead_snapshots() {
-            let size = self.snapshots().usage(&key)?.bytes;
-            let created = marked.snapshots[&key].created;
-            candidates.push((created, size, None, Some(key)));
-        }
-        let mut excess = match budget {
-            None => u64::MAX,
-            Some(budget) => self.total_bytes()?.saturating_sub(budget),
-        };
-        if budget.is_some() {
-            candidates.sort_by_key(|(created, ..)| *created);
-        }
-        for (_, size, digest, key) in candidates {
-            if excess == 0 {
-                break;
-            }
-            if let Some(key) = &key
-                && marked.has_child_outside(key, &doomed.snapshots)
-            {
-                continue;
-            }
-            doomed.blobs.extend(digest);
-            doomed.snapshots.extend(key);
-            doomed.bytes += size;
-            excess = excess.saturating_sub(size);
         }
         Ok(doomed)
     }
@@ -481,11 +375,5 @@ impl Marked {
             .collect();
         dead.sort_by_cached_key(|key| std::cmp::Reverse(depth(key)));
         dead
-    }
-
-    fn has_child_outside(&self, key: &str, doomed: &[String]) -> bool {
-        self.snapshots
-            .values()
-            .any(|info| info.parent.as_deref() == Some(key) && !doomed.contains(&info.key))
     }
 }

@@ -12,7 +12,7 @@ use isopod_oci::image::{Descriptor, Index, Platform, media_type};
 use serde_json::Value;
 
 use super::commit::encode;
-use super::{CollectPolicy, Image, Images, LayerEncoding, Transaction};
+use super::{Image, Images, LayerEncoding, Transaction};
 use crate::error::ImageError;
 
 impl Images {
@@ -104,7 +104,7 @@ impl Images {
         transaction.replaces(&image.target.digest);
         let new = transaction.commit(target, &image.config.platform, &[])?;
         drop(transaction);
-        self.collect(&CollectPolicy::default())?;
+        self.collect()?;
         Ok(new)
     }
 

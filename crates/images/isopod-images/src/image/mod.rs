@@ -49,7 +49,7 @@ use crate::snapshot::{
 
 pub use budget::ImageBudget;
 pub use chain::chain_ids;
-pub use collect::{CollectPolicy, Collected, DiskUsage, Evict, Fault, ImageUsage};
+pub use collect::{Collected, DiskUsage, Fault, ImageUsage};
 pub use commit::CommitOptions;
 pub use configure::{Configuration, absolute, get_env, in_shell, set_env, shell};
 pub(crate) use documents::{Document, Documents, read_document};

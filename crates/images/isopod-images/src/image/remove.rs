@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use isopod_base::Digest;
 use isopod_journal::Batch;
 
-use super::{CollectPolicy, Image, Images};
+use super::{Image, Images};
 use crate::error::ImageError;
 use crate::records;
 
@@ -91,7 +91,7 @@ impl Images {
         self.inner.journal.commit(batch)?;
         drop(naming);
         if delete && !options.keep_unreferenced {
-            let collected = self.collect(&CollectPolicy::default())?;
+            let collected = self.collect()?;
             let layers = collected.snapshots.iter().filter_map(|key| key.parse().ok());
             removed.extend(layers.map(Removal::Deleted));
         }
@@ -127,7 +127,7 @@ impl Images {
         }
         self.inner.journal.commit(batch)?;
         drop(naming);
-        let collected = self.collect(&CollectPolicy::default())?;
+        let collected = self.collect()?;
         let layers = collected.snapshots.iter().filter_map(|key| key.parse().ok());
         removed.extend(layers.map(Removal::Deleted));
         Ok((removed, collected.bytes))

@@ -7,7 +7,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use isopod_images::{CollectPolicy, MountOptions, RemoveOptions, SnapshotterKind, failpoint};
+use isopod_images::{MountOptions, RemoveOptions, SnapshotterKind, failpoint};
 
 use crate::support::{
     assert_clean, contents, dir, docker_archive, file, is_root, load_one, open, open_under,
@@ -44,7 +44,7 @@ pub(crate) fn scenario(directory: &Path, kind: SnapshotterKind) {
     images.snapshots().remove("container").unwrap();
     let options = RemoveOptions { keep_unreferenced: true, ..RemoveOptions::default() };
     images.remove("crash:1", options, &|_| Vec::new()).unwrap();
-    images.collect(&CollectPolicy::default()).unwrap();
+    images.collect().unwrap();
 }
 
 /// Runs the scenario in the process that [`cut_at`] starts.
@@ -179,7 +179,7 @@ fn what_a_container_stands_on_outlives_its_image_and_a_power_cut() {
     // The trees can be unpacked again only as long as their blobs are here.
     let options = RemoveOptions { force: true, ..RemoveOptions::default() };
     images.remove("crash:1", options, &|_| Vec::new()).unwrap();
-    images.collect(&CollectPolicy::default()).unwrap();
+    images.collect().unwrap();
     assert!(images.content().list().unwrap().is_empty());
     drop(images);
     assert_eq!(lose_power(directory.path()), 0);

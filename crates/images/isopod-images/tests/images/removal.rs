@@ -1,7 +1,7 @@
 //! The images that a removal or a prune deletes, and those that it must keep.
 
 use isopod_base::Digest;
-use isopod_images::{CollectPolicy, ContainerUse, Image, Images, Removal, RemoveOptions};
+use isopod_images::{ContainerUse, Image, Images, Removal, RemoveOptions};
 
 use crate::support::{assert_clean, docker_archive, file, is_root, load_one, store, tar};
 
@@ -131,7 +131,7 @@ fn a_layer_without_an_image_stays_while_anything_stands_on_it() {
         snapshots.prepare("new", parent).unwrap();
         snapshots.commit(layer, "new").unwrap();
     }
-    let collect = || images.collect(&CollectPolicy::default()).unwrap().snapshots;
+    let collect = || images.collect().unwrap().snapshots;
 
     snapshots.view("reader", Some("top")).unwrap();
     assert_eq!(collect(), [""; 0]);
@@ -143,32 +143,4 @@ fn a_layer_without_an_image_stays_while_anything_stands_on_it() {
     images.leases().release("build").unwrap();
     assert_eq!(collect(), ["base"]);
     assert_clean(images);
-}
-
-#[test]
-fn a_budget_takes_no_layer_from_below_one_that_stays() {
-    if !is_root("a_budget_takes_no_layer_from_below_one_that_stays") {
-        return;
-    }
-    let store = store();
-    let images = &store.images;
-    let layers = ["base", "top"].map(|name| tar(&[file(name, name)]));
-    let keep = RemoveOptions { keep_unreferenced: true, ..FORCE };
-    for (name, layers) in [("base:1", &layers[..1]), ("top:1", &layers[..])] {
-        load_one(images, &docker_archive(name, layers));
-        images.remove(name, keep, &|_| Vec::new()).unwrap();
-    }
-
-    // Each round must free one byte, and so takes the oldest object that may go.
-    let mut removed = Vec::new();
-    loop {
-        let usage = images.df().unwrap();
-        let Some(budget) = (usage.blobs_bytes + usage.layers_bytes).checked_sub(1) else { break };
-        let policy = CollectPolicy { budget_bytes: Some(budget), ..CollectPolicy::default() };
-        let collected = images.collect(&policy).unwrap();
-        assert_eq!(collected.snapshots.len() + collected.blobs.len(), 1);
-        removed.extend(collected.snapshots);
-    }
-    let chain = isopod_images::chain_ids(&layers.map(|layer| Digest::sha256(&layer)));
-    assert_eq!(removed, [chain[1].to_string(), chain[0].to_string()]);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use isopod_base::Digest;
 use isopod_images::tar::Kind;
 use isopod_images::{
-    CollectPolicy, ContainerUse, ContentError, Evict, ImageError, Removal, RemoveOptions,
+    ContainerUse, ContentError, ImageError, Removal, RemoveOptions,
     SnapshotterKind,
 };
 use isopod_oci::image::Descriptor;
@@ -150,48 +150,16 @@ fn collection_spares_what_is_held() {
     images.leases().hold_blob("mine", &image.target.digest).unwrap();
     let keep = RemoveOptions { keep_unreferenced: true, force: true };
     images.remove("a:1", keep, &|_| Vec::new()).unwrap();
-    let collected = images.collect(&CollectPolicy::default()).unwrap();
+    let collected = images.collect().unwrap();
     assert_eq!(collected.snapshots.len() + collected.blobs.len(), 0, "{collected:?}");
     images.snapshots().remove("container").unwrap();
-    let collected = images.collect(&CollectPolicy::default()).unwrap();
+    let collected = images.collect().unwrap();
     assert_eq!((collected.snapshots.len(), collected.blobs.len()), (1, 0), "{collected:?}");
     images.leases().take("mine", "ended", Some(Duration::ZERO)).unwrap();
-    let collected = images.collect(&CollectPolicy::default()).unwrap();
+    let collected = images.collect().unwrap();
     assert_eq!(collected.blobs.len(), 3, "{collected:?}");
     assert!(images.leases().list().unwrap().is_empty());
     assert!(images.leases().hold_blob("mine", &image.id).is_err());
-    assert_clean(images);
-}
-
-#[test]
-fn a_budget_is_met_by_the_least_used() {
-    if !is_root("a_budget_is_met_by_the_least_used") {
-        return;
-    }
-    let store = store();
-    let images = &store.images;
-    let text = "x".repeat(100_000);
-    for name in ["a:1", "b:1", "c:1"] {
-        let layer = tar(&[file(name, &text)]);
-        load_one(images, &docker_archive(name, &[layer]));
-    }
-    let total = |images: &isopod_images::Images| {
-        let usage = images.df().unwrap();
-        usage.blobs_bytes + usage.layers_bytes
-    };
-    let before = total(images);
-    let policy = CollectPolicy {
-        budget_bytes: Some(before - 50_000),
-        evict: Evict::Nothing,
-        partials: false,
-    };
-    assert_eq!(images.collect(&policy).unwrap().bytes, 0, "named images stay");
-    let policy = CollectPolicy { evict: Evict::Unused, ..policy };
-    let collected = images.collect(&policy).unwrap();
-    assert_eq!(collected.images.len(), 1, "{collected:?}");
-    assert_eq!(total(images), before - collected.bytes);
-    let left: Vec<String> = images.list().unwrap().into_iter().flat_map(|i| i.names).collect();
-    assert!(!left.contains(&"a:1".to_owned()), "{left:?}");
     assert_clean(images);
 }
 
@@ -270,7 +238,7 @@ fn indexes_artifacts_and_referrers_are_kept() {
     let referrers = images.referrers(&image.digest, Some("application/x-signature")).unwrap();
     assert_eq!(referrers[0].annotations["by"], "me");
     assert!(images.referrers(&image.digest, Some("other")).unwrap().is_empty());
-    images.collect(&CollectPolicy::default()).unwrap();
+    images.collect().unwrap();
     assert!(images.content().contains(&signature.digest), "kept with its subject");
     let missing = isopod_images::platform::parse("linux/riscv64").unwrap();
     let error = images.resolve("multi:1", Some(&missing)).unwrap_err();
@@ -369,7 +337,7 @@ fn an_image_in_use_stays_or_is_found_again() {
     let small = store.images.compress("used:1", None).unwrap();
     assert!(store.images.content().contains(&plain.layers[0].digest), "it is in use");
     drop(early);
-    store.images.collect(&CollectPolicy::default()).unwrap();
+    store.images.collect().unwrap();
     assert!(!store.images.content().contains(&plain.layers[0].digest));
     let late = store.images.begin("test").unwrap();
     assert_eq!(late.keep(&plain).unwrap().layers, small.layers);

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use isopod_base::Digest;
-use isopod_images::CollectPolicy;
 use isopod_oci::image::{Descriptor, media_type};
 use isopod_registry_server::{AuthKind, Settings};
 
@@ -80,7 +79,7 @@ fn what_repositories_hold_is_not_collected() {
     let bench = Bench::new();
     let manifest = push_image(&bench.address, "keep", "v1", b"kept layer");
     push(&bench.address, "keep", b"no manifest needs this").expect("pushed");
-    let collect = || bench.images.collect(&CollectPolicy::default()).expect("collected");
+    let collect = || bench.images.collect().expect("collected");
     assert_eq!(collect().blobs, []);
     // What no manifest needs goes after a while, and only that.
     let expired = bench.images.repositories().expire(Duration::ZERO, None).expect("expired");
