@@ -38,8 +38,6 @@ pub(crate) enum Scope {
     Pull(String),
     /// Read and write a repository.
     Push(String),
-    /// Delete from a repository.
-    Delete(String),
     /// List repositories.
     Catalog,
     /// A scope as a challenge spells it.
@@ -51,7 +49,6 @@ impl Scope {
         match self {
             Self::Pull(path) => format!("repository:{path}:pull"),
             Self::Push(path) => format!("repository:{path}:pull,push"),
-            Self::Delete(path) => format!("repository:{path}:delete"),
             Self::Catalog => "registry:catalog:*".to_owned(),
             Self::Verbatim(text) => text.clone(),
         }

@@ -1,4 +1,4 @@
-//! Lists: tags of a repository, repositories of a registry; page by page.
+//! Lists a repository's tags, and follows the pages of a list.
 
 use std::sync::atomic::AtomicBool;
 
@@ -7,10 +7,8 @@ use isopod_http::Url;
 use serde::Deserialize;
 
 use crate::answer::Answer;
-use crate::auth::Scope;
 use crate::call::{Call, Reply, Target};
-use crate::client::{Client, Repository, Shared};
-use crate::credentials::Credentials;
+use crate::client::{Repository, Shared};
 use crate::endpoint::Endpoint;
 use crate::error::Error;
 
@@ -52,31 +50,6 @@ impl Repository {
         })
         .await?;
         Ok(known.map(|()| tags))
-    }
-}
-
-impl Client {
-    /// The repositories of a registry, by path. Many registries refuse this.
-    pub async fn catalog(
-        &self,
-        domain: &str,
-        credentials: Option<Credentials>,
-    ) -> Result<Vec<String>, Error> {
-        #[derive(Deserialize)]
-        struct Page {
-            #[serde(default)]
-            repositories: Option<Vec<String>>,
-        }
-        let endpoint = self.endpoint(domain, credentials);
-        let path = format!("/v2/_catalog?n={PAGE_ENTRIES}");
-        let call = Call::new(Method::GET, path, Scope::Catalog);
-        let mut all = Vec::new();
-        let known = follow_pages(self.shared(), &endpoint, call, MAX_PAGE_BYTES, |url, body| {
-            all.extend(parse::<Page>(url, body)?.repositories.unwrap_or_default());
-            Ok(all.len() < MAX_ENTRIES)
-        })
-        .await?;
-        known.map(|()| all).map_err(Error::Answer)
     }
 }
 

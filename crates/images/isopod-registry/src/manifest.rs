@@ -103,23 +103,6 @@ impl Repository {
         Ok(digest)
     }
 
-    /// Removes a tag, or a manifest with all its tags where the reference has a digest.
-    pub async fn delete_manifest(&self, reference: &Reference) -> Result<(), Error> {
-        self.delete(&format!("manifests/{}", selector(reference))).await
-    }
-
-    /// Removes a blob.
-    pub async fn delete_blob(&self, digest: &Digest) -> Result<(), Error> {
-        self.delete(&format!("blobs/{digest}")).await
-    }
-
-    async fn delete(&self, rest: &str) -> Result<(), Error> {
-        let scope = Scope::Delete(self.reference().path().to_owned());
-        let call = Call::new(Method::DELETE, self.path(rest), scope);
-        self.call(&call).await?.expect(&[StatusCode::ACCEPTED, StatusCode::OK]).await?;
-        Ok(())
-    }
-
     async fn fetch_manifest(&self, reference: &Reference) -> Result<Document, Error> {
         let call =
             self.manifest_call(Method::GET, reference).reading("manifest", MAX_MANIFEST_BYTES);

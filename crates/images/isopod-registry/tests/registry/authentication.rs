@@ -40,7 +40,11 @@ async fn logins_of_docker_are_used() {
     let mut docker = DockerConfig::load(&directory.path().join("config.json")).unwrap();
     docker.store(&registry.address, &basic("hunter2").unwrap()).await.unwrap();
     let client = client(Config { docker_config: Some(docker), ..quick() });
-    assert_eq!(client.catalog(&registry.address, None).await.unwrap(), [""; 0]);
+
+    // Only a client that has logged in learns that the image does not exist.
+    let name = reference(&registry.name("a:1"));
+    let error = client.repository(&name, None).resolve(&name).await.unwrap_err();
+    assert!(error.to_string().starts_with("manifest for"), "{error}");
 }
 
 #[tokio::test]
@@ -57,12 +61,13 @@ async fn a_changed_token_server_is_followed() {
         Some("/old") => Act::status(404),
         Some("/new") => Act::ok(r#"{"token":"t"}"#),
         _ if seen.header("authorization") == Some("Bearer t") => {
-            Act::ok(r#"{"repositories":["a"]}"#)
+            Act::ok(r#"{"tags":["1"]}"#)
         }
         _ => Act::status(403),
     });
 
-    assert_eq!(client(quick()).catalog(&server.address, None).await.unwrap(), ["a"]);
+    let name = reference(&format!("{}/a", server.address));
+    assert_eq!(client(quick()).repository(&name, None).tags().await.unwrap(), ["1"]);
     assert_eq!(server.count("GET", "/old"), 1);
 }
 

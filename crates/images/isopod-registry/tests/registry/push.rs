@@ -66,15 +66,6 @@ async fn an_image_is_pushed_listed_and_deleted() {
         .await
         .unwrap();
     assert_eq!(fallen_back, Pushed::Uploaded);
-    assert_eq!(
-        client.catalog(&registry.address, None).await.unwrap(),
-        ["other", "team/app", "third"]
-    );
-
-    repository.delete_manifest(&name.with_digest(digest)).await.unwrap();
-    assert!(repository.manifest(&name).await.unwrap_err().is_not_found());
-    repository.delete_blob(&content_blob.digest).await.unwrap();
-    assert!(!repository.has_blob(&content_blob.digest).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
