@@ -13,27 +13,6 @@ use crate::spec::{PortReference, ServiceBackend};
 
 const SERVERS_SCHEME: &str = "traefik.ingress.kubernetes.io/service.serversscheme";
 
-/// The protocol that a backend speaks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Scheme {
-    /// HTTP/1.1.
-    #[default]
-    Http,
-    /// HTTP/2 without TLS.
-    H2c,
-    /// HTTP/1.1 over TLS.
-    Https,
-}
-
-/// The endpoints of a Service's port.
-#[derive(Debug, Default)]
-pub struct Backend {
-    /// Their protocol.
-    pub scheme: Scheme,
-    /// Their addresses.
-    pub endpoints: Vec<SocketAddr>,
-}
-
 /// A backend whose Service and port exist.
 pub(crate) struct Resolved {
     pub(crate) service: Arc<Service>,
@@ -54,17 +33,6 @@ pub(crate) enum BackendError {
     ExternalName(String),
     #[error("Service {service} has no TCP port {port}")]
     NoPort { service: String, port: String },
-}
-
-impl Backend {
-    pub(crate) fn of(route: &isopod_proxy::Route) -> Self {
-        let scheme = match route.protocol {
-            Protocol::H2c => Scheme::H2c,
-            Protocol::Https | Protocol::H2 => Scheme::Https,
-            _ => Scheme::Http,
-        };
-        Self { scheme, endpoints: route.endpoints.clone() }
-    }
 }
 
 /// Finds a backend's endpoints.

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use isopod_kube_types::core::Service;
 use isopod_kube_types::networking::Ingress;
 use isopod_kube_types::{Key, Meta};
 use isopod_proxy::settings::items;
-use isopod_proxy::{Certificate, Config, Middleware, PathMatch, Pattern, Route, Router};
+use isopod_proxy::{Certificate, Config, Middleware, PathMatch, Pattern, Route};
 
 use crate::annotations::{self, Annotations, Fault, Settings};
-use crate::backend::{self, Backend, Resolved};
+use crate::backend::{self, Resolved};
 use crate::references::{Cluster, Reach, authenticator_key, secret_text};
 use crate::spec::{CertificateSource, Path, PathKind, PortReference, ServiceBackend, Spec};
 
@@ -41,8 +41,6 @@ pub struct Problem {
 #[derive(Debug, Default)]
 pub struct Routes {
     config: Config,
-    /// The index for [`Self::backend`], and the backend of each route.
-    index: OnceLock<(Router, Vec<Backend>)>,
     /// The faults that were found.
     pub problems: Vec<Problem>,
 }
@@ -74,15 +72,13 @@ impl Routes {
         routes
     }
 
-    /// Returns the backend for a request, or `None` if no route matches or the route belongs to a
-    /// faulty Ingress. `host` is lowercase and has no port.
-    pub fn backend(&self, host: &str, path: &str, is_tls: bool) -> Option<&Backend> {
+    /// Returns the route of a request, or `None` if none matches or the route belongs to a faulty
+    /// Ingress. `host` is lowercase and has no port.
+    #[cfg(test)]
+    pub(crate) fn backend(&self, host: &str, path: &str, is_tls: bool) -> Option<&Route> {
         let routes = &self.config.routes;
-        let (router, backends) = self
-            .index
-            .get_or_init(|| (Router::new(routes), routes.iter().map(Backend::of).collect()));
-        let index = router.route(host, path, is_tls)?;
-        (routes[index].middlewares != [Middleware::Refuse]).then(|| &backends[index])
+        let index = isopod_proxy::Router::new(routes).route(host, path, is_tls)?;
+        Some(&routes[index]).filter(|route| route.middlewares != [Middleware::Refuse])
     }
 
     /// Returns the table as the proxy takes it.

@@ -209,7 +209,7 @@ fn bodies_reach_backends_of_each_protocol() {
     on_node(|node| {
         let pods = [2, 3].map(Host::bare_pod);
         start_echo(&pods[0], None);
-        start_echo(&pods[1], Some(isopod_kube_ingress::Proxy::new().tls()));
+        start_echo(&pods[1], Some(isopod_proxy::Proxy::new().tls()));
         let (sent, received) = (node.directory.join("sent"), node.directory.join("received"));
         let body = Vec::from_iter((0..3_000_000_u32).map(|index| (index % 251) as u8));
         std::fs::write(&sent, &body).unwrap();
