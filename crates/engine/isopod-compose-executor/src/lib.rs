@@ -59,7 +59,7 @@ pub use copies::{mark_copies, remove_copies};
 pub use copies::{relay_copy, uncopied_files};
 pub use discover::{FoundProject, ProjectLookup, find_project};
 pub use discover::{
-    LoadedProject, ProjectFiles, find_project_on, find_project_with_files, load_source,
+    LoadedProject, ProjectFiles, load_source,
     stored_variables,
 };
 pub use disk::{current_directory, read_env_files};

@@ -29,7 +29,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         ("save", [name, file]) => {
             let image = images.resolve(name, None)?;
             let names = image.names.iter().map(|name| (name.clone(), name.clone())).collect();
-            images.save(&[SaveItem { image, names }], &mut File::create(file)?)?;
+            images.save(&[SaveItem { image, names }], 0, &mut File::create(file)?)?;
         }
         ("list", []) => {
             for image in images.list()? {

@@ -12,7 +12,7 @@ use isopod_compose::{
 };
 
 pub use self::source::load_source;
-pub use self::stored::{LoadedProject, ProjectFiles, find_project_on, stored_variables};
+pub use self::stored::{LoadedProject, ProjectFiles, stored_variables};
 use crate::disk::{Disk, current_directory};
 use crate::error::{Error, Result};
 
@@ -60,14 +60,8 @@ pub struct FoundProject {
 
 /// Finds and loads a project. A directory with only a Dockerfile is a project of one service.
 pub fn find_project(lookup: &ProjectLookup) -> Result<FoundProject> {
-    Ok(find_project_with_files(lookup)?.0)
-}
-
-/// Like [`find_project`], and also returns the regular files that loading has read.
-pub fn find_project_with_files(lookup: &ProjectLookup) -> Result<(FoundProject, Vec<PathBuf>)> {
-    let mut cache = BTreeMap::new();
-    let (found, _) = find_in(lookup, Disk::new(), &mut cache)?;
-    Ok((found, regular_files(cache)))
+    let (found, _) = find_in(lookup, Disk::new(), &mut BTreeMap::new())?;
+    Ok(found)
 }
 
 /// The outcome of the search for a project's files.

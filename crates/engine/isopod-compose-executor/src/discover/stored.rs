@@ -110,17 +110,6 @@ impl ProjectFiles {
     }
 }
 
-/// Like [`find_project_with_files`](super::find_project_with_files), with an engine's variables.
-/// With a `root`, no file outside that directory is read.
-pub async fn find_project_on(
-    client: &Client,
-    lookup: &ProjectLookup,
-    root: Option<&Path>,
-) -> Result<(FoundProject, Vec<PathBuf>)> {
-    let loaded = ProjectFiles::read(lookup, root).load_on(client).await?;
-    Ok((loaded.found, loaded.files))
-}
-
 /// Returns an application's variables. A preview has those for previews, and none of production's.
 pub async fn stored_variables(client: &Client, name: &str) -> Result<StoredVariables> {
     Ok(client.apps().effective_variables(name).await?)

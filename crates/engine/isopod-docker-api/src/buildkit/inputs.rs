@@ -75,7 +75,7 @@ impl Solve<'_> {
         let mut request = options.request;
         let file = Definition { name: options.filename, ..Definition::default() };
         file.name.clone_into(&mut request.dockerfile);
-        match self.api.engine.build_image_with(request, options.extra, archive).await {
+        match self.api.engine.build_image(request, options.extra, archive).await {
             Ok(stream) => Ok((file, stream)),
             Err(error) => Err(Steps::default().fail(&error, &file).1),
         }
@@ -173,7 +173,7 @@ impl Solve<'_> {
         match self
             .api
             .engine
-            .build_image_with(options.request, options.extra, bundle(&file.text))
+            .build_image(options.request, options.extra, bundle(&file.text))
             .await
         {
             Ok(stream) => Ok((file, client, stream)),

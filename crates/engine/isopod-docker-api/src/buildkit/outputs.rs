@@ -70,7 +70,7 @@ impl Solve<'_> {
                 "the tar output holds one platform: use type=local or type=oci",
             ));
         }
-        let files = self.api.engine.image_files(image).await.map_err(failed)?;
+        let files = self.api.engine.image_files(image, None).await.map_err(failed)?;
         session.send_archive(place, ReceiverStream::new(files.archive())).await.map_err(interrupted)
     }
 
@@ -82,7 +82,7 @@ impl Solve<'_> {
         session: &Session,
     ) -> Result<u64, Status> {
         let saved = if names.is_empty() { vec![image.to_owned()] } else { names.to_vec() };
-        let archive = self.api.engine.save_images(saved, None).await.map_err(failed)?;
+        let archive = self.api.engine.save_images(saved, None, 0).await.map_err(failed)?;
         session.send_archive(place, ReceiverStream::new(archive)).await.map_err(interrupted)
     }
 
@@ -117,11 +117,11 @@ impl Solve<'_> {
             let host = [isopod_images::platform::host()];
             for platform in if platforms.is_empty() { &host } else { platforms } {
                 let name = isopod_images::platform::format(platform).replace('/', "_");
-                let files = engine.image_files_for(image, Some(platform.clone())).await;
+                let files = engine.image_files(image, Some(platform.clone())).await;
                 trees.insert(name, files.map_err(failed)?);
             }
         } else {
-            trees.insert(String::new(), engine.image_files(image).await.map_err(failed)?);
+            trees.insert(String::new(), engine.image_files(image, None).await.map_err(failed)?);
         }
         let mut list = Vec::new();
         for (directory, files) in &trees {

@@ -242,7 +242,7 @@ pub(crate) async fn changes(call: Call) -> ApiResult<Reply> {
 pub(crate) async fn prune(call: Call) -> ApiResult<Reply> {
     let filters = call.query.filters(&["label", "label!", "until"])?;
     // A scheduled container is in use between its runs, and keeps its network, volumes and image.
-    let pruned = call.api.engine.prune_containers_except(&filters, Some(SCHEDULE_LABEL)).await?;
+    let pruned = call.api.engine.prune_containers(&filters, Some(SCHEDULE_LABEL)).await?;
     Reply::ok(&wire::ContainersPruneReport {
         containers_deleted: pruned.removed,
         space_reclaimed: pruned.reclaimed_bytes,

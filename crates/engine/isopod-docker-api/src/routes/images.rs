@@ -198,7 +198,7 @@ pub(crate) async fn load(call: Call) -> ApiResult<Reply> {
     let is_limited = call.scope().is_some();
     let is_quiet = call.query.switch("quiet");
     let is_live = call.query.switch("live") && !is_quiet;
-    let mut steps = api.engine.load_images_for(call.stream_body(), platform, is_limited).await?;
+    let mut steps = api.engine.load_images(call.stream_body(), platform, is_limited).await?;
     if is_live {
         return Reply::stream("application/json", |output| report(None, steps, output));
     }
@@ -248,7 +248,7 @@ pub(crate) async fn save(call: Call) -> ApiResult<Reply> {
     let platform = platform_parameter(&call)?;
     // isopod's own parameter, for a receiver that has the lowest layers.
     let omitted_layers = call.query.number("omitLayers")?.unwrap_or(0);
-    let archive = call.api.engine.save_images_above(names, platform, omitted_layers).await?;
+    let archive = call.api.engine.save_images(names, platform, omitted_layers).await?;
     Reply::stream("application/x-tar", |output| relay(archive, output))
 }
 

@@ -202,7 +202,7 @@ impl BuildService {
 
     /// Builds an image. Mistakes in the request and in the Dockerfile are the error; what goes
     /// wrong later is in the stream.
-    pub(crate) async fn build_image_with(
+    pub(crate) async fn build_image(
         self: &Arc<Self>,
         mut request: BuildImage,
         mut options: BuildOptions,

@@ -29,11 +29,6 @@ impl Engine {
         self.creator.create(request, None, None, memo).await
     }
 
-    /// Removes containers that do not run, by the filters `label label! until`.
-    pub async fn prune_containers(self: &Arc<Self>, filters: &Filters) -> Result<Pruned> {
-        self.prune_containers_except(filters, None).await
-    }
-
     /// Creates a container in a pod's sandbox and returns its id.
     pub async fn create_pod_container(
         self: &Arc<Self>,
@@ -57,13 +52,14 @@ impl Engine {
             .id)
     }
 
-    /// Like [`Self::prune_containers`], but spares those with a label, whatever the filters are.
-    pub async fn prune_containers_except(
+    /// Removes containers that do not run, by the filters `label label! until`. Those with
+    /// `spared_label` stay, whatever the filters are.
+    pub async fn prune_containers(
         self: &Arc<Self>,
         filters: &Filters,
         spared_label: Option<&str>,
     ) -> Result<Pruned> {
-        self.containers.prune_containers_except(filters, spared_label).await
+        self.containers.prune_containers(filters, spared_label).await
     }
 
     /// Removes a container.

@@ -15,63 +15,31 @@ use std::path::Path;
 use std::sync::Arc;
 
 impl Engine {
-    /// Builds an image. A mistake in the request or the Dockerfile is returned as the error. Later
-    /// failures are reported in the stream.
-    pub async fn build_image(
-        self: &Arc<Self>,
-        request: BuildImage,
-        context: ByteStream,
-    ) -> Result<BuildStream> {
-        self.build_image_with(request, BuildOptions::default(), context).await
-    }
-
     /// The store of images and snapshots. Its methods block.
     pub fn images_store(&self) -> &Arc<Images> {
         self.images.store()
     }
 
     /// Loads the images of an archive. A broken archive leaves nothing behind. Of a multi-platform
-    /// image, only `platform` is unpacked.
+    /// image, only `platform` is unpacked. `is_limited` says that the client is on a limited socket.
     pub async fn load_images(
-        self: &Arc<Self>,
-        archive: ByteStream,
-        platform: Option<String>,
-    ) -> Result<ProgressStream> {
-        self.load_images_for(archive, platform, false).await
-    }
-
-    /// Writes images into one archive, with the names by which they were asked for.
-    pub async fn save_images(
-        self: &Arc<Self>,
-        wanted: Vec<String>,
-        platform: Option<String>,
-    ) -> Result<ByteStream> {
-        self.save_images_above(wanted, platform, 0).await
-    }
-
-    /// Opens the files of a local image.
-    pub async fn image_files(&self, name: &str) -> Result<Arc<ImageFiles>> {
-        self.image_files_for(name, None).await
-    }
-
-    /// Like [`Self::load_images`], for a client that may be on a limited socket.
-    pub async fn load_images_for(
         self: &Arc<Self>,
         archive: ByteStream,
         platform: Option<String>,
         is_limited: bool,
     ) -> Result<ProgressStream> {
-        self.images.load_images_for(archive, platform, is_limited).await
+        self.images.load_images(archive, platform, is_limited).await
     }
 
-    /// Like [`Self::save_images`], without the files of each image's lowest layers.
-    pub async fn save_images_above(
+    /// Writes images into one archive, with the names by which they were asked for. The files of
+    /// each image's `omitted_layers` lowest layers are left out.
+    pub async fn save_images(
         self: &Arc<Self>,
         wanted: Vec<String>,
         platform: Option<String>,
         omitted_layers: usize,
     ) -> Result<ByteStream> {
-        self.images.save_images_above(wanted, platform, omitted_layers).await
+        self.images.save_images(wanted, platform, omitted_layers).await
     }
 
     /// Creates a single-layer image from the archive of a root file system.
@@ -107,13 +75,13 @@ impl Engine {
         self.images.image_history(name, platform).await
     }
 
-    /// Opens one platform's image of an index.
-    pub async fn image_files_for(
+    /// Opens the files of a local image. `platform` chooses among the images of an index.
+    pub async fn image_files(
         &self,
         name: &str,
         platform: Option<isopod_oci::image::Platform>,
     ) -> Result<Arc<ImageFiles>> {
-        self.images.image_files_for(name, platform).await
+        self.images.image_files(name, platform).await
     }
 
     /// Returns whether the image `id` may have got its name through a limited socket.
@@ -244,13 +212,14 @@ impl Engine {
         self.builds.build_scratch()
     }
 
-    /// Like [`Self::build_image`], with further options.
-    pub async fn build_image_with(
+    /// Builds an image. A mistake in the request or the Dockerfile is returned as the error. Later
+    /// failures are reported in the stream.
+    pub async fn build_image(
         self: &Arc<Self>,
         request: BuildImage,
         options: BuildOptions,
         context: ByteStream,
     ) -> Result<BuildStream> {
-        self.builds.build_image_with(request, options, context).await
+        self.builds.build_image(request, options, context).await
     }
 }

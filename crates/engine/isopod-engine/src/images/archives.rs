@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 impl ImageService {
     /// Loads the images of an archive, for a client that may be on a limited socket.
-    pub(crate) async fn load_images_for(
+    pub(crate) async fn load_images(
         self: &Arc<Self>,
         archive: ByteStream,
         platform: Option<String>,
@@ -87,7 +87,7 @@ impl ImageService {
     }
 
     /// Writes images into one archive, without the files of each image's lowest layers.
-    pub(crate) async fn save_images_above(
+    pub(crate) async fn save_images(
         self: &Arc<Self>,
         wanted: Vec<String>,
         platform: Option<String>,
@@ -120,7 +120,7 @@ impl ImageService {
         }
         let store = Images::clone(self.store());
         Ok(written_by(move |out| {
-            let saved = store.save_above(&items, omitted_layers, out);
+            let saved = store.save(&items, omitted_layers, out);
             saved.map_err(|error| io::Error::other(isopod_base::chain(&error).to_string()))
         }))
     }

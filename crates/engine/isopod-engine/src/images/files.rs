@@ -27,7 +27,7 @@ pub struct ImageFiles {
 
 impl ImageService {
     /// Opens one platform's image of an index.
-    pub(crate) async fn image_files_for(
+    pub(crate) async fn image_files(
         &self,
         name: &str,
         platform: Option<isopod_oci::image::Platform>,

@@ -257,7 +257,7 @@ async fn other_tools_read_what_is_pushed_and_saved() {
         &["copy", "--src-tls-verify=false", &from, &format!("docker-archive:{pulled}:x:1")],
     );
 
-    let mut archive = bench.engine.save_images(vec!["app:1".to_owned()], None).await.unwrap();
+    let mut archive = bench.engine.save_images(vec!["app:1".to_owned()], None, 0).await.unwrap();
     let mut bytes = Vec::new();
     while let Some(chunk) = archive.recv().await {
         bytes.extend_from_slice(&chunk.unwrap());
@@ -269,14 +269,14 @@ async fn other_tools_read_what_is_pushed_and_saved() {
 
     let fresh = Bench::new().await;
     let loaded =
-        finish(fresh.engine.load_images(stream_of(Path::new(&pulled)), None).await.unwrap()).await;
+        finish(fresh.engine.load_images(stream_of(Path::new(&pulled)), None, false).await.unwrap()).await;
     let said: Vec<_> = loaded.unwrap().into_iter().filter_map(|step| step.stream).collect();
     assert_eq!(said, ["Loaded image: x:1\n"]);
     fresh.pull(&registry.name("copied:1"), None).await.unwrap();
     assert_eq!(fresh.ids().await.first(), Some(&id), "the same image however it came");
     let broken = bench.dir.path().join("broken.tar");
     std::fs::write(&broken, &std::fs::read(&saved).unwrap()[..2000]).unwrap();
-    let failure = finish(fresh.engine.load_images(stream_of(&broken), None).await.unwrap()).await;
+    let failure = finish(fresh.engine.load_images(stream_of(&broken), None, false).await.unwrap()).await;
     assert!(failure.is_err());
 }
 

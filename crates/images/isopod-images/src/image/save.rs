@@ -25,14 +25,9 @@ pub struct SaveItem {
 }
 
 impl Images {
-    /// Writes images, with what refers to them, as one archive.
-    pub fn save(&self, items: &[SaveItem], out: &mut dyn Write) -> Result<(), ImageError> {
-        self.save_above(items, 0, out)
-    }
-
-    /// Like [`Self::save`], without the files of each image's `omitted_layers` lowest layers. Only
-    /// an engine that has those can load the archive.
-    pub fn save_above(
+    /// Writes images, with what refers to them, as one archive. The files of each image's
+    /// `omitted_layers` lowest layers are left out: only an engine that has those can load it.
+    pub fn save(
         &self,
         items: &[SaveItem],
         omitted_layers: usize,

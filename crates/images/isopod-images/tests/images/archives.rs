@@ -182,7 +182,7 @@ fn what_is_saved_loads_again() {
         .to_vec();
     let mut archive = Vec::new();
     let item = SaveItem { image: image.clone(), names };
-    store.images.save(&[item], &mut archive).unwrap();
+    store.images.save(&[item], 0, &mut archive).unwrap();
     let other = crate::support::store();
     let loaded = load(&other.images, &archive).unwrap();
     // The names of docker's manifest.json are the short ones; the caller makes them one.

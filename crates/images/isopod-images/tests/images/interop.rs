@@ -44,7 +44,7 @@ fn save(images: &Images, image: &Image, path: &Path) {
         image: image.clone(),
         names: vec![("docker.io/library/inter:1".into(), "inter:1".into())],
     };
-    images.save(&[item], &mut File::create(path).unwrap()).unwrap();
+    images.save(&[item], 0, &mut File::create(path).unwrap()).unwrap();
 }
 
 /// Loads an archive. The directory of a layout is packed into one first.

@@ -247,7 +247,7 @@ fn indexes_artifacts_and_referrers_are_kept() {
     let item =
         isopod_images::SaveItem { image: found, names: vec![("multi:1".into(), "multi:1".into())] };
     let mut archive = Vec::new();
-    images.save(&[item], &mut archive).unwrap();
+    images.save(&[item], 0, &mut archive).unwrap();
     let second = crate::support::store();
     let loaded = crate::support::load(&second.images, &archive).unwrap();
     assert_eq!(loaded[0].image.manifest.digest, image.digest);
