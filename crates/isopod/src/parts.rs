@@ -202,7 +202,7 @@ fn engine(arguments: Vec<std::ffi::OsString>) -> i32 {
     use isopod_docker_api::{Additions, Extension};
 
     const EXTENSIONS: &[Extension] =
-        &[Extension { name: "registry", serve: isopod_registry_server::ride }];
+        &[Extension { name: "registry", serve: isopod_registry_server::serve_embedded }];
     let additions = Additions {
         extensions: EXTENSIONS,
         front_ends: &[

@@ -31,26 +31,3 @@ pub const IPC_SYSCTLS: [&str; 8] = [
     "kernel.shmmni",
     "kernel.shm_rmid_forced",
 ];
-
-/// The sysctls that are namespaced and cannot harm other pods, each with the minor version of
-/// Kubernetes from which the baseline Pod Security Standard allows it.
-pub const SAFE_SYSCTLS: [(&str, u32); 12] = [
-    ("kernel.shm_rmid_forced", 0),
-    ("net.ipv4.ip_local_port_range", 0),
-    ("net.ipv4.tcp_syncookies", 0),
-    ("net.ipv4.ping_group_range", 0),
-    ("net.ipv4.ip_unprivileged_port_start", 0),
-    ("net.ipv4.ip_local_reserved_ports", 27),
-    ("net.ipv4.tcp_keepalive_time", 29),
-    ("net.ipv4.tcp_fin_timeout", 29),
-    ("net.ipv4.tcp_keepalive_intvl", 29),
-    ("net.ipv4.tcp_keepalive_probes", 29),
-    ("net.ipv4.tcp_rmem", 32),
-    ("net.ipv4.tcp_wmem", 32),
-];
-
-/// Returns whether a node allows a sysctl without `allowed-unsafe-sysctls`.
-#[must_use]
-pub fn is_safe_sysctl(name: &str) -> bool {
-    SAFE_SYSCTLS.iter().any(|(safe, _)| *safe == name)
-}

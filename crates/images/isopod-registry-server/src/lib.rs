@@ -35,9 +35,9 @@ mod uploads;
 mod upstream;
 
 pub use command::main;
-pub use embedded::{serve_embedded, serve_embedded as ride};
+pub use embedded::serve_embedded;
 pub use error::{ApiError, Code, ServeError};
 pub use path::{Reference, Resource};
-pub use query::{ByteRange, ByteRange as Wanted, Query, chunk_range};
+pub use query::{ByteRange, Query, chunk_range};
 pub use server::Registry;
 pub use settings::{AuthKind, Settings};

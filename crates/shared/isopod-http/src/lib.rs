@@ -59,7 +59,7 @@ pub use crate::error::{
 };
 pub use crate::message::{Request, Response, basic_authorization};
 pub use crate::options::{Options, Timeouts};
-pub use crate::proxy::{Cidr, ProxySettings};
+pub use crate::proxy::ProxySettings;
 pub use crate::redirect::{Downgrade, MAX_REDIRECTS};
 pub use crate::retry::{Retries, RetryPolicy, Setback, retry_after};
 pub use crate::source::BlobSource;

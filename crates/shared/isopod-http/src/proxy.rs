@@ -2,34 +2,12 @@
 
 use std::env;
 use std::net::IpAddr;
-use std::str::FromStr;
+
+use isopod_base::Cidr;
 
 use crate::error::ConfigError;
 use crate::message::basic_authorization;
 use crate::url::{Scheme, Url, split_authority};
-
-/// A network: an address and the length of its prefix.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Cidr {
-    address: IpAddr,
-    length: u8,
-}
-
-impl Cidr {
-    /// Whether an address is within the network.
-    pub fn contains(&self, address: IpAddr) -> bool {
-        isopod_base::Cidr::new(self.address, self.length).is_some_and(|cidr| cidr.contains(address))
-    }
-}
-
-impl FromStr for Cidr {
-    type Err = ();
-
-    fn from_str(text: &str) -> Result<Self, ()> {
-        let cidr: isopod_base::Cidr = text.parse().map_err(drop)?;
-        Ok(Self { address: cidr.address(), length: cidr.length() })
-    }
-}
 
 /// A proxy server.
 #[derive(Clone, PartialEq, Eq)]
