@@ -17,7 +17,6 @@ pub struct PatternError {
 #[derive(Debug, Clone)]
 pub struct Pattern {
     nodes: Vec<Node>,
-    literal: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -47,12 +46,6 @@ impl Pattern {
     /// A shell pattern: `*` and `?` match everything.
     pub fn shell(text: &str) -> Result<Self, PatternError> {
         compile(text, Style::Shell)
-    }
-
-    /// Whether it has no wildcard at all.
-    #[must_use]
-    pub fn is_literal(&self) -> bool {
-        self.literal
     }
 
     /// Whether all of `text` matches.
@@ -97,12 +90,10 @@ enum Style {
 fn compile(text: &str, style: Style) -> Result<Pattern, PatternError> {
     let bad = |reason| PatternError { pattern: text.to_owned(), reason };
     let mut nodes = Vec::new();
-    let mut literal = true;
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
         match c {
             '*' => {
-                literal = false;
                 let mut deep = style == Style::Shell;
                 if style == Style::Ignore && chars.peek() == Some(&'*') {
                     while chars.peek() == Some(&'*') {
@@ -137,11 +128,9 @@ fn compile(text: &str, style: Style) -> Result<Pattern, PatternError> {
                 nodes.push(if deep { Node::Any } else { Node::NotSlash });
             }
             '?' => {
-                literal = false;
                 nodes.push(if style == Style::Shell { Node::Any } else { Node::NotSlash });
             }
             '[' if style != Style::Shell => {
-                literal = false;
                 nodes.push(class(&mut chars).map_err(bad)?);
             }
             '\\' => {
@@ -151,7 +140,7 @@ fn compile(text: &str, style: Style) -> Result<Pattern, PatternError> {
             other => nodes.push(Node::One(other)),
         }
     }
-    Ok(Pattern { nodes, literal })
+    Ok(Pattern { nodes })
 }
 
 /// Reads a class such as `[a-z]` or `[^a]`, after its bracket. Unlike in a shell, `!` does not

@@ -71,12 +71,6 @@ impl Addresses {
         }
     }
 
-    /// Whether nobody has this address.
-    #[must_use]
-    pub fn is_free(&self, address: IpAddr) -> bool {
-        self.subnet.contains(address) && !self.taken.contains(&bits(address))
-    }
-
     /// Gives an address back.
     pub fn release(&mut self, address: IpAddr) {
         if self.subnet.contains(address) {

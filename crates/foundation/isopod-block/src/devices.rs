@@ -70,11 +70,6 @@ impl Device {
         Table::read(&disk).ok()??.names(self.number()?)
     }
 
-    /// Returns the serial number that a virtio or NVMe disk reports.
-    pub fn serial(&self) -> Option<String> {
-        self.attribute("serial").or_else(|| self.attribute("device/serial"))
-    }
-
     /// Returns the names that udev gives the device in `/dev/disk/by-id`.
     pub fn identifiers(&self) -> Vec<String> {
         let disk = self.disk().unwrap_or_else(|| self.clone());

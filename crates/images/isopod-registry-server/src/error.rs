@@ -36,8 +36,6 @@ pub enum Code {
     TagInvalid,
     /// No credentials, or wrong ones.
     Unauthorized,
-    /// Credentials that do not allow it.
-    Denied,
     /// Something that is not done here.
     Unsupported,
     /// Too much at once.
@@ -71,7 +69,6 @@ impl Code {
             Self::SizeInvalid => "SIZE_INVALID",
             Self::TagInvalid => "TAG_INVALID",
             Self::Unauthorized => "UNAUTHORIZED",
-            Self::Denied => "DENIED",
             Self::Unsupported => "UNSUPPORTED",
             Self::TooManyRequests => "TOOMANYREQUESTS",
             Self::PaginationNumberInvalid => "PAGINATION_NUMBER_INVALID",
@@ -98,7 +95,6 @@ impl Code {
             | Self::TagInvalid
             | Self::PaginationNumberInvalid => StatusCode::BAD_REQUEST,
             Self::Unauthorized => StatusCode::UNAUTHORIZED,
-            Self::Denied => StatusCode::FORBIDDEN,
             Self::Unsupported => StatusCode::METHOD_NOT_ALLOWED,
             Self::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
             Self::RangeInvalid => StatusCode::RANGE_NOT_SATISFIABLE,
@@ -244,7 +240,4 @@ pub enum ServeError {
     /// The store does not open.
     #[error("cannot open the content store")]
     Store(#[from] ImageError),
-    /// Threads or signals could not be set up.
-    #[error("the runtime could not be set up")]
-    Runtime(#[source] io::Error),
 }

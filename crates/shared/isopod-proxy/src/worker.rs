@@ -102,16 +102,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Binds a port and passes it to the configured worker, unless the worker already serves it.
-    pub async fn listen(&mut self, port: Port, address: SocketAddr) -> io::Result<()> {
-        if self.is_listening(port) {
-            return Ok(());
-        }
-        let socket = Listener::bind(address, None)?.into_socket();
-        self.share(port, socket.as_fd()).await
-    }
-
-    /// Like [`Self::listen`], with a socket that the caller keeps open from worker to worker.
+    /// Passes a listening socket to the configured worker. The caller keeps it open from worker to
+    /// worker.
     pub async fn share(&mut self, port: Port, socket: BorrowedFd<'_>) -> io::Result<()> {
         let running = self.running()?;
         if !running.ports.contains(&port) {

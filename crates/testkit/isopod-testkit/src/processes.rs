@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal};
 
 /// A child that is killed and reaped when the guard is dropped.
 #[derive(Debug)]
-pub struct ProcessGuard(Option<Child>);
+pub struct ProcessGuard(Child);
 
 impl ProcessGuard {
     /// Starts `command`.
@@ -22,22 +22,22 @@ impl ProcessGuard {
         let child = command
             .spawn()
             .with_context(|| format!("cannot start {}", command.get_program().display()))?;
-        Ok(Self(Some(child)))
+        Ok(Self(child))
     }
 
     /// Guards a child that runs already.
     pub fn new(child: Child) -> Self {
-        Self(Some(child))
+        Self(child)
     }
 
     /// The child.
     pub fn child(&mut self) -> &mut Child {
-        self.0.as_mut().expect("taken only by into_child and drop")
+        &mut self.0
     }
 
     /// The child's pid.
     pub fn id(&self) -> u32 {
-        self.0.as_ref().expect("taken only by into_child and drop").id()
+        self.0.id()
     }
 
     /// Sends a signal.
@@ -46,19 +46,12 @@ impl ProcessGuard {
         let pid = Pid::from_raw(raw).ok_or_else(|| io::Error::other("a child has a pid"))?;
         Ok(rustix::process::kill_process(pid, signal)?)
     }
-
-    /// Gives the child back; it is no longer killed.
-    pub fn into_child(mut self) -> Child {
-        self.0.take().expect("taken only by into_child and drop")
-    }
 }
 
 impl Drop for ProcessGuard {
     fn drop(&mut self) {
-        if let Some(child) = &mut self.0 {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }
 

@@ -112,15 +112,6 @@ pub enum ProbeKind {
 }
 
 impl ProbeKind {
-    /// Returns the container's field that holds the probe.
-    pub fn field(self) -> &'static str {
-        match self {
-            Self::Startup => "startupProbe",
-            Self::Liveness => "livenessProbe",
-            Self::Readiness => "readinessProbe",
-        }
-    }
-
     /// Returns a container's probe of this kind.
     pub fn of(self, spec: &ContainerSpec) -> Option<&Probe> {
         match self {

@@ -127,12 +127,6 @@ impl Ingest {
         self.offset
     }
 
-    /// Returns the expected digest and size, if they are known.
-    #[must_use]
-    pub fn expected(&self) -> Option<(&Digest, u64)> {
-        self.expected.as_ref().map(|(digest, size)| (digest, *size))
-    }
-
     /// Throws away what is here and starts over.
     pub fn restart(&mut self) -> Result<(), ContentError> {
         let path = &self.place.path;
