@@ -90,13 +90,3 @@ pub fn canonical_name(reference: &Reference) -> String {
         None => full.to_string(),
     }
 }
-
-/// Formats a platform as it is written, without normalising it: `linux/arm/v7`.
-pub fn platform_text(platform: &Platform) -> String {
-    let mut text = format!("{}/{}", platform.os, platform.architecture);
-    if let Some(variant) = platform.variant.as_deref().filter(|variant| !variant.is_empty()) {
-        text.push('/');
-        text.push_str(variant);
-    }
-    text
-}

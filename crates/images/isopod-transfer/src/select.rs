@@ -9,7 +9,7 @@ use isopod_oci::image::{Descriptor, ImageConfig, Index, Manifest, Platform, medi
 use isopod_registry::{Document, Repository};
 
 use crate::error::{Error, Result};
-use crate::{MAX_CONFIG_BYTES, plan, platform_text};
+use crate::{MAX_CONFIG_BYTES, plan};
 
 /// The most manifests and indexes that one pull fetches.
 const MAX_DOCUMENTS: usize = 64;
@@ -64,7 +64,7 @@ pub(crate) async fn documents(
             Candidate { digest: entry.digest.clone(), parents: parents.clone(), unlabelled }
         }));
     }
-    let wanted = platform_text(wanted);
+    let wanted = isopod_images::platform::format(wanted);
     Err(Error::not_found(format_args!(
         "no matching manifest for {wanted} in the manifest list entries"
     )))

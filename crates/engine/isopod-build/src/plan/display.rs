@@ -7,7 +7,7 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (number, stage) in self.stages.iter().enumerate() {
             let target = if number == self.target { " (target)" } else { "" };
-            let platform = super::scope::text(&stage.platform);
+            let platform = isopod_images::platform::format(&stage.platform);
             writeln!(
                 f,
                 "stage {number} {} from {} for {platform}{target}",

@@ -1,7 +1,7 @@
 //! The planner: stages in order, names to inputs, `ONBUILD`, labels of the request.
 
 use super::scan::{Extras, SCAN_CONTEXT, SCAN_STAGE, covers};
-use super::scope::{Arguments, Scope, text};
+use super::scope::{Arguments, Scope};
 use super::select::NamedContext;
 use super::stage::{self, Context};
 use super::{
@@ -336,7 +336,7 @@ impl Planner<'_> {
             return Ok(Some(Begin { base: Input::Stage(index), config, platform }));
         }
         let name = if let Some(NamedContext::Image(image)) = context { image.into() } else { name };
-        let wanted = Wanted { name, platform: text(&platform) };
+        let wanted = Wanted { name, platform: isopod_images::platform::format(&platform) };
         match self.bases.get(&wanted) {
             Some(base) => {
                 let config = base.config.clone();
@@ -498,7 +498,7 @@ impl Resolver<'_> {
             }
         }
         let name = if let Some(NamedContext::Image(image)) = context { image } else { name };
-        let wanted = Wanted { name: name.to_owned(), platform: text(&self.request.platform) };
+        let wanted = Wanted { name: name.to_owned(), platform: isopod_images::platform::format(&self.request.platform) };
         if !self.bases.contains_key(&wanted) {
             missing.images.insert(wanted.clone());
         }

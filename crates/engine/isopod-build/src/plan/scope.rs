@@ -38,7 +38,7 @@ impl<'a> Arguments<'a> {
             (&request.build_platform, ["BUILDPLATFORM", "BUILDOS", "BUILDARCH", "BUILDVARIANT"]),
         ];
         for (side, [whole, os, arch, variant]) in sides {
-            platform.insert(whole, text(side));
+            platform.insert(whole, isopod_images::platform::format(side));
             platform.insert(os, side.os.clone());
             platform.insert(arch, side.architecture.clone());
             platform.insert(variant, side.variant.clone().unwrap_or_default());
@@ -99,16 +99,6 @@ impl<'a> Arguments<'a> {
             .cloned()
             .collect()
     }
-}
-
-/// `linux/arm/v7`.
-pub(super) fn text(platform: &Platform) -> String {
-    let mut text = format!("{}/{}", platform.os, platform.architecture);
-    if let Some(variant) = platform.variant.as_deref().filter(|variant| !variant.is_empty()) {
-        text.push('/');
-        text.push_str(variant);
-    }
-    text
 }
 
 /// The arguments that have a value so far in a stage and the stages it is built on.

@@ -3,7 +3,7 @@
 use super::{BuildImage, BuildProgress, BuildService, warn};
 use crate::background::blocking;
 use crate::error::{Error, Result};
-use crate::images::{canonical_name, platform_text};
+use crate::images::canonical_name;
 use isopod_build::{Wanted, import_cache, is_cache_image};
 use isopod_images::{Images, Transaction};
 use std::sync::Arc;
@@ -54,7 +54,7 @@ impl BuildService {
         sender: &mpsc::Sender<Result<BuildProgress>>,
         imported: &mut ImportedCaches,
     ) -> Result<()> {
-        let platform = platform_text(&request.build.platform);
+        let platform = isopod_images::platform::format(&request.build.platform);
         let wanted = Wanted { name: name.to_owned(), platform };
         let is_remote = !name.starts_with("sha256:") && self.base_here(&wanted).await.is_err();
         // Asking first saves downloading its layers.

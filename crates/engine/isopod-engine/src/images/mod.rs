@@ -24,7 +24,7 @@ mod remove;
 mod snapshots;
 
 pub(crate) use budget::GRACE as EVICTION_GRACE;
-pub(crate) use builds::{canonical_name, find_image, platform_text, registry_of};
+pub(crate) use builds::{canonical_name, find_image, registry_of};
 pub use files::ImageFiles;
 pub(crate) use merge::merge as merge_config;
 

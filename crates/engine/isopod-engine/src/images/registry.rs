@@ -5,7 +5,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::model::RegistryAuth;
 use isopod_oci::image::{Index, media_type};
 use isopod_registry::{Credentials, DEFAULT_DOMAIN, Reference, Repository};
-use isopod_transfer::{MAX_CONFIG_BYTES, platform_text};
+use isopod_transfer::MAX_CONFIG_BYTES;
 
 impl RegistryAuth {
     /// As the registry client takes them; none when all is empty.
@@ -61,7 +61,7 @@ impl ImageService {
                 .manifests
                 .iter()
                 .filter_map(|one| one.platform.as_ref())
-                .map(platform_text)
+                .map(isopod_images::platform::format)
                 .collect()
         } else {
             let manifest =
@@ -69,7 +69,7 @@ impl ImageService {
             let bytes = remote.fetch_blob(&manifest.config, MAX_CONFIG_BYTES).await?;
             match isopod_oci::image::ImageConfig::parse(&bytes) {
                 Ok(config) if !config.platform.os.is_empty() => {
-                    vec![platform_text(&config.platform)]
+                    vec![isopod_images::platform::format(&config.platform)]
                 }
                 _ => Vec::new(),
             }
