@@ -44,6 +44,29 @@ pub fn resolve(directory: &str, path: &str) -> String {
     if path.starts_with('/') { clean(path) } else { clean(&format!("/{directory}/{path}")) }
 }
 
+/// Decodes a path of the mount table, where a byte such as a space is an octal escape.
+///
+/// ```
+/// use isopod_base::path::from_mount_table;
+///
+/// assert_eq!(from_mount_table(br"/a\040b\999\04").to_str(), Some(r"/a b\999\04"));
+/// ```
+#[must_use]
+pub fn from_mount_table(mut field: &[u8]) -> PathBuf {
+    let mut path = Vec::with_capacity(field.len());
+    loop {
+        let (byte, rest) = match field {
+            [b'\\', high @ b'0'..=b'3', middle @ b'0'..=b'7', low @ b'0'..=b'7', rest @ ..] => {
+                ((high - b'0') * 64 + (middle - b'0') * 8 + (low - b'0'), rest)
+            }
+            [byte, rest @ ..] => (*byte, rest),
+            [] => return OsString::from_vec(path).into(),
+        };
+        path.push(byte);
+        field = rest;
+    }
+}
+
 /// Like [`clean`], for bytes.
 #[must_use]
 pub fn clean_bytes(path: &[u8]) -> Vec<u8> {

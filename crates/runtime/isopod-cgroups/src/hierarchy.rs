@@ -4,8 +4,9 @@
 //! parses text, and knows nothing of containers.
 
 use std::io::{self, Read as _};
-use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Component, Path, PathBuf};
+
+use isopod_base::path::from_mount_table;
 
 use crate::error::{Error, Result};
 
@@ -266,34 +267,13 @@ struct Mount<'a> {
 /// Parses a mountinfo line: `36 35 98:0 /mnt1 /mnt2 rw master:1 - ext3 /dev/root rw,errors=x`.
 fn parse_mount(line: &[u8]) -> Option<Mount<'_>> {
     let mut fields = line.split(|b| *b == b' ');
-    let root = unescape(fields.nth(3)?);
-    let mountpoint = unescape(fields.next()?);
+    let root = from_mount_table(fields.nth(3)?);
+    let mountpoint = from_mount_table(fields.next()?);
     // A variable number of optional fields ends with `-`.
     fields.find(|field| *field == b"-")?;
     let kind = fields.next()?;
     let _source = fields.next()?;
     Some(Mount { root, mountpoint, kind, options: fields.next()? })
-}
-
-/// Undoes the kernel's octal escapes of space, tab, newline and backslash.
-fn unescape(field: &[u8]) -> PathBuf {
-    let mut out = Vec::with_capacity(field.len());
-    let mut rest = field;
-    while let Some((&byte, tail)) = rest.split_first() {
-        let is_octal = |digits: &&[u8]| digits.iter().all(|digit| (b'0'..=b'7').contains(digit));
-        let octal = tail.get(..3).filter(|digits| byte == b'\\' && is_octal(digits));
-        match octal {
-            Some(digits) => {
-                out.push(digits.iter().fold(0_u8, |n, d| n.wrapping_mul(8).wrapping_add(d - b'0')));
-                rest = &tail[3..];
-            }
-            None => {
-                out.push(byte);
-                rest = tail;
-            }
-        }
-    }
-    std::ffi::OsString::from_vec(out).into()
 }
 
 fn add_v1(mounts: &mut Vec<V1Mount>, mount: Mount<'_>, own: &[(String, PathBuf)]) {

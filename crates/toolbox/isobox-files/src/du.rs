@@ -7,6 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 
 use isobox_applet::glob;
 use isobox_applet::{Applet, Context, Error, Place, Result, Spec, Status, number, tree};
+use isopod_base::path::from_mount_table;
 use rustix::fs::{AtFlags, FileType, StatVfs};
 
 /// The `du` applet, which sums the disk usage of directory trees.
@@ -279,26 +280,12 @@ fn mounts() -> Vec<Mount> {
         .split(|&byte| byte == b'\n')
         .filter_map(|line| {
             let mut fields = line.split(|&byte| byte == b' ');
-            let source = String::from_utf8_lossy(&unescape(fields.next()?)).into_owned();
-            let target = OsStr::from_bytes(&unescape(fields.next()?)).to_owned();
+            let source = from_mount_table(fields.next()?).to_string_lossy().into_owned();
+            let target = from_mount_table(fields.next()?).into_os_string();
             let kind = String::from_utf8_lossy(fields.next()?).into_owned();
             Some(Mount { source, target, kind })
         })
         .collect()
-}
-
-/// Decodes the octal escapes, such as `\040`, with which the mount table writes blanks.
-fn unescape(field: &[u8]) -> Vec<u8> {
-    let mut text = Vec::new();
-    let mut at = 0;
-    while at < field.len() {
-        let octal = field.get(at + 1..at + 4).filter(|_| field[at] == b'\\');
-        let value =
-            octal.and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 8).ok());
-        text.push(value.unwrap_or(field[at]));
-        at += if value.is_some() { 4 } else { 1 };
-    }
-    text
 }
 
 /// The options of `df`.

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use isopod_base::path::from_mount_table;
 use isopod_cri::v1;
 use isopod_swarm_model::{Error, Result};
 use rustix::mount::{UnmountFlags, unmount};
@@ -64,7 +65,8 @@ pub(crate) fn remove_tree(path: &Path) -> io::Result<()> {
     let mounted = || {
         let table = std::fs::read("/proc/self/mounts")?;
         let table = String::from_utf8_lossy(&table);
-        let points = table.lines().filter_map(|line| line.split(' ').nth(1)).map(unescape);
+        let fields = table.lines().filter_map(|line| line.split(' ').nth(1));
+        let points = fields.map(|field| from_mount_table(field.as_bytes()));
         io::Result::Ok(Vec::from_iter(points.filter(|point| point.starts_with(&real))))
     };
     for point in mounted()?.iter().rev() {
@@ -75,11 +77,6 @@ pub(crate) fn remove_tree(path: &Path) -> io::Result<()> {
         return Err(io::Error::other(format!("{} is still mounted", point.display())));
     }
     std::fs::remove_dir_all(path)
-}
-
-fn unescape(field: &str) -> PathBuf {
-    let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
-    escapes.iter().fold(field.to_owned(), |text, (from, to)| text.replace(from, to)).into()
 }
 
 fn cri(paths: &Paths) -> isopod_cri::RuntimeClient {

@@ -1,12 +1,12 @@
 //! The mount table, and mounting and unmounting.
 
-use std::ffi::{CString, OsString};
+use std::ffi::CString;
 use std::fs::File;
 use std::os::fd::AsRawFd;
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use isopod_base::path::from_mount_table;
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags};
@@ -72,7 +72,7 @@ fn is_shared(table: &[u8], path: &Path) -> bool {
     // ID PARENT DEVICE ROOT MOUNT-POINT OPTIONS [PROPAGATION…] - …
     let mounts = table.split(|byte| *byte == b'\n').filter_map(|line| {
         let mut fields = line.split(|byte| *byte == b' ');
-        let point = unescape(fields.nth(4)?);
+        let point = from_mount_table(fields.nth(4)?);
         let mut optional = fields.take_while(|field| *field != b"-");
         Some((point, optional.any(|field| field.starts_with(b"shared:"))))
     });
@@ -135,16 +135,5 @@ fn mounts_below(directory: &Path) -> Result<Vec<PathBuf>, Error> {
     let points = table
         .split(|byte| *byte == b'\n')
         .filter_map(|line| line.split(|byte| *byte == b' ').nth(4));
-    Ok(points.map(unescape).filter(|point| point.starts_with(directory)).collect())
-}
-
-/// Decodes the octal escapes of the mount table, such as `\040`.
-fn unescape(field: &[u8]) -> PathBuf {
-    let mut pieces = field.split(|byte| *byte == b'\\');
-    let mut path = pieces.next().unwrap_or_default().to_vec();
-    for (digits, rest) in pieces.filter_map(|piece| piece.split_at_checked(3)) {
-        path.push(digits.iter().fold(0, |value, digit| value << 3 | (digit & 7)));
-        path.extend(rest);
-    }
-    OsString::from_vec(path).into()
+    Ok(points.map(from_mount_table).filter(|point| point.starts_with(directory)).collect())
 }
