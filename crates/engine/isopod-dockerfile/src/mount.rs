@@ -1,5 +1,6 @@
 //! `RUN --mount=…`.
 
+use isopod_base::units::parse_bool;
 use isopod_base::units::parse_bytes;
 
 /// A mount of a `RUN`.
@@ -161,9 +162,8 @@ fn set(
 ) -> Result<(), String> {
     use MountKind::{Bind, Cache, Secret, Ssh, Tmpfs};
     let switch = || match value {
-        None | Some("true" | "True" | "TRUE" | "t" | "T" | "1") => Ok(true),
-        Some("false" | "False" | "FALSE" | "f" | "F" | "0") => Ok(false),
-        Some(other) => Err(format!("invalid value for {key}: {other:?}, expected true or false")),
+        None => Ok(true),
+Some(text) => parse_bool(text).ok_or_else(|| format!("invalid value for {key}: {text:?}, expected true or false")),
     };
     let number = || {
         let value = needed()?;

@@ -4,6 +4,8 @@ use crate::Filters;
 use crate::error::{Error, Result};
 use std::collections::BTreeMap;
 
+use isopod_base::units::parse_bool;
+
 /// Refuses filters that a list does not have.
 pub(crate) fn check_filters(filters: &Filters, known: &[&str]) -> Result<()> {
     match filters.keys().find(|key| !known.contains(&key.as_str())) {
@@ -31,9 +33,9 @@ pub(crate) fn has_label(labels: &BTreeMap<String, String>, filter: &str) -> bool
 }
 
 pub(crate) fn is_true(value: &str) -> bool {
-    matches!(value, "1" | "true" | "True" | "TRUE" | "t" | "T")
+    parse_bool(value) == Some(true)
 }
 
 pub(crate) fn is_false(value: &str) -> bool {
-    matches!(value, "0" | "false" | "False" | "FALSE" | "f" | "F")
+    parse_bool(value) == Some(false)
 }

@@ -7,6 +7,8 @@ use crate::links::NAME_LIMIT;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use isopod_base::units::parse_bool;
+
 const MTU: &str = "com.docker.network.driver.mtu";
 const INTERFACE_PREFIX: &str = "com.docker.network.container_iface_prefix";
 
@@ -183,9 +185,8 @@ fn invalid(key: &str, value: &str, expected: &str) -> Error {
 
 fn switch(key: &str, value: &str) -> Result<bool> {
     match value {
-        "" | "true" | "1" | "t" | "T" | "TRUE" | "True" => Ok(true),
-        "false" | "0" | "f" | "F" | "FALSE" | "False" => Ok(false),
-        _ => Err(invalid(key, value, "true or false")),
+        "" => Ok(true),
+_ => parse_bool(value).ok_or_else(|| invalid(key, value, "true or false")),
     }
 }
 

@@ -197,6 +197,16 @@ fn scale_decimal(number: &str, unit: u128) -> Option<u128> {
     value(whole)?.checked_mul(unit)?.checked_add(fraction_ns)
 }
 
+/// Parses a boolean as Go's `strconv.ParseBool` does.
+#[must_use]
+pub fn parse_bool(text: &str) -> Option<bool> {
+    match text {
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

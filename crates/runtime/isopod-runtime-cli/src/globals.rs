@@ -6,6 +6,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Component, Path, PathBuf};
 
+use isopod_base::units::parse_bool;
 use isopod_runtime::{Container, Runtime};
 
 use crate::error::Error;
@@ -51,7 +52,7 @@ impl Globals {
         let rootless = match invocation.global("rootless") {
             None => None,
             Some(text) if text.is_empty() || text.eq_ignore_ascii_case("auto") => None,
-            Some(text) => Some(parse::switch(text).ok_or(Error::FlagValue {
+            Some(text) => Some(parse_bool(text).ok_or(Error::FlagValue {
                 flag: "rootless",
                 value: text.to_owned(),
                 expected: "true, false or auto",

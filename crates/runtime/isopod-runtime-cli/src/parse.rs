@@ -6,6 +6,8 @@
 
 use std::ffi::OsString;
 
+use isopod_base::units::parse_bool;
+
 use crate::definition::{self, Command, Count, Flag, GLOBAL, Kind};
 use crate::error::Error;
 
@@ -183,7 +185,7 @@ fn take_flag(
     };
     let value = match (flag.kind, given) {
         (Kind::Switch, None) => "true".to_owned(),
-        (Kind::Switch, Some(value)) => switch(&value)
+        (Kind::Switch, Some(value)) => parse_bool(&value)
             .ok_or(Error::FlagValue { flag: flag.name, value, expected: "true or false" })?
             .to_string(),
         (Kind::Value | Kind::List, Some(value)) => value,
@@ -193,15 +195,6 @@ fn take_flag(
     };
     accept(table, flag.name, value);
     Ok(())
-}
-
-/// The words for true and false that runc's flags know.
-pub(crate) fn switch(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
 }
 
 fn check_count(command: &'static Command, count: usize) -> Result<(), Error> {

@@ -1,15 +1,12 @@
 //! Values of flags: numbers, sizes and durations, with the wording of Go's parsers, which
 //! docker's users see.
 
+use isopod_base::units::parse_bool;
 use isopod_base::units;
 
 /// Go's booleans.
 pub(crate) fn boolean(text: &str) -> Result<bool, String> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(number_error("ParseBool", text, "invalid syntax")),
-    }
+    parse_bool(text).ok_or_else(|| number_error("ParseBool", text, "invalid syntax"))
 }
 
 fn number_error(function: &str, text: &str, problem: &str) -> String {

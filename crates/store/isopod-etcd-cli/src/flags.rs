@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use isopod_base::units::parse_bool;
 use isopod_base::units::parse_duration;
 
 /// The type of a flag's value.
@@ -58,7 +59,7 @@ impl Flag {
     fn check(&self, value: &str) -> Result<(), String> {
         let reason = match self.kind {
             Kind::Text | Kind::List => return Ok(()),
-            Kind::Switch if switch(value).is_some() => return Ok(()),
+            Kind::Switch if parse_bool(value).is_some() => return Ok(()),
             Kind::Number if value.parse::<i64>().is_ok() => return Ok(()),
             Kind::Switch => format!("strconv.ParseBool: parsing {value:?}: invalid syntax"),
             Kind::Number => number_error("ParseInt", value),
@@ -69,14 +70,6 @@ impl Flag {
         };
         let short = self.short.map(|short| format!("-{short}, ")).unwrap_or_default();
         Err(format!("invalid argument {value:?} for \"{short}--{}\" flag: {reason}", self.name))
-    }
-}
-
-fn switch(value: &str) -> Option<bool> {
-    match value {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
     }
 }
 
@@ -225,7 +218,7 @@ impl Flags {
 
     /// Whether a switch is on.
     pub(crate) fn is_on(&self, name: &str) -> bool {
-        switch(self.text(name)) == Some(true)
+        parse_bool(self.text(name)) == Some(true)
     }
 
     pub(crate) fn number(&self, name: &str) -> i64 {

@@ -10,6 +10,7 @@ pub use provenance::{Origin, Provenance};
 pub use sbom::Sbom;
 pub(crate) use sbom::Scan;
 
+use isopod_base::units::parse_bool;
 use isopod_images::LayerEncoding;
 
 /// The packaging of a built image, and the caches exported with it.
@@ -60,9 +61,8 @@ impl OptionError {
 /// Parses a boolean as BuildKit does. An option without a value is true.
 pub fn boolean_option(key: &str, value: &str) -> Result<bool, OptionError> {
     match value {
-        "" | "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(true),
-        "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(false),
-        _ => Err(OptionError::new(key, value, "true or false")),
+        "" => Ok(true),
+_ => parse_bool(value).ok_or_else(|| OptionError::new(key, value, "true or false")),
     }
 }
 

@@ -6,6 +6,7 @@ use crate::error::{Error, Result};
 use crate::model::{Filters, ImageSummary, ListImages};
 use isopod_base::Digest;
 use isopod_base::times::Timestamp;
+use isopod_base::units::parse_bool;
 use isopod_images::{Image, Images};
 use isopod_registry::Reference;
 use std::collections::{BTreeMap, BTreeSet};
@@ -136,15 +137,8 @@ impl Filter {
             "label" => self.labels.push(label(value)),
             "label!" => self.without_labels.push(label(value)),
             "dangling" => {
-                self.dangling = Some(match value {
-                    "true" | "1" | "t" | "True" | "TRUE" | "T" => true,
-                    "false" | "0" | "f" | "False" | "FALSE" | "F" => false,
-                    _ => {
-                        return Err(Error::invalid(format_args!(
-                            "invalid filter 'dangling=[{value}]'"
-                        )));
-                    }
-                });
+                let invalid = || Error::invalid(format_args!("invalid filter 'dangling=[{value}]'"));
+self.dangling = Some(parse_bool(value).ok_or_else(invalid)?);
             }
             "until" => self.until = self.until.into_iter().chain([moment(value)?]).min(),
             _ => return Err(Error::invalid(format_args!("invalid filter '{key}'"))),

@@ -8,6 +8,7 @@ use crate::container_store::Record;
 use crate::directory::make_directory;
 use crate::error::{Error, Result};
 use crate::{Config, LogConfig};
+use isopod_base::units::parse_bool;
 use isopod_base::units::{parse_bytes, parse_duration};
 use isopod_supervisor::LogFormat;
 use std::collections::BTreeMap;
@@ -241,12 +242,8 @@ impl Options<'_> {
     }
 
     fn switch(&self, key: &str) -> Result<Option<bool>> {
-        match self.get(key) {
-            None => Ok(None),
-            Some("true" | "1" | "t" | "True" | "TRUE" | "T") => Ok(Some(true)),
-            Some("false" | "0" | "f" | "False" | "FALSE" | "F") => Ok(Some(false)),
-            Some(_) => Err(self.invalid(key, "expected true or false")),
-        }
+        let parse = |text| parse_bool(text).ok_or_else(|| self.invalid(key, "expected true or false"));
+self.get(key).map(parse).transpose()
     }
 
     fn age(&self) -> Result<u64> {

@@ -5,6 +5,7 @@
 
 use std::net::IpAddr;
 
+use isopod_base::units::parse_bool;
 use isopod_kube_types::core::{DnsPolicy, PodDNSConfigOption, SeccompProfileType, Sysctl};
 
 use super::network::Network;
@@ -209,9 +210,8 @@ fn invalid(problem: &str) -> FieldError {
 /// Reads a value as Go's flags do. A flag without a value is true.
 fn boolean(value: &str) -> Checked<bool> {
     match value {
-        "" | "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(true),
-        "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(false),
-        _ => Err(invalid("expected true or false")),
+        "" => Ok(true),
+_ => parse_bool(value).ok_or_else(|| invalid("expected true or false")),
     }
 }
 

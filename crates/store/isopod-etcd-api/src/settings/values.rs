@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use isopod_base::units::parse_bool;
 use isopod_base::units::parse_bytes;
 use isopod_tls::{Policy, Version};
 
@@ -15,11 +16,7 @@ const MAX_REQUEST_BYTES: usize = 48 << 20;
 const MAX_TOKEN_SECONDS: u64 = 10 * 365 * 24 * 3600;
 
 pub(super) fn switch(value: &str) -> Result<bool, String> {
-    match value {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err("expected true or false".to_owned()),
-    }
+    parse_bool(value).ok_or_else(|| "expected true or false".to_owned())
 }
 
 /// Reads an integer as Go's flags do: with underscores, and in the base that its prefix names.
