@@ -100,27 +100,19 @@ fn range(from: BorrowedFd<'_>, to: BorrowedFd<'_>, limit: u64) -> Result<u64, Fa
 
 /// Copies to or from a pipe with `splice`. Returns early if the kernel declines.
 fn splice(from: BorrowedFd<'_>, to: BorrowedFd<'_>, limit: u64) -> Result<u64, Failure> {
-    let mut copied = 0;
-    while copied < limit {
-        let length = step(limit, copied);
-        match rustix::pipe::splice(from, None, to, None, length, SpliceFlags::MOVE) {
-            Ok(0) => break,
-            Ok(count) => copied += count as u64,
-            Err(Errno::INTR) => {}
-            Err(errno @ (Errno::PIPE | Errno::NOSPC | Errno::DQUOT | Errno::FBIG)) => {
-                return Err(Failure::Write(errno.into()));
-            }
-            Err(_) => break,
-        }
-    }
-    Ok(copied)
+    repeat(limit, |length| rustix::pipe::splice(from, None, to, None, length, SpliceFlags::MOVE))
 }
 
 /// Copies to a socket, terminal or device with `sendfile`. Returns early if the kernel declines.
 fn send(from: BorrowedFd<'_>, to: BorrowedFd<'_>, limit: u64) -> Result<u64, Failure> {
+    repeat(limit, |length| rustix::fs::sendfile(to, from, None, length))
+}
+
+/// Repeats a system call that copies up to a given number of bytes, and returns their sum.
+fn repeat(limit: u64, copy: impl Fn(usize) -> Result<usize, Errno>) -> Result<u64, Failure> {
     let mut copied = 0;
     while copied < limit {
-        match rustix::fs::sendfile(to, from, None, step(limit, copied)) {
+        match copy(step(limit, copied)) {
             Ok(0) => break,
             Ok(count) => copied += count as u64,
             Err(Errno::INTR) => {}

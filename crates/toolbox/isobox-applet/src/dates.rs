@@ -9,15 +9,7 @@ pub type Moment = (i64, u32);
 /// Parses `[[CC]YY]MMDDhhmm[.ss]` in local time, as `touch -t` takes it.
 #[must_use]
 pub fn stamp(text: &str) -> Option<i64> {
-    let (digits, seconds) = match text.split_once('.') {
-        Some((digits, seconds)) if seconds.len() == 2 => (digits, seconds.parse().ok()?),
-        Some(_) => return None,
-        None => (text, 0),
-    };
-    if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-
+    let (digits, seconds) = split_seconds(text)?;
     let number = |from: usize, to: usize| digits.get(from..to)?.parse::<u32>().ok();
     let (year, rest) = match digits.len() {
         8 => (Civil::local(crate::time::now().0, 0).year, 0),
@@ -41,15 +33,7 @@ pub fn stamp(text: &str) -> Option<i64> {
 /// Parses `MMDDhhmm[[CC]YY][.ss]`, as `date` takes it to set the clock.
 #[must_use]
 pub fn clock_setting(text: &str, utc: bool) -> Option<i64> {
-    let (digits, seconds) = match text.split_once('.') {
-        Some((digits, seconds)) if seconds.len() == 2 => (digits, seconds.parse().ok()?),
-        Some(_) => return None,
-        None => (text, 0),
-    };
-    if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-
+    let (digits, seconds) = split_seconds(text)?;
     let number = |from: usize, to: usize| digits.get(from..to)?.parse::<u32>().ok();
     let year = match digits.len() {
         8 => Civil::local(crate::time::now().0, 0).year,
@@ -68,6 +52,13 @@ pub fn clock_setting(text: &str, utc: bool) -> Option<i64> {
         ..Civil::utc(0, 0)
     };
     is_valid(&civil).then(|| if utc { civil.seconds() } else { civil.local_seconds() })
+}
+
+/// Splits `DIGITS[.ss]` into the digits and the seconds.
+fn split_seconds(text: &str) -> Option<(&str, u32)> {
+    let (digits, seconds) = text.split_once('.').unwrap_or((text, "00"));
+    let is_valid = seconds.len() == 2 && digits.bytes().all(|byte| byte.is_ascii_digit());
+    is_valid.then_some((digits, seconds.parse().ok()?))
 }
 
 /// Expands a two-digit year. POSIX puts 69 to 99 in the 1900s.

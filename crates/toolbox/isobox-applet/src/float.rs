@@ -69,7 +69,8 @@ impl Conversion {
 }
 
 /// Formats as `%e`. Unlike Rust, C gives the exponent a sign and at least two digits.
-fn exponent(value: f64, precision: usize, alternate: bool) -> String {
+#[must_use]
+pub fn exponent(value: f64, precision: usize, alternate: bool) -> String {
     let text = format!("{value:.precision$e}");
     let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
@@ -104,8 +105,9 @@ fn general(value: f64, precision: usize, alternate: bool) -> String {
     }
 }
 
-/// Formats as `%a`, from the fields of the IEEE 754 representation.
-fn hexadecimal(value: f64, precision: Option<usize>) -> String {
+/// Formats a finite number without a sign as `%a`, from the fields of the IEEE 754 representation.
+#[must_use]
+pub fn hexadecimal(value: f64, precision: Option<usize>) -> String {
     let bits = value.to_bits();
     let mut mantissa = bits & ((1 << 52) - 1);
     let mut power = i64::try_from(bits >> 52).unwrap_or(0);

@@ -9,6 +9,7 @@ mod show;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 
+use isobox_applet::tree::join;
 use isobox_applet::{Applet, Context, Error, Input, Result, Spec, Status};
 use rustix::fs::{AtFlags, FileType};
 
@@ -146,8 +147,8 @@ fn operands_differ(
     let new_kind = kind(cx, new)?;
     match (old_kind == FileType::Directory, new_kind == FileType::Directory) {
         (true, true) => directory::compare(cx, settings, old, new),
-        (false, true) => paths_differ(cx, settings, old, &directory::join(new, base(old))),
-        (true, false) => paths_differ(cx, settings, &directory::join(old, base(new)), new),
+        (false, true) => paths_differ(cx, settings, old, &join(new, base(old))),
+        (true, false) => paths_differ(cx, settings, &join(old, base(new)), new),
         (false, false) => paths_differ(cx, settings, old, new),
     }
 }

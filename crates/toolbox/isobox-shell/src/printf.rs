@@ -1,5 +1,7 @@
 //! `printf`, as a builtin and as an applet.
 
+use isobox_applet::float;
+
 use crate::escape::{Style, one};
 
 /// The errors, each with the output's length when it was found.
@@ -345,17 +347,17 @@ fn finite(letter: u8, value: f64, precision: Option<usize>, alternate: bool) -> 
             }
             text
         }
-        b'e' => scientific(value, places),
-        b'a' => hexadecimal(value, precision),
+        b'e' => float::exponent(value, places, false),
+        b'a' => float::hexadecimal(value, precision),
         _ => {
             let places = places.max(1);
-            let exponent: i32 = scientific(value, places - 1)
+            let exponent: i32 = float::exponent(value, places - 1, false)
                 .rsplit('e')
                 .next()
                 .and_then(|text| text.parse().ok())
                 .unwrap_or(0);
             if exponent < -4 || exponent >= places as i32 {
-                let text = scientific(value, places - 1);
+                let text = float::exponent(value, places - 1, false);
                 let (digits, exponent) = text.split_once('e').unwrap_or((&text, ""));
                 format!("{}e{exponent}", if alternate { digits } else { trim_zeros(digits) })
             } else {
@@ -369,50 +371,6 @@ fn finite(letter: u8, value: f64, precision: Option<usize>, alternate: bool) -> 
 
 fn trim_zeros(text: &str) -> &str {
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
-}
-
-fn scientific(value: f64, places: usize) -> String {
-    let text = format!("{value:.places$e}");
-    let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
-    let exponent: i32 = exponent.parse().unwrap_or(0);
-    format!("{digits}e{}{:02}", if exponent < 0 { '-' } else { '+' }, exponent.abs())
-}
-
-fn hexadecimal(value: f64, precision: Option<usize>) -> String {
-    const FRACTION_BITS: u32 = 52;
-    let bits = value.to_bits();
-    let mut exponent = ((bits >> FRACTION_BITS) & 0x7ff) as i32 - 1023;
-    let mut fraction = bits & ((1 << FRACTION_BITS) - 1);
-    let mut whole = 1u64;
-    if exponent == -1023 {
-        whole = 0;
-        exponent = if fraction == 0 { 0 } else { -1022 };
-    }
-    let mut digits = 13;
-    if let Some(precision) = precision.filter(|&precision| precision < 13) {
-        let drop = 4 * (13 - precision as u32);
-        let all = whole << FRACTION_BITS | fraction;
-        let half = 1u64 << (drop - 1);
-        let mut rounded = all >> drop;
-        let rest = all & ((1 << drop) - 1);
-        if rest > half || (rest == half && rounded & 1 == 1) {
-            rounded += 1;
-        }
-        whole = rounded >> (4 * precision);
-        fraction = rounded & ((1u64 << (4 * precision)) - 1);
-        digits = precision;
-    }
-    let mut text = if digits == 0 { String::new() } else { format!("{fraction:0digits$x}") };
-    match precision {
-        None => text = text.trim_end_matches('0').to_string(),
-        Some(precision) => {
-            while text.len() < precision {
-                text.push('0');
-            }
-        }
-    }
-    let point = if text.is_empty() { "" } else { "." };
-    format!("0x{whole}{point}{text}p{exponent:+}")
 }
 
 #[cfg(test)]

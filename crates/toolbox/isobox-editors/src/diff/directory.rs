@@ -4,20 +4,11 @@ use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 
+use isobox_applet::tree::join;
 use isobox_applet::{Context, Error, Result, glob};
 use rustix::fs::{Dir, FileType, Mode, OFlags};
 
 use super::{Settings, Side, kind, paths_differ, read, say, sides_differ};
-
-/// A name within a directory.
-pub(super) fn join(directory: &OsStr, name: &OsStr) -> OsString {
-    let mut path = directory.to_owned();
-    if !directory.as_bytes().ends_with(b"/") {
-        path.push("/");
-    }
-    path.push(name);
-    path
-}
 
 fn names(cx: &Context<'_>, directory: &OsStr, settings: &Settings) -> Result<BTreeSet<OsString>> {
     let failed = |errno| Error::path(directory, errno);
