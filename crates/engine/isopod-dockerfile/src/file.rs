@@ -6,20 +6,10 @@ use crate::parse::instruction;
 use crate::source::{Source, Warning};
 use crate::values::has_non_string;
 
-/// Bounds on a Dockerfile.
-#[derive(Debug, Clone, Copy)]
-pub struct Limits {
-    /// Bytes of the file.
-    pub bytes: usize,
-    /// Instructions.
-    pub instructions: usize,
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self { bytes: 16 << 20, instructions: 10_000 }
-    }
-}
+/// The most bytes that a file may have.
+const BYTES_MAX: usize = 16 << 20;
+/// The most instructions that a file may have.
+const INSTRUCTIONS_MAX: usize = 10_000;
 
 /// A parsed Dockerfile.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,28 +46,19 @@ pub struct Stage {
 impl Dockerfile {
     /// Parses a file; `name` is what errors call it.
     pub fn parse(name: &str, text: &str) -> Result<Self, ParseError> {
-        Self::parse_within(name, text, Limits::default())
-    }
-
-    /// Parses a file within bounds.
-    pub fn parse_within(name: &str, text: &str, limits: Limits) -> Result<Self, ParseError> {
         let source = Source::new(name, text);
-        if text.len() > limits.bytes {
+        if text.len() > BYTES_MAX {
             return Err(ParseError::new(
                 source.place(1, 1),
-                format!(
-                    "the file has {} bytes, more than the limit of {}",
-                    text.len(),
-                    limits.bytes
-                ),
+                format!("the file has {} bytes, more than the limit of {BYTES_MAX}", text.len()),
             ));
         }
         let scanned = source.scan()?;
-        if scanned.logical.len() > limits.instructions {
-            let at = scanned.logical[limits.instructions].lines.0;
+        if scanned.logical.len() > INSTRUCTIONS_MAX {
+            let at = scanned.logical[INSTRUCTIONS_MAX].lines.0;
             return Err(ParseError::new(
                 source.place(at, 1),
-                format!("more than {} instructions", limits.instructions),
+                format!("more than {INSTRUCTIONS_MAX} instructions"),
             ));
         }
         let mut file = Self {

@@ -28,7 +28,7 @@ pub mod transfer;
 mod values;
 
 pub use error::{ParseError, Place};
-pub use file::{Dockerfile, Limits, Stage};
+pub use file::{Dockerfile, Stage};
 pub use ignore::{IgnoreError, IgnoreList};
 pub use instruction::{
     Arg, Command, Copy, CopySource, From, Health, Heredoc, Instruction, KeyValue, Kind, Network,

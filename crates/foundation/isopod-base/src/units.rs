@@ -1,4 +1,4 @@
-//! Sizes and durations as people read and write them.
+//! Sizes, durations and booleans as people read and write them.
 //!
 //! The forms are those of Docker's command line, so that scripts which read them go on working.
 

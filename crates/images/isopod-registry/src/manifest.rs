@@ -1,4 +1,4 @@
-//! Manifests and indexes: resolve, fetch, push, delete.
+//! Manifests and indexes: resolve, fetch, push.
 
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE};

@@ -64,7 +64,7 @@ pub(crate) async fn documents(
             Candidate { digest: entry.digest.clone(), parents: parents.clone(), unlabelled }
         }));
     }
-    let wanted = isopod_images::platform::format(wanted);
+    let wanted = platform::format(wanted);
     Err(Error::not_found(format_args!(
         "no matching manifest for {wanted} in the manifest list entries"
     )))

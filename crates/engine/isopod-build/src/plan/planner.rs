@@ -9,7 +9,7 @@ use super::{
 };
 use crate::request::Request;
 use isopod_dockerfile::{Dockerfile, Instruction, KeyValue, Kind, Lex, Stage, parse_instruction};
-use isopod_images::{get_env, set_env};
+use isopod_images::{get_env, platform, set_env};
 use isopod_oci::image::{ImageConfig, Platform};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -304,7 +304,7 @@ impl Planner<'_> {
         let platform = match &stage.from.platform {
             Some(platform) => {
                 let platform = expand(platform)?;
-                isopod_images::platform::parse(&platform).map_err(|error| {
+                platform::parse(&platform).map_err(|error| {
                     PlanError::at(place, format!("--platform {platform:?}: {error}"))
                 })?
             }
@@ -336,7 +336,7 @@ impl Planner<'_> {
             return Ok(Some(Begin { base: Input::Stage(index), config, platform }));
         }
         let name = if let Some(NamedContext::Image(image)) = context { image.into() } else { name };
-        let wanted = Wanted { name, platform: isopod_images::platform::format(&platform) };
+        let wanted = Wanted { name, platform: platform::format(&platform) };
         match self.bases.get(&wanted) {
             Some(base) => {
                 let config = base.config.clone();
@@ -498,7 +498,7 @@ impl Resolver<'_> {
             }
         }
         let name = if let Some(NamedContext::Image(image)) = context { image } else { name };
-        let wanted = Wanted { name: name.to_owned(), platform: isopod_images::platform::format(&self.request.platform) };
+        let wanted = Wanted { name: name.to_owned(), platform: platform::format(&self.request.platform) };
         if !self.bases.contains_key(&wanted) {
             missing.images.insert(wanted.clone());
         }

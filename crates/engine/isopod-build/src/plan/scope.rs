@@ -2,7 +2,7 @@
 
 use super::scan::{SCAN_CONTEXT, SCAN_STAGE};
 use crate::request::Request;
-use isopod_images::{get_env, set_env};
+use isopod_images::{get_env, platform, set_env};
 use isopod_oci::image::Platform;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +38,7 @@ impl<'a> Arguments<'a> {
             (&request.build_platform, ["BUILDPLATFORM", "BUILDOS", "BUILDARCH", "BUILDVARIANT"]),
         ];
         for (side, [whole, os, arch, variant]) in sides {
-            platform.insert(whole, isopod_images::platform::format(side));
+            platform.insert(whole, platform::format(side));
             platform.insert(os, side.os.clone());
             platform.insert(arch, side.architecture.clone());
             platform.insert(variant, side.variant.clone().unwrap_or_default());

@@ -43,8 +43,8 @@ async fn logins_of_docker_are_used() {
 
     // Only a client that has logged in learns that the image does not exist.
     let name = reference(&registry.name("a:1"));
-    let error = client.repository(&name, None).resolve(&name).await.unwrap_err();
-    assert!(error.to_string().starts_with("manifest for"), "{error}");
+    let error = message(client.repository(&name, None).manifest(&name).await);
+    assert!(error.starts_with("manifest for"), "{error}");
 }
 
 #[tokio::test]
