@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use isopod_base::files::ignore_missing;
 use isopod_base::{Digest, user_places};
 use serde_json::Value;
 
@@ -124,8 +125,6 @@ pub(crate) fn children(directory: &Path) -> Vec<PathBuf> {
 
 /// Deletes a file. A missing one is no error.
 pub(crate) fn remove_if_exists(path: &Path) -> Result<()> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        removed => removed.with_context(|| format!("cannot delete {}", path.display())),
-    }
+    ignore_missing(std::fs::remove_file(path))
+        .with_context(|| format!("cannot delete {}", path.display()))
 }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use isopod_base::Digest;
-use isopod_base::files::sync_directory;
+use isopod_base::files::{ignore_missing, sync_directory};
 use serde::{Deserialize, Serialize};
 
 use crate::project::Machine;
@@ -253,8 +253,6 @@ pub(crate) fn link_tree(source: &Path, destination: &Path, except: &[&str]) -> R
 pub(crate) fn remove(directory: &Path) -> Result<()> {
     // If the file stays, removing the directory below reports why.
     fs::remove_file(directory.join("id")).ok();
-    match fs::remove_dir_all(directory) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        result => result.with_context(|| format!("cannot delete {}", directory.display())),
-    }
+    ignore_missing(fs::remove_dir_all(directory))
+        .with_context(|| format!("cannot delete {}", directory.display()))
 }

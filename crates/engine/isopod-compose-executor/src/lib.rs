@@ -58,10 +58,7 @@ pub use container::{ContainerSpec, container_spec, create_container, start_conta
 pub use copies::{mark_copies, remove_copies};
 pub use copies::{relay_copy, uncopied_files};
 pub use discover::{FoundProject, ProjectLookup, find_project};
-pub use discover::{
-    LoadedProject, ProjectFiles, load_source,
-    stored_variables,
-};
+pub use discover::{LoadedProject, ProjectFiles, load_source, stored_variables};
 pub use disk::{current_directory, read_env_files};
 pub use drift::changed_volumes;
 pub use early::{create_early, stop_dependents_first};

@@ -1,7 +1,6 @@
 //! `RUN --mount=…`.
 
-use isopod_base::units::parse_bool;
-use isopod_base::units::parse_bytes;
+use isopod_base::units::{parse_bool, parse_bytes};
 
 /// A mount of a `RUN`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -163,7 +162,8 @@ fn set(
     use MountKind::{Bind, Cache, Secret, Ssh, Tmpfs};
     let switch = || match value {
         None => Ok(true),
-Some(text) => parse_bool(text).ok_or_else(|| format!("invalid value for {key}: {text:?}, expected true or false")),
+        Some(text) => parse_bool(text)
+            .ok_or_else(|| format!("invalid value for {key}: {text:?}, expected true or false")),
     };
     let number = || {
         let value = needed()?;

@@ -3,6 +3,8 @@
 use crate::error::{Error, Result};
 use std::path::Path;
 
+use isopod_base::files::ignore_missing;
+
 pub(crate) fn make_directory(path: &Path, mode: u32) -> Result<()> {
     use std::os::unix::fs::DirBuilderExt;
     std::fs::DirBuilder::new()
@@ -20,9 +22,7 @@ pub(crate) fn names_in(directory: &Path) -> Vec<String> {
 /// Removes a directory that is no longer needed. A failure is only logged, since it costs nothing
 /// but space. Blocks.
 pub(crate) fn remove_tree(path: &Path) {
-    if let Err(error) = std::fs::remove_dir_all(path)
-        && error.kind() != std::io::ErrorKind::NotFound
-    {
+    if let Err(error) = ignore_missing(std::fs::remove_dir_all(path)) {
         tracing::warn!(path = %path.display(), %error, "failed to remove a directory");
     }
 }

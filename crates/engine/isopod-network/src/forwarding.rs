@@ -10,6 +10,8 @@ use crate::links::Links;
 use crate::sysctl;
 use std::path::{Path, PathBuf};
 
+use isopod_base::files::ignore_missing;
+
 const MARKER: &str = "forwarding";
 const GLOBAL: [&str; 2] = ["ipv4", "ip_forward"];
 const GLOBAL_V6: [&str; 4] = ["ipv6", "conf", "all", "forwarding"];
@@ -127,9 +129,7 @@ impl Forwarding {
     }
 
     fn remove_marker(&self) {
-        if let Err(error) = std::fs::remove_file(&self.marker)
-            && error.kind() != std::io::ErrorKind::NotFound
-        {
+        if let Err(error) = ignore_missing(std::fs::remove_file(&self.marker)) {
             tracing::warn!(path = %self.marker.display(), %error, "cannot remove the forwarding marker");
         }
     }

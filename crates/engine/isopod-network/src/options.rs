@@ -186,7 +186,7 @@ fn invalid(key: &str, value: &str, expected: &str) -> Error {
 fn switch(key: &str, value: &str) -> Result<bool> {
     match value {
         "" => Ok(true),
-_ => parse_bool(value).ok_or_else(|| invalid(key, value, "true or false")),
+        _ => parse_bool(value).ok_or_else(|| invalid(key, value, "true or false")),
     }
 }
 

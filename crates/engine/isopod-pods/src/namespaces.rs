@@ -8,6 +8,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use isopod_base::files::ignore_missing;
 use isopod_engine::{Error, ErrorKind, IdMappings, Result};
 use isopod_network::Namespace;
 use isopod_supervisor::start_ticks;
@@ -267,12 +268,8 @@ pub(crate) fn remove(directory: &Path) -> Result<()> {
         // One that stays mounted makes the removal below fail.
         let _ = rustix::mount::unmount(directory.join(name), UnmountFlags::DETACH);
     }
-    match fs::remove_dir_all(directory) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(failed(format!("remove {}", directory.display()))(error))
-        }
-        _ => Ok(()),
-    }
+    ignore_missing(fs::remove_dir_all(directory))
+        .map_err(failed(format!("remove {}", directory.display())))
 }
 
 #[cfg(test)]

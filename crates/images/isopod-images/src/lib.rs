@@ -41,10 +41,10 @@ pub use disk::Disk;
 pub use error::is_disk_full;
 pub use error::{ContentError, ImageError, LayerError, RecordError, SnapshotError};
 pub use image::{
-    Collected, CommitOptions, Configuration, ContainerUse, DiskUsage, Fault,
-    HistoryEntry, Image, ImageBudget, ImageUsage, Images, ImportOptions, Incoming, LayerEncoding,
-    LoadOptions, Loaded, Options, Progress, Removal, RemoveOptions, SaveItem, StepLayer,
-    Transaction, absolute, chain_ids, get_env, in_shell, set_env, shell,
+    Collected, CommitOptions, Configuration, ContainerUse, DiskUsage, Fault, HistoryEntry, Image,
+    ImageBudget, ImageUsage, Images, ImportOptions, Incoming, LayerEncoding, LoadOptions, Loaded,
+    Options, Progress, Removal, RemoveOptions, SaveItem, StepLayer, Transaction, absolute,
+    chain_ids, get_env, in_shell, set_env, shell,
 };
 pub use layer::{LayerJob, UnpackedLayer};
 pub use lease::{Lease, Leases};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use isopod_http::listener::{Incoming, Listener, ServerTls};
 use isopod_http::server::{self, Http, Shutdown};
-use isopod_images::{Images};
+use isopod_images::Images;
 use tokio::task::JoinSet;
 
 use crate::api::Api;

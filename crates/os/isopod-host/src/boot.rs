@@ -1,6 +1,7 @@
 //! `boot`: the unit that mounts the host's state, provisions a first boot, and generates units.
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_base::files::ignore_missing;
 use isopod_command::Operands;
 use isopod_ignition::{self as stages, Existing, Fetcher};
 use isopod_ignition_config::{Config, Document};
@@ -170,8 +171,8 @@ fn provision(host: &Host, document: &Document) -> Result<bool> {
     host.record(APPLIED_CONFIG, document)?;
 
     // The file may hold secrets. It exists only if `install --ignition` has written it.
-    if let Err(error) = std::fs::remove_file(host.path(&format!("{ESP}/{INSTALLED_CONFIG}"))?)
-        && error.kind() != std::io::ErrorKind::NotFound
+    if let Err(error) =
+        ignore_missing(std::fs::remove_file(host.path(&format!("{ESP}/{INSTALLED_CONFIG}"))?))
     {
         tracing::warn!("cannot remove {INSTALLED_CONFIG} from the ESP: {error}");
     }

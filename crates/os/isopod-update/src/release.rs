@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
-use isopod_base::files::FileError;
+use isopod_base::files::{FileError, ignore_missing};
 use isopod_base::version::Version;
 use isopod_base::{Digest, Hasher};
 use isopod_block::uuid;
@@ -221,10 +221,9 @@ impl Directory {
         let file = self.path.join(BIOS_LOADER);
         match loader {
             Some(loader) => isopod_base::files::replace(&file, loader, 0o644)?,
-            None => match fs::remove_file(&file) {
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                outcome => outcome.map_err(FileError::at("remove", &file))?,
-            },
+            None => {
+                ignore_missing(fs::remove_file(&file)).map_err(FileError::at("remove", &file))?
+            }
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use isopod_base::files::{FileError, replace, sync_directory};
+use isopod_base::files::{FileError, ignore_missing, replace, sync_directory};
 use isopod_block::partitions::Table;
 use isopod_block::uuid;
 
@@ -214,10 +214,7 @@ impl Slots {
     /// and boot a half-written slot. The running slot keeps the entry that it was identified by.
     fn remove_unreadable_entries(&self) -> Result<()> {
         for path in &self.unreadable {
-            match fs::remove_file(path) {
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                outcome => outcome.map_err(FileError::at("remove", path))?,
-            }
+            ignore_missing(fs::remove_file(path)).map_err(FileError::at("remove", path))?;
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use isopod_base::files::ignore_missing;
 use isopod_oci::runtime::{Mount, Spec};
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
@@ -85,12 +86,7 @@ impl Notify {
             return Ok(None);
         }
 
-        match std::fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(Error::file("remove", &path)(error));
-            }
-            _ => {}
-        }
+        ignore_missing(std::fs::remove_file(&path)).map_err(Error::file("remove", &path))?;
 
         let socket = UnixDatagram::bind(&path).map_err(Error::file("bind", &path))?;
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o777))

@@ -1,8 +1,7 @@
 //! Values of flags: numbers, sizes and durations, with the wording of Go's parsers, which
 //! docker's users see.
 
-use isopod_base::units::parse_bool;
-use isopod_base::units;
+use isopod_base::units::{self, parse_bool};
 
 /// Go's booleans.
 pub(crate) fn boolean(text: &str) -> Result<bool, String> {

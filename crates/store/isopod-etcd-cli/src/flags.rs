@@ -4,8 +4,7 @@
 
 use std::time::Duration;
 
-use isopod_base::units::parse_bool;
-use isopod_base::units::parse_duration;
+use isopod_base::units::{parse_bool, parse_duration};
 
 /// The type of a flag's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

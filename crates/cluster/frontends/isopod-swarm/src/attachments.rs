@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::Method;
+use isopod_base::files::ignore_missing;
 use isopod_docker_types::{
     ContainerCreateResponse, ContainerInspect, ContainerSummary, EndpointSettings,
     NetworkDisconnectRequest,
@@ -507,9 +508,7 @@ fn pod_names(paths: &Paths) -> BTreeSet<String> {
 
 pub(crate) fn remove_pod(paths: &Paths, name: &str) {
     // A request and the sweep may both remove it.
-    if let Err(error) = std::fs::remove_file(manifest(paths, name))
-        && error.kind() != std::io::ErrorKind::NotFound
-    {
+    if let Err(error) = ignore_missing(std::fs::remove_file(manifest(paths, name))) {
         tracing::warn!(pod = name, %error, "cannot release a container's address");
     }
 }

@@ -1,7 +1,7 @@
 //! Removes a membership from the machine: its processes, tasks, cgroups, rules and files.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use isopod_base::path::from_mount_table;
 use isopod_cri::v1;

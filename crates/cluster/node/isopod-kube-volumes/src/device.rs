@@ -8,6 +8,8 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use isopod_base::files::ignore_missing;
+
 use crate::{Error, PodDirectory, at, local, mounts};
 
 /// The folder of a pod's directory in which a device is mounted while it is prepared.
@@ -75,12 +77,7 @@ impl LocalDevice {
     pub fn unstage(&self, pod: &PodDirectory) -> Result<(), Error> {
         let target = pod.volume(STAGING, &self.name);
         mounts::unmount(&target)?;
-        match fs::remove_dir(&target) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(at("remove", &target)(error))
-            }
-            _ => Ok(()),
-        }
+        ignore_missing(fs::remove_dir(&target)).map_err(at("remove", &target))
     }
 }
 

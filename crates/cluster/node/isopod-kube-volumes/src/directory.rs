@@ -5,6 +5,8 @@ use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use isopod_base::files::ignore_missing;
+
 use crate::{Error, at, device, local, mounts};
 
 /// `ROOT/pods/UID`.
@@ -137,10 +139,7 @@ pub(crate) fn or_warn<T>(listing: Result<Vec<T>, Error>) -> Vec<T> {
 }
 
 pub(crate) fn remove_tree(path: &Path) -> Result<(), Error> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(at("remove", path)(error)),
-        _ => Ok(()),
-    }
+    ignore_missing(fs::remove_dir_all(path)).map_err(at("remove", path))
 }
 
 /// Creates a volume that anyone may write, unless it exists. With `fs_group`, new files in it

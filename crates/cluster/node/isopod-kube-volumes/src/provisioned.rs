@@ -9,6 +9,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
+use isopod_base::files::ignore_missing;
 use isopod_images::Disk;
 use rustix::fs::{AtFlags, Mode, OFlags};
 
@@ -93,10 +94,7 @@ pub fn mount(directory: &Path) -> io::Result<()> {
 /// Unmounts a volume and deletes it, with its data.
 pub fn remove(directory: &Path) -> io::Result<()> {
     Disk::at(directory.join("mount")).unmount()?;
-    match fs::remove_dir_all(directory) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
+    ignore_missing(fs::remove_dir_all(directory))
 }
 
 #[cfg(test)]

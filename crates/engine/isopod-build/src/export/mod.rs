@@ -62,7 +62,7 @@ impl OptionError {
 pub fn boolean_option(key: &str, value: &str) -> Result<bool, OptionError> {
     match value {
         "" => Ok(true),
-_ => parse_bool(value).ok_or_else(|| OptionError::new(key, value, "true or false")),
+        _ => parse_bool(value).ok_or_else(|| OptionError::new(key, value, "true or false")),
     }
 }
 

@@ -498,7 +498,8 @@ impl Resolver<'_> {
             }
         }
         let name = if let Some(NamedContext::Image(image)) = context { image } else { name };
-        let wanted = Wanted { name: name.to_owned(), platform: platform::format(&self.request.platform) };
+        let wanted =
+            Wanted { name: name.to_owned(), platform: platform::format(&self.request.platform) };
         if !self.bases.contains_key(&wanted) {
             missing.images.insert(wanted.clone());
         }

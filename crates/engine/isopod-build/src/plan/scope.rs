@@ -3,7 +3,6 @@
 use super::scan::{SCAN_CONTEXT, SCAN_STAGE};
 use crate::request::Request;
 use isopod_images::{get_env, platform, set_env};
-use isopod_oci::image::Platform;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Build arguments that need no `ARG`, and are kept out of history and cache. A value given in

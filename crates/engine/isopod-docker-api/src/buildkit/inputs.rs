@@ -170,11 +170,7 @@ impl Solve<'_> {
         options.request.filtered = true;
         let client =
             Client { _agents: agents, directories: Some(Directories { contexts, transfers }) };
-        match self
-            .api
-            .engine
-            .build_image(options.request, options.extra, bundle(&file.text))
-            .await
+        match self.api.engine.build_image(options.request, options.extra, bundle(&file.text)).await
         {
             Ok(stream) => Ok((file, client, stream)),
             Err(error) => Err(Steps::default().fail(&error, &file).1),

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use isopod_app::{DIRECTORY, Place};
-use isopod_base::files;
+use isopod_base::files::{self, ignore_missing};
 use isopod_base::times::Timestamp;
 use isopod_compose::jobs::{JobHistory, Run, SCHEDULE_LABEL, Schedule, TIME_ZONE_LABEL};
 use isopod_compose::labels;
@@ -342,10 +342,7 @@ fn read(path: &Path) -> io::Result<(BTreeMap<String, JobState>, Vec<u8>)> {
 fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let directory = path.parent().unwrap_or(path);
     if bytes.is_empty() {
-        return match std::fs::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        };
+        return ignore_missing(std::fs::remove_file(path));
     }
 
     if !directory.exists() {

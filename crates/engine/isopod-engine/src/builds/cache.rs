@@ -6,7 +6,7 @@ use crate::background::blocking;
 use crate::error::{Error, Result};
 use crate::reserve::DiskSpace;
 use isopod_build::{CacheUsage, PruneCache, Pruned};
-use isopod_images::{Images};
+use isopod_images::Images;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -7,7 +7,6 @@ use isopod_images::{Image, Images};
 use isopod_oci::image::Platform;
 use isopod_transfer::{Options, Reporter};
 
-
 /// The media type of the document in which BuildKit describes an exported cache.
 const BUILDKIT_CACHE_CONFIG: &str = "application/vnd.buildkit.cacheconfig.v0";
 

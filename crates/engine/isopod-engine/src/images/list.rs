@@ -137,8 +137,9 @@ impl Filter {
             "label" => self.labels.push(label(value)),
             "label!" => self.without_labels.push(label(value)),
             "dangling" => {
-                let invalid = || Error::invalid(format_args!("invalid filter 'dangling=[{value}]'"));
-self.dangling = Some(parse_bool(value).ok_or_else(invalid)?);
+                let invalid =
+                    || Error::invalid(format_args!("invalid filter 'dangling=[{value}]'"));
+                self.dangling = Some(parse_bool(value).ok_or_else(invalid)?);
             }
             "until" => self.until = self.until.into_iter().chain([moment(value)?]).min(),
             _ => return Err(Error::invalid(format_args!("invalid filter '{key}'"))),

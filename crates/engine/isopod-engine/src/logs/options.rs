@@ -8,8 +8,7 @@ use crate::container_store::Record;
 use crate::directory::make_directory;
 use crate::error::{Error, Result};
 use crate::{Config, LogConfig};
-use isopod_base::units::parse_bool;
-use isopod_base::units::{parse_bytes, parse_duration};
+use isopod_base::units::{parse_bool, parse_bytes, parse_duration};
 use isopod_supervisor::LogFormat;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -242,8 +241,9 @@ impl Options<'_> {
     }
 
     fn switch(&self, key: &str) -> Result<Option<bool>> {
-        let parse = |text| parse_bool(text).ok_or_else(|| self.invalid(key, "expected true or false"));
-self.get(key).map(parse).transpose()
+        let parse =
+            |text| parse_bool(text).ok_or_else(|| self.invalid(key, "expected true or false"));
+        self.get(key).map(parse).transpose()
     }
 
     fn age(&self) -> Result<u64> {

@@ -3,6 +3,7 @@
 use crate::config::Config;
 use crate::directory::make_directory;
 use crate::error::{Error, Result};
+use isopod_base::files::ignore_missing;
 use isopod_supervisor::{Mode, file};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
@@ -161,10 +162,7 @@ impl Launcher {
 fn listen(directory: &Path) -> std::io::Result<UnixListener> {
     let opened = std::fs::File::open(directory)?;
     let path = format!("/proc/self/fd/{}/{}", opened.as_raw_fd(), file::SOCKET);
-    match std::fs::remove_file(&path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    ignore_missing(std::fs::remove_file(&path))?;
     UnixListener::bind(path)
 }
 

@@ -13,6 +13,7 @@ use crate::runtime::RuntimeService;
 use crate::spec::SpecService;
 use crate::supervision::{Control, Launched, Launcher, Link, end_supervisor};
 use crate::{Config, spec};
+use isopod_base::files::ignore_missing;
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_supervisor::protocol::{Exited, Reply, Request, Running, State};
@@ -74,12 +75,8 @@ impl Supervisors {
     /// Prepares the container's bundle and launches its supervisor. Blocks.
     pub(super) fn launch_supervisor(&self, record: &Record) -> Result<Launched> {
         let directory = self.config.exec_dir(&record.id);
-        match std::fs::remove_dir_all(&directory) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(Error::io(format_args!("clear {}", directory.display()))(error));
-            }
-            _ => {}
-        }
+        ignore_missing(std::fs::remove_dir_all(&directory))
+            .map_err(Error::io(format_args!("clear {}", directory.display())))?;
         make_directory(&directory, 0o700)?;
         crate::failpoint::reach("start.directory");
 

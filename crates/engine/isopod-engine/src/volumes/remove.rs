@@ -9,6 +9,7 @@ use crate::error::{Error, Result};
 use crate::filters::{check_filters, is_true, labels_match};
 use crate::trace::traced;
 use crate::{EventType, Filters, Pruned, Volume, journal};
+use isopod_base::files::ignore_missing;
 use isopod_journal::Batch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -272,9 +273,7 @@ fn entries_in(directory: &Path) -> Vec<std::fs::DirEntry> {
 async fn delete_files(directories: Vec<PathBuf>) -> Result<()> {
     blocking(move || {
         for path in directories {
-            if let Err(error) = std::fs::remove_dir_all(&path)
-                && error.kind() != std::io::ErrorKind::NotFound
-            {
+            if let Err(error) = ignore_missing(std::fs::remove_dir_all(&path)) {
                 tracing::warn!(path = %path.display(), %error, "failed to delete a volume's files; retrying at the next start");
             }
         }

@@ -269,14 +269,16 @@ async fn other_tools_read_what_is_pushed_and_saved() {
 
     let fresh = Bench::new().await;
     let loaded =
-        finish(fresh.engine.load_images(stream_of(Path::new(&pulled)), None, false).await.unwrap()).await;
+        finish(fresh.engine.load_images(stream_of(Path::new(&pulled)), None, false).await.unwrap())
+            .await;
     let said: Vec<_> = loaded.unwrap().into_iter().filter_map(|step| step.stream).collect();
     assert_eq!(said, ["Loaded image: x:1\n"]);
     fresh.pull(&registry.name("copied:1"), None).await.unwrap();
     assert_eq!(fresh.ids().await.first(), Some(&id), "the same image however it came");
     let broken = bench.dir.path().join("broken.tar");
     std::fs::write(&broken, &std::fs::read(&saved).unwrap()[..2000]).unwrap();
-    let failure = finish(fresh.engine.load_images(stream_of(&broken), None, false).await.unwrap()).await;
+    let failure =
+        finish(fresh.engine.load_images(stream_of(&broken), None, false).await.unwrap()).await;
     assert!(failure.is_err());
 }
 

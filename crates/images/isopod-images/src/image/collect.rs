@@ -88,8 +88,7 @@ impl Images {
     pub fn df(&self) -> Result<DiskUsage, ImageError> {
         let _gate = self.read_gate();
         let marked = self.mark()?;
-        let mut usage =
-            DiskUsage::default();
+        let mut usage = DiskUsage::default();
         for (digest, info) in &marked.blobs {
             usage.blobs_bytes += info.size;
             if !marked.live_blobs.contains(digest) {

@@ -101,11 +101,7 @@ struct Loader<'a> {
 }
 
 impl<'a> Loader<'a> {
-    fn new(
-        images: &'a Images,
-        transaction: &'a Transaction,
-        options: &'a LoadOptions<'a>,
-    ) -> Self {
+    fn new(images: &'a Images, transaction: &'a Transaction, options: &'a LoadOptions<'a>) -> Self {
         Self { images, transaction, options, jobs: BTreeMap::new() }
     }
 

@@ -5,8 +5,7 @@ use std::time::Duration;
 use isopod_base::Digest;
 use isopod_images::tar::Kind;
 use isopod_images::{
-    ContainerUse, ContentError, ImageError, Removal, RemoveOptions,
-    SnapshotterKind,
+    ContainerUse, ContentError, ImageError, Removal, RemoveOptions, SnapshotterKind,
 };
 use isopod_oci::image::Descriptor;
 

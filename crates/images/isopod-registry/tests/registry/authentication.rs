@@ -60,9 +60,7 @@ async fn a_changed_token_server_is_followed() {
         }
         Some("/old") => Act::status(404),
         Some("/new") => Act::ok(r#"{"token":"t"}"#),
-        _ if seen.header("authorization") == Some("Bearer t") => {
-            Act::ok(r#"{"tags":["1"]}"#)
-        }
+        _ if seen.header("authorization") == Some("Bearer t") => Act::ok(r#"{"tags":["1"]}"#),
         _ => Act::status(403),
     });
 

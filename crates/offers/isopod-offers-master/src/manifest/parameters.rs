@@ -211,7 +211,7 @@ fn invalid(problem: &str) -> FieldError {
 fn boolean(value: &str) -> Checked<bool> {
     match value {
         "" => Ok(true),
-_ => parse_bool(value).ok_or_else(|| invalid("expected true or false")),
+        _ => parse_bool(value).ok_or_else(|| invalid("expected true or false")),
     }
 }
 

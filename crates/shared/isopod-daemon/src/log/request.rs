@@ -5,11 +5,10 @@
 //! worker of a release.
 
 use std::fs::DirBuilder;
-use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use isopod_base::files::{self, FileError};
+use isopod_base::files::{self, FileError, ignore_missing};
 use isopod_base::user_places;
 
 use super::{LevelFilter, parse_level};
@@ -45,10 +44,7 @@ pub fn write(file: &Path, level: LevelFilter) -> Result<(), FileError> {
 
 /// Withdraws the request, if there is one.
 pub fn remove(file: &Path) -> Result<(), FileError> {
-    match std::fs::remove_file(file) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(FileError::at("delete", file)),
-    }
+    ignore_missing(std::fs::remove_file(file)).map_err(FileError::at("delete", file))
 }
 
 fn runtime_directory() -> PathBuf {

@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use isopod_base::units::parse_bool;
-use isopod_base::units::parse_bytes;
+use isopod_base::units::{parse_bool, parse_bytes};
 use isopod_tls::{Policy, Version};
 
 use super::url::Url;

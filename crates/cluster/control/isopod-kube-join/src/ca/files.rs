@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use isopod_base::files::{self, FileError};
+use isopod_base::files::{self, FileError, ignore_missing};
 use isopod_certificates::Authority;
 
 use super::{CaError, Rotation};
@@ -78,8 +78,5 @@ impl CaFiles {
 }
 
 fn remove(path: &Path) -> Result<()> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => Ok(removed.map_err(FileError::at("remove", path))?),
-    }
+    Ok(ignore_missing(std::fs::remove_file(path)).map_err(FileError::at("remove", path))?)
 }

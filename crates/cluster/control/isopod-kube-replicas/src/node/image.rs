@@ -8,7 +8,7 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use isopod_base::files;
+use isopod_base::files::{self, ignore_missing};
 use isopod_base::units::human_size;
 use isopod_sys::loop_device::{AUTOCLEAR, DIRECT_IO, LoopDevice, Setup};
 use rustix::fs::{FallocateFlags, IFlags, fallocate, fstatvfs, ioctl_getflags, ioctl_setflags};
@@ -117,10 +117,7 @@ impl Image {
     }
 
     pub(super) fn delete(&self) -> Result<()> {
-        match fs::remove_dir_all(&self.directory) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed.map_err(at("delete", &self.directory)),
-        }
+        ignore_missing(fs::remove_dir_all(&self.directory)).map_err(at("delete", &self.directory))
     }
 
     fn file(&self, seat: u64) -> PathBuf {
