@@ -1,6 +1,4 @@
 //! The registries that a user has logged in to: docker's `config.json`.
-//!
-//! Fields that isopod does not know are kept when the file is written back.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -8,10 +6,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use base64::Engine as _;
 use serde_json::{Map, Value};
 
-use crate::credentials::{AuthConfig, Credentials, STANDARD};
+use crate::credentials::{AuthConfig, Credentials};
 use crate::helper::{self, HelperError};
 use crate::reference::DEFAULT_DOMAIN;
 
@@ -20,7 +17,7 @@ const HUB_KEY: &str = "https://index.docker.io/v1/";
 /// Largest file that is read.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// Credentials could not be read or stored.
+/// Credentials could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum DockerConfigError {
     /// The file cannot be read.
@@ -40,15 +37,6 @@ pub enum DockerConfigError {
         /// The fault, and its position.
         reason: String,
     },
-    /// The file cannot be written.
-    #[error("write {}", path.display())]
-    Write {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        #[source]
-        source: io::Error,
-    },
     /// A credential helper failed.
     #[error(transparent)]
     Helper(#[from] HelperError),
@@ -58,7 +46,6 @@ pub enum DockerConfigError {
 #[derive(Debug, Clone, Default)]
 pub struct DockerConfig {
     path: PathBuf,
-    root: Map<String, Value>,
     auths: BTreeMap<String, AuthConfig>,
     default_helper: Option<String>,
     helpers: BTreeMap<String, String>,
@@ -101,7 +88,6 @@ impl DockerConfig {
         Ok(Self {
             path: path.to_owned(),
             default_helper: default_helper.filter(|name| !name.is_empty()),
-            root,
             auths,
             helpers,
         })
@@ -129,72 +115,12 @@ impl DockerConfig {
         })
     }
 
-    /// Remembers credentials, in the helper if one is configured, else in the file.
-    pub async fn store(
-        &mut self,
-        domain: &str,
-        credentials: &Credentials,
-    ) -> Result<(), DockerConfigError> {
-        let key = key_of(domain).to_owned();
-        if let Some(helper) = self.helper(domain) {
-            helper::store(helper, &key, credentials).await?;
-            self.auths.insert(key, AuthConfig::default());
-            return self.save();
-        }
-        let entry = match credentials {
-            Credentials::Basic { username, password } => AuthConfig {
-                auth: STANDARD.encode(format!("{username}:{password}")),
-                ..AuthConfig::default()
-            },
-            Credentials::IdentityToken { username, token } => AuthConfig {
-                auth: STANDARD.encode(format!("{username}:")),
-                identitytoken: token.clone(),
-                ..AuthConfig::default()
-            },
-            Credentials::RegistryToken(token) => {
-                AuthConfig { registrytoken: token.clone(), ..AuthConfig::default() }
-            }
-        };
-        self.auths.insert(key, entry);
-        self.save()
-    }
-
-    /// Forgets a registry. Returns whether it was known.
-    pub async fn erase(&mut self, domain: &str) -> Result<bool, DockerConfigError> {
-        let key = key_of(domain);
-        if let Some(helper) = self.helper(domain) {
-            helper::erase(helper, key).await?;
-        }
-        let normal = normalise(key);
-        let before = self.auths.len();
-        self.auths.retain(|name, _| normalise(name) != normal);
-        if self.auths.len() == before {
-            return Ok(false);
-        }
-        self.save()?;
-        Ok(true)
-    }
-
     fn helper(&self, domain: &str) -> Option<&str> {
         self.helpers
             .get(key_of(domain))
             .or_else(|| self.helpers.get(domain))
             .or(self.default_helper.as_ref())
             .map(String::as_str)
-    }
-
-    fn save(&mut self) -> Result<(), DockerConfigError> {
-        let write = |source| DockerConfigError::Write { path: self.path.clone(), source };
-        let auths = serde_json::to_value(&self.auths).map_err(|e| write(io::Error::other(e)))?;
-        self.root.insert("auths".to_owned(), auths);
-        let mut text =
-            serde_json::to_vec_pretty(&self.root).map_err(|e| write(io::Error::other(e)))?;
-        text.push(b'\n');
-        if let Some(parent) = self.path.parent() {
-            fs::create_dir_all(parent).map_err(write)?;
-        }
-        isopod_base::files::replace(&self.path, &text, 0o600)
-            .map_err(|error| write(io::Error::other(error)))
     }
 }
 
@@ -248,19 +174,6 @@ mod tests {
         );
         assert_eq!(config.credentials("empty.example").await.unwrap(), None);
         assert_eq!(config.credentials("other.example").await.unwrap(), None);
-    }
-
-    #[tokio::test]
-    async fn keeps_what_it_does_not_know() {
-        let (dir, mut config) = config(r#"{"psFormat":"x","auths":{}}"#);
-        let login = Credentials::Basic { username: "u".into(), password: "p:q".into() };
-        config.store("localhost:5000", &login).await.unwrap();
-        let path = dir.path().join("config.json");
-        let mut again = DockerConfig::load(&path).unwrap();
-        assert_eq!(again.credentials("localhost:5000").await.unwrap(), Some(login));
-        assert!(fs::read_to_string(&path).unwrap().contains("psFormat"));
-        assert!(again.erase("localhost:5000").await.unwrap());
-        assert!(!again.erase("localhost:5000").await.unwrap());
     }
 
     #[test]

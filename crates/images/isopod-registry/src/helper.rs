@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use isopod_oci::keys::Keys;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
@@ -31,13 +31,11 @@ pub struct HelperError {
     pub reason: String,
 }
 
-const KEYS: Keys = Keys { fields: "ServerURL Username Secret", maps: "" };
+const KEYS: Keys = Keys { fields: "Username Secret", maps: "" };
 
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Entry {
-    #[serde(rename = "ServerURL", default)]
-    server_url: String,
     #[serde(default)]
     username: String,
     #[serde(default)]
@@ -62,32 +60,6 @@ pub(crate) async fn get(name: &str, server: &str) -> Result<Option<Credentials>,
         TOKEN_USER => Credentials::IdentityToken { username: String::new(), token: entry.secret },
         _ => Credentials::Basic { username: entry.username, password: entry.secret },
     }))
-}
-
-/// Gives credentials to a helper to keep.
-pub(crate) async fn store(
-    name: &str,
-    server: &str,
-    credentials: &Credentials,
-) -> Result<(), HelperError> {
-    let (username, secret) = match credentials {
-        Credentials::Basic { username, password } => (username.as_str(), password),
-        Credentials::IdentityToken { token, .. } | Credentials::RegistryToken(token) => {
-            (TOKEN_USER, token)
-        }
-    };
-    let entry = Entry {
-        server_url: server.to_owned(),
-        username: username.to_owned(),
-        secret: secret.clone(),
-    };
-    let input = serde_json::to_vec(&entry).expect("strings are serialisable");
-    run(name, "store", &input).await.map(drop)
-}
-
-/// Makes a helper forget a server.
-pub(crate) async fn erase(name: &str, server: &str) -> Result<(), HelperError> {
-    run(name, "erase", server.as_bytes()).await.map(drop)
 }
 
 async fn run(name: &str, action: &'static str, input: &[u8]) -> Result<Vec<u8>, HelperError> {

@@ -37,8 +37,11 @@ async fn a_password_lets_in() {
 async fn logins_of_docker_are_used() {
     let Some(registry) = Registry::with_password("logins_of_docker_are_used") else { return };
     let directory = isopod_testkit::temp_dir("login").unwrap();
-    let mut docker = DockerConfig::load(&directory.path().join("config.json")).unwrap();
-    docker.store(&registry.address, &basic("hunter2").unwrap()).await.unwrap();
+    let path = directory.path().join("config.json");
+    let login = serde_json::json!({"username": "amelie", "password": "hunter2"});
+    let config = serde_json::json!({"auths": {registry.address.as_str(): login}});
+    std::fs::write(&path, config.to_string()).unwrap();
+    let docker = DockerConfig::load(&path).unwrap();
     let client = client(Config { docker_config: Some(docker), ..quick() });
 
     // Only a client that has logged in learns that the image does not exist.
