@@ -175,20 +175,6 @@ impl Images {
         written.insert(digest.clone());
         Ok(())
     }
-
-    /// Writes the file system of a snapshot as a tar archive. The snapshot has to be mounted at
-    /// `root`.
-    pub fn export(&self, root: &std::path::Path, out: &mut dyn Write) -> Result<(), ImageError> {
-        let mut writer = Writer::new(out);
-        crate::tar::write_tree(&mut writer, root, crate::tar::TreeOptions::default()).map_err(
-            |error| {
-                let path = root.join(String::from_utf8_lossy(&error.path).as_ref());
-                ImageError::File(isopod_base::files::FileError::at("archive", &path)(error.source))
-            },
-        )?;
-        writer.finish().map_err(ImageError::stream("write the archive"))?;
-        Ok(())
-    }
 }
 
 /// An entry for each name; one without a name, if there is none.

@@ -195,8 +195,8 @@ fn what_is_saved_loads_again() {
 }
 
 #[test]
-fn a_root_file_system_is_imported_and_exported() {
-    if !is_root("a_root_file_system_is_imported_and_exported") {
+fn a_root_file_system_is_imported() {
+    if !is_root("a_root_file_system_is_imported") {
         return;
     }
     let store = store();
@@ -213,16 +213,6 @@ fn a_root_file_system_is_imported_and_exported() {
     let history = store.images.history(&image).unwrap();
     assert_eq!(history[0].comment, "Imported from -");
     assert_eq!(history[0].size, 1);
-    let mounts = store.images.prepare("c", &image).unwrap();
-    let target = store.dir.path().join("mounted");
-    std::fs::create_dir(&target).unwrap();
-    let attached = mounts.attach(&target, &Default::default()).unwrap();
-    let mut exported = Vec::new();
-    store.images.export(attached.path(), &mut exported).unwrap();
-    drop(attached);
-    let again =
-        store.images.import(&mut &exported[..], &ImportOptions::default(), &|_| {}).unwrap();
-    assert_eq!(contents(&store.images, &again), contents(&store.images, &image));
     let bad = ImportOptions { changes: vec!["RUN true".to_owned()], ..ImportOptions::default() };
     assert!(matches!(
         store.images.import(&mut &root[..], &bad, &|_| {}),

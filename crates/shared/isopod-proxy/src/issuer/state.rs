@@ -171,12 +171,6 @@ impl State {
         self.private_ca.as_ref().map(|authority| authority.certificate.as_str())
     }
 
-    /// Returns the reason why a host's last order failed, with the time of the next.
-    pub fn last_failure(&self, host: &str) -> Option<String> {
-        let own = self.failures.get(host).and_then(|it| self.failure_of(host, &it.directory));
-        own.or(self.outages.values().next()).map(Failure::to_string)
-    }
-
     /// Returns the failure that delays a host at a CA the longest.
     pub(super) fn failure_of(&self, host: &str, directory: &str) -> Option<&Failure> {
         let own = self.failures.get(host).filter(|failure| failure.directory == directory);
