@@ -20,7 +20,6 @@
 //! # Ok::<(), isopod_images::ImageError>(())
 //! ```
 
-pub mod archive;
 mod content;
 mod disk;
 mod error;

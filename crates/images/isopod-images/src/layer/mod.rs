@@ -10,6 +10,4 @@ pub use compression::{Compression, decompress};
 pub(crate) use job::Slots;
 pub use job::{LayerJob, UnpackedLayer};
 pub(crate) use path::name as entry_name;
-pub(crate) use sink::Flat;
-pub(crate) use unpack::unpack_flat;
 pub use unpack::{Outcome, unpack};

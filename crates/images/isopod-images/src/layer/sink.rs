@@ -21,7 +21,7 @@ const SKIPPED: usize = 100;
 /// Turns entries into files under a root.
 pub(super) struct Sink<'a> {
     extractor: Extractor,
-    meaning: Meaning,
+    style: WhiteoutStyle,
     limits: &'a Limits,
     lists_root: bool,
     has_whiteouts: bool,
@@ -30,27 +30,9 @@ pub(super) struct Sink<'a> {
     skipped: Vec<String>,
 }
 
-/// The interpretation of an archive's entries.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Meaning {
-    /// A layer, in a directory of its own.
-    Layer(WhiteoutStyle),
-    /// Files for a directory that is in use.
-    Flat(Flat),
-}
-
-/// Options for unpacking a plain archive over existing files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Flat {
-    /// Directories and other things do not take each other's places.
-    pub(crate) no_overwrite_dir_non_dir: bool,
-    /// The owner of every entry, instead of the owners in the archive.
-    pub(crate) chown: Option<(u32, u32)>,
-}
-
 impl<'a> Sink<'a> {
     /// A sink for a layer, in an empty directory.
-    pub(super) fn layer(
+    pub(super) fn new(
         root: OwnedFd,
         style: WhiteoutStyle,
         limits: &'a Limits,
@@ -58,30 +40,18 @@ impl<'a> Sink<'a> {
         // No set-group-id bit that new files would inherit.
         fchmod(&root, Mode::from_raw_mode(0o755))
             .map_err(|error| LayerError::io("prepare the layer's directory")(error.into()))?;
-        Ok(Self::new(root, Meaning::Layer(style), limits))
-    }
 
-    /// A sink for a plain archive, in any directory.
-    pub(super) fn flat(root: OwnedFd, flat: Flat, limits: &'a Limits) -> Self {
-        Self::new(root, Meaning::Flat(flat), limits)
-    }
-
-    fn new(root: OwnedFd, meaning: Meaning, limits: &'a Limits) -> Self {
-        let resolve = match meaning {
-            // A layer's directory has no mounts; a container's root may.
-            Meaning::Layer(_) => Resolve::InMount,
-            Meaning::Flat(_) => Resolve::InRoot,
-        };
-        Self {
-            extractor: Extractor::new(Root::new(root, resolve), policy(meaning)),
-            meaning,
+        Ok(Self {
+            // A layer's directory has no mounts.
+            extractor: Extractor::new(Root::new(root, Resolve::InMount), policy()),
+            style,
             limits,
             lists_root: false,
             has_whiteouts: false,
             fixups: Fixups::default(),
             usage: Usage::default(),
             skipped: Vec::new(),
-        }
+        })
     }
 
     /// Takes one entry, and its data from `reader`.
@@ -96,17 +66,15 @@ impl<'a> Sink<'a> {
             return Ok(self.extractor.entry(&entry, reader)?);
         }
         let (dir, name) = split(&entry.path);
-        if let Meaning::Layer(style) = self.meaning {
-            if dir.split(|&byte| byte == b'/').any(|part| part.starts_with(WHITEOUT_PREFIX)) {
-                return Err(refuse(&entry.path, "a whiteout cannot have content"));
-            }
-            if name.starts_with(WHITEOUT_PREFIX) {
-                return self.whiteout(&entry, dir, name, style);
-            }
-            if entry.kind == Kind::Char && entry.device == (0, 0) {
-                self.usage.entries += 1;
-                return self.hide(dir, name, style);
-            }
+        if dir.split(|&byte| byte == b'/').any(|part| part.starts_with(WHITEOUT_PREFIX)) {
+            return Err(refuse(&entry.path, "a whiteout cannot have content"));
+        }
+        if name.starts_with(WHITEOUT_PREFIX) {
+            return self.whiteout(&entry, dir, name);
+        }
+        if entry.kind == Kind::Char && entry.device == (0, 0) {
+            self.usage.entries += 1;
+            return self.hide(dir, name);
         }
         self.usage.entries += 1;
         self.usage.bytes += entry.stored;
@@ -135,13 +103,6 @@ impl<'a> Sink<'a> {
             self.fixups.implicit.insert(0, Vec::new());
         }
         record_skipped(&mut self.skipped, self.extractor.finish())?;
-        if let (Meaning::Flat(_), Some((link, target))) = (self.meaning, self.fixups.links.first())
-        {
-            return Err(refuse(
-                link,
-                format!("hard link to {:?}, which does not exist", display(target)),
-            ));
-        }
         Ok((self.fixups, self.usage, self.skipped))
     }
 
@@ -174,16 +135,10 @@ impl<'a> Sink<'a> {
     }
 
     /// An entry whose name says that another one is hidden.
-    fn whiteout(
-        &mut self,
-        entry: &Entry,
-        dir: &[u8],
-        name: &[u8],
-        style: WhiteoutStyle,
-    ) -> Result<(), LayerError> {
+    fn whiteout(&mut self, entry: &Entry, dir: &[u8], name: &[u8]) -> Result<(), LayerError> {
         if name == WHITEOUT_OPAQUE {
             let parent = self.extractor.parent(dir)?;
-            return match style {
+            return match self.style {
                 // The root of an overlay is never opaque by itself.
                 WhiteoutStyle::Overlay { userxattr } if !dir.is_empty() => {
                     xattr::set_opaque(&*parent, userxattr)
@@ -203,15 +158,15 @@ impl<'a> Sink<'a> {
         if matches!(hidden, b"" | b"." | b"..") {
             return Err(refuse(&entry.path, "the whiteout hides no name"));
         }
-        self.hide(dir, hidden, style)
+        self.hide(dir, hidden)
     }
 
     /// Hides a name of the layers below. What this layer itself has under that name stays.
-    fn hide(&mut self, dir: &[u8], name: &[u8], style: WhiteoutStyle) -> Result<(), LayerError> {
+    fn hide(&mut self, dir: &[u8], name: &[u8]) -> Result<(), LayerError> {
         let parent = self.extractor.parent(dir)?;
         let path = join(dir, name);
         let at = |action| io_error(&path, action);
-        if style == WhiteoutStyle::Recorded {
+        if self.style == WhiteoutStyle::Recorded {
             self.fixups.whiteouts.push(path);
             return Ok(());
         }
@@ -230,7 +185,7 @@ impl<'a> Sink<'a> {
     }
 
     fn set_opaque(&self, parent: &OwnedFd, name: &[u8]) -> io::Result<()> {
-        let Meaning::Layer(WhiteoutStyle::Overlay { userxattr }) = self.meaning else {
+        let WhiteoutStyle::Overlay { userxattr } = self.style else {
             return Ok(());
         };
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -239,21 +194,10 @@ impl<'a> Sink<'a> {
     }
 }
 
-fn policy(meaning: Meaning) -> Policy {
-    let flat = match meaning {
-        Meaning::Flat(flat) => flat,
-        Meaning::Layer(_) => Flat { no_overwrite_dir_non_dir: false, chown: None },
-    };
+fn policy() -> Policy {
     Policy {
-        type_conflict: match flat.no_overwrite_dir_non_dir {
-            true => TypeConflict::Refuse,
-            false => TypeConflict::ReplaceTree,
-        },
-        owner: match flat.chown {
-            _ if !rustix::process::geteuid().is_root() => Owner::Process,
-            Some((uid, gid)) => Owner::Fixed(uid, gid),
-            None => Owner::Archive,
-        },
+        type_conflict: TypeConflict::ReplaceTree,
+        owner: if rustix::process::geteuid().is_root() { Owner::Archive } else { Owner::Process },
         parents: Parents::Implicit,
         permissions: true,
         umask: umask().unwrap_or(0o7777),
@@ -261,7 +205,7 @@ fn policy(meaning: Meaning) -> Policy {
         xattrs: true,
         // A container gets its devices from the runtime, not from its image.
         skip_devices: true,
-        pristine: matches!(meaning, Meaning::Layer(_)),
+        pristine: true,
         ..Policy::default()
     }
 }

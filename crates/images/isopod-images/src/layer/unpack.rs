@@ -4,11 +4,9 @@ use std::io::{self, Read};
 
 use isopod_base::{Algorithm, Digest, Hasher};
 use rustix::fs::{CWD, Mode, OFlags, openat};
-use std::os::fd::OwnedFd;
-use std::path::Path;
 
 use super::compression::{Compression, decompress};
-use super::sink::{Flat, Sink};
+use super::sink::Sink;
 use crate::error::LayerError;
 use crate::limits::Limits;
 use crate::snapshot::StagedLayer;
@@ -68,7 +66,7 @@ pub(super) fn unpack_hashed<R: Read + Send>(
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let fd = openat(CWD, &root, flags, Mode::empty())
         .map_err(|error| LayerError::io("open the layer's directory")(error.into()))?;
-    let mut sink = Sink::layer(fd, layer.style(), limits)?;
+    let mut sink = Sink::new(fd, layer.style(), limits)?;
     let mut reader = Reader::new(measured, &limits.archive());
     while let Some(entry) = reader.next_entry()? {
         sink.entry(entry, &mut reader)?;
@@ -87,26 +85,6 @@ pub(super) fn unpack_hashed<R: Read + Send>(
         None => hashed.and_then(|hashed| hashed()).ok_or(LayerError::Abandoned)?,
     };
     Ok(Outcome { diff_id, size: measured.size, compression, skipped })
-}
-
-/// Unpacks a plain archive into a directory that may have files already.
-pub(crate) fn unpack_flat<R: Read>(
-    dir: OwnedFd,
-    path: &Path,
-    reader: &mut Reader<R>,
-    flat: Flat,
-    limits: &Limits,
-) -> Result<(), LayerError> {
-    let mut sink = Sink::flat(dir, flat, limits);
-    while let Some(entry) = reader.next_entry()? {
-        sink.entry(entry, reader)?;
-    }
-    reader.drain()?;
-    let (_, _, skipped) = sink.finish()?;
-    for skipped in skipped {
-        tracing::warn!(path = %path.display(), "left out: {skipped}");
-    }
-    Ok(())
 }
 
 /// Hashes and counts what it reads, and stops when there is too much of it.
