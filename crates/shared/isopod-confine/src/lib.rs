@@ -27,4 +27,4 @@ mod syscalls;
 mod worker;
 
 pub use channel::Channel;
-pub use worker::{Launch, Worker, run_worker, run_worker_on_this_thread};
+pub use worker::{Launch, Worker, run_worker};

@@ -98,20 +98,9 @@ impl Worker {
     }
 }
 
-/// Confines this process and runs `serve`. The process must have one thread, since users and
-/// Landlock rules belong to threads.
-pub fn run_worker<F>(name: &str, serve: fn(Channel) -> F) -> io::Result<()>
-where
-    F: Future<Output = io::Result<()>>,
-{
-    let Confined { stream, threads, log } = confine(name)?;
-    let runtime = Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
-    runtime.spawn(log.run());
-    runtime.block_on(greet_and_serve(stream, serve))
-}
-
-/// Like [`run_worker`], for a worker that starts its own threads. `serve` gets the number of CPUs.
-pub fn run_worker_on_this_thread<F>(name: &str, serve: fn(Channel, usize) -> F) -> io::Result<()>
+/// Confines this process and runs `serve`, which gets the number of CPUs and starts its own threads.
+/// The process must have one thread, since users and Landlock rules belong to threads.
+pub fn run_worker<F>(name: &str, serve: fn(Channel, usize) -> F) -> io::Result<()>
 where
     F: Future<Output = io::Result<()>>,
 {

@@ -192,7 +192,7 @@ impl Supervisor {
 
 /// Confines this process, which must have one thread, and serves the parent on standard input.
 pub fn run_worker() -> io::Result<()> {
-    isopod_confine::run_worker_on_this_thread("the proxy", serve)
+    isopod_confine::run_worker("the proxy", serve)
 }
 
 async fn serve(mut channel: Channel, threads: usize) -> io::Result<()> {

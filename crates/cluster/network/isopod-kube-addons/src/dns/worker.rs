@@ -188,7 +188,7 @@ impl<'a> Feeder<'a> {
 
 pub(crate) fn run_worker() -> io::Result<()> {
     // One task reads each socket, so further threads would only wake each other.
-    isopod_confine::run_worker_on_this_thread("cluster DNS", |channel, _cpus| serve(channel))
+    isopod_confine::run_worker("cluster DNS", |channel, _cpus| serve(channel))
 }
 
 /// The confined side. The first message is the cluster's domain.
