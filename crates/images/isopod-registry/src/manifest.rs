@@ -9,7 +9,6 @@ use isopod_oci::image::{Descriptor, media_type};
 use serde::Deserialize;
 
 use crate::answer::Answer;
-use crate::auth::Scope;
 use crate::call::{Call, Reply};
 use crate::client::Repository;
 use crate::error::Error;

@@ -4,6 +4,7 @@
 //! parses text, and knows nothing of containers.
 
 use std::io::{self, Read as _};
+use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use isopod_base::path::from_mount_table;
