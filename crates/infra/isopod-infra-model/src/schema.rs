@@ -75,6 +75,11 @@ impl AttributeSchema {
     pub fn required(ty: Type) -> Self {
         Self { required: true, optional: false, ..Self::optional(ty) }
     }
+
+    /// Returns an attribute that only the provider sets.
+    pub fn computed(ty: Type) -> Self {
+        Self { computed: true, optional: false, ..Self::optional(ty) }
+    }
 }
 
 impl NestedSchema {

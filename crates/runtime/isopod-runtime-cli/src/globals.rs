@@ -11,7 +11,7 @@ use isopod_runtime::{Container, Runtime};
 
 use crate::error::Error;
 use crate::log::{Format, Log};
-use crate::parse::{self, Invocation};
+use crate::parse::Invocation;
 
 /// The state directory for root.
 const ROOT: &str = "/run/isopod-runtime";
