@@ -98,7 +98,7 @@ impl Worker {
     }
 }
 
-/// Confines this process and runs `serve`, which gets the number of CPUs and starts its own threads.
+/// Confines this process and runs `serve`, which gets the CPU count and starts its own threads.
 /// The process must have one thread, since users and Landlock rules belong to threads.
 pub fn run_worker<F>(name: &str, serve: fn(Channel, usize) -> F) -> io::Result<()>
 where

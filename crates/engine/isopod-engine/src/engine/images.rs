@@ -21,7 +21,7 @@ impl Engine {
     }
 
     /// Loads the images of an archive. A broken archive leaves nothing behind. Of a multi-platform
-    /// image, only `platform` is unpacked. `is_limited` says that the client is on a limited socket.
+    /// image, only `platform` is unpacked. `is_limited` marks a client on a limited socket.
     pub async fn load_images(
         self: &Arc<Self>,
         archive: ByteStream,
