@@ -1,4 +1,4 @@
-//! Sizes and durations as people read and write them.
+//! Sizes, durations and booleans as people read and write them.
 //!
 //! The forms are those of Docker's command line, so that scripts which read them go on working.
 
@@ -195,6 +195,16 @@ fn scale_decimal(number: &str, unit: u128) -> Option<u128> {
     let fraction = &fraction[..fraction.len().min(FRACTION_DIGITS_MAX)];
     let fraction_ns = value(fraction)? * unit / 10_u128.pow(fraction.len() as u32);
     value(whole)?.checked_mul(unit)?.checked_add(fraction_ns)
+}
+
+/// Parses a boolean as Go's `strconv.ParseBool` does.
+#[must_use]
+pub fn parse_bool(text: &str) -> Option<bool> {
+    match text {
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::Read;
 use std::time::Instant;
 
-use isopod_images::{CollectPolicy, Images, LoadOptions, Options, SaveItem};
+use isopod_images::{Images, LoadOptions, Options, SaveItem};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -26,15 +26,10 @@ fn main() -> Result<(), Box<dyn Error>> {
                 println!("{} {:?}", loaded.image.id, loaded.names);
             }
         }
-        ("layout", [dir]) => {
-            for loaded in images.load_layout(dir.as_ref(), &LoadOptions::default(), &|_| {})? {
-                println!("{} {:?}", loaded.image.id, loaded.names);
-            }
-        }
         ("save", [name, file]) => {
             let image = images.resolve(name, None)?;
             let names = image.names.iter().map(|name| (name.clone(), name.clone())).collect();
-            images.save(&[SaveItem { image, names }], &mut File::create(file)?)?;
+            images.save(&[SaveItem { image, names }], 0, &mut File::create(file)?)?;
         }
         ("list", []) => {
             for image in images.list()? {
@@ -42,7 +37,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
         }
         ("df", []) => println!("{:#?}", images.df()?),
-        ("collect", []) => println!("{:#?}", images.collect(&CollectPolicy::default())?),
+        ("collect", []) => println!("{:#?}", images.collect()?),
         ("verify", []) => println!("{:#?}", images.verify()?),
         _ => return Err(format!("unknown command {command}").into()),
     }

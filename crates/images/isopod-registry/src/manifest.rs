@@ -1,4 +1,4 @@
-//! Manifests and indexes: resolve, fetch, push, delete.
+//! Manifests and indexes: resolve, fetch, push.
 
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE};
@@ -9,7 +9,6 @@ use isopod_oci::image::{Descriptor, media_type};
 use serde::Deserialize;
 
 use crate::answer::Answer;
-use crate::auth::Scope;
 use crate::call::{Call, Reply};
 use crate::client::Repository;
 use crate::error::Error;
@@ -101,23 +100,6 @@ impl Repository {
             self.note_referrer(&document).await?;
         }
         Ok(digest)
-    }
-
-    /// Removes a tag, or a manifest with all its tags where the reference has a digest.
-    pub async fn delete_manifest(&self, reference: &Reference) -> Result<(), Error> {
-        self.delete(&format!("manifests/{}", selector(reference))).await
-    }
-
-    /// Removes a blob.
-    pub async fn delete_blob(&self, digest: &Digest) -> Result<(), Error> {
-        self.delete(&format!("blobs/{digest}")).await
-    }
-
-    async fn delete(&self, rest: &str) -> Result<(), Error> {
-        let scope = Scope::Delete(self.reference().path().to_owned());
-        let call = Call::new(Method::DELETE, self.path(rest), scope);
-        self.call(&call).await?.expect(&[StatusCode::ACCEPTED, StatusCode::OK]).await?;
-        Ok(())
     }
 
     async fn fetch_manifest(&self, reference: &Reference) -> Result<Document, Error> {

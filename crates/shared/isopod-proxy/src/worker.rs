@@ -8,7 +8,6 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,16 +101,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Binds a port and passes it to the configured worker, unless the worker already serves it.
-    pub async fn listen(&mut self, port: Port, address: SocketAddr) -> io::Result<()> {
-        if self.is_listening(port) {
-            return Ok(());
-        }
-        let socket = Listener::bind(address, None)?.into_socket();
-        self.share(port, socket.as_fd()).await
-    }
-
-    /// Like [`Self::listen`], with a socket that the caller keeps open from worker to worker.
+    /// Passes a listening socket to the configured worker. The caller keeps it open from worker to
+    /// worker.
     pub async fn share(&mut self, port: Port, socket: BorrowedFd<'_>) -> io::Result<()> {
         let running = self.running()?;
         if !running.ports.contains(&port) {
@@ -201,7 +192,7 @@ impl Supervisor {
 
 /// Confines this process, which must have one thread, and serves the parent on standard input.
 pub fn run_worker() -> io::Result<()> {
-    isopod_confine::run_worker_on_this_thread("the proxy", serve)
+    isopod_confine::run_worker("the proxy", serve)
 }
 
 async fn serve(mut channel: Channel, threads: usize) -> io::Result<()> {

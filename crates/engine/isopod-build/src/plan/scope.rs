@@ -2,8 +2,7 @@
 
 use super::scan::{SCAN_CONTEXT, SCAN_STAGE};
 use crate::request::Request;
-use isopod_images::{get_env, set_env};
-use isopod_oci::image::Platform;
+use isopod_images::{get_env, platform, set_env};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Build arguments that need no `ARG`, and are kept out of history and cache. A value given in
@@ -38,7 +37,7 @@ impl<'a> Arguments<'a> {
             (&request.build_platform, ["BUILDPLATFORM", "BUILDOS", "BUILDARCH", "BUILDVARIANT"]),
         ];
         for (side, [whole, os, arch, variant]) in sides {
-            platform.insert(whole, text(side));
+            platform.insert(whole, platform::format(side));
             platform.insert(os, side.os.clone());
             platform.insert(arch, side.architecture.clone());
             platform.insert(variant, side.variant.clone().unwrap_or_default());
@@ -99,16 +98,6 @@ impl<'a> Arguments<'a> {
             .cloned()
             .collect()
     }
-}
-
-/// `linux/arm/v7`.
-pub(super) fn text(platform: &Platform) -> String {
-    let mut text = format!("{}/{}", platform.os, platform.architecture);
-    if let Some(variant) = platform.variant.as_deref().filter(|variant| !variant.is_empty()) {
-        text.push('/');
-        text.push_str(variant);
-    }
-    text
 }
 
 /// The arguments that have a value so far in a stage and the stages it is built on.

@@ -25,14 +25,9 @@ pub struct SaveItem {
 }
 
 impl Images {
-    /// Writes images, with what refers to them, as one archive.
-    pub fn save(&self, items: &[SaveItem], out: &mut dyn Write) -> Result<(), ImageError> {
-        self.save_above(items, 0, out)
-    }
-
-    /// Like [`Self::save`], without the files of each image's `omitted_layers` lowest layers. Only
-    /// an engine that has those can load the archive.
-    pub fn save_above(
+    /// Writes images, with what refers to them, as one archive. The files of each image's
+    /// `omitted_layers` lowest layers are left out: only an engine that has those can load it.
+    pub fn save(
         &self,
         items: &[SaveItem],
         omitted_layers: usize,
@@ -178,20 +173,6 @@ impl Images {
         };
         writer.copy(&entry, &mut blob).map_err(write())?;
         written.insert(digest.clone());
-        Ok(())
-    }
-
-    /// Writes the file system of a snapshot as a tar archive. The snapshot has to be mounted at
-    /// `root`.
-    pub fn export(&self, root: &std::path::Path, out: &mut dyn Write) -> Result<(), ImageError> {
-        let mut writer = Writer::new(out);
-        crate::tar::write_tree(&mut writer, root, crate::tar::TreeOptions::default()).map_err(
-            |error| {
-                let path = root.join(String::from_utf8_lossy(&error.path).as_ref());
-                ImageError::File(isopod_base::files::FileError::at("archive", &path)(error.source))
-            },
-        )?;
-        writer.finish().map_err(ImageError::stream("write the archive"))?;
         Ok(())
     }
 }

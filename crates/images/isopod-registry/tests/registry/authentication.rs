@@ -37,10 +37,17 @@ async fn a_password_lets_in() {
 async fn logins_of_docker_are_used() {
     let Some(registry) = Registry::with_password("logins_of_docker_are_used") else { return };
     let directory = isopod_testkit::temp_dir("login").unwrap();
-    let mut docker = DockerConfig::load(&directory.path().join("config.json")).unwrap();
-    docker.store(&registry.address, &basic("hunter2").unwrap()).await.unwrap();
+    let path = directory.path().join("config.json");
+    let login = serde_json::json!({"username": "amelie", "password": "hunter2"});
+    let config = serde_json::json!({"auths": {registry.address.as_str(): login}});
+    std::fs::write(&path, config.to_string()).unwrap();
+    let docker = DockerConfig::load(&path).unwrap();
     let client = client(Config { docker_config: Some(docker), ..quick() });
-    assert_eq!(client.catalog(&registry.address, None).await.unwrap(), [""; 0]);
+
+    // Only a client that has logged in learns that the image does not exist.
+    let name = reference(&registry.name("a:1"));
+    let error = message(client.repository(&name, None).manifest(&name).await);
+    assert!(error.starts_with("manifest for"), "{error}");
 }
 
 #[tokio::test]
@@ -56,13 +63,12 @@ async fn a_changed_token_server_is_followed() {
         }
         Some("/old") => Act::status(404),
         Some("/new") => Act::ok(r#"{"token":"t"}"#),
-        _ if seen.header("authorization") == Some("Bearer t") => {
-            Act::ok(r#"{"repositories":["a"]}"#)
-        }
+        _ if seen.header("authorization") == Some("Bearer t") => Act::ok(r#"{"tags":["1"]}"#),
         _ => Act::status(403),
     });
 
-    assert_eq!(client(quick()).catalog(&server.address, None).await.unwrap(), ["a"]);
+    let name = reference(&format!("{}/a", server.address));
+    assert_eq!(client(quick()).repository(&name, None).tags().await.unwrap(), ["1"]);
     assert_eq!(server.count("GET", "/old"), 1);
 }
 
