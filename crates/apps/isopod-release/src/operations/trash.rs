@@ -1,7 +1,7 @@
 //! The way of an application's data into the trash, and back.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use isopod_app::{Application, Author, Options, Place, VariableChanges};
 use isopod_app_service::{Guidance, Requester, consent};
