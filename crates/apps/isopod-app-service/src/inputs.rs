@@ -69,6 +69,7 @@ fn inputs_of(source: &Source) -> Result<Inputs, isopod_compose_executor::Error> 
     // The variables of `.env` are compared one by one, since they may have moved to the server.
     let untracked = source.untracked.iter().filter(|path| name_of(path) != ".env");
     let overrides = source.compose_files.iter().filter(is_override);
+    let untracked_texts = source.texts.iter().filter(|(path, _)| source.untracked.contains(*path));
 
     Ok(Inputs {
         variables: variables.collect(),
@@ -78,6 +79,8 @@ fn inputs_of(source: &Source) -> Result<Inputs, isopod_compose_executor::Error> 
             .filter(|it| source.untracked.contains(*it))
             .map(relative)
             .collect(),
+        checkout: source.directory.clone(),
+        untracked: untracked_texts.map(|(path, text)| (relative(path), text.clone())).collect(),
     })
 }
 

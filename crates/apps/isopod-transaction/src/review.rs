@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use isopod_app::{Application, Commit, Loss, LossClass};
+use isopod_app::{Application, Commit, Loss, LossClass, Release};
 
 /// A writable mount of a volume or of a host's path.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +44,10 @@ pub struct Inputs {
     pub optional_files: BTreeSet<String>,
     /// The override files that Compose found by itself, and that are untracked.
     pub stray_overrides: BTreeSet<String>,
+    /// The directory from which the project was sent.
+    pub checkout: PathBuf,
+    /// The texts of the files that are not in Git.
+    pub untracked: BTreeMap<String, String>,
 }
 
 /// A release as the review sees it.
@@ -69,6 +73,10 @@ pub struct Proposal {
     pub unsent: BTreeSet<String>,
     /// The ports that it publishes on every address, and that should be private, with their services.
     pub exposed_ports: BTreeMap<String, String>,
+    /// The database servers of which it runs several replicas.
+    pub scaled_servers: BTreeSet<String>,
+    /// The volumes that it deletes and creates again, since their definitions have changed.
+    pub recreated: BTreeSet<String>,
 }
 
 /// The application and its site before a release.
@@ -116,7 +124,9 @@ pub fn release(
     let is_new = |loss: &Loss| losses.iter().all(|known| known.id != loss.id);
     let abandoned = Vec::from_iter(unused_data(present, proposal).filter(is_new));
     losses.extend(abandoned);
+    losses.extend(proposal.recreated.iter().map(|volume| deletion(volume)));
     losses.extend(hidden_files(present, proposal));
+    losses.extend(competing_replicas(present, proposal));
     losses.extend(older_commit(application, proposal));
     losses.extend(changed_inputs(application, present.inputs.as_ref(), &proposal.inputs));
     losses.extend(proposal.exposed_ports.iter().map(|(port, service)| {
@@ -136,14 +146,6 @@ pub fn removal(application: &Application, removal: &Removal) -> BTreeSet<Loss> {
         return BTreeSet::new();
     }
     let name = &application.name;
-    let deletion = |volume: &String| {
-        Loss::new(
-            LossClass::Delete,
-            volume,
-            format!("the volume {volume} is deleted with its data"),
-        )
-    };
-
     let abandonment = |volume: &String| {
         let text = format!(
             "the anonymous volume {volume} has data, and the next container gets an empty one: give \
@@ -152,7 +154,7 @@ pub fn removal(application: &Application, removal: &Removal) -> BTreeSet<Loss> {
         Loss::new(LossClass::Abandon, volume, text)
     };
 
-    let mut losses = BTreeSet::from_iter(removal.deleted.iter().map(deletion));
+    let mut losses = BTreeSet::from_iter(removal.deleted.iter().map(|volume| deletion(volume)));
     losses.extend(removal.detached.iter().map(abandonment));
     if removal.is_whole {
         let text = format!("{name} stops serving");
@@ -175,6 +177,26 @@ pub fn undeletion(name: &str, has_containers: bool, replaced: &[String]) -> BTre
         losses.insert(Loss::new(LossClass::Stop, name, text));
     }
     losses
+}
+
+fn deletion(volume: &str) -> Loss {
+    Loss::new(LossClass::Delete, volume, format!("the volume {volume} is deleted with its data"))
+}
+
+/// Finds the data to which several replicas of a database server would begin to write.
+fn competing_replicas<'a>(
+    present: &'a Present,
+    proposal: &'a Proposal,
+) -> impl Iterator<Item = Loss> + 'a {
+    let is_new = |new: &&Mount| {
+        let is_same = |old: &&Mount| old.service == new.service && old.source == new.source;
+        present.mounts.iter().filter(is_same).count() < 2
+    };
+    let scaled = proposal.mounts.iter().filter(|new| proposal.scaled_servers.contains(&new.service));
+    scaled.filter(is_new).map(|Mount { service, source, .. }| {
+        let text = format!("several replicas of {service} would write to {source}, and destroy it");
+        Loss::new(LossClass::Share, subject(source), text)
+    })
 }
 
 /// Finds the new mounts that would put an empty directory over the project's files, as the
@@ -291,8 +313,17 @@ fn other_project(application: &Application, proposal: &Proposal) -> Option<Loss>
 fn older_commit(application: &Application, proposal: &Proposal) -> Option<Loss> {
     let current = application.current_release()?;
     let running = current.commit.as_ref()?;
-    let has_it = proposal.ancestors.iter().any(|prefix| running.id.starts_with(prefix));
-    if has_it || proposal.ancestors.is_empty() {
+    let lacks_it = if proposal.ancestors.is_empty() {
+        // A shallow clone, an archive or a push. The order of the releases is all that is known.
+        let first_release = |commit: &Commit| {
+            let has_it = |it: &Release| it.commit.as_ref().is_some_and(|it| it.id == commit.id);
+            application.releases.iter().position(has_it)
+        };
+        first_release(proposal.commit.as_ref()?)? < first_release(running)?
+    } else {
+        !proposal.ancestors.iter().any(|prefix| running.id.starts_with(prefix))
+    };
+    if !lacks_it {
         return None;
     }
 
@@ -330,6 +361,17 @@ fn changed_inputs(application: &Application, old: Option<&Inputs>, new: &Inputs)
         );
         losses.push(loss(file, text));
     }
+    // An edit in the same checkout is deliberate. A colleague's copy differs by accident.
+    for (file, text) in new.untracked.iter().filter(|_| old.checkout != new.checkout) {
+        if old.untracked.get(file).is_some_and(|running| running != text) {
+            let text = format!(
+                "{file} is not in Git, and differs from the one that was deployed from {}: store \
+                 production's values with `isopod env set`",
+                old.checkout.display()
+            );
+            losses.push(loss(file, text));
+        }
+    }
     for (name, now) in &new.variables {
         let text = match (old.variables.get(name), now) {
             (Some(File | Unset), Shell) => {
@@ -359,7 +401,7 @@ fn subject(source: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use isopod_app::{Release, ServiceSummary};
+    use isopod_app::ServiceSummary;
 
     use super::ValueSource::{File, Shell, Stored, Unset};
     use super::*;
@@ -378,6 +420,16 @@ mod tests {
     fn mount_only(proposal: &mut Proposal, mount: Mount) {
         proposal.sources = [mount.source.clone()].into();
         proposal.mounts = vec![mount];
+    }
+
+    fn deploy(application: &mut Application, commits: &[&str]) {
+        for id in commits {
+            let mut release = application.releases[0].clone();
+            release.number = application.releases.len() as u64 + 1;
+            release.commit.as_mut().unwrap().id = id.to_string();
+            application.current = Some(release.number);
+            application.releases.push(release);
+        }
     }
 
     /// Reviews the next commit of a server's application, after an edit.
@@ -402,6 +454,7 @@ mod tests {
             variables: [("KEY".into(), File), ("TAG".into(), Shell), ("MODE".into(), Unset)].into(),
             files: set(&["compose.yaml", "production.env"]),
             optional_files: set(&["production.env"]),
+            untracked: [(".env".into(), "KEY=live".into())].into(),
             ..Inputs::default()
         };
         let mut present = Present {
@@ -427,8 +480,19 @@ mod tests {
 
     #[test]
     fn ordinary_work_asks_nothing() {
-        let edits: [Edit; 10] = [
+        let edits: [Edit; 14] = [
             |_, _, _| {},
+            |_, _, new| new.inputs.checkout = "/home/colleague".into(),
+            |_, _, new| new.inputs.untracked.extend([(".env".into(), "KEY=new".into())]),
+            |_, present, new| {
+                present.mounts.push(mount("db", "rows"));
+                new.scaled_servers = set(&["db"]);
+            },
+            // The commit that a rollback has taken back.
+            |application, _, new| {
+                deploy(application, &["bbbbbbb2", "aaaaaaa1"]);
+                new.ancestors.clear();
+            },
             |_, _, new| new.services.extend(set(&["worker"])),
             |_, _, new| new.services = set(&["postgres", "front"]),
             |_, _, new| mount_only(new, mount("postgres", "rows")),
@@ -452,7 +516,23 @@ mod tests {
 
     #[test]
     fn each_loss_has_its_name() {
-        let cases: [(Edit, &str); 15] = [
+        let cases: [(Edit, &str); 19] = [
+            (|_, _, new| new.scaled_servers = set(&["db"]), "share:rows"),
+            (|_, _, new| new.recreated = set(&["rows"]), "delete:rows"),
+            (
+                |_, _, new| {
+                    new.inputs.checkout = "/home/colleague".into();
+                    new.inputs.untracked.extend([(".env".into(), "KEY=test".into())]);
+                },
+                "input:.env",
+            ),
+            (
+                |application, _, new| {
+                    deploy(application, &["bbbbbbb2", "ccccccc3"]);
+                    new.ancestors.clear();
+                },
+                "older:ccccccc",
+            ),
             (
                 |_, _, new| {
                     new.mounts.push(Mount {

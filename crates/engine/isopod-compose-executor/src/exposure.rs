@@ -26,6 +26,9 @@ const DATA_IMAGES: [&str; 16] = [
     "timescaledb",
     "valkey",
 ];
+/// The ports of SQL Server, MySQL, PostgreSQL, AMQP, Redis, Elasticsearch, Memcached and MongoDB. They
+/// tell such a server in an image that the project has built.
+const DATA_PORTS: [&str; 8] = ["1433", "3306", "5432", "5672", "6379", "9200", "11211", "27017"];
 /// The keys of `x-isopod` that keep visitors out.
 const GUARDS: [&str; 3] = ["allow", "basic_auth", "forward_auth"];
 
@@ -33,8 +36,9 @@ const GUARDS: [&str; 3] = ["allow", "basic_auth", "forward_auth"];
 #[must_use]
 pub fn exposed_ports(project: &Project) -> BTreeMap<String, String> {
     let mut exposed = BTreeMap::new();
-    for service in project.services.values().filter(|it| is_private(it)) {
-        let ports = service.items("ports").iter().filter(|port| lacks_address(port));
+    for service in project.services.values() {
+        let is_private = is_private(service);
+        let ports = service.items("ports").iter().filter(|port| is_exposed(port, is_private));
         exposed.extend(ports.map(|port| (name_of(port), service.name.clone())));
     }
     exposed
@@ -60,9 +64,10 @@ pub fn make_private(
 }
 
 pub(crate) fn keep_on_loopback(project: &mut Project, open_ports: &BTreeSet<String>) {
-    for service in project.services.values_mut().filter(|it| is_private(it)) {
+    for service in project.services.values_mut() {
+        let is_private = is_private(service);
         service.node.visit("ports.*", &mut |port| {
-            if !lacks_address(port) || open_ports.contains(&name_of(port)) {
+            if !is_exposed(port, is_private) || open_ports.contains(&name_of(port)) {
                 return;
             }
             let address = Node { kind: Kind::Text("127.0.0.1".to_owned()), ..port.clone() };
@@ -97,18 +102,21 @@ fn has_guard(node: &Node) -> bool {
     }
 }
 
-fn lacks_address(port: &Node) -> bool {
-    port.get("host_ip").and_then(Node::as_str).is_none_or(str::is_empty)
+fn is_exposed(port: &Node, is_of_private_service: bool) -> bool {
+    let lacks_address = port.get("host_ip").and_then(Node::as_str).is_none_or(str::is_empty);
+    let is_data_port = number(port, "target").is_some_and(|it| DATA_PORTS.contains(&it.as_str()));
+    lacks_address && (is_of_private_service || is_data_port)
 }
 
 /// Returns the host's port, or the container's if the engine picks the former.
 fn name_of(port: &Node) -> String {
-    let text = |node: &Node| match &node.kind {
+    number(port, "published").or_else(|| number(port, "target")).unwrap_or_default()
+}
+
+fn number(port: &Node, field: &str) -> Option<String> {
+    let node = port.get(field)?;
+    match &node.kind {
         Kind::Int(number) => Some(number.to_string()),
         _ => node.as_str().filter(|it| !it.is_empty()).map(str::to_owned),
-    };
-    port.get("published")
-        .and_then(text)
-        .or_else(|| port.get("target").and_then(text))
-        .unwrap_or_default()
+    }
 }

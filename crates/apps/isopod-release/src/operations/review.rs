@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isopod_app::{Application, Inventory, Place, Submission};
 use isopod_app_service::{compare_inputs, consent, is_data_path, prevailing_source_id};
-use isopod_compose::Project;
+use isopod_compose::{Project, Service};
 use isopod_compose_executor::exposure;
 use isopod_transaction::review::{self, Inputs, Mount, Present, Proposal};
 
@@ -60,6 +60,8 @@ impl Worker<'_> {
             sources,
             unsent: submission.unsent.iter().map(|path| path.display().to_string()).collect(),
             exposed_ports: exposure::exposed_ports(&project),
+            scaled_servers: scaled_servers(&project, goal),
+            recreated: goal.options.recreate_volumes.clone(),
         };
         Ok(consent(review::release(&application, &present, &proposal), accepted)?)
     }
@@ -109,6 +111,14 @@ fn sources_of(inventory: &Inventory, keeps: fn(bool) -> bool) -> BTreeSet<String
         inventory.binds.iter().filter(|bind| keeps(bind.is_writable && is_data_path(&bind.source)));
     let paths = binds.map(|bind| bind.source.display().to_string());
     volumes.map(|volume| format!("the volume {}", volume.name)).chain(paths).collect()
+}
+
+/// Returns the database servers that get several replicas.
+fn scaled_servers(project: &Project, goal: &Goal) -> BTreeSet<String> {
+    let is_server = |it: &&Service| it.text("image").is_some_and(exposure::is_data_image);
+    let replicas = |it: &Service| goal.options.scale.get(&it.name).copied().unwrap_or(it.scale());
+    let servers = project.services.values().filter(is_server);
+    servers.filter(|it| replicas(it) > 1).map(|it| it.name.clone()).collect()
 }
 
 /// Reports whether a volume has a name that the engine has made up.

@@ -64,6 +64,17 @@ impl Worker<'_> {
         Ok(())
     }
 
+    /// Moves the data of the volumes that a release recreates to the trash.
+    pub(super) async fn keep_recreated(&self, author: &Author, goal: &Goal) -> Result<()> {
+        let deleted = goal.options.recreate_volumes.clone();
+        if deleted.is_empty() {
+            return Ok(());
+        }
+        let members = containers(self.engine.client, self.engine.name).await?;
+        let names = members.iter().map(Labeled::name).collect();
+        self.keep_removed(author, &Removal { deleted, ..Removal::default() }, &names).await
+    }
+
     /// Returns a volume's description and directory, unless its data must stay where it is.
     async fn describe(
         &self,

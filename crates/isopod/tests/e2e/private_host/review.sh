@@ -60,6 +60,10 @@ fails 'lacks the commit' up
 git checkout -q -
 (mkdir -p ../else/shop && cd ../else/shop && git init -q && cp ../../shop/compose.yaml . && commit unrelated &&
     fails '--accept other-project:shop' up)
+(cp -r . ../colleague && echo A=1 >.env && up && cd ../colleague && echo A=2 >.env &&
+    fails '--accept input:.env' up -p shop)
+running=$(remote ps -q --filter name=shop-store)
+fails '--accept share:shop_rows' up --scale store=2
 fails '--accept stop:shop' remote down
 fails '--accept delete:shop_rows' remote down --volumes --accept stop --accept delete
 is "$running" remote ps -q --filter name=shop-store
@@ -78,6 +82,15 @@ echo MODE=audited >production.env
 up --env-file production.env
 up
 is audited remote exec shop-store-1 sh -c 'echo $MODE'
+
+# `--yes` alone recreates no volume, and the trash keeps its data.
+sed -i 's/rows: {}/rows: {labels: [new=1]}/' compose.yaml
+fails '--accept delete:shop_rows' up --yes
+up --yes --accept delete:shop_rows
+is lock remote exec shop-store-1 ls /rows
+remote trash restore --accept stop --accept delete:shop_rows "$(remote trash ls -o json | jq -r ".[0].id")"
+is kept remote exec shop-store-1 cat /rows/row
+git checkout -q compose.yaml
 
 # The named consent is enough.
 MODE=debug up --accept input:MODE
@@ -105,3 +118,10 @@ pages good
 pages broken
 fails unhealthy up
 is good remote exec pages-web-1 cat /srv/index
+
+# A database in an image of the project's own is known by its port.
+mkdir ../own && cd ../own || exit
+remote tag postgres own
+echo 'services: {db: {image: own, stop_signal: SIGKILL, command: sleep 9999, ports: ["3307:3306"]}}' >compose.yaml
+up
+is 127.0.0.1:3307 remote port own-db-1 3306

@@ -305,7 +305,7 @@ impl Renaming<'_> {
         Ok(())
     }
 
-    /// Returns the copy's source for a bind mount, or `None` if a trial goes without it.
+    /// Returns the copy's source for a bind mount, or `None` if it goes without it.
     fn bind_source(
         &self,
         source: &Path,
@@ -329,7 +329,11 @@ impl Renaming<'_> {
 
         // A source that cannot be inspected may be a socket too.
         let is_unknown = metadata.is_err_and(|error| error.kind() != ErrorKind::NotFound);
-        if self.is_trial && (reaches_system || is_unknown) {
+        // The engine's socket, for one, would be a way to production's containers.
+        if !self.is_online && (reaches_system || is_unknown) {
+            if !self.is_trial {
+                warn(format!("the copy goes without {}: --online keeps it", source.display()));
+            }
             return Ok(None);
         }
         if is_writable {
