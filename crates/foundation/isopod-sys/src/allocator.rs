@@ -60,6 +60,12 @@ pub fn limit_thread_caches(bytes: u16) -> io::Result<()> {
     Err(error)
 }
 
+/// Gives the heap's free pages back to the system. It opens no file, so a confined process may call it.
+pub fn trim_heap() {
+    // SAFETY: malloc_trim takes a number, and may be called at any time.
+    unsafe { libc::malloc_trim(0) };
+}
+
 /// Gives the heap's free pages back to the system, and in a process with one thread the unused part
 /// of its stack too. It is meant for a process that has done its set-up and will mostly wait.
 #[inline(never)] // The margin is measured from a frame of its own.
@@ -69,8 +75,7 @@ pub fn release_unused() {
     /// The kernel maps nothing else within a megabyte below the main stack.
     const RELEASED_BYTES: usize = 256 << 10;
 
-    // SAFETY: malloc_trim takes a number, and may be called at any time.
-    unsafe { libc::malloc_trim(0) };
+    trim_heap();
 
     let is_main_thread = rustix::thread::gettid() == rustix::process::getpid();
     if is_main_thread && crate::clone::is_single_threaded() {

@@ -243,7 +243,7 @@ async fn release_memory() {
     const PAUSE: Duration = Duration::from_secs(20);
     loop {
         tokio::time::sleep(PAUSE).await;
-        isopod_sys::allocator::release_unused();
+        isopod_sys::allocator::trim_heap();
     }
 }
 

@@ -131,11 +131,7 @@ touch enough
 wait "$load"
 test "$(sort -u codes)" = 200
 
-# So does one from version 0.1.0, whose proxy offers no sockets.
-second=$(process serve)
-rm "$(tr '\0' '\n' <"/proc/$second/cmdline" | tail -n 1)/handover.sock"
-kill -TERM "$engine"
-wait "$engine" || :
-start_engine
-await "! test -e /proc/$second && $ISOPOD proxy ls"
-test "$(code https://app.localhost/) $(socket)" = "200 $before"
+# The confined worker outlives its first return of free memory.
+worker=$(process worker)
+sleep 21
+test "$(process worker)" = "$worker"
