@@ -16,8 +16,13 @@ const MAX_BODY_BYTES: usize = 1 << 30;
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
 const MAX_QUOTED_BYTES: usize = 500;
 /// AWS reports a rate limit with status 400 and one of these in the body.
-const THROTTLING_CODES: [&str; 4] =
-    ["Throttling", "ProvisionedThroughputExceeded", "RequestLimitExceeded", "RequestTimeout"];
+const THROTTLING_CODES: [&str; 5] = [
+    "Throttling",
+    "PriorRequestNotComplete",
+    "ProvisionedThroughputExceeded",
+    "RequestLimitExceeded",
+    "RequestTimeout",
+];
 
 /// An HTTP client with certificates given as PEM.
 pub struct Http {

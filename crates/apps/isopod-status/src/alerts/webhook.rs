@@ -122,7 +122,14 @@ impl Webhook {
 
     /// A line holds names and messages that others have chosen, so it must not notify a channel.
     fn message(&self, alert: &Alert, host: &str, line: &str) -> Result<Request> {
-        let request = Request::to(Method::POST, self.url.clone());
+        let url = match self.format {
+            // Without it, Discord does not report a message that it has failed to save.
+            Format::Discord if !self.url.target().contains("wait=") => {
+                self.url.with_query("wait", "true")
+            }
+            _ => self.url.clone(),
+        };
+        let request = Request::to(Method::POST, url);
         let short = ellipsis(line, CHAT_CHARACTERS_MAX);
 
         let body = match self.format {
@@ -160,9 +167,14 @@ impl Webhook {
                 request = request.basic_auth(user, password);
             }
 
-            let response = client.send(&request).await?;
+            let mut response = client.send(&request).await?;
             if response.status.is_success() {
-                return Ok(());
+                // Healthchecks.io answers 200 even if it has not recorded the ping.
+                return match &response.body.read_beginning(REFUSAL_BYTES_MAX).await[..] {
+                    b"OK (not found)" => Err(anyhow!("it has no check with this UUID")),
+                    b"OK (rate limited)" => Err(Throttled.into()),
+                    _ => Ok(()),
+                };
             }
 
             // After the other redirects a client sends a GET, which would succeed without the alert.
@@ -316,7 +328,9 @@ pub(super) mod tests {
         let slack = only(Format::Slack, "<!channel> & co").json();
         assert_eq!(slack["text"], "Problem on a: disk: &lt;!channel&gt; &amp; co");
 
-        let discord = only(Format::Discord, &"@everyone ".repeat(500)).json();
+        let discord = only(Format::Discord, &"@everyone ".repeat(500));
+        assert!(discord.head.contains("wait=true "), "{discord:?}");
+        let discord = discord.json();
         assert_eq!(
             discord["content"].as_str().map(|it| it.chars().count()),
             Some(CHAT_CHARACTERS_MAX)
@@ -326,6 +340,12 @@ pub(super) mod tests {
         let ntfy = only(Format::Ntfy, "full");
         assert_eq!(ntfy.body, "Problem on a: disk: full");
         assert!(ntfy.head.contains("\npriority: high"), "{ntfy:?}");
+    }
+
+    #[test]
+    fn an_unknown_check_is_a_failure_despite_its_status() {
+        let (result, _) = send(Format::Json, "full", &[("200 OK", "OK (not found)")]);
+        assert!(format!("{:#}", result.expect_err("a refusal")).contains("no check"));
     }
 
     #[test]

@@ -17,12 +17,15 @@ use russh_sftp::extensions::{FSYNC, LIMITS};
 use russh_sftp::protocol::{File, FileAttributes, OpenFlags, StatusCode};
 use tokio::process::{Child, Command};
 use tokio::runtime::Runtime;
+use tokio_util::io::InspectReader;
 
 use super::{Store, parents, temporary_name};
 use crate::parallel;
 
 /// The longest wait for one answer. The first includes the login, which may ask for a passphrase.
 const TIMEOUT_SECONDS: u64 = 300;
+const GREETING: &str =
+    "the server sent text in place of SFTP: make the account's shell print nothing at login";
 /// The longest transfer of one file, which ends a write that the server never acknowledges.
 const TRANSFER_LIMIT: std::time::Duration = std::time::Duration::from_secs(1200);
 /// The owner that the kernel shows for a file of an unmapped ID.
@@ -107,11 +110,23 @@ impl Sftp {
             let output = server.stdout.take().expect("it is piped");
             let input = server.stdin.take().expect("it is piped");
 
+            // The first byte of a packet's length is 0. That of a greeting would mean gigabytes.
+            let (sender, first_byte) = tokio::sync::oneshot::channel();
+            let mut sender = Some(sender);
+            let output = InspectReader::new(output, move |bytes: &[u8]| {
+                if let Some(&byte) = bytes.first()
+                    && let Some(sender) = sender.take()
+                {
+                    sender.send(byte).ok();
+                }
+            });
+
             let config = Config { request_timeout_secs: TIMEOUT_SECONDS, ..Config::default() };
             let session = RawSftpSession::new_with_config(tokio::io::join(output, input), config);
             let abilities = tokio::select! {
                 abilities = Abilities::negotiate(&session) => abilities.map_err(convert)?,
                 status = server.wait() => return Err(ended_at_login(status?)),
+                Ok(1..) = first_byte => return Err(io::Error::other(GREETING)),
             };
             io::Result::Ok((session, abilities, server))
         })?;
@@ -244,7 +259,13 @@ impl Sftp {
 
         // A server may report a failed write only now.
         let closed = self.session.close(&handle).await.map(drop);
-        result.and(closed).map_err(convert)
+        result.and(closed).map_err(|error| match &error {
+            // Version 3 of the protocol has no status for a full disk.
+            SftpError::Status(status) if status.status_code == StatusCode::Failure => {
+                io::Error::other(format!("{error}; check the server's free space and quota"))
+            }
+            _ => convert(error),
+        })
     }
 }
 
@@ -362,4 +383,19 @@ fn ended_at_login(status: std::process::ExitStatus) -> io::Error {
          server), and is in its known_hosts",
         ended(status)
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shell_that_greets_is_named() {
+        let mut server = Command::new("sh");
+        server.args(["-c", "echo Welcome; exec sleep 600"]);
+        assert_eq!(
+            Sftp::connect(server, "/").err().map(|it| it.to_string()),
+            Some(GREETING.into())
+        );
+    }
 }

@@ -21,6 +21,17 @@ struct Answer {
 }
 
 #[derive(Deserialize)]
+struct RecordSets {
+    rrsets: Vec<RecordSet>,
+}
+
+#[derive(Deserialize)]
+struct RecordSet {
+    /// `None` stands for the zone's default.
+    ttl: Option<u32>,
+}
+
+#[derive(Deserialize)]
 struct Action {
     id: u64,
     status: Status,
@@ -43,6 +54,13 @@ struct Problem {
 impl Hetzner {
     pub(super) fn parse(settings: &mut Settings) -> Result<Self, String> {
         JsonApi::parse(settings, ENDPOINT).map(Self)
+    }
+
+    /// Returns the TTL for a new record. The API refuses any other than that of the name's records.
+    fn ttl(&self, zone: &str, name: &str) -> Result<Option<u32>, Cause> {
+        let path = format!("/zones/{zone}/rrsets?name={name}&type=TXT");
+        let RecordSets { rrsets } = self.0.call("GET", &path, None)?;
+        Ok(rrsets.first().map_or(Some(TTL_S), |set| set.ttl))
     }
 
     /// Polls an action until it has ended.
@@ -68,17 +86,22 @@ impl Hetzner {
 
 impl Api for Hetzner {
     fn change(&self, zone: &str, record: &Record, change: Change) -> Result<(), Cause> {
-        let records = json!([{"value": record.quoted_value()}]);
-        let (verb, body) = match change {
-            Change::Add => ("add_records", json!({"ttl": TTL_S, "records": records})),
-            Change::Remove => ("remove_records", json!({"records": records})),
-        };
         // The API takes names relative to the zone, and `@` for its apex.
         let name = record.name.strip_suffix(zone).unwrap_or(&record.name).trim_end_matches('.');
         let name = if name.is_empty() { "@" } else { name };
-        let path = format!("/zones/{zone}/rrsets/{name}/TXT/actions/{verb}");
+        let records = json!([{"value": record.quoted_value()}]);
+        let (verb, body) = match change {
+            Change::Add => {
+                ("add_records", json!({"ttl": self.ttl(zone, name)?, "records": records}))
+            }
+            Change::Remove => ("remove_records", json!({"records": records})),
+        };
 
-        let answer: Answer = self.0.call("POST", &path, Some(body))?;
-        self.wait_for(answer.action)
+        let path = format!("/zones/{zone}/rrsets/{name}/TXT/actions/{verb}");
+        match self.0.call::<Answer>("POST", &path, Some(body)) {
+            // A CA repeats the value of a pending order. The API has no code for this cause.
+            Err(error) if error.to_string().contains("duplicate value") => Ok(()),
+            answer => self.wait_for(answer?.action),
+        }
     }
 }

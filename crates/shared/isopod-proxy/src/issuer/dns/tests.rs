@@ -76,6 +76,7 @@ fn cloudflare_changes_only_our_record() {
 #[test]
 fn hetzner_waits_for_its_actions() {
     let script = &[
+        ("GET /zones/example.com/rrsets?", "", 200, r#"{"rrsets":[]}"#),
         ("POST /zones/example.com/rrsets/", "", 409, r#"{"error":{"code":"conflict"}}"#),
         (
             "POST /zones/example.com/rrsets/_acme-challenge.a/TXT/actions/add_records ",
@@ -92,6 +93,26 @@ fn hetzner_waits_for_its_actions() {
         ),
     ];
     assert_eq!(play("provider=hetzner\ntoken=s3cret", script), Err("locked".into()));
+}
+
+#[test]
+fn hetzner_adds_to_the_records_that_a_name_has() {
+    let script = &[
+        (
+            "GET /zones/example.com/rrsets?name=_acme-challenge.a&",
+            "",
+            200,
+            r#"{"rrsets":[{"ttl":300}]}"#,
+        ),
+        (
+            "POST ",
+            r#""ttl":300"#,
+            422,
+            r#"{"error":{"code":"invalid_input","message":"duplicate value"}}"#,
+        ),
+        ("POST ", "", 201, r#"{"action":{"id":8,"status":"success"}}"#),
+    ];
+    assert_eq!(play("provider=hetzner\ntoken=s3cret", script), Ok(()));
 }
 
 #[test]
