@@ -39,7 +39,7 @@ echo 'repo: /var/lib/repository' >/etc/isopod/backup.yaml
 echo "RESTIC_PASSWORD='test'" >/etc/isopod/backup.env
 backup() { RESTIC_PASSWORD='test' isopod backup "$@"; }
 echo c >/var/lib/outside/file
-UPLOADS=/var/lib/outside fails 'can write to it' isopod up -d --backup shop
+UPLOADS=/var/lib/outside fails 'can write to it' isopod up -d --backup --accept "abandon:$PWD/shop/uploads" shop
 fails 'took no backup' isopod rollback --data --yes shop
 is '1 1 a a a' state
 is '1* ' history

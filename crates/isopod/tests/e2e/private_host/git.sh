@@ -43,7 +43,7 @@ is one get 8080/page
 isopod down --dry-run "$url#main:web"
 cp good.yaml shop/web/compose.yaml
 commit two
-await is 2 grep -c Deployed /run/watch.log
+await is 2 grep -c 'Commit .* Deployed' /run/watch.log
 await is two get 8080/page
 kill $watcher
 wait $watcher || :

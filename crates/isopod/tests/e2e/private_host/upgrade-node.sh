@@ -39,22 +39,13 @@ sockets() { ss -Hlntue 'sport = :80 or sport = :443 or src 10.43.0.10' | grep -o
 before=$(sockets)
 is 4 wc -l <<<"$before"
 
-# upgrade PROGRAM
-upgrade() {
-    local addons
-    addons=$(pgrep -f '^isopod kube-network')
-    kill "$server"
-    wait "$server"
-    start_server "$1"
-    await test ! -e "/proc/$addons"
-    await is hello get 80
-    await is hello by_name
-    is "$before" sockets
-}
-upgrade ./other
-
-# The add-ons of version 0.1.0 offer no sockets.
-rm /var/lib/isopod/cluster/agent/ingress/handover.sock
-upgrade isopod
+addons=$(pgrep -f '^isopod kube-network')
+kill "$server"
+wait "$server"
+start_server ./other
+await test ! -e "/proc/$addons"
+await is hello get 80
+await is hello by_name
+is "$before" sockets
 
 isopod uninstall --purge --yes

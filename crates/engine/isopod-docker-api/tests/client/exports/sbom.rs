@@ -104,7 +104,7 @@ fn a_scanner_describes_the_image_stages_and_context() {
     let build = "{context: ., network: none, sbom: 'generator=scanner,COLOR=red'}";
     fixture.write("compose.yaml", &format!("services: {{app: {{image: made, build: {build}}}}}"));
     fixture.ok("$ISOPOD compose build");
-    let progress = fixture.ok("$ISOPOD compose --progress plain build").stderr;
+    let progress = fixture.ok("$ISOPOD compose --progress plain build").stdout;
     let (_, scan) = progress.split_once("[sbom 3/3] RUN sh /scan\n").expect(&progress);
     assert!(scan.lines().next().is_some_and(|line| line.ends_with("CACHED")), "{progress}");
 }
