@@ -1,6 +1,7 @@
 //! A recovered server that has not taken over yet. It is a copy of production with all its credentials,
 //! so its containers have no route out, and its agent makes no backups and sends nothing.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -44,11 +45,28 @@ pub fn resume_rehearsal() -> Result<()> {
     if is_system && is_on()? { cut_off() } else { Ok(()) }
 }
 
+/// Restores the table, which a reload of the host's firewall deletes. Returns whether this server is
+/// a rehearsal.
+pub(crate) fn maintain() -> Result<bool> {
+    let Some(_lock) = lock_mark()? else { return Ok(false) };
+    cut_off().map(|()| true)
+}
+
+/// Locks the mark, so that a server which is taking over is not cut off again. Returns `None` if this
+/// server is no rehearsal.
+fn lock_mark() -> Result<Option<File>> {
+    if !is_on()? {
+        return Ok(None);
+    }
+    let context = || format!("cannot lock {}", mark().display());
+    let file = File::open(mark()).with_context(context)?;
+    file.lock().with_context(context)?;
+    Ok(is_on()?.then_some(file))
+}
+
 /// Makes this server production. Returns whether it was a rehearsal.
 pub(crate) fn end() -> Result<bool> {
-    if !is_on()? {
-        return Ok(false);
-    }
+    let Some(_lock) = lock_mark()? else { return Ok(false) };
     // The mark goes last. While it exists, `status` fails and the command can be repeated.
     without_table().commit("open the containers' route out")?;
     std::fs::remove_file(mark()).with_context(|| format!("cannot delete {}", mark().display()))?;

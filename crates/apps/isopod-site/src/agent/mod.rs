@@ -127,7 +127,7 @@ impl Agent {
         }
 
         // A rehearsal's heartbeat would hide an outage of production.
-        let is_production = self.check(Step::Rehearsal, rehearsal::is_on()) == Some(false);
+        let is_production = self.check(Step::Rehearsal, rehearsal::maintain()) == Some(false);
         if is_production
             && !is_half_restored
             && let Some(backups) = &self.record.backups

@@ -123,6 +123,9 @@ server() {
     on new nft delete table inet isopod-rehearsal
     fails 'refused' on new isopod run --rm demo wget -qO- "http://$laptop:8000/charge"
     fails 'site take-over' at new status --check
+    # A reload of the firewall deletes every table.
+    on new nft delete table inet isopod-rehearsal
+    await on new nft list table inet isopod-rehearsal
     at new site take-over
     on new isopod run --rm demo wget -qO- "http://$laptop:8000/charge"
     [ "$(received ^/charge)" = 1 ]
