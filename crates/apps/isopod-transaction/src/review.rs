@@ -73,10 +73,8 @@ pub struct Proposal {
     pub unsent: BTreeSet<String>,
     /// The ports that it publishes on every address, and that should be private, with their services.
     pub exposed_ports: BTreeMap<String, String>,
-    /// The database servers of which it runs several replicas.
-    pub scaled_servers: BTreeSet<String>,
-    /// The volumes that it deletes and creates again, since their definitions have changed.
-    pub recreated: BTreeSet<String>,
+    /// The mounts to which several replicas of a database server write.
+    pub contested: Vec<Mount>,
 }
 
 /// The application and its site before a release.
@@ -116,17 +114,12 @@ pub fn release(
     if !is_guarded {
         return losses;
     }
-    // Everything else would only repeat that the projects differ.
-    if let Some(loss) = other_project(application, proposal) {
-        return [loss].into();
-    }
 
     let is_new = |loss: &Loss| losses.iter().all(|known| known.id != loss.id);
     let abandoned = Vec::from_iter(unused_data(present, proposal).filter(is_new));
     losses.extend(abandoned);
-    losses.extend(proposal.recreated.iter().map(|volume| deletion(volume)));
     losses.extend(hidden_files(present, proposal));
-    losses.extend(competing_replicas(present, proposal));
+    losses.extend(competing_replicas(&present.mounts, &proposal.contested));
     losses.extend(older_commit(application, proposal));
     losses.extend(changed_inputs(application, present.inputs.as_ref(), &proposal.inputs));
     losses.extend(proposal.exposed_ports.iter().map(|(port, service)| {
@@ -136,6 +129,13 @@ pub fn release(
         );
         Loss::new(LossClass::Expose, port, text)
     }));
+
+    if let Some(takeover) = other_project(application, proposal) {
+        // These would only repeat that the projects differ.
+        let repeated = [LossClass::Abandon, LossClass::Older, LossClass::Input];
+        losses.retain(|loss| !repeated.iter().any(|class| class.has(&loss.id)));
+        losses.insert(takeover);
+    }
     losses
 }
 
@@ -146,6 +146,10 @@ pub fn removal(application: &Application, removal: &Removal) -> BTreeSet<Loss> {
         return BTreeSet::new();
     }
     let name = &application.name;
+    let deletion = |volume: &String| {
+        let text = format!("the volume {volume} is deleted with its data");
+        Loss::new(LossClass::Delete, volume, text)
+    };
     let abandonment = |volume: &String| {
         let text = format!(
             "the anonymous volume {volume} has data, and the next container gets an empty one: give \
@@ -154,7 +158,7 @@ pub fn removal(application: &Application, removal: &Removal) -> BTreeSet<Loss> {
         Loss::new(LossClass::Abandon, volume, text)
     };
 
-    let mut losses = BTreeSet::from_iter(removal.deleted.iter().map(|volume| deletion(volume)));
+    let mut losses = BTreeSet::from_iter(removal.deleted.iter().map(deletion));
     losses.extend(removal.detached.iter().map(abandonment));
     if removal.is_whole {
         let text = format!("{name} stops serving");
@@ -179,21 +183,16 @@ pub fn undeletion(name: &str, has_containers: bool, replaced: &[String]) -> BTre
     losses
 }
 
-fn deletion(volume: &str) -> Loss {
-    Loss::new(LossClass::Delete, volume, format!("the volume {volume} is deleted with its data"))
-}
-
-/// Finds the data to which several replicas of a database server would begin to write.
-fn competing_replicas<'a>(
-    present: &'a Present,
-    proposal: &'a Proposal,
+/// Finds the `contested` data that has at most one writer among the `running` replicas.
+pub fn competing_replicas<'a>(
+    running: &'a [Mount],
+    contested: &'a [Mount],
 ) -> impl Iterator<Item = Loss> + 'a {
     let is_new = |new: &&Mount| {
         let is_same = |old: &&Mount| old.service == new.service && old.source == new.source;
-        present.mounts.iter().filter(is_same).count() < 2
+        running.iter().filter(is_same).count() < 2
     };
-    let scaled = proposal.mounts.iter().filter(|new| proposal.scaled_servers.contains(&new.service));
-    scaled.filter(is_new).map(|Mount { service, source, .. }| {
+    contested.iter().filter(is_new).map(|Mount { service, source, .. }| {
         let text = format!("several replicas of {service} would write to {source}, and destroy it");
         Loss::new(LossClass::Share, subject(source), text)
     })
@@ -486,7 +485,7 @@ mod tests {
             |_, _, new| new.inputs.untracked.extend([(".env".into(), "KEY=new".into())]),
             |_, present, new| {
                 present.mounts.push(mount("db", "rows"));
-                new.scaled_servers = set(&["db"]);
+                new.contested = vec![mount("db", "rows")];
             },
             // The commit that a rollback has taken back.
             |application, _, new| {
@@ -517,8 +516,14 @@ mod tests {
     #[test]
     fn each_loss_has_its_name() {
         let cases: [(Edit, &str); 19] = [
-            (|_, _, new| new.scaled_servers = set(&["db"]), "share:rows"),
-            (|_, _, new| new.recreated = set(&["rows"]), "delete:rows"),
+            (|_, _, new| new.contested = vec![mount("db", "rows")], "share:rows"),
+            (
+                |_, _, new| {
+                    new.commit.as_mut().unwrap().root = "other".into();
+                    new.exposed_ports.extend([("5432".into(), "db".into())]);
+                },
+                "expose:5432 other-project:shop",
+            ),
             (
                 |_, _, new| {
                     new.inputs.checkout = "/home/colleague".into();

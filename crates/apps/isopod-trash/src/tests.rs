@@ -1,3 +1,5 @@
+//! Tests of entries, their expiry and their return.
+
 use std::fs;
 
 use super::*;

@@ -242,6 +242,9 @@ impl<'a> Worker<'a> {
         let (application, survey, findings) =
             self.assess(&requester.author, &Model::default()).await?;
         let goal = self.scale_goal(&application, options)?;
+        if application.is_guarded() {
+            self.review_scale(&goal).await?;
+        }
 
         let situation = Situation { application: &application, survey: &survey };
         let replicas = goal.options.scale.clone();

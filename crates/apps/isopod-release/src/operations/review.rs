@@ -1,15 +1,16 @@
 //! Gathers the facts for the review of a release on the engine, and takes its safe course.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use isopod_app::{Application, Inventory, Place, Submission};
 use isopod_app_service::{compare_inputs, consent, is_data_path, prevailing_source_id};
-use isopod_compose::{Project, Service};
+use isopod_compose::{Node, Project};
 use isopod_compose_executor::exposure;
 use isopod_transaction::review::{self, Inputs, Mount, Present, Proposal};
 
 use super::Worker;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::store::Goal;
 
 /// The hexadecimal digits in the name of an anonymous volume.
@@ -25,6 +26,14 @@ impl Worker<'_> {
         accepted: &BTreeSet<String>,
     ) -> Result<()> {
         let application = self.store.load()?;
+        let is_guarded = application.is_guarded() || submission.is_sent;
+        if let Some(volume) = goal.options.recreate_volumes.first().filter(|_| is_guarded) {
+            return Err(Error::Failed(format!(
+                "the volume {volume} differs from its definition, and `up` deletes no data on a server: \
+                 restore the definition, or first run `isopod down --volumes SERVICE`"
+            )));
+        }
+
         let project = goal.model.project(self.engine.name, &[]);
         let running = self.engine.running_mounts().await?;
         let mut planned = self.engine.planned_mounts(goal, &running).await?;
@@ -34,14 +43,15 @@ impl Worker<'_> {
         goal.removed.extend(predecessors(&project, &running, &planned));
 
         let mut sources = sources_of(&submission.inventory, |_| true);
-        // An anonymous volume passes from a container to its successor.
+        // An anonymous volume passes from a container to its successor, except with `up -V`.
+        let started = self.engine.replicas(goal);
         let is_passed_on = |old: &&Mount| {
             old.source.strip_prefix("the volume ").is_some_and(is_anonymous)
                 && project.service(&old.service).is_some()
+                && !(goal.options.renew_volumes && started.contains_key(&old.service))
         };
         sources.extend(running.iter().filter(is_passed_on).map(|old| old.source.clone()));
 
-        let is_guarded = application.is_guarded() || submission.is_sent;
         let (old_inputs, inputs) =
             if is_guarded { self.inputs(&application, submission)? } else { Default::default() };
         let present = Present {
@@ -56,14 +66,25 @@ impl Worker<'_> {
             commit: submission.commit.clone(),
             ancestors: submission.ancestors.clone(),
             inputs,
+            contested: contested_mounts(&project, goal, &planned),
             mounts: planned,
             sources,
             unsent: submission.unsent.iter().map(|path| path.display().to_string()).collect(),
             exposed_ports: exposure::exposed_ports(&project),
-            scaled_servers: scaled_servers(&project, goal),
-            recreated: goal.options.recreate_volumes.clone(),
         };
         Ok(consent(review::release(&application, &present, &proposal), accepted)?)
+    }
+
+    /// Fails if `scale` would start a second database server on its data. That takes no consent.
+    pub(super) async fn review_scale(&self, goal: &Goal) -> Result<()> {
+        let project = goal.model.project(self.engine.name, &[]);
+        let running = self.engine.running_mounts().await?;
+        let planned = self.engine.planned_mounts(goal, &running).await?;
+
+        let contested = contested_mounts(&project, goal, &planned);
+        review::competing_replicas(&running, &contested).next().map_or(Ok(()), |loss| {
+            Err(Error::Failed(format!("{}: use `up --scale` with --accept {}", loss.text, loss.id)))
+        })
     }
 
     /// Returns the inputs of the last deployment that runs, and those of a submission.
@@ -113,12 +134,21 @@ fn sources_of(inventory: &Inventory, keeps: fn(bool) -> bool) -> BTreeSet<String
     volumes.map(|volume| format!("the volume {}", volume.name)).chain(paths).collect()
 }
 
-/// Returns the database servers that get several replicas.
-fn scaled_servers(project: &Project, goal: &Goal) -> BTreeSet<String> {
-    let is_server = |it: &&Service| it.text("image").is_some_and(exposure::is_data_image);
-    let replicas = |it: &Service| goal.options.scale.get(&it.name).copied().unwrap_or(it.scale());
-    let servers = project.services.values().filter(is_server);
-    servers.filter(|it| replicas(it) > 1).map(|it| it.name.clone()).collect()
+/// Returns the planned mounts of data to which several replicas of a database server write.
+fn contested_mounts(project: &Project, goal: &Goal, planned: &[Mount]) -> Vec<Mount> {
+    let is_contested = |mount: &&Mount| {
+        let Some(service) = project.service(&mount.service) else { return false };
+        let replicas = goal.options.scale.get(&service.name).copied().unwrap_or(service.scale());
+        let is_read_only = service.items("volumes").iter().any(|node| {
+            node.get("target").and_then(Node::as_str) == mount.target.to_str()
+                && node.get("read_only").and_then(Node::as_bool) == Some(true)
+        });
+        replicas > 1
+            && service.text("image").is_some_and(exposure::is_data_image)
+            && !is_read_only
+            && is_data_path(Path::new(&mount.source))
+    };
+    planned.iter().filter(is_contested).cloned().collect()
 }
 
 /// Reports whether a volume has a name that the engine has made up.

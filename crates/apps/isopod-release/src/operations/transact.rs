@@ -24,9 +24,6 @@ impl Worker<'_> {
             adopt::widen(&mut application.inventory, inventory);
         }
         proposal.release.backup = self.back_up(&application, &proposal.work.goal).await?;
-        if application.is_guarded() {
-            self.keep_recreated(&requester.author, &proposal.work.goal).await?;
-        }
 
         let mut site = EngineSite::new(self);
         service::begin(&mut site, &mut application, findings, proposal, requester).await?;

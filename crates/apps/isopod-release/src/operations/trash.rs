@@ -1,7 +1,7 @@
 //! The way of an application's data into the trash, and back.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use isopod_app::{Application, Author, Options, Place, VariableChanges};
 use isopod_app_service::{Guidance, Requester, consent};
@@ -64,17 +64,6 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Moves the data of the volumes that a release recreates to the trash.
-    pub(super) async fn keep_recreated(&self, author: &Author, goal: &Goal) -> Result<()> {
-        let deleted = goal.options.recreate_volumes.clone();
-        if deleted.is_empty() {
-            return Ok(());
-        }
-        let members = containers(self.engine.client, self.engine.name).await?;
-        let names = members.iter().map(Labeled::name).collect();
-        self.keep_removed(author, &Removal { deleted, ..Removal::default() }, &names).await
-    }
-
     /// Returns a volume's description and directory, unless its data must stay where it is.
     async fn describe(
         &self,
@@ -122,7 +111,11 @@ impl Worker<'_> {
 
         let mut replaced = trash.create(self.engine.name, &requester.author)?;
         self.stop_all().await?;
+        let variables = self.store.variables()?.own;
         let application = self.restore_record(&entry).await?;
+        let restored = self.store.variables()?.own;
+        let has_replaced_variable =
+            variables.iter().any(|(name, old)| restored.get(name) != Some(old));
 
         // A directory returns before the paths inside it. An anonymous volume needs a container, and
         // that needs the other volumes.
@@ -136,7 +129,7 @@ impl Worker<'_> {
             self.put_back(item, &mut replaced).await?;
         }
 
-        if was_deployed || !replaced.items.is_empty() {
+        if was_deployed || has_replaced_variable || !replaced.items.is_empty() {
             self.announce(&replaced);
         } else {
             replaced.erase()?;
@@ -161,14 +154,10 @@ impl Worker<'_> {
 
         let mut replaced = Vec::new();
         for item in entry.items.iter().filter(|item| item.is_present()) {
-            if let Origin::Volume { name: volume, .. } = &item.origin {
-                let users = self.users_of(volume).await?;
-                let is_foreign = |it: &&ContainerSummary| it.label(labels::PROJECT) != name;
-                if let Some(user) = users.iter().filter(is_foreign).find(|it| it.state == "running")
-                {
-                    let user = user.name();
-                    return Err(Error::Failed(format!("{user} uses {volume} too: stop it first")));
-                }
+            let users = self.running_users(&item.origin).await?;
+            if let Some(user) = users.iter().find(|it| it.label(labels::PROJECT) != name) {
+                let (user, data) = (user.name(), item.origin.name());
+                return Err(Error::Failed(format!("{user} uses {data} too: stop it first")));
             }
             // A copy of files is named after its content, so the present one is no loss.
             let is_copy = is_copy(&item.origin.name());
@@ -309,6 +298,17 @@ impl Worker<'_> {
         let mut filters = Filters::default();
         filters.add("volume", volume.to_owned());
         Ok(self.engine.client.containers().list(true, &filters).await?)
+    }
+
+    async fn running_users(&self, origin: &Origin) -> Result<Vec<ContainerSummary>> {
+        let mut running = self.engine.client.containers().list(false, &Filters::default()).await?;
+        running.retain(|container| {
+            container.mounts.iter().any(|mount| match origin {
+                Origin::Volume { name, .. } => mount.name == *name,
+                Origin::Path(path) => Path::new(&mount.source).starts_with(path),
+            })
+        });
+        Ok(running)
     }
 
     fn announce(&self, entry: &OpenEntry) {

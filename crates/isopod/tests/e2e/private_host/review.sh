@@ -64,6 +64,7 @@ git checkout -q -
     fails '--accept input:.env' up -p shop)
 running=$(remote ps -q --filter name=shop-store)
 fails '--accept share:shop_rows' up --scale store=2
+fails '--accept share:' remote compose scale store=2
 fails '--accept stop:shop' remote down
 fails '--accept delete:shop_rows' remote down --volumes --accept stop --accept delete
 is "$running" remote ps -q --filter name=shop-store
@@ -83,13 +84,9 @@ up --env-file production.env
 up
 is audited remote exec shop-store-1 sh -c 'echo $MODE'
 
-# `--yes` alone recreates no volume, and the trash keeps its data.
+# `--yes` recreates no volume.
 sed -i 's/rows: {}/rows: {labels: [new=1]}/' compose.yaml
-fails '--accept delete:shop_rows' up --yes
-up --yes --accept delete:shop_rows
-is lock remote exec shop-store-1 ls /rows
-remote trash restore --accept stop --accept delete:shop_rows "$(remote trash ls -o json | jq -r ".[0].id")"
-is kept remote exec shop-store-1 cat /rows/row
+fails 'deletes no data' up --yes
 git checkout -q compose.yaml
 
 # The named consent is enough.
@@ -125,3 +122,13 @@ remote tag postgres own
 echo 'services: {db: {image: own, stop_signal: SIGKILL, command: sleep 9999, ports: ["3307:3306"]}}' >compose.yaml
 up
 is 127.0.0.1:3307 remote port own-db-1 3306
+
+# Replicas may share what they only read, and `-V` names the data that it leaves.
+cat >compose.yaml <<'YAML'
+services:
+  db: {image: postgres, stop_signal: SIGKILL, command: sleep 9999, scale: 2, volumes: ["keys:/keys:ro", /rows]}
+volumes: {keys: {}}
+YAML
+up
+remote exec own-db-1 touch /rows/row
+fails '--accept abandon:' up --renew-anon-volumes

@@ -46,6 +46,8 @@ echo later-key | isopod env set -p shop --no-release KEY
 [[ $(isopod trash ls) == *shop_rows* ]]
 (cd / && isopod trash restore "$(newest)")
 is 'one one one page first-key' state
+# The entry that it has left has the later key.
+isopod trash erase "$(newest)"
 is 0 entries
 
 # A plain `down` is undone too.
@@ -76,6 +78,9 @@ isopod backup
 write three
 isopod restore --project shop --yes
 is 'two two two other first-key' state
+isopod run -d --name neighbour -v "$PWD/files:/files" demo sleep 9999
+fails 'neighbour uses' undo
+isopod rm -f neighbour
 undo
 is 'three three three other first-key' state
 isopod trash erase "$(newest)"

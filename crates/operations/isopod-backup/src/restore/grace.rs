@@ -51,28 +51,24 @@ impl Grace {
         Ok(grace)
     }
 
-    /// Moves the previous trees into the entries, and names those.
-    pub(super) fn keep(mut self, session: &Session<'_>, replaced: Vec<Replaced<'_>>) -> Result<()> {
-        for Replaced { data, target, previous } in replaced {
-            let Some(entry) = owner_of(session, data).and_then(|it| self.entries.get_mut(it))
-            else {
-                continue;
-            };
-            match previous {
-                Some(previous) => entry.add(origin_of(session, data, &target), &previous)?,
-                None => {
-                    warn(format!("the trash cannot keep {}, which is a mount point", data.name()))
-                }
-            }
-        }
+    /// Moves a previous tree into its application's entry.
+    pub(super) fn keep(&mut self, session: &Session<'_>, replaced: Replaced<'_>) -> Result<()> {
+        let Replaced { data, target, previous } = replaced;
+        let Some(entry) = owner_of(session, data).and_then(|it| self.entries.get_mut(it)) else {
+            return Ok(());
+        };
+        let previous = previous.context("it is a mount point")?;
+        Ok(entry.add(origin_of(session, data, target), previous)?)
+    }
 
+    /// Names the entries.
+    pub(super) fn announce(self, session: &Session<'_>) {
         for entry in self.entries.values() {
             say(format!("For a week, `isopod trash restore {}` undoes this", entry.id));
         }
         if !self.entries.is_empty() {
             start_site_server(session);
         }
-        Ok(())
     }
 }
 
@@ -87,7 +83,15 @@ fn owner_of<'a>(session: &Session<'a>, data: &'a Data) -> Option<&'a str> {
             let users = users.filter(|it| it.mounts.iter().any(|mount| mount.name == *name));
             own.chain(users.map(|it| &it.config.labels)).find_map(|it| it.get(PROJECT_LABEL))
         }
-        Owner::Host { projects } => projects.first(),
+        // Of the projects that share a path, the manifest has only the selected ones' containers.
+        Owner::Host { projects } => {
+            let mut restored = manifest.containers.iter();
+            restored
+                .find_map(|it| {
+                    it.config.labels.get(PROJECT_LABEL).filter(|it| projects.contains(*it))
+                })
+                .or(projects.first())
+        }
         Owner::Claim(_) => None,
     };
     project.map(String::as_str)

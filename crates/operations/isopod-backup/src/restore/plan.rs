@@ -199,7 +199,7 @@ impl<'a> Plan<'a> {
             })?;
             Grace::begin(session, &staged.transfers(), &self.outline.occupied)
         };
-        let grace = match prepare() {
+        let mut grace = match prepare() {
             Ok(grace) => grace,
             Err(error) => {
                 drop(hold);
@@ -208,11 +208,8 @@ impl<'a> Plan<'a> {
             }
         };
 
-        let replaced = staged.install(&self.outline.occupied)?;
-        // The user has agreed to the loss, and the application must not stay down for the trash.
-        if let Err(error) = grace.keep(session, replaced) {
-            warn(format!("the trash lacks some of the replaced data: {error:#}"));
-        }
+        staged.install(&self.outline.occupied, |replaced| grace.keep(session, replaced))?;
+        grace.announce(session);
         self.links.iter().try_for_each(|link| links::create(session, link))?;
         self.engine.remove_outdated(session)
     }

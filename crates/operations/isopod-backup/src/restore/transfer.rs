@@ -22,9 +22,9 @@ pub(super) struct Transfer<'a> {
 /// Data that the plan has marked as lost, after the exchange.
 pub(super) struct Replaced<'a> {
     pub(super) data: &'a Data,
-    pub(super) target: PathBuf,
+    pub(super) target: &'a Path,
     /// The previous tree, until [`Staged::remove_previous`]. That of a mount point is gone already.
-    pub(super) previous: Option<PathBuf>,
+    pub(super) previous: Option<&'a Path>,
 }
 
 #[derive(Default)]
@@ -101,9 +101,13 @@ impl<'a> Staged<'a> {
         Ok(())
     }
 
-    /// Exchanges the trees. `occupied` are the targets that hold something.
-    pub(super) fn install(&mut self, occupied: &BTreeSet<PathBuf>) -> Result<Vec<Replaced<'a>>> {
-        let mut replaced = Vec::new();
+    /// Exchanges the trees. `occupied` are the targets that hold something. `keep` gets each such tree
+    /// at once, since the next restore deletes whatever an interrupted one has left.
+    pub(super) fn install(
+        &mut self,
+        occupied: &BTreeSet<PathBuf>,
+        mut keep: impl FnMut(Replaced<'_>) -> Result<()>,
+    ) -> Result<()> {
         for (Transfer { data, target }, stage) in &mut self.stages {
             let name = data.name();
             // The files that the backup lacks may exist only in the previous tree.
@@ -117,26 +121,33 @@ impl<'a> Staged<'a> {
                 if is_elsewhere { format!(" to {}", target.display()) } else { String::new() };
             note(format!("Restoring {name}{place}"));
             let previous = stage.install(keeps_previous).with_context(|| name.clone())?;
-            if occupied.contains(target) && !keeps_previous {
-                replaced.push(Replaced {
-                    data,
-                    target: target.clone(),
-                    previous: previous.clone(),
-                });
-            }
-            let Some(previous) = previous else { continue };
             if keeps_previous {
-                say(format!("The previous files of {name} are kept in {}", previous.display()));
-            } else if let Some(user) = mounts::describe_user(&previous) {
+                previous.iter().for_each(|path| announce_previous(&name, path));
+                continue;
+            }
+            if let Some(previous) = &previous
+                && let Some(user) = mounts::describe_user(previous)
+            {
                 // An engine that ignores the `Hold` has started a container on the old tree.
-                let kept = isopod_restic::keep_previous(&previous)?;
+                let kept = isopod_restic::keep_previous(previous)?;
                 bail!(
                     "{name}: {user} has the previous files mounted, now {}; restart it",
                     kept.display()
                 );
             }
+
+            // The application must not stay down for the trash, nor lose what that cannot take.
+            let replaced = Replaced { data, target, previous: previous.as_deref() };
+            if occupied.contains(target)
+                && let Err(error) = keep(replaced)
+            {
+                warn(format!("the trash cannot keep {name}: {error:#}"));
+                if let Some(previous) = previous.filter(|path| path.exists()) {
+                    announce_previous(&name, &isopod_restic::keep_previous(&previous)?);
+                }
+            }
         }
-        Ok(replaced)
+        Ok(())
     }
 
     /// Deletes the previous trees. That takes time, so the containers start first.
@@ -144,4 +155,8 @@ impl<'a> Staged<'a> {
         let mut targets = self.stages.iter().map(|(transfer, _)| &transfer.target);
         Ok(targets.try_for_each(|target| isopod_restic::remove_stage(target))?)
     }
+}
+
+fn announce_previous(name: &str, place: &Path) {
+    say(format!("The previous files of {name} are kept in {}", place.display()));
 }

@@ -177,7 +177,7 @@ impl<'a> Worker<'a> {
             on_exchange();
             let targets = staged.transfers().into_iter().map(|it| it.target.clone());
             let occupied = BTreeSet::from_iter(targets.filter(|target| may_exist(target)));
-            staged.install(&occupied)?;
+            staged.install(&occupied, |_| Ok(()))?;
         }
         let result = prepared.map(drop);
         if let Err(error) = staged.remove_previous() {
