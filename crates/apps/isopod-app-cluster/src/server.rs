@@ -244,6 +244,13 @@ fn start(log: &Path) -> Result<std::process::Child> {
         server.id(),
         log.display()
     )?;
+
+    // `systemctl enable` starts nothing, so the unit takes over only after a reboot.
+    let mut enable = Command::new("systemctl");
+    enable.args(["enable", "--quiet", "isopod-server"]);
+    if !enable.output().is_ok_and(|output| output.status.success()) {
+        super::compose::warn("cannot enable isopod-server.service, so a reboot ends the cluster");
+    }
     Ok(server)
 }
 
