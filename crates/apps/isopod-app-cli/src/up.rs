@@ -453,8 +453,13 @@ async fn run_on_engine(
         None => executor.execute(&make_plan(&executor).await?).await?,
     }
 
-    if !options.no_start {
-        report(&session, project, &options.services, &console).await?;
+    if options.no_start {
+        return Ok(0);
+    }
+    match report(&session, project, &options.services, &console).await {
+        // A failure would take back the files of a push whose connection has broken.
+        Err(error) if checkout.is_some() => warn(format!("{error:#}")),
+        reported => reported?,
     }
     Ok(0)
 }

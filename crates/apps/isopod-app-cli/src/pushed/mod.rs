@@ -18,7 +18,9 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_source::{Deployment, Source, Sources, Version};
-use isopod_client::api::apps::{Application, LossClass, Place, StoredVariables};
+use isopod_client::api::apps::{
+    Application, Commit, LossClass, Origin, Place, Release, StoredVariables,
+};
 use isopod_compose::FILE_NAMES;
 use isopod_compose_executor::{Error, ProjectFiles, ProjectLookup, find_project};
 use isopod_docker_cli::args::{Parsed, reparse, spell};
@@ -30,6 +32,7 @@ pub(super) use self::git::{INIT, RECEIVE};
 pub(super) use self::keys::{ALLOW, KEYS, REVOKE, SHELL, is_limited, limit};
 
 use super::console::warn;
+use super::foreground::Interrupts;
 use super::project::lookup;
 use super::{cluster, releases, up};
 
@@ -160,13 +163,37 @@ pub(super) fn tree_without_file(lookup: &ProjectLookup) -> Result<Option<PathBuf
 /// Releases a version. After a failure the tree has the former version again, since writable bind
 /// mounts show it to the containers that still run.
 async fn deploy(session: &Rc<Session>, source: &Source, deployment: &Deployment) -> Result<i32> {
+    let read_record = async || releases::find_record(session, &source.name).await;
+    let before = read_record().await?.and_then(|record| record.current);
+    let mut interrupts = Interrupts::new()?;
     let (tree, former) = lay_out(session, source, deployment).await?;
-    let outcome = release(session, source, deployment, &tree).await;
 
-    if matches!(outcome, Ok(0)) {
+    // The server goes on with a release whose client has ended, and only this process knows the tree.
+    let second_signal = async {
+        interrupts.next().await;
+        warn("waiting for the end of the release; a second signal leaves its files in place");
+        interrupts.next().await
+    };
+    let outcome = tokio::select! {
+        outcome = Box::pin(release(session, source, deployment, &tree)) => outcome,
+        code = second_signal => return Ok(code),
+    };
+
+    // A broken connection fails the command even though the release runs.
+    let record = match read_record().await {
+        Err(error) if matches!(outcome, Ok(0)) => return Err(error),
+        // The failure of the release is the one to report.
+        record => record.unwrap_or_default().unwrap_or_default(),
+    };
+    let id = |commit: &Option<Commit>| commit.as_ref().map(|it| it.id.clone());
+    let is_ours = |it: &Release| {
+        it.origin == Origin::Up
+            && Some(it.number) != before
+            && id(&it.commit) == id(&deployment.commit)
+    };
+    if matches!(outcome, Ok(0)) || record.current_release().is_some_and(is_ours) {
         let mut lasting = deployment.clone();
         lasting.words.retain(|word| LASTING_FLAGS.contains(&flag_of(word)));
-        let record = releases::find_record(session, &source.name).await?.unwrap_or_default();
         source.record(&record, lasting)?;
     } else if let Some(former) = former
         && let Err(error) = source.check_out(&former)

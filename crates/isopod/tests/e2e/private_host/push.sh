@@ -95,3 +95,34 @@ unset LIMITED
 server deploy revoke ci
 is '' cat ../.ssh/authorized_keys
 visit shop.test data/row
+
+# A push that is cut off still ends with the files of the release that runs.
+mkdir -p "$HOME/pages/public" /run/signals && cd "$HOME/pages" || exit
+git init -q -b main
+isopod deploy init cut
+cat >compose.yaml <<'YAML'
+services:
+  migrate:
+    image: demo
+    volumes: ["/run/signals:/signals", "./public:/www:ro"]
+    command: sh -c 'touch /signals/began; until rm /signals/go; do sleep 0.2; done; grep good /www/page'
+  web:
+    image: demo
+    stop_signal: SIGKILL
+    command: sleep 9999
+    volumes: ["./public:/www"]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+YAML
+# cut_off PAGE: pushes it, and ends Git and its hook during the migration.
+cut_off() {
+    echo "$1" >public/page && commit "$1" && rm -f /run/signals/began
+    setsid git push "$HOME/cut.git" main &
+    await test -e /run/signals/began
+    kill -TERM -- -$!
+    touch /run/signals/go
+    await eval '! pgrep -f "deploy [r]eceive"'
+}
+for page in good-1 good-2; do cut_off $page; done
+is good-2 isopod exec cut-web-1 cat /www/page
+cut_off bad
+is good-2 isopod exec cut-web-1 cat /www/page
