@@ -1,6 +1,7 @@
 //! The parts of `status` that warn before anything is down: disks, backups and certificates.
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -118,8 +119,32 @@ pub(crate) fn data_root() -> PathBuf {
     named.map_or_else(|| own.unwrap_or_else(|| "/var/lib".into()).join("isopod"), PathBuf::from)
 }
 
-/// Reports the last backup, if one was ever tried.
+/// Reports a restore that has ended halfway, or else the last backup, if one was ever tried.
 pub(crate) fn backup() -> Option<Report> {
+    let Some(fault) = unfinished_restore(&data_root().join("backup")) else { return last_backup() };
+
+    let (summary, mut faults, details) = match last_backup() {
+        Some(Report { summary, faults, details, .. }) => (summary, faults, details),
+        None => ("no success yet".to_owned(), Vec::new(), json!({})),
+    };
+    faults.push(fault);
+    Some(Report::running("backup", summary, faults, details))
+}
+
+/// Its containers may be stopped, which looks like a user's choice.
+fn unfinished_restore(directory: &Path) -> Option<Fault> {
+    let mark = directory.join("restoring");
+    let is_free =
+        |lock| File::open(directory.join(lock)).is_ok_and(|it| it.try_lock_shared().is_ok());
+    // A restore that runs holds one of these locks.
+    let has_ended = mark.exists() && ["command", "lock"].into_iter().all(is_free);
+    has_ended.then(|| {
+        let line = format!("a restore is unfinished: run it again, or delete {}", mark.display());
+        Fault::new("restore", line)
+    })
+}
+
+fn last_backup() -> Option<Report> {
     let path = data_root().join("backup/status.json");
     let report = match std::fs::read(&path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
@@ -194,6 +219,20 @@ fn backup_report(bytes: &[u8], is_alive: impl Fn(u32) -> bool) -> anyhow::Result
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_restore_is_unfinished_once_its_process_has_ended() {
+        let directory = tempfile::tempdir().unwrap();
+        let create = |name| File::create(directory.path().join(name)).unwrap();
+        let (command, _turn) = (create("command"), create("lock"));
+        assert!(unfinished_restore(directory.path()).is_none());
+
+        create("restoring");
+        command.lock().unwrap();
+        assert!(unfinished_restore(directory.path()).is_none());
+        command.unlock().unwrap();
+        assert!(unfinished_restore(directory.path()).is_some());
+    }
 
     #[test]
     fn a_filling_disk_is_degraded() {
