@@ -5,7 +5,8 @@ import { poll } from "./live";
 import type { KubeObject } from "./objects";
 import { hasStatus, request } from "./transport";
 
-const VERSION = 1;
+const VERSION = 2;
+const COMPRESSED_VERSION = 3;
 
 export interface ServiceSummary {
   image: string;
@@ -80,6 +81,7 @@ export function decodeRecord({ metadata, data }: RecordSecret): ApplicationRecor
   try {
     const bytes = Uint8Array.from(atob(data?.document ?? ""), (byte) => byte.charCodeAt(0));
     const { version, content } = JSON.parse(new TextDecoder().decode(bytes));
+    if (version === COMPRESSED_VERSION) return "the record is too large: use `isopod releases`";
     if (version > VERSION) return `secret/${metadata.name} was written by a newer isopod`;
     if (isRecord(content.application)) return content.application;
   } catch {
