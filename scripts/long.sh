@@ -10,12 +10,13 @@
 # The limit for the size of the release build's isopod.
 max_bytes=85000000
 
-# The steps build/COMMIT make the old versions that the tests of upgrades start from: c87baaba is 0.2.0,
-# and de186f59 and 1b831ed8 are two builds of 0.1.0.
+# The steps build/COMMIT make the old versions that the tests of upgrades start from: 622ee6e9 is 0.3.0,
+# c87baaba is 0.2.0, and de186f59 and 1b831ed8 are two builds of 0.1.0.
 list_steps() {
     cat <<END
 tests 20 build/de186f59
 tests 30 build/c87baaba
+tests 30 build/622ee6e9
 tests 30 build/1b831ed8
 tests 30 build/arm64
 release 30 build/release
@@ -45,6 +46,7 @@ run_step() {
     case $1 in
     build/de186f59) build_old_release de186f59 "${ISOPOD_RELEASED:?scripts/test --long sets it}" ;;
     build/c87baaba) build_old_release c87baaba "${ISOPOD_RELEASED_APPS:?scripts/test --long sets it}" ;;
+    build/622ee6e9) build_old_release 622ee6e9 "${ISOPOD_RELEASED_SITE:?scripts/test --long sets it}" ;;
     build/1b831ed8) build_old_release 1b831ed8 "${ISOPOD_LAST_RELEASE:?scripts/test --long sets it}" ;;
     # A step of its own, so that no test's time limit applies. Cargo would also rebuild everything
     # under a test's environment variables.

@@ -41,7 +41,7 @@ pub(super) mod long {
 
     #[test]
     fn three_servers_upgrade_from_the_last_release_and_fall_back() {
-        let Ok(released) = std::env::var("ISOPOD_RELEASED_APPS") else {
+        let Ok(released) = std::env::var("ISOPOD_RELEASED_SITE") else {
             return skip("shop", "needs the release that scripts/test --long builds");
         };
         run("upgrade.sh", &released, &[]);

@@ -28,7 +28,7 @@ const SOURCES: [&str; 6] = [
     NAT_SCRIPT,
 ];
 /// The variables that name the folders with earlier releases, for the cases in `upgrade.txt`.
-const RELEASES: [&str; 2] = ["ISOPOD_RELEASED", "ISOPOD_RELEASED_APPS"];
+const RELEASES: [&str; 3] = ["ISOPOD_RELEASED", "ISOPOD_RELEASED_APPS", "ISOPOD_RELEASED_SITE"];
 const PACKAGES: [&str; 18] = [
     "bind9-dnsutils",
     "curl",
