@@ -106,10 +106,9 @@ impl Losses {
         Ok(())
     }
 
-    /// Adds the backups of the old machine, which the new one lacks.
-    pub(super) fn add_backups(&mut self, target: &str) {
-        let advice = format!("set them up first, with `isopod site backups set --host {target}`");
-        self.add("backups", &format!("the new machine has none: {advice}"));
+    /// Adds the backups or alerts of the old machine, which `command` sets up on the new one.
+    pub(super) fn add_safeguard(&mut self, name: &str, command: &str) {
+        self.add(name, &format!("the new machine has none: set them up first, with `{command}`"));
     }
 
     fn add(&mut self, subject: &str, reason: &str) {

@@ -26,6 +26,7 @@ use super::super::engine_proxy::{self, Authorities, ProxyFiles};
 use super::access::{self, Account, Login};
 use super::peer::{GREETING, LINE_MAX_BYTES, PREAMBLE_LINES_MAX, Peer, read_line, write_answer};
 use super::record::{Files, Incoming, Move, Side};
+use super::safeguards::Safeguard;
 
 /// The project's name is the first line of the input, since a script for `ssh` must be constant.
 const SCRIPT: &str = r#"read -r project; [ "$(id -u)" = 0 ] || sudo="sudo -n"
@@ -41,6 +42,8 @@ pub(super) enum Request {
     Resume,
     /// Answers with the [`Entry`] of each path that exists.
     Look(BTreeSet<PathBuf>),
+    /// Answers with the set of each [`Safeguard`] that the machine has.
+    Safeguards,
 
     // On the source.
     /// Answers with the public part of a new key.
@@ -239,6 +242,7 @@ impl Machine {
                 json!(files.latest_move()?)
             }
             Request::Look(paths) => json!(look(paths)?),
+            Request::Safeguards => json!(Safeguard::of_this_machine()?),
             Request::CreateKey => json!(access::create_key(files)?),
             Request::Connect { logins, host_keys } => json!(self.connect(logins, &host_keys)?),
             Request::ExportTls(hosts) => json!(self.export_tls(hosts)?),

@@ -16,6 +16,7 @@ mod forwarder;
 mod peer;
 mod planning;
 mod record;
+mod safeguards;
 mod target;
 mod worker;
 

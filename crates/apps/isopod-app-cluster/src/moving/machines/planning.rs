@@ -23,12 +23,10 @@ use super::super::record::{EngineData, Workload};
 use super::super::releases::LeftBehind;
 use super::agent::{Agent, Entry, Request};
 use super::forwarder;
+use super::safeguards::Safeguard;
 use crate::engine::Engine;
 use crate::wait_timeout;
 use mounts::Fate;
-
-/// The settings of a machine's backups, whether a person or the site has written them.
-const BACKUP_SETTINGS: &str = "/etc/isopod/backup.yaml";
 
 /// One of the two machines.
 struct Machine {
@@ -74,12 +72,6 @@ impl Machine {
         );
         Ok(Self { engine, agent })
     }
-
-    async fn has_backups(&mut self) -> Result<bool> {
-        let request = Request::Look([BACKUP_SETTINGS.into()].into());
-        let found: BTreeMap<PathBuf, Entry> = self.agent.call(&request).await?;
-        Ok(!found.is_empty())
-    }
 }
 
 impl<'a> Planner<'a> {
@@ -117,11 +109,12 @@ impl<'a> Planner<'a> {
             self.check_target(target).await?;
         }
 
-        let is_protected_there = match &mut self.target {
-            Some(target) => target.has_backups().await?,
-            None => false,
-        };
-        let ends_backups = !is_protected_there && self.source.has_backups().await?;
+        let mut left_safeguards: BTreeSet<Safeguard> =
+            self.source.agent.call(&Request::Safeguards).await?;
+        if let Some(target) = &mut self.target {
+            let present: BTreeSet<Safeguard> = target.agent.call(&Request::Safeguards).await?;
+            left_safeguards.retain(|it| !present.contains(it));
+        }
 
         let left_releases = self.plan_history().await?;
         let mut rows = BTreeSet::from_iter(left_releases.rows());
@@ -142,8 +135,8 @@ impl<'a> Planner<'a> {
         let domains = self.describe_domains(&mut rows).await?;
         let mut losses = Losses::default();
         losses.add_engine_peers(engine, name, &self.containers).await?;
-        if ends_backups {
-            losses.add_backups(&self.target_endpoint.to_string());
+        for (name, command) in left_safeguards.iter().map(Safeguard::describe) {
+            losses.add_safeguard(name, &format!("{command} --host {}", self.target_endpoint));
         }
         rows.extend(losses.rows());
 
