@@ -54,9 +54,10 @@ isopod up -f compose.yaml "$url#main:web"
 await is two get 8080/page
 
 # The data stays where it is for any branch or tag.
-isopod up "$url#first:web"
+fails '--accept older:' isopod up "$url#first:web"
+isopod up --accept older "$url#first:web"
 await is one get 8080/page
 is kept get 8080/data/row
 fails 'keeps data in' isopod up -p web "$url#main:web"
-isopod down "$url/#:web"
+isopod down --accept stop "$url/#:web"
 is '' isopod ps -aq
