@@ -267,21 +267,33 @@ impl Source {
     pub fn check_out(&self, id: &str) -> Result<Option<String>> {
         let mut state = self.state()?;
         let former = state.in_tree.clone();
-        let manifests = former.iter().map(|id| tree::manifest(&self.version(id)));
-        let earlier = manifests.collect::<Result<Vec<_>>>()?;
 
         // Planning may refuse the version, so it comes before the version is added to `in_tree`.
         fs::create_dir_all(self.tree())?;
-        let change = tree::plan(&self.tree(), &earlier, &self.version(id))?;
+        let change = self.plan(&former, id)?;
 
         state.in_tree.push(id.to_owned());
         self.save(&state)?;
-        tree::apply(&self.tree(), &change, &self.version(id))?;
+        if let Err(error) = tree::apply(&self.tree(), &change, &self.version(id)) {
+            // Containers serve these files. The way back frees whatever has filled the disk.
+            if let Some(running) = former.first() {
+                self.plan(&state.in_tree, running)
+                    .and_then(|back| tree::apply(&self.tree(), &back, &self.version(running)))
+                    .with_context(|| format!("{error:#}, and the former files cannot return"))?;
+            }
+            return Err(error);
+        }
         rustix::fs::syncfs(File::open(&self.home)?)?;
 
         state.in_tree = vec![id.to_owned()];
         self.save(&state)?;
         Ok(former.into_iter().next())
+    }
+
+    /// Plans the change to the version `id`, from a tree that has files of the versions `in_tree`.
+    fn plan(&self, in_tree: &[String], id: &str) -> Result<tree::Change> {
+        let manifests = in_tree.iter().map(|id| tree::manifest(&self.version(id)));
+        tree::plan(&self.tree(), &manifests.collect::<Result<Vec<_>>>()?, &self.version(id))
     }
 
     /// Notes the deployment of the release that runs, and forgets those that no rollback can reach.

@@ -126,3 +126,13 @@ for page in good-1 good-2; do cut_off $page; done
 is good-2 isopod exec cut-web-1 cat /www/page
 cut_off bad
 is good-2 isopod exec cut-web-1 cat /www/page
+
+# A disk that fills during the checkout leaves the files of the release that runs.
+mkdir /run/small && mount -t tmpfs -o size=10m none /run/small
+export HOME=/run/small
+isopod deploy init full
+echo 'services: {web: {image: demo, stop_signal: SIGKILL, command: sleep 9999, volumes: ["./public:/www"]}}' >compose.yaml
+commit small && git push "$HOME/full.git" main
+echo new >public/page && head -c 6M /dev/zero >public/film && commit large
+fails 'No space' git push "$HOME/full.git" main
+is bad isopod exec full-web-1 cat /www/page
