@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 PROGRAMS = ["isopod", "isobox", "isopod-apk-cli", "isopod-init"]
+CLIENT = "isopod-remote"
 DASHBOARD = Path("crates/dashboard/web")
 LICENCE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
 # Licences in these folders of a crate cover code that is not compiled into it.
@@ -57,10 +58,10 @@ def rust_documents() -> Path:
     return Path(output("rustc", "--print", "sysroot")) / "share/doc/rust"
 
 
-def linked_crates(triple: str) -> set[tuple[str, str]]:
+def linked_crates(triple: str, programs: list[str]) -> set[tuple[str, str]]:
     """Returns names and versions. Unlike `cargo metadata`, `cargo tree` leaves out the tests' features."""
     command = ["cargo", "tree", "--locked", "--edges=normal", "--prefix=none", f"--target={triple}"]
-    tree = output(*command, *(f"--package={program}" for program in PROGRAMS))
+    tree = output(*command, *(f"--package={program}" for program in programs))
     return set(re.findall(r"^(\S+) v(\S+)", tree, re.MULTILINE))
 
 
@@ -86,8 +87,8 @@ def standard_notice(name: str, licence: str, authors: list[str]) -> str:
     return f"Copyright {holders}\n\n" + "\n".join(read(text) for text in texts)
 
 
-def crates(triple: str) -> list[Component]:
-    linked = linked_crates(triple)
+def crates(triple: str, programs: list[str]) -> list[Component]:
+    linked = linked_crates(triple, programs)
     metadata = output("cargo", "metadata", "--locked", "--format-version=1", f"--filter-platform={triple}")
 
     components = []
@@ -105,7 +106,7 @@ def crates(triple: str) -> list[Component]:
         notice = "\n".join(read(file) for file in files)
         notice = notice or standard_notice(name, licence, package["authors"])
         components.append(Component(name, version, licence, f"pkg:cargo/{name}@{version}", notice))
-    return components
+    return sorted(components, key=lambda crate: (crate.name, crate.version))
 
 
 def standard_library() -> Component:
@@ -194,20 +195,22 @@ def render_sbom(components: list[Component], version: str) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--target", required=True, help="Rust's name of the target")
-    parser.add_argument("--compiler", required=True, help="the gcc that linked the programs")
-    parser.add_argument("--libc", required=True, help="the Debian package of the static C library")
+    parser.add_argument("--client", action="store_true", help="describe only the small client")
+    parser.add_argument("--compiler", default="gcc", help="the gcc that linked the programs")
+    parser.add_argument("--libc", default="libc6-dev", help="the Debian package of the static C library")
     parser.add_argument("--version", required=True, help="the programs' version")
     parser.add_argument("folder", type=Path, help="gets third-party-notices.txt and sbom.cdx.json")
     arguments = parser.parse_args()
 
     try:
-        components = [
-            glibc(arguments.libc),
-            libgcc(arguments.compiler),
-            standard_library(),
-            *sorted(crates(arguments.target), key=lambda crate: (crate.name, crate.version)),
-            *dashboard_libraries(),
-        ]
+        components = []
+        # Other systems have a C library of their own.
+        if "-linux-" in arguments.target:
+            components += [glibc(arguments.libc), libgcc(arguments.compiler)]
+        components.append(standard_library())
+        components += crates(arguments.target, [CLIENT] if arguments.client else PROGRAMS)
+        if not arguments.client:
+            components += dashboard_libraries()
     except (NoticeError, OSError, subprocess.CalledProcessError) as error:
         sys.exit(f"error: cannot write the licence notices: {error}")
 

@@ -19,6 +19,7 @@ tests 30 build/c87baaba
 tests 30 build/622ee6e9
 tests 30 build/1b831ed8
 tests 30 build/arm64
+tests 15 build/clients
 release 30 build/release
 release 1 release/size
 release 15 release/e2e
@@ -51,6 +52,7 @@ run_step() {
     # A step of its own, so that no test's time limit applies. Cargo would also rebuild everything
     # under a test's environment variables.
     build/arm64) build_arm64 ;;
+    build/clients) scripts/package-client --url https://example.org/isopod "$target/client/packages" ;;
     build/release) build_release ;;
     release/size) [ "$(wc -c <"$isopod")" -le $max_bytes ] || fail "$isopod has more than $max_bytes bytes" ;;
     release/e2e | release/toolbox) cargo xtask test "${1#*/}" ;;

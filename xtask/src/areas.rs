@@ -1,13 +1,28 @@
 //! Rules between areas, and for the features of third-party crates.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use crate::graph::Graph;
+use crate::graph::{Graph, Package};
 
 /// Areas that every other area may use.
 const COMMON: [&str; 2] = ["foundation", "shared"];
+
+/// The crates that the small client may link, beside those of the foundation.
+const PORTABLE: [&str; 10] = [
+    "isopod-app",
+    "isopod-app-api",
+    "isopod-app-checkout",
+    "isopod-app-client",
+    "isopod-app-commands",
+    "isopod-app-init",
+    "isopod-command",
+    "isopod-compose",
+    "isopod-compose-files",
+    "isopod-dockerfile",
+];
 
 /// The areas that lie above others, and may use any crate of those.
 const ABOVE: [(&str, &[&str]); 2] = [
@@ -69,6 +84,7 @@ const SERVICES: &[(&str, &[&str])] = &[
             "isopod-client",
             "isopod-compose",
             "isopod-compose-executor",
+            "isopod-compose-files",
             "isopod-docker-types",
             "isopod-etcd-client",
             "isopod-images",
@@ -122,6 +138,24 @@ pub(crate) fn check_dependencies(graph: &Graph) -> Vec<String> {
         }
     }
     findings
+}
+
+/// Checks that the small client links nothing of the runtime, the engine or the cluster.
+pub(crate) fn check_small_client(graph: &Graph) -> Vec<String> {
+    let mut linked = BTreeSet::new();
+    let mut pending = vec!["isopod-remote"];
+    while let Some(name) = pending.pop() {
+        let needs = graph.needs_of(name).iter().map(String::as_str);
+        pending.extend(needs.filter(|need| linked.insert(*need)));
+    }
+
+    let is_refused = |(name, package): &(&str, &Package)| {
+        linked.contains(name) && package.folder() != "foundation" && !PORTABLE.contains(name)
+    };
+    let refused = graph.packages().filter(is_refused);
+    refused
+        .map(|(name, _)| format!("isopod-remote must not link {name}: see xtask/src/areas.rs"))
+        .collect()
 }
 
 fn may_use(area: &str, other_area: &str, name: &str) -> bool {

@@ -50,6 +50,7 @@ impl Package {
     pub(crate) fn tested_area(&self) -> &str {
         match self.folder() {
             "commands" if self.directory.ends_with("isopod-kube-cli") => "cluster",
+            "commands" if self.directory.ends_with("isopod-remote") => "apps",
             "commands" => "engine",
             folder => folder,
         }

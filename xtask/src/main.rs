@@ -82,6 +82,7 @@ fn tidy() -> Result<()> {
     findings.extend(graph.check_unit_tests(&root, &files));
     findings.extend(manual::check(&root)?);
     findings.extend(areas::check_dependencies(&graph));
+    findings.extend(areas::check_small_client(&graph));
     findings.extend(areas::check_features(&graph)?);
     findings.extend(test::check_plan(&root, &graph)?);
     findings.extend(graph.check_golden(&root)?);

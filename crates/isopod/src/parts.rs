@@ -161,7 +161,7 @@ pub(crate) const PARTS: &[Part] = &[
     #[cfg(feature = "engine")]
     Part::internal("site-server", isopod_app_server::server_main),
     #[cfg(feature = "engine")]
-    Part::internal("site-worker", isopod_app_server::worker_main),
+    Part::internal("site-worker", isopod_app_cli::worker_main::<{ cfg!(feature = "cluster") }>),
     #[cfg(feature = "engine")]
     Part::internal("supervisor", isopod_supervisor::main),
     #[cfg(feature = "engine")]

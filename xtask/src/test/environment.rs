@@ -14,12 +14,13 @@ use super::jobs::Job;
 use super::options::Scope;
 
 /// The programs that tests run, each with its crate.
-pub(super) const PROGRAMS: [(&str, &str); 5] = [
+pub(super) const PROGRAMS: [(&str, &str); 6] = [
     ("isopod", "isopod"),
     ("isobox", "isobox"),
     ("isopod-init", "isopod-init"),
     ("isopod-runtime", "isopod-runtime-cli"),
     ("apk", "isopod-apk-cli"),
+    ("isopod-remote", "isopod-remote"),
 ];
 
 /// The step of `scripts/long.sh` that makes the release build.

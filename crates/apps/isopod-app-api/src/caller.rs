@@ -18,6 +18,9 @@ pub struct Caller {
     /// Whether the relay has checked the project in the request against a deployer's limits.
     #[serde(default)]
     pub is_confined: bool,
+    /// The name that the relay knows it by, which the history shows before the one that it claims.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
 }
 
 /// The rights of a caller. An application's name covers its previews.

@@ -6,6 +6,8 @@ use isopod_app::Submission;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::upload::Up;
+
 /// A change of one application.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -67,7 +69,9 @@ pub struct Checkout {
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Change {
-    /// Makes a release on the engine.
+    /// Deploys files that were uploaded.
+    Up(Box<Up>),
+    /// Makes a release on the engine, of a project that the client has loaded and built.
     Deploy(Box<Deploy>),
     /// Returns to an earlier release.
     Rollback(Rollback),
@@ -256,7 +260,8 @@ impl Request {
 
 impl Change {
     /// The names of the kinds.
-    pub const KINDS: [&str; 12] = [
+    pub const KINDS: [&str; 13] = [
+        "up",
         "deploy",
         "rollback",
         "set_variables",
@@ -275,7 +280,7 @@ impl Change {
     #[must_use]
     pub fn command(&self) -> &'static str {
         match self {
-            Self::Deploy(_) => "up",
+            Self::Up(_) | Self::Deploy(_) => "up",
             Self::Rollback(Rollback { data: true, .. }) => "rollback --data",
             Self::Rollback(_) | Self::Cancel => "rollback",
             Self::SetVariables(_) => "env",
@@ -299,7 +304,8 @@ impl Change {
             | Self::Stop(Stop { services, .. })
             | Self::Restart(Restart { services, .. })
             | Self::Down(Down { services, .. }) => services,
-            Self::Deploy(_)
+            Self::Up(_)
+            | Self::Deploy(_)
             | Self::SetVariables(_)
             | Self::Scale(_)
             | Self::RunJob(_)
@@ -313,6 +319,20 @@ impl Change {
     /// the request can be repeated even after a reboot.
     #[must_use]
     pub fn is_release(&self) -> bool {
-        matches!(self, Self::Deploy(_) | Self::Rollback(_) | Self::SetVariables(_) | Self::Scale(_))
+        matches!(
+            self,
+            Self::Up(_)
+                | Self::Deploy(_)
+                | Self::Rollback(_)
+                | Self::SetVariables(_)
+                | Self::Scale(_)
+        )
     }
+}
+
+/// Reports whether a text can be the name of a stored variable.
+#[must_use]
+pub fn is_variable_name(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }

@@ -17,11 +17,12 @@ mod change;
 mod event;
 mod problem;
 mod reads;
+pub mod upload;
 
 pub use caller::{CALLER_HEADER, Caller, Role};
 pub use change::{
     Change, Checkout, Deploy, Down, Images, Request, Restart, Rollback, RunJob, Scale, Scope,
-    SetVariables, Start, Stop, TrashId,
+    SetVariables, Start, Stop, TrashId, is_variable_name,
 };
 pub use event::{Event, EventKind, Operation, Verdict};
 pub use problem::{Code, Problem};

@@ -1,6 +1,8 @@
 //! The answers of the routes that change nothing. They are the same for the engine and the cluster.
 
-use isopod_app::{Application, Author, Commit, Outcome, Place, Release, parent_of};
+use std::collections::BTreeSet;
+
+use isopod_app::{Application, Author, Commit, NamedFiles, Outcome, Place, Release, parent_of};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -75,6 +77,12 @@ pub struct App {
     pub current: Option<u64>,
     /// Its releases, the oldest first.
     pub releases: Vec<Release>,
+    /// The numbers of those to which a rollback can return.
+    #[serde(default)]
+    pub kept: BTreeSet<u64>,
+    /// The files that the last deployment has named. The next one names them again.
+    #[serde(default)]
+    pub named_files: NamedFiles,
 }
 
 /// A stored variable, without its value.
@@ -128,15 +136,9 @@ impl App {
     }
 }
 
-impl From<Application> for App {
-    fn from(Application { name, place, current, releases, .. }: Application) -> Self {
-        Self { name, place, current, releases }
-    }
-}
-
 /// The history alone, for the functions that reason about one.
 impl From<App> for Application {
-    fn from(App { name, place, current, releases }: App) -> Self {
+    fn from(App { name, place, current, releases, .. }: App) -> Self {
         Self { place, current, releases, ..Self::new(&name) }
     }
 }

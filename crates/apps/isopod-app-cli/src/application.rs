@@ -8,6 +8,7 @@ use isopod_client::api::apps::{
 };
 use isopod_compose::Node;
 use isopod_compose_executor::{Model, containers, data, routes};
+use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::session::Session;
 
 use super::console::warn;
@@ -121,5 +122,14 @@ pub(super) async fn lock(session: &Session, name: &str, command: &str) -> Result
 pub(super) async fn record(session: &Session, name: &str, command: &str, operation: Operation) {
     if let Err(error) = session.client.apps().run(name, &apps::request(command, operation)).await {
         warn(format!("the record of {name} is out of date: {}", isopod_base::chain(&error)));
+    }
+}
+
+/// Returns a project's record on the engine or the cluster, if it has one.
+pub(super) async fn find_record(session: &Session, name: &str) -> Result<Option<Application>> {
+    let project = super::project::named(name.to_owned());
+    match super::cluster::find_loaded(session, &Parsed::default(), &project).await? {
+        Some(found) => found.record().map(Some),
+        None => current_record(session, name).await,
     }
 }

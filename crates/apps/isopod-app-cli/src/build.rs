@@ -6,6 +6,8 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
+use isopod_app_cluster::{Builder, Built};
+use isopod_app_commands::flags::PROJECT;
 use isopod_app_service::{can_keep_image, logins};
 use isopod_client::api::optional;
 use isopod_client::{Client, Endpoint};
@@ -25,9 +27,9 @@ use isopod_docker_types::{ImageInspect, Info};
 use tempfile::NamedTempFile;
 
 use super::console::{self, Console, warn};
-use super::project::{PROJECT, load_without_env};
+use super::project::load_without_env;
 use super::ship::ship;
-use super::{each, releases};
+use super::{application, each};
 
 static BUILD_FLAGS: &[Flag] = &[
     list("build-arg", ' ', "Build argument: NAME=VALUE (repeatable)"),
@@ -45,14 +47,6 @@ static BUILD_FLAGS: &[Flag] = &[
     list("ssh", ' ', "SSH agent for RUN --mount=type=ssh: default, ID=SOCKET or ID=KEY"),
     typed("memory", 'm', "bytes", "Memory limit of RUN"),
     boolean("with-dependencies", ' ', "Build dependencies too"),
-];
-
-/// Flags of the commands that build and pull missing images.
-pub(super) static IMAGE_FLAGS: &[Flag] = &[
-    boolean("build", ' ', "Build images even if they exist"),
-    text("pull", ' ', "Pull policy: always, missing or never").named("policy"),
-    boolean("quiet-build", ' ', "Hide the build output"),
-    boolean("quiet-pull", ' ', "Hide the pull progress"),
 ];
 
 pub(super) static BUILD: Command = Command {
@@ -81,7 +75,6 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             project.environment.get(argument).map(|value| format!("{argument}={value}"));
         images.options.push(format!("--build-arg={}", inherited.as_ref().unwrap_or(argument)));
     }
-    let console = Console { quiet: images.quiet_build, ..Console::default() };
     let order =
         build_order(&project, &ordered(&project, &services, !flags.on("with-dependencies")))?;
     for service in &order {
@@ -94,21 +87,7 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         return Ok(0);
     }
 
-    for service in distinct_builds(&project, &order) {
-        console.report(Event::Status(Object::Image, &project.image_of(service), Status::Building));
-        let mut platforms = service.words("build.platforms");
-        if platforms.is_empty() {
-            platforms.extend(project.platform_of(service).map(str::to_owned));
-        }
-        let push = flags.on("push") && service.text("image").is_some();
-        let built = if push || platforms.len() > 1 {
-            images.build_on_engine(service, &platforms, push).await
-        } else {
-            images.provide(service, &platforms).await
-        };
-        built.with_context(|| format!("service {}: build", service.name))?;
-        console.report(Event::Status(Object::Image, &project.image_of(service), Status::Built));
-    }
+    images.build_all(&order, flags.on("push")).await?;
 
     if let Some(path) = flags.get("image-ids") {
         // dockerd need not keep an image that it has pushed, or one for other platforms.
@@ -120,6 +99,28 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         std::fs::write(path, ids).with_context(|| format!("write {path}"))?;
     }
     Ok(0)
+}
+
+/// Builds for a cluster, on the session's engine.
+pub(super) struct ClusterBuilder {
+    pub(super) session: Rc<Session>,
+    pub(super) flags: Parsed,
+}
+
+impl Builder for ClusterBuilder {
+    fn build<'a>(&'a self, project: &'a Project, services: &'a [&'a Service]) -> Built<'a> {
+        Box::pin(async move {
+            let order = build_order(project, services)?;
+            order.iter().try_for_each(|service| check_build_platform(project, service))?;
+
+            let images = Images {
+                prints_on_stdout: false,
+                ..Images::new(&self.session, project, &self.flags)
+            };
+            images.build_all(&order, false).await?;
+            Ok(images.built.into_inner())
+        })
+    }
 }
 
 /// Returns the first service of those that build the same image in the same way.
@@ -206,6 +207,32 @@ impl<'a> Images<'a> {
             prints_on_stdout: false,
             ..Self::new(session, project, flags)
         }
+    }
+
+    /// Builds the images of services in their order, and pushes those with a name of their own.
+    async fn build_all(&self, order: &[&Service], may_push: bool) -> Result<()> {
+        let project = self.project;
+        let console = Console { quiet: self.quiet_build, ..Console::default() };
+        for service in distinct_builds(project, order) {
+            console.report(Event::Status(
+                Object::Image,
+                &project.image_of(service),
+                Status::Building,
+            ));
+            let mut platforms = service.words("build.platforms");
+            if platforms.is_empty() {
+                platforms.extend(project.platform_of(service).map(str::to_owned));
+            }
+            let push = may_push && service.text("image").is_some();
+            let built = if push || platforms.len() > 1 {
+                self.build_on_engine(service, &platforms, push).await
+            } else {
+                self.provide(service, &platforms).await
+            };
+            built.with_context(|| format!("service {}: build", service.name))?;
+            console.report(Event::Status(Object::Image, &project.image_of(service), Status::Built));
+        }
+        Ok(())
     }
 
     /// Returns the ID of the image that was built under a name, which another client may have
@@ -339,7 +366,7 @@ impl<'a> Images<'a> {
         }
 
         // Otherwise another client may have sent it. A server that does not tell is left alone.
-        let record = releases::find_record(self.session, &self.project.name).await;
+        let record = application::find_record(self.session, &self.project.name).await;
         let (Ok(Some(record)), Ok(info)) = (record, server.get::<Info>("/info").await) else {
             return false;
         };

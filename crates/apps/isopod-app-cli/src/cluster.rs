@@ -5,16 +5,17 @@ use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
 use isopod_app_api::Scope;
+use isopod_app_checkout::Provenance;
 use isopod_app_cluster::{Address, Deployed, Reach, UpRequest};
+use isopod_app_commands::flags::scope;
 use isopod_app_server::place::{Effect, IfUnreachable, OnCluster, Search};
-use isopod_app_service::Provenance;
 use isopod_client::api::RemoveOptions;
 use isopod_client::api::apps::{Application, FORWARD_LABEL, Place, parent_of};
 use isopod_client::api::optional;
 use isopod_client::{Endpoint, PLAIN_PORT};
 use isopod_compose::Project;
 use isopod_compose_executor::{ClusterListing, Error, Labeled, all_containers};
-use isopod_docker_cli::args::{Flag, Parsed, boolean, text};
+use isopod_docker_cli::args::{Flag, Parsed};
 use isopod_docker_cli::output::is_broken_pipe;
 use isopod_docker_cli::session::{Exit, Session};
 use isopod_docker_types::ContainerSummary;
@@ -25,26 +26,6 @@ use super::project::{Existing, named};
 
 /// The internal part that a binary with the cluster has.
 pub const PART: &str = "kube-project";
-
-/// The flags that choose a cluster. In `compose logs`, `-n` is `--tail`.
-pub(super) static CLUSTER: &[Flag] = &flags(' ');
-pub(super) static CLUSTER_WITH_SHORT_FORMS: &[Flag] = &flags('n');
-
-/// The flags of `up` that only the cluster has.
-pub(super) static CLUSTER_UP: &[Flag] = &[
-    text("registry", ' ', "With --cluster: push the built images below this HOST[/PATH]"),
-    text("storage-class", ' ', "With --cluster: storage class of new volumes"),
-    text("volume-size", ' ', "With --cluster: size of new volumes"),
-];
-
-const fn flags(namespace: char) -> [Flag; 4] {
-    [
-        boolean("cluster", ' ', "Use the cluster; --cluster=false uses only the engine"),
-        text("context", ' ', "With --cluster: context of the kubeconfig"),
-        text("kubeconfig", ' ', "With --cluster: path of the kubeconfig"),
-        text("namespace", namespace, "With --cluster: namespace (default: the project's name)"),
-    ]
-}
 
 /// The place where a project runs.
 pub(super) enum Location {
@@ -62,28 +43,6 @@ pub(super) struct ClusterProject {
     pub(super) deployed: Box<Deployed>,
     /// The ID of each started pod's container on the engine of its node, by the pod's name.
     container_ids: BTreeMap<String, String>,
-}
-
-/// Returns whether `--cluster` is given. Without it, the flags that depend on it are refused.
-pub(super) fn is_requested(flags: &Parsed) -> Result<bool> {
-    let mut dependent = CLUSTER.iter().chain(CLUSTER_UP).filter(|flag| flag.long != "cluster");
-    match dependent.find(|flag| flags.given(flag.long)) {
-        Some(flag) if !flags.on("cluster") => bail!("--{} requires --cluster", flag.long),
-        _ => Ok(flags.on("cluster")),
-    }
-}
-
-/// Returns the places where the flags look for an application.
-pub(super) fn scope(flags: &Parsed) -> Result<Scope> {
-    let text = |name: &str| flags.get(name).map(str::to_owned);
-    let is_requested = is_requested(flags)?;
-    Ok(Scope {
-        cluster: (is_requested || flags.off("cluster")).then_some(is_requested),
-        namespace: text("namespace"),
-        kubeconfig: text("kubeconfig"),
-        context: text("context"),
-        existing: flags.on("existing").then_some(true),
-    })
 }
 
 /// Returns the search for an application from this process.
@@ -451,7 +410,11 @@ pub(super) fn run(
         match error.downcast_ref() {
             Some(isopod_app_cluster::Exit(code)) => Ok(*code),
             None if is_broken_pipe(&error) => Err(error),
-            None => Err(Exit::error(1, format!("isopod: {}", isopod_base::chain(error.as_ref())))),
+            None => {
+                let message = format!("isopod: {}", isopod_base::chain(error.as_ref()));
+                // The worker of an upload still needs the losses.
+                Err(error.context(Exit { code: 1, message }))
+            }
         }
     }
 }

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
+use isopod_app_commands::flags::{PROJECT, lookup};
 use isopod_compose::{Project, config_hash, find_variables, labels};
 use isopod_compose_executor::ProjectLookup;
 use isopod_docker_cli::args::{Flag, Parsed, boolean, text, typed};
@@ -15,7 +16,7 @@ use isopod_docker_cli::session::Session;
 use isopod_docker_types::Filters;
 
 use super::console::warn;
-use super::project::{PROJECT, find, lookup, recorded};
+use super::project::{find, recorded};
 
 static FLAGS: &[Flag] = &[
     text("format", ' ', "Output format: yaml or json").default("yaml"),

@@ -1,8 +1,9 @@
 //! Prints an executor's progress on standard error, and asks its question.
 
-use std::io::{BufRead, Read, Write};
+use std::io::Write;
 
 use anyhow::Result;
+pub(super) use isopod_app_commands::console::{ask, progress, warn};
 use isopod_compose::Project;
 use isopod_compose_executor::{Event, Executor, Object, Reporter, Status};
 use isopod_docker_cli::args::Parsed;
@@ -75,25 +76,4 @@ impl Reporter for Console {
 
         ask(&format!("Volume {name} differs from its definition. Recreate it, and lose its data?"))
     }
-}
-
-/// Returns the mode of `--progress`, or else that of `COMPOSE_PROGRESS` if it is a known one.
-pub(super) fn progress(flags: &Parsed) -> Option<&str> {
-    flags.get("progress").or_else(|| {
-        let variable = std::env::var("COMPOSE_PROGRESS").ok()?;
-        ["auto", "plain", "tty", "quiet"].into_iter().find(|mode| *mode == variable)
-    })
-}
-
-/// Prints a warning.
-pub(super) fn warn(message: impl std::fmt::Display) {
-    Console::default().report(Event::Warning(&message.to_string()));
-}
-
-/// Asks a question on the terminal. One that cannot be asked or answered is answered with no.
-pub(super) fn ask(question: &str) -> bool {
-    let mut answer = String::new();
-    let asked = write!(stderr(), "{question} [y/N] ");
-    let read = asked.and_then(|()| std::io::stdin().lock().take(1024).read_line(&mut answer));
-    read.is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
+use isopod_app_commands::flags::{CLUSTER, PROJECT};
 use isopod_compose::{Node, container_name, labels};
 use isopod_compose_executor::{Labeled, all_containers, containers};
 use isopod_docker_cli::args::{self, Flag, Parsed, boolean, text};
@@ -11,8 +12,8 @@ use isopod_docker_cli::commands::{self, Command, Operands};
 use isopod_docker_cli::output::{format_flags, stdout};
 use isopod_docker_cli::session::Session;
 
-use super::cluster::{self, CLUSTER, Location};
-use super::project::{PROJECT, is_selected, removes_orphans};
+use super::cluster::{self, Location};
+use super::project::{is_selected, removes_orphans};
 
 static NONE: &[Flag] = &[];
 static KILL_FLAGS: &[Flag] = &[

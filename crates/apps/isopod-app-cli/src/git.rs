@@ -161,7 +161,7 @@ impl Checkout {
         let flags = up::as_deployment(&flags)?;
         let commit = read_commit(&self.home.join("repository.git"), commit)?;
         let sent = up::Sent { tree: files, commit: Some(&commit), checked_variables: None };
-        up::deploy(session.clone(), flags, up::Mode::Release, Some(sent)).await
+        up::deploy(session.clone(), flags, up::Mode::Release, up::Origin::Sent(sent)).await
     }
 
     /// Returns a command's flags as they are for the files of the last deployment.

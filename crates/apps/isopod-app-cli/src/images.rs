@@ -5,6 +5,7 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
+use isopod_app_commands::flags::{CLUSTER, PROJECT};
 use isopod_client::api::optional;
 use isopod_compose::{Service, ordered};
 use isopod_compose_executor::{Event, Labeled, Object, Reporter, Status, containers};
@@ -15,10 +16,10 @@ use isopod_docker_cli::output::{align, short_id, stdout};
 use isopod_docker_cli::reference::{split_tag, with_tag};
 use isopod_docker_cli::session::Session;
 
-use super::cluster::{self, CLUSTER, Location};
+use super::cluster::{self, Location};
 use super::console::{Console, warn};
 use super::each;
-use super::project::{PROJECT, load_without_env};
+use super::project::load_without_env;
 
 static PULL_FLAGS: &[Flag] = &[
     boolean("ignore-buildable", ' ', "Skip images that can be built"),

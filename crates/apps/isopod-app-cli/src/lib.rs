@@ -8,48 +8,45 @@
 //! ```
 
 mod application;
-mod apps;
 mod bake;
 mod build;
 mod cluster;
 mod conceal;
 mod config;
 mod console;
-mod data;
 mod digests;
 mod each;
-mod env_file;
 mod foreground;
 mod git;
 mod https;
 mod images;
 mod init;
 mod install;
-mod jobs;
 mod lifecycle;
 mod logs;
 mod named_files;
 mod once;
 mod one;
+mod plain;
 mod project;
 mod ps;
 mod pushed;
 mod release;
-mod releases;
 mod rollback;
 mod ship;
 mod shorthand;
 mod site;
-mod trash;
 mod up;
+mod uploaded;
 mod variables;
 mod watch;
 
 use isopod_docker_cli::commands::Command;
 
 pub use cluster::PART as CLUSTER_PART;
-pub use project::rewrite;
+pub use isopod_app_commands::flags::rewrite;
 pub use shorthand::run_or_find_service;
+pub use uploaded::worker_main;
 
 /// The commands of this crate.
 pub const COMMANDS: &[&Command] = &[
@@ -59,14 +56,14 @@ pub const COMMANDS: &[&Command] = &[
     &up::CREATE,
     &lifecycle::DOWN,
     &rollback::ROLLBACK,
-    &releases::RELEASES,
-    &apps::APPS,
-    &trash::LIST,
-    &trash::RESTORE,
-    &trash::ERASE,
-    &jobs::LIST,
-    &jobs::RUNS,
-    &jobs::RUN,
+    &plain::RELEASES,
+    &plain::APPS,
+    &plain::TRASH_LIST,
+    &plain::TRASH_RESTORE,
+    &plain::TRASH_ERASE,
+    &plain::JOBS_LIST,
+    &plain::JOBS_RUNS,
+    &plain::JOBS_RUN,
     &variables::LIST,
     &variables::SET,
     &variables::UNSET,

@@ -5,11 +5,13 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
-use isopod_app_api::{self as api, Change, Down, Images, Request, Restart, Start, Stop};
-use isopod_client::api::apps::{Options, Place};
+use isopod_app_api::{self as api, Change, Down, Request};
+use isopod_app_commands::flags::{ACCEPT, CLUSTER, DRY_RUN, PROJECT, is_cluster_requested};
+use isopod_app_commands::lifecycle;
+use isopod_client::api::apps::Place;
 use isopod_compose::{Plan, Step};
 use isopod_compose_executor::{Labeled, WholeModel, containers, observe};
-use isopod_docker_cli::args::{Flag, Parsed, boolean, text, typed};
+use isopod_docker_cli::args::{Flag, Parsed, boolean};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::stdout;
 use isopod_docker_cli::prompt::confirm;
@@ -17,70 +19,22 @@ use isopod_docker_cli::session::Session;
 use isopod_docker_cli::terminal::stdin_is_terminal;
 use isopod_docker_types::ContainerCreateRequest;
 
-use super::cluster::{self, CLUSTER, CLUSTER_WITH_SHORT_FORMS};
 use super::console::Console;
 use super::git::Checkout;
-use super::project::{
-    DRY_RUN, Existing, PROJECT, PROJECT_WITH_SHORT_FORMS, is_selected, removes_orphans,
-};
-use super::release::waiting_options;
-use super::site::{ACCEPT, Site};
+use super::project::{Existing, is_selected, removes_orphans};
+use super::{cluster, site};
 
-pub(super) static TIMEOUT: &[Flag] =
-    &[typed("timeout", 't', "int", "Seconds to wait for a container to stop before killing it")];
-pub(super) static WAITING: &[Flag] = &[
-    boolean("wait", ' ', "Wait until the services are running or healthy; implies detached mode"),
-    typed("wait-timeout", ' ', "int", "Maximum seconds to wait"),
-];
-pub(super) static ORPHANS: &[Flag] = &[boolean(
-    "remove-orphans",
-    ' ',
-    "Remove containers of services that are not in the compose file",
-)];
+pub(super) static START: Command = lifecycle::START
+    .with_action(|session, flags| Box::pin(change_state(session, flags, lifecycle::start)));
 
-pub(super) static START: Command = Command {
-    names: &["compose start"],
-    usage: "[OPTIONS] [SERVICE...]",
-    summary: "Start existing containers in dependency order",
-    examples: &[("compose start", "Start a stopped project")],
-    flags: &[WAITING, PROJECT, DRY_RUN, CLUSTER],
-    operands: Operands::AtLeast(0),
-    run: |session, flags| Box::pin(start(session, flags)),
-    ..Command::DEFAULT
-};
+pub(super) static STOP: Command = lifecycle::STOP
+    .with_action(|session, flags| Box::pin(change_state(session, flags, lifecycle::stop)));
 
-pub(super) static STOP: Command = Command {
-    names: &["compose stop"],
-    usage: "[OPTIONS] [SERVICE...]",
-    summary: "Stop services without removing their containers",
-    examples: &[("compose stop web", "Stop one service")],
-    flags: &[TIMEOUT, PROJECT, DRY_RUN, CLUSTER],
-    operands: Operands::AtLeast(0),
-    run: |session, flags| Box::pin(stop(session, flags)),
-    ..Command::DEFAULT
-};
+pub(super) static RESTART: Command = lifecycle::RESTART
+    .with_action(|session, flags| Box::pin(change_state(session, flags, lifecycle::restart)));
 
-pub(super) static RESTART: Command = Command {
-    names: &["compose restart"],
-    usage: "[OPTIONS] [SERVICE...]",
-    summary: "Restart services",
-    details: "Changes to the compose file are not applied: use `up` for that.",
-    examples: &[("compose restart web", "Restart one service")],
-    flags: &[
-        &[boolean(
-            "no-deps",
-            ' ',
-            "Do not restart services that depend on these with restart: true",
-        )],
-        TIMEOUT,
-        PROJECT,
-        DRY_RUN,
-        CLUSTER,
-    ],
-    operands: Operands::AtLeast(0),
-    run: |session, flags| Box::pin(restart(session, flags)),
-    ..Command::DEFAULT
-};
+pub(super) static DOWN: Command =
+    lifecycle::DOWN.with_action(|session, flags| Box::pin(down(session, flags)));
 
 static REMOVE_FLAGS: &[Flag] = &[
     boolean("all", 'a', "Ignored: deprecated in docker compose"),
@@ -97,37 +51,6 @@ pub(super) static REMOVE: Command = Command {
     flags: &[REMOVE_FLAGS, PROJECT, DRY_RUN, CLUSTER],
     operands: Operands::AtLeast(0),
     run: |session, flags| Box::pin(remove(session, flags)),
-    ..Command::DEFAULT
-};
-
-static DOWN_FLAGS: &[Flag] = &[
-    boolean("volumes", 'v', "Remove named and anonymous volumes too"),
-    boolean("now", ' ', "On a server, delete the data at once, and keep nothing in the trash"),
-    text("rmi", ' ', "Remove images too: all, or local (built images without a custom name)"),
-];
-
-pub(super) static DOWN: Command = Command {
-    names: &["compose down", "down"],
-    usage: "[OPTIONS] [DIR|GIT-URL] [SERVICE...]",
-    summary: "Stop and remove a project's containers and networks",
-    details: "With services named, removes only their containers, and the networks that no other service uses. \
-              A project that runs on the machine's cluster is removed there.",
-    examples: &[
-        ("down", "Remove the project's containers and networks"),
-        ("down -v --rmi local", "Also remove its volumes and built images"),
-        ("down --project-name shop", "Remove a project whose files are gone"),
-    ],
-    flags: &[
-        DOWN_FLAGS,
-        ACCEPT,
-        ORPHANS,
-        TIMEOUT,
-        PROJECT_WITH_SHORT_FORMS,
-        DRY_RUN,
-        CLUSTER_WITH_SHORT_FORMS,
-    ],
-    operands: Operands::AtLeast(0),
-    run: |session, flags| Box::pin(down(session, flags)),
     ..Command::DEFAULT
 };
 
@@ -160,42 +83,23 @@ async fn submit(
     let model = serde_json::to_value(whole).context("encode the project")?;
     let checkout = Some(api::Checkout { model, is_by_name: existing.is_by_name });
 
-    let site = Site::new(session, flags, &existing.project.name)?;
+    let site = site::open(session, flags, &existing.project.name)?;
     Ok(site.change(Request { checkout, ..site.request(change) }).await?.place)
 }
 
 /// Runs `start`, `stop` or `restart`. `change` gets the selected services.
 async fn change_state(
-    session: &Session,
-    flags: &Parsed,
-    change: impl FnOnce(Vec<String>) -> Change,
+    session: Rc<Session>,
+    flags: Parsed,
+    change: fn(&Parsed, Vec<String>) -> Change,
 ) -> Result<i32> {
-    let existing = cluster::read_project(session, flags, &flags.operands).await?;
-    let place = submit(session, flags, &existing, change(existing.services.clone())).await;
+    let existing = cluster::read_project(&session, &flags, &flags.operands).await?;
+    let place =
+        submit(&session, &flags, &existing, change(&flags, existing.services.clone())).await;
     if !matches!(place, Ok(Some(Place::Cluster { .. }))) && !flags.on("cluster") {
-        cluster::mention_servers(session, &existing.project).await;
+        cluster::mention_servers(&session, &existing.project).await;
     }
     place.map(|_| 0)
-}
-
-async fn start(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let Options { wait, wait_timeout_s, .. } = waiting_options(&flags);
-    change_state(&session, &flags, |services| {
-        Change::Start(Start { services, wait, wait_timeout_s })
-    })
-    .await
-}
-
-async fn stop(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let stop_timeout_s = flags.int("timeout");
-    change_state(&session, &flags, |services| Change::Stop(Stop { services, stop_timeout_s })).await
-}
-
-async fn restart(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let no_deps = flags.on("no-deps");
-    let stop_timeout_s = flags.int("timeout");
-    let restart = |services| Change::Restart(Restart { services, no_deps, stop_timeout_s });
-    change_state(&session, &flags, restart).await
 }
 
 async fn remove(session: Rc<Session>, flags: Parsed) -> Result<i32> {
@@ -235,28 +139,16 @@ async fn down(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         Some(checkout) => checkout.last_deployed(DOWN.flags, &flags)?,
         None => flags,
     };
-    if cluster::is_requested(&flags)? {
+    if is_cluster_requested(&flags)? {
         cluster::refuse_others(&flags, DOWN.flags, isopod_app_cluster::DOWN.flags)?;
         let address = cluster::address(&session, &flags)?;
         return cluster::run(isopod_app_cluster::down(&address, &flags)).await;
     }
 
-    let images = match flags.get("rmi") {
-        None => None,
-        Some("all") => Some(Images::All),
-        Some("local") => Some(Images::Local),
-        Some(other) => bail!("invalid --rmi {other:?}: expected all or local"),
-    };
-
+    let mut down = lifecycle::down_terms(&flags)?;
     let existing = Existing::find_on(&session, &flags, &flags.operands).await?;
-    let down = Down {
-        services: existing.services.clone(),
-        volumes: flags.on("volumes"),
-        remove_orphans: removes_orphans(&existing.project, &flags),
-        images,
-        now: flags.on("now"),
-        stop_timeout_s: flags.int("timeout"),
-    };
+    down.services.clone_from(&existing.services);
+    down.remove_orphans = removes_orphans(&existing.project, &flags);
     submit(&session, &flags, &existing, Change::Down(down)).await.map(|_| 0)
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use isopod_app_cluster::{LogRequest, print_logs};
+use isopod_app_commands::flags::{CLUSTER, PROJECT};
 use isopod_base::times::Timestamp;
 use isopod_client::api::{LogOptions, OutputStream};
 use isopod_compose::Project;
@@ -21,9 +22,9 @@ use isopod_docker_types::ContainerSummary;
 use isopod_log_archive::Selection;
 use tokio::task::JoinSet;
 
-use super::cluster::{self, CLUSTER, Location};
+use super::cluster::{self, Location};
 use super::console::warn;
-use super::project::{PROJECT, is_selected};
+use super::project::is_selected;
 
 /// Longest line that is held back until it is whole.
 const LINE_MAX: usize = 64 << 10;

@@ -1,14 +1,13 @@
 //! Remembers `-f` and `--env-file`, so that a deployment which forgets them does not send a
 //! developer's files to the server.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use isopod_app_commands::named_files;
 use isopod_client::api::apps::{NamedFiles, Source};
 use isopod_compose_executor::ProjectFiles;
 use isopod_docker_cli::args::{Parsed, reparse, spell};
-use isopod_docker_cli::output::{sanitize, stderr};
 use isopod_docker_cli::session::Session;
 
 use crate::{application, up};
@@ -36,35 +35,21 @@ pub(super) async fn recall(
 ) -> Result<Option<Parsed>> {
     let Some(name) = files.name() else { return Ok(None) };
     let Some(record) = application::current_record(session, name).await? else { return Ok(None) };
-    let NamedFiles { compose_files, env_files } = record.inventory.named_files;
     let directory = match files.without_variables() {
         Ok(found) => found.project.directory.clone(),
         Err(_) => PathBuf::from(flags.get("project-directory").unwrap_or(".")),
     };
 
-    let mut added = Vec::new();
-    for (flag, paths) in [("file", compose_files), ("env-file", env_files)] {
-        // The record is the server's, and must not name a file outside the project.
-        let is_here = |path: &PathBuf| {
-            path.components().all(|it| matches!(it, std::path::Component::Normal(_)))
-                && directory.join(path).is_file()
-        };
-        if !flags.given(flag) && paths.iter().all(is_here) {
-            added.extend(
-                paths.iter().map(|it| format!("--{flag}={}", directory.join(it).display())),
-            );
-        }
-    }
+    let added = named_files::recall(flags, &record.inventory.named_files, &directory)?;
     if added.is_empty() {
         return Ok(None);
     }
-    writeln!(stderr(), "Using {}, as the last deployment did", sanitize(&added.join(" ")))?;
 
     // With `-f`, a directory among the operands would be taken for a service.
     let found = files.without_variables();
     let operands = found.map_or_else(|_| flags.operands.clone(), |found| found.services.clone());
     let mut words = spell(flags, up::UP.flags);
-    words.extend(added);
+    words.extend(added.iter().map(ToString::to_string));
     words.extend([
         format!("--project-name={name}"),
         format!("--project-directory={}", directory.display()),

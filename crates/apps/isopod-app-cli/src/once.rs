@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use isopod_app_cluster::{Exec, Overrides, run_one_off};
+use isopod_app_commands::flags::{CLUSTER, IMAGE_FLAGS, NO_DEPS, ORPHANS, PROJECT};
 use isopod_base::id;
 use isopod_client::api::apps::Lookup;
 use isopod_compose::{Project, UpOptions, labels, ordered, split_command};
@@ -23,13 +24,11 @@ use isopod_docker_cli::terminal::stdin_is_terminal;
 use isopod_docker_types::{ContainerConfig, HostConfig, Mount, RestartPolicy};
 
 use super::application;
-use super::build::{IMAGE_FLAGS, Images, image_options};
-use super::cluster::{self, CLUSTER, ClusterProject};
+use super::build::{Images, image_options};
+use super::cluster::{self, ClusterProject};
 use super::console::{Console, warn};
 use super::each;
-use super::lifecycle::ORPHANS;
-use super::project::{PROJECT, load, removes_orphans};
-use super::up::NO_DEPS;
+use super::project::{load, removes_orphans};
 
 static FLAGS: &[Flag] = &[
     list("cap-add", ' ', "Add a Linux capability"),

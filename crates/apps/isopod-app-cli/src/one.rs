@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
 use isopod_app_cluster::Exec;
+use isopod_app_commands::flags::{CLUSTER, PROJECT};
 use isopod_compose_executor::{Labeled, all_containers};
 use isopod_docker_cli::args::{Flag, Parsed, boolean, list, switch_on, text, typed};
 use isopod_docker_cli::commands::{Command, Operands};
@@ -13,9 +14,8 @@ use isopod_docker_cli::session::Session;
 use isopod_docker_cli::terminal::stdin_is_terminal;
 use isopod_docker_types::ContainerSummary;
 
-use super::cluster::{self, CLUSTER, Location};
+use super::cluster::{self, Location};
 use super::each::run;
-use super::project::PROJECT;
 
 static EXEC_FLAGS: &[Flag] = &[
     boolean("detach", 'd', "Run in the background"),

@@ -3,14 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
+use isopod_app_checkout::Upload;
+use isopod_app_commands::flags::lookup;
 use isopod_client::Endpoint;
-use isopod_client::api::apps::{Application, DataPaths, Lookup, Source, StoredVariables};
-use isopod_compose::{LoadOptions, Project, Skip, is_true};
+use isopod_client::api::apps::{Application, Bind, DataPaths, Lookup, Source, StoredVariables};
+use isopod_compose::{LoadOptions, Project, is_true};
 use isopod_compose_executor::{
     Error, FoundProject, Labeled, LoadedProject, ProjectFiles, ProjectLookup, adopt, containers,
     data, exposure, find_project, mark_copies, read_recorded, stored_variables,
 };
-use isopod_docker_cli::args::{Flag, Parsed, boolean, list, text};
+use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::session::Session;
 use isopod_docker_types::ContainerSummary;
 
@@ -18,91 +20,6 @@ use super::console::warn;
 
 /// Part of the loader's warning about a variable without a value.
 const UNSET_VARIABLE: &str = "variable is not set";
-
-/// Flags of every command on a project. Docker's short forms stand before the command
-/// (`compose -f FILE up`), where [`rewrite`] turns them into these.
-pub(super) static PROJECT: &[Flag] = &project_flags(' ', ' ');
-
-/// The same for `up`, `down` and `watch`, which also exist without a `compose` to put them after.
-pub(super) static PROJECT_WITH_SHORT_FORMS: &[Flag] = &project_flags('f', 'p');
-
-const fn project_flags(file: char, name: char) -> [Flag; 9] {
-    [
-        boolean("all-resources", ' ', "Include the networks and volumes that no service uses"),
-        boolean("compatibility", ' ', "Name containers PROJECT_SERVICE_1, as docker-compose 1 did"),
-        text("host", 'H', "Engine to connect to, such as ssh://USER@HOST"),
-        list("file", file, "Compose file (repeatable; later files override earlier ones)"),
-        text("project-name", name, "Project name (default: the directory's name)"),
-        text(
-            "project-directory",
-            ' ',
-            "Base directory of relative paths (default: that of the first file)",
-        ),
-        list("profile", ' ', "Profile to enable (repeatable)"),
-        list("env-file", ' ', "Environment file to use instead of .env (repeatable)"),
-        text("progress", ' ', "Progress output: auto, plain, tty or quiet"),
-    ]
-}
-
-/// Moves the flags between `compose` and its command behind the command, in their long form.
-pub fn rewrite(words: &[String]) -> Vec<String> {
-    let Some("compose") = words.first().map(String::as_str) else { return words.to_vec() };
-    let mut flags = Vec::new();
-    let mut rest = words[1..].iter();
-    while let Some(word) = rest.next() {
-        let attached = word.split_at_checked(2).filter(|(flag, value)| {
-            matches!(*flag, "-f" | "-H" | "-p") && !value.is_empty() && !value.starts_with('=')
-        });
-        let (name, inline) = match attached.or_else(|| word.split_once('=')) {
-            Some((name, value)) => (name, Some(value.to_owned())),
-            None => (word.as_str(), None),
-        };
-        let long = match name {
-            "-f" | "--file" => "file",
-            "-H" | "--host" => "host",
-            "-p" | "--project-name" => "project-name",
-            "--project-directory" => "project-directory",
-            "--profile" => "profile",
-            "--env-file" => "env-file",
-            "--progress" => "progress",
-            "--ansi" | "--parallel" => "",
-            "--no-ansi" | "--verbose" => continue,
-            "--all-resources" | "--compatibility" | "--dry-run" => {
-                flags.push(word.clone());
-                continue;
-            }
-            _ => {
-                if matches!(name, "ls" | "version") {
-                    // These two are about no project. Without its host, `ls` would list another machine.
-                    flags.retain(|flag| flag.starts_with("--host="));
-                }
-                let mut out = vec![words[0].clone(), word.clone()];
-                out.append(&mut flags);
-                out.extend(rest.cloned());
-                return out;
-            }
-        };
-        let Some(value) = inline.or_else(|| rest.next().cloned()) else { return words.to_vec() };
-        if !long.is_empty() {
-            flags.push(format!("--{long}={value}"));
-        }
-    }
-    words.to_vec()
-}
-
-/// Translates the flags, and the operands that name a directory or services.
-pub(super) fn lookup(flags: &Parsed, operands: &[String]) -> ProjectLookup {
-    ProjectLookup {
-        skip: Skip { pruning: flags.on("all-resources"), ..Skip::default() },
-        files: flags.list("file").to_vec(),
-        project_directory: flags.get("project-directory").map(str::to_owned),
-        name: flags.get("project-name").map(str::to_owned),
-        profiles: flags.list("profile").to_vec(),
-        env_files: flags.list("env-file").to_vec(),
-        operands: operands.to_vec(),
-        ..ProjectLookup::default()
-    }
-}
 
 /// Loads a project and prints its warnings. Returns it with the names of the selected services.
 pub(super) fn find(lookup: &ProjectLookup) -> Result<(Project, Vec<String>), Error> {
@@ -125,12 +42,14 @@ pub(super) struct Loaded {
 }
 
 /// The meaning of a relative path that a service writes to.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum DataRule {
+#[derive(Clone, Copy)]
+pub(super) enum DataRule<'a> {
     /// It is in this checkout, as in Docker Compose. On a server it is the application's all the same.
     Checkout,
     /// It is wherever the application has its data.
     Application,
+    /// The same, for files that a client on another machine has uploaded.
+    Uploaded(&'a Upload),
 }
 
 /// Returns the project as its containers have it, if `error` says that it has a name and no file.
@@ -181,35 +100,47 @@ pub(super) async fn prepare(
     flags: &Parsed,
     LoadedProject { found, files, mut source }: LoadedProject,
     checkout: Option<&Path>,
-    rule: DataRule,
+    rule: DataRule<'_>,
 ) -> Result<Loaded> {
     let (mut project, services) = announce(found);
     if flags.on("compatibility") {
         project.environment.insert("COMPOSE_COMPATIBILITY".to_owned(), "true".to_owned());
     }
     let endpoint = &session.client.endpoint;
-    let is_remote = !matches!(endpoint, Endpoint::Unix(_));
+    let (is_application, upload) = match rule {
+        DataRule::Checkout => (false, None),
+        DataRule::Application => (true, None),
+        DataRule::Uploaded(upload) => (true, Some(upload)),
+    };
+    let is_remote = upload.is_some() || !matches!(endpoint, Endpoint::Unix(_));
     if is_remote {
         super::release::inline_seccomp_profiles(&mut project)?;
     }
     let is_off = project.environment.get("ISOPOD_REMOTE_FILES").is_some_and(|it| is_true(it));
 
-    if (endpoint.is_ssh() || checkout.is_some()) && !is_off {
+    if upload.is_some() || ((endpoint.is_ssh() || checkout.is_some()) && !is_off) {
         let root = checkout.unwrap_or(&project.directory).to_owned();
         let warnings = mark_copies(&session.client, &mut project, &root).await?;
         if is_remote {
             warnings.iter().for_each(warn);
         }
     }
-    if (is_remote || checkout.is_some()) && rule == DataRule::Application {
+    if (is_remote || checkout.is_some()) && is_application {
         keep_ports_private(session, &mut project, &mut source).await?;
     }
-    if (is_remote || rule == DataRule::Application) && data::has_relative_data(&project) {
-        source.data = place_data(session, &mut project, is_remote).await?;
+    if (is_remote || is_application) && data::has_relative_data(&project) {
+        source.data = place_data(session, &mut project, is_remote, upload).await?;
         // On a server, the paths of a laptop's checkout or of pushed files mean nothing to anybody.
         if !is_remote && checkout.is_none() {
             mention_distant_data(&project, &source.data);
         }
+    }
+    if let Some(upload) = upload {
+        let devices =
+            project.volumes.values().filter_map(|it| it.at("driver_opts.device")?.as_str());
+        let is_enabled = |bind: &Bind| project.services.contains_key(&bind.service);
+        let binds = data::binds(&project).into_iter().filter(is_enabled).map(|bind| bind.source);
+        binds.chain(devices.map(PathBuf::from)).try_for_each(|path| upload.check_mount(&path))?;
     }
     Ok(Loaded { project, services, files, source })
 }
@@ -239,6 +170,7 @@ async fn place_data(
     session: &Session,
     project: &mut Project,
     is_remote: bool,
+    upload: Option<&Upload>,
 ) -> Result<DataPaths> {
     let record = match session.client.apps().find(&project.name).await? {
         Lookup::Known(record) => *record,
@@ -246,6 +178,13 @@ async fn place_data(
         Lookup::Unknown | Lookup::Unsupported => return Ok(DataPaths::new()),
     };
     let mut recorded = record.inventory.data_paths();
+    if let Some(upload) = upload {
+        return Ok(data::place_data(
+            project,
+            &recorded,
+            data::Checkout::Uploaded(&upload.data_home),
+        )?);
+    }
     if !is_remote {
         let checkout = data::Checkout::Local { is_running: record.current.is_some() };
         return Ok(data::place_data(project, &recorded, checkout)?);
@@ -430,38 +369,4 @@ pub(super) fn removes_orphans(project: &Project, flags: &Parsed) -> bool {
     let variable =
         project.environment.get("COMPOSE_REMOVE_ORPHANS").is_some_and(|value| is_true(value));
     flags.on("remove-orphans") || (variable && !flags.off("remove-orphans"))
-}
-
-/// `--dry-run`
-pub(super) static DRY_RUN: &[Flag] =
-    &[boolean("dry-run", ' ', "Print the plan without executing it")];
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn flags_before_the_command() {
-        let rewritten = |line: &str| {
-            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-            rewrite(&words).join(" ")
-        };
-        for (line, expected) in [
-            ("compose up -d", "compose up -d"),
-            ("compose -f a.yaml up -d", "compose up --file=a.yaml -d"),
-            (
-                "compose -f a -f b -p x logs -f web",
-                "compose logs --file=a --file=b --project-name=x -f web",
-            ),
-            ("compose --profile=dev up", "compose up --profile=dev"),
-            ("compose --ansi never --dry-run up", "compose up --dry-run"),
-            ("compose -pshop -f=a ps", "compose ps --project-name=shop --file=a"),
-            ("compose --host ssh://a -p x logs", "compose logs --host=ssh://a --project-name=x"),
-            ("compose -Hssh://a -p x ls", "compose ls --host=ssh://a"),
-            ("compose -f", "compose -f"),
-            ("ps -a", "ps -a"),
-        ] {
-            assert_eq!(rewritten(line), expected);
-        }
-    }
 }

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail};
+use isopod_app_commands::flags::{CLUSTER, PROJECT};
 use isopod_compose::labels;
 use isopod_compose_executor::{Labeled, all_containers};
 use isopod_docker_cli::args::{Flag, Parsed, boolean, list, reparse, spell, switch_on, typed};
@@ -14,8 +15,7 @@ use isopod_docker_cli::session::Session;
 use isopod_docker_types::{ContainerSummary, Port};
 use isopod_template::Value;
 
-use super::cluster::{self, CLUSTER, Location};
-use super::project::PROJECT;
+use super::cluster::{self, Location};
 
 static FLAGS: &[Flag] = &[
     boolean("all", 'a', "Show stopped and one-off containers too"),

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use isopod_app_api::{Change, Deploy, Request};
-use isopod_app_service::{Lineage, Provenance, has_tracked_files};
+use isopod_app_checkout::{Lineage, has_tracked_files};
+use isopod_app_commands::flags::wait_timeout_s;
 use isopod_client::Endpoint;
 use isopod_client::api::apps::{Commit, NamedFiles, Operation, Options, Submission};
 use isopod_compose::{Kind, Project, Service, UpOptions};
@@ -18,7 +19,8 @@ use super::build::Images;
 use super::console::Console;
 use super::named_files;
 use super::project::Loaded;
-use super::site::Site;
+use super::site::{Router, Site};
+use super::up::{Origin, Uploaded};
 
 /// An `up` as the engine is to see it.
 pub(super) struct Draft<'a> {
@@ -26,6 +28,8 @@ pub(super) struct Draft<'a> {
     site: Site<'a>,
     project: &'a Project,
     loaded: &'a Loaded,
+    /// `None` for `compose up`, which makes no release.
+    origin: Option<Origin<'a>>,
     commit: Option<Commit>,
     lineage: Lineage,
     is_sent: bool,
@@ -39,24 +43,35 @@ impl<'a> Draft<'a> {
     pub(super) fn new(
         session: &'a Session,
         loaded: &'a Loaded,
-        provenance: Option<&Provenance>,
+        origin: Option<Origin<'a>>,
         executor: &Executor<'_>,
         options: &UpOptions,
         flags: &'a Parsed,
     ) -> Result<Self> {
         let project = &loaded.project;
         let mut model = Model::of(project);
-        let is_remote = !matches!(session.client.endpoint, Endpoint::Unix(_));
+        let upload = origin.and_then(Origin::upload);
+        let is_remote = upload.is_some() || !matches!(session.client.endpoint, Endpoint::Unix(_));
         // The proxies of a laptop's network, and their passwords, are not for a server's release.
-        if !is_remote || provenance.is_none() {
+        if !is_remote || origin.is_none() {
             model.default_environment.clone_from(&executor.default_environment);
         }
 
-        let is_sent = provenance.is_some_and(|it| is_remote || matches!(it, Provenance::Sent(_)));
-        let traced = provenance.map(|it| it.trace(&project.directory, &loaded.files));
+        let is_sent = origin.is_some_and(|it| is_remote || matches!(it, Origin::Sent(_)));
+        let traced = origin.map(|it| it.provenance().trace(&project.directory, &loaded.files));
         let (commit, lineage) = traced.unwrap_or_default();
-        let is_checkout = matches!(provenance, Some(Provenance::Checkout)) && commit.is_some();
-        let unsent = if is_remote && is_checkout { unsent_mounts(loaded) } else { BTreeSet::new() };
+        let directory = &project.directory;
+        let unsent = match origin {
+            Some(Origin::Uploaded(Uploaded { upload, .. })) => {
+                writable_mounts(loaded, |relative| {
+                    upload.tracked_mounts.contains(&directory.join(relative))
+                })
+            }
+            Some(Origin::Checkout) if is_remote && commit.is_some() => {
+                writable_mounts(loaded, |relative| has_tracked_files(directory, relative))
+            }
+            Some(Origin::Checkout | Origin::Sent(_)) | None => BTreeSet::new(),
+        };
         let named_files = named_files::of(flags, &loaded.source);
 
         let UpOptions {
@@ -82,14 +97,17 @@ impl<'a> Draft<'a> {
             recreate_dependencies: flags.on("always-recreate-deps"),
             renew_volumes: executor.renew_volumes,
             backup: flags.on("backup"),
-            ..waiting_options(flags)
+            wait_timeout_s: wait_timeout_s(flags),
+            stop_timeout_s: flags.int("timeout"),
+            ..Options::default()
         };
-        let site = Site::on_engine(session, flags, &project.name)?;
+        let site = Site::new(Router::to_engine(session, flags)?, flags, &project.name);
         Ok(Self {
             session,
             site,
             project,
             loaded,
+            origin,
             commit,
             lineage,
             is_sent,
@@ -141,7 +159,11 @@ impl<'a> Draft<'a> {
     async fn submit(&self, is_dry_run: bool) -> Result<()> {
         let site = &self.site;
         let change = Change::Deploy(Deploy { submission: self.submission()? }.into());
-        site.change(Request { is_dry_run, ..site.request(change) }).await.map(drop)
+        let request = Request { is_dry_run, ..site.request(change) };
+        match self.origin {
+            Some(Origin::Uploaded(Uploaded { releaser, .. })) => releaser.release(request).await,
+            _ => site.change(request).await.map(drop),
+        }
     }
 
     fn submission(&self) -> Result<Submission> {
@@ -152,15 +174,28 @@ impl<'a> Draft<'a> {
         submission.unsent.clone_from(&self.unsent);
         submission.inventory.named_files.clone_from(&self.named_files);
         submission.ancestors.clone_from(&self.lineage.ancestors);
+
+        let upload = self.origin.and_then(Origin::upload);
         if let Some(source) = &mut submission.source {
             source.untracked.clone_from(&self.lineage.untracked);
+            source.checkout = upload.map(|upload| upload.checkout.clone());
+        }
+        if let Some(upload) = upload {
+            let is_file = |relative: &Path| {
+                upload.file_mounts.contains(&loaded.project.directory.join(relative))
+            };
+            submission.bound_files.extend(writable_mounts(loaded, is_file));
+            submission.inventory.is_remote = true;
         }
         Ok(submission)
     }
 }
 
-/// Returns the server's paths for the writable bind mounts that have committed files in this checkout.
-fn unsent_mounts(Loaded { project, source, .. }: &Loaded) -> BTreeSet<PathBuf> {
+/// Returns the server's paths for the writable bind mounts whose path in the project `is_chosen`.
+fn writable_mounts(
+    Loaded { project, source, .. }: &Loaded,
+    is_chosen: impl Fn(&Path) -> bool,
+) -> BTreeSet<PathBuf> {
     let data = source.data.iter().map(|(relative, location)| (relative.as_path(), location));
     let locations = Vec::from_iter(data.chain([(Path::new("."), &project.directory)]));
 
@@ -168,20 +203,9 @@ fn unsent_mounts(Loaded { project, source, .. }: &Loaded) -> BTreeSet<PathBuf> {
     let mut paths = BTreeSet::from_iter(binds.map(|bind| bind.source));
     paths.retain(|path| {
         let mut own = locations.iter().filter(|(_, location)| *location == path);
-        own.any(|(relative, _)| has_tracked_files(&project.directory, relative))
+        own.any(|(relative, _)| is_chosen(relative))
     });
     paths
-}
-
-/// Reads `--wait`, `--wait-timeout` and `--timeout`.
-pub(super) fn waiting_options(flags: &Parsed) -> Options {
-    let seconds = flags.int("wait-timeout").filter(|seconds| *seconds > 0);
-    Options {
-        wait: flags.on("wait"),
-        wait_timeout_s: seconds.map(i64::unsigned_abs),
-        stop_timeout_s: flags.int("timeout"),
-        ..Options::default()
-    }
 }
 
 /// Replaces the paths of seccomp profiles by their content, for a server that lacks the files.

@@ -1,73 +1,43 @@
-//! `rollback`.
+//! `rollback` in the full program, which also serves an engine that keeps no history.
 
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
-use isopod_app_api::{Change, Rollback};
-use isopod_client::api::apps::{Options, Place};
+use isopod_app_commands::rollback::{self, Target};
+use isopod_client::api::apps::Place;
 use isopod_compose::{Project, UpOptions};
 use isopod_compose_executor::{Model, find_rollback, plan_up, read_recorded};
-use isopod_docker_cli::args::{Flag, Parsed, boolean};
-use isopod_docker_cli::commands::{Command, Operands};
+use isopod_docker_cli::args::Parsed;
+use isopod_docker_cli::commands::Command;
 use isopod_docker_cli::output::stdout;
 use isopod_docker_cli::session::Session;
 
-use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS};
 use super::console::{Console, warn};
 use super::git::Checkout;
-use super::lifecycle::{TIMEOUT, WAITING};
-use super::project::{DRY_RUN, Existing, PROJECT_WITH_SHORT_FORMS};
-use super::site::{self, Site};
-use super::{data, ps, release, releases};
+use super::project::Existing;
+use super::{cluster, ps, site};
 
-static FLAGS: &[Flag] = &[
-    boolean("cancel", ' ', "Make the release that is under way fail, which undoes it"),
-    boolean("passwords", ' ', "On a cluster, after a restore of volumes: return the passwords too"),
-];
-
-pub(super) static ROLLBACK: Command = Command {
-    names: &["compose rollback", "rollback"],
-    usage: "[OPTIONS] [DIR|GIT-URL] [RELEASE] [SERVICE...]",
-    summary: "Return services to an earlier release",
-    details: "Goes to the last good release before the present one, or to RELEASE, a number from \
-              `releases`. After a failed `up` it goes to the last good one. No job runs, and \
-              volumes keep their present data. A second rollback undoes the first. With --data, it \
-              goes to the backup of the last `up --backup`, or to the last one taken while RELEASE \
-              ran: it prints its plan, and asks.",
-    examples: &[
-        ("rollback", "Undo the last release of the project in the current directory"),
-        ("rollback 7", "Return to release 7"),
-        ("rollback -p shop web", "Return one service, without the compose file"),
-        ("rollback --data", "Undo the last `up --backup`, with all changes to the data since"),
-        ("rollback --cancel", "End a release that does not finish"),
-    ],
-    flags: &[
-        FLAGS,
-        data::ROLLBACK_FLAGS,
-        WAITING,
-        TIMEOUT,
-        PROJECT_WITH_SHORT_FORMS,
-        DRY_RUN,
-        CLUSTER_WITH_SHORT_FORMS,
-    ],
-    operands: Operands::AtLeast(0),
-    run: |session, flags| Box::pin(run(session, flags)),
-    ..Command::DEFAULT
-};
+pub(super) static ROLLBACK: Command =
+    rollback::ROLLBACK.with_action(|session, flags| Box::pin(run(session, flags)));
 
 async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let flags = match Checkout::of(&session, &flags)? {
         Some(checkout) => checkout.last_deployed(ROLLBACK.flags, &flags)?,
         None => flags,
     };
-    let (to, operands) = take_release(&flags);
+    let (to, operands) = rollback::take_release(&flags, |word, others| {
+        Existing::find(&flags, others).is_ok_and(|it| it.project.service(word).is_some())
+    });
     let existing = cluster::read_project(&session, &flags, &operands).await?;
     let Existing { project, services, .. } = &existing;
-    check_flags(&flags, to, services)?;
+    let is_remote = flags.given("host");
+    let mut target =
+        Target { release: to, services: services.clone(), is_remote, ..Target::default() };
+    rollback::check_flags(&flags, &target)?;
 
-    let site = Site::new(&session, &flags, &project.name)?;
+    let site = site::open(&session, &flags, &project.name)?;
     let app = site.app().await?;
     let is_on_engine = !app.as_ref().is_some_and(|app| matches!(app.place, Place::Cluster { .. }));
     if app.is_none() {
@@ -79,22 +49,11 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             to.is_none() && !["cancel", "data", "passwords"].iter().any(|it| flags.on(it));
         ensure!(is_plain, "this engine or socket keeps no history: it can only undo the last `up`");
         undo_last_up(&session, &flags, &existing.adopt(&session).await?.0, services).await?;
-    } else if flags.on("cancel") {
-        site.change(site.request(Change::Cancel)).await?;
     } else {
-        let mut terms = terms(&flags, to, services);
-        // A number names its release, whatever happens meanwhile. The default and a backup do not.
-        terms.base = app.as_ref().filter(|_| to.is_none() || terms.data).map(|app| app.base());
-        if is_on_engine {
-            terms.variables = secret_variables(&session, project).await?;
+        if is_on_engine && !flags.on("cancel") {
+            target.variables = secret_variables(&session, project).await?;
         }
-
-        if terms.data {
-            let app = app.with_context(|| releases::no_release(&project.name))?;
-            data::roll_back(&site, &flags, &app.into(), terms).await?;
-        } else {
-            site.change(site.request(Change::Rollback(terms))).await?;
-        }
+        rollback::run(&site, app.as_ref(), target).await?;
     }
 
     if is_on_engine && !flags.on("dry-run") && !Console::new(&flags).quiet {
@@ -102,52 +61,6 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         stdout().write_all(table.as_bytes()).context("write to standard output")?;
     }
     Ok(0)
-}
-
-/// Fails if the flags contradict the operands.
-fn check_flags(flags: &Parsed, to: Option<u64>, named: &[String]) -> Result<()> {
-    let is_alone = to.is_none() && named.is_empty() && !flags.on("dry-run");
-    ensure!(
-        is_alone || !flags.on("cancel"),
-        "--cancel takes no release, no service and no --dry-run"
-    );
-    ensure!(
-        !(flags.on("cancel") && flags.on("passwords")),
-        "--passwords and --cancel are incompatible"
-    );
-    data::check_rollback(flags, named)
-}
-
-fn terms(flags: &Parsed, to: Option<u64>, services: &[String]) -> Rollback {
-    let Options { wait, wait_timeout_s, stop_timeout_s, .. } = release::waiting_options(flags);
-    // As for `up`, a rollback on a server is checked unless the user says otherwise.
-    let is_on_server = flags.given("host") && !flags.given("wait");
-    Rollback {
-        to,
-        services: services.to_vec(),
-        data: flags.on("data"),
-        passwords: flags.on("passwords"),
-        wait: wait || is_on_server,
-        wait_timeout_s,
-        stop_timeout_s,
-        ..Rollback::default()
-    }
-}
-
-/// Separates the number of a release from the other operands. A service of that name wins.
-fn take_release(flags: &Parsed) -> (Option<u64>, Vec<String>) {
-    let mut operands = flags.operands.clone();
-    let is_number = |word: &String| word.bytes().all(|byte| byte.is_ascii_digit());
-    let Some(index) = operands.iter().position(is_number) else { return (None, operands) };
-
-    let word = operands.remove(index);
-    let project = Existing::find(flags, &operands).map(|existing| existing.project);
-    match word.parse() {
-        Ok(number) if !project.is_ok_and(|it| it.service(&word).is_some()) => {
-            (Some(number), operands)
-        }
-        _ => (None, flags.operands.clone()),
-    }
 }
 
 /// Returns the variables of the project's files and of this process. Without a compose file, only

@@ -5,46 +5,36 @@ use std::io::Write;
 use std::path::Path;
 use std::rc::Rc;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
-use isopod_app_api::{Change, Scale};
+use anyhow::{Context, Result, bail, ensure};
+use isopod_app_api::Change;
+use isopod_app_checkout::{Provenance, Upload};
 use isopod_app_cluster::UpRequest;
-use isopod_app_service::{Provenance, ensure_same_variables, logins};
-use isopod_client::api::apps::{Application, Commit, Origin, Place, StoredVariables};
-use isopod_compose::{MAX_SCALE, Plan, Project, Service, UpOptions, ordered};
+use isopod_app_commands::flags::{
+    ACCEPT, BACKUP, CLUSTER, CLUSTER_UP, CLUSTER_WITH_SHORT_FORMS, CREATE_FLAGS, DRY_RUN,
+    IMAGE_FLAGS, NO_DEPS, ORPHANS, PROJECT, PROJECT_WITH_SHORT_FORMS, TIMEOUT, WAITING,
+    is_cluster_requested, lookup, parse_scale,
+};
+use isopod_app_commands::lifecycle;
+use isopod_app_server::Releaser;
+use isopod_app_service::{ensure_same_variables, logins};
+use isopod_client::api::apps::{self, Application, Commit, Place, StoredVariables};
+use isopod_compose::{Plan, Project, Service, UpOptions, ordered};
 use isopod_compose_executor::{
-    Error, Executor, ImageAction, ProjectFiles, Watcher, create_early, ensure_images, plan_images,
-    plan_up, routes, stop_dependents_first,
+    Error, Executor, ImageAction, ProjectFiles, ProjectLookup, Watcher, create_early,
+    ensure_images, plan_images, plan_up, routes, stop_dependents_first,
 };
 use isopod_docker_cli::args::{Flag, Parsed, boolean, list, reparse, spell, text};
 use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::output::{stderr, stdout};
 use isopod_docker_cli::session::Session;
 
-use super::build::{IMAGE_FLAGS, Images, image_options};
-use super::cluster::{self, CLUSTER, CLUSTER_UP, CLUSTER_WITH_SHORT_FORMS};
+use super::build::{ClusterBuilder, Images, image_options};
 use super::console::{Console, warn};
 use super::foreground::Foreground;
 use super::git::{self, Checkout};
-use super::lifecycle::{ORPHANS, TIMEOUT, WAITING};
-use super::project::{
-    DRY_RUN, DataRule, Loaded, PROJECT, PROJECT_WITH_SHORT_FORMS, load, lookup, named, prepare,
-    removes_orphans,
-};
+use super::project::{DataRule, Loaded, load, named, prepare, removes_orphans};
 use super::release::Draft;
-use super::site::{ACCEPT, Site};
-use super::{application, data, https, install, named_files, ps, pushed};
-
-static CREATE_FLAGS: &[Flag] = &[
-    boolean("no-build", ' ', "Do not build images, even missing ones"),
-    boolean("force-recreate", ' ', "Recreate containers even if nothing has changed"),
-    boolean("always-recreate-deps", ' ', "Recreate the containers of dependencies"),
-    boolean("no-recreate", ' ', "Do not recreate existing containers"),
-    list("scale", ' ', "Number of containers: SERVICE=COUNT (repeatable)"),
-    boolean("renew-anon-volumes", 'V', "Recreate containers with new anonymous volumes"),
-    boolean("yes", 'y', "Recreate changed volumes without asking, which deletes their data"),
-];
-
-pub(super) static NO_DEPS: &[Flag] = &[boolean("no-deps", ' ', "Do not start dependencies")];
+use super::{application, cluster, https, install, named_files, ps, pushed, site};
 
 static UP_FLAGS: &[Flag] = &[
     boolean("detach", 'd', "Run containers in the background"),
@@ -92,7 +82,7 @@ static UP_TABLES: &[&[Flag]] = &[
     DRY_RUN,
     git::FLAGS,
     install::FLAGS,
-    data::UP_FLAGS,
+    BACKUP,
     ACCEPT,
     CLUSTER_WITH_SHORT_FORMS,
     CLUSTER_UP,
@@ -156,25 +146,16 @@ pub(super) static CREATE: Command = Command {
     examples: &[("compose create", "Create all containers of a project")],
     flags: &[CREATE_FLAGS, IMAGE_FLAGS, ORPHANS, TIMEOUT, PROJECT, DRY_RUN, CLUSTER],
     operands: Operands::AtLeast(0),
-    run: |session, flags| Box::pin(run(session, flags, Mode::Create, None)),
+    run: |session, flags| Box::pin(run(session, flags, Mode::Create, Origin::Checkout)),
     ..Command::DEFAULT
 };
 
-pub(super) static SCALE: Command = Command {
-    names: &["compose scale"],
-    usage: "[OPTIONS] SERVICE=COUNT...",
-    summary: "Set the number of replicas of services",
-    examples: &[("compose scale web=3", "Run three replicas of a service")],
-    flags: &[NO_DEPS, PROJECT, CLUSTER],
-    operands: Operands::AtLeast(1),
-    run: |session, flags| Box::pin(rescale(session, flags)),
-    ..Command::DEFAULT
-};
+pub(super) static SCALE: Command =
+    lifecycle::SCALE.with_action(|session, flags| Box::pin(rescale(session, flags)));
 
 async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let replicas: BTreeMap<_, _> =
-        flags.operands.iter().map(|text| parse_scale(text)).collect::<Result<_>>()?;
-    let loaded = load(&session, &flags, &Vec::from_iter(replicas.keys().cloned())).await;
+    let terms = lifecycle::scale_terms(&flags)?;
+    let loaded = load(&session, &flags, &Vec::from_iter(terms.replicas.keys().cloned())).await;
     // A project on the cluster needs no file.
     let name = match loaded.as_ref().map_err(anyhow::Error::downcast_ref) {
         Ok((project, _)) => &project.name,
@@ -182,9 +163,9 @@ async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         Err(_) => return loaded.map(|_| 0),
     };
 
-    let site = Site::new(&session, &flags, name)?;
+    let site = site::open(&session, &flags, name)?;
     let record = site.app().await?.map(Application::from).unwrap_or_default();
-    let change = Change::Scale(Scale { replicas, no_deps: flags.on("no-deps") });
+    let change = Change::Scale(terms);
     if matches!(record.place, Place::Cluster { .. }) {
         return site.change(site.request(change)).await.map(|_| 0);
     }
@@ -200,7 +181,7 @@ async fn rescale(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     // The files and the images' names may be those of a release that was given up. What only
     // `compose up` has made keeps Compose's behaviour.
     let is_scaled_by_server = record.current_release().is_some_and(|release| {
-        (release.origin != Origin::Adopted || application::has_returned(&record))
+        (release.origin != apps::Origin::Adopted || application::has_returned(&record))
             && options.scale.keys().all(|name| release.services.contains_key(name))
     });
     if is_scaled_by_server {
@@ -234,9 +215,9 @@ async fn up(session: Rc<Session>, flags: Parsed, mode: Mode) -> Result<i32> {
     }
     // Docker has no --host after the command, so no script expects that form to stay attached.
     if flags.given("host") && session.client.endpoint.is_ssh() {
-        return deploy(session, as_deployment(&flags)?, Mode::Release, None).await;
+        return deploy(session, as_deployment(&flags)?, Mode::Release, Origin::Checkout).await;
     }
-    deploy(session, flags, mode, None).await
+    deploy(session, flags, mode, Origin::Checkout).await
 }
 
 /// A project that was pushed or fetched, and is in no checkout of the user's.
@@ -250,8 +231,55 @@ pub(super) struct Sent<'a> {
     pub(super) checked_variables: Option<&'a StoredVariables>,
 }
 
-fn provenance(sent: Option<Sent<'_>>) -> Provenance {
-    sent.map_or(Provenance::Checkout, |sent| Provenance::Sent(sent.commit.cloned()))
+/// The way by which a project's files have come.
+#[derive(Clone, Copy)]
+pub(super) enum Origin<'a> {
+    /// They are the user's own.
+    Checkout,
+    Sent(Sent<'a>),
+    /// A client has uploaded them, and this process is the worker of its operation.
+    Uploaded(Uploaded<'a>),
+}
+
+/// The files of an operation, and the way to its release.
+#[derive(Clone, Copy)]
+pub(super) struct Uploaded<'a> {
+    pub(super) upload: &'a Upload,
+    pub(super) releaser: &'a dyn Releaser,
+    /// As in [`Sent`].
+    pub(super) checked_variables: Option<&'a StoredVariables>,
+}
+
+impl<'a> Origin<'a> {
+    fn sent(self) -> Option<Sent<'a>> {
+        match self {
+            Self::Sent(sent) => Some(sent),
+            Self::Checkout | Self::Uploaded(..) => None,
+        }
+    }
+
+    pub(super) fn upload(self) -> Option<&'a Upload> {
+        match self {
+            Self::Uploaded(uploaded) => Some(uploaded.upload),
+            Self::Checkout | Self::Sent(_) => None,
+        }
+    }
+
+    pub(super) fn provenance(self) -> Provenance {
+        match self {
+            Self::Checkout => Provenance::Checkout,
+            Self::Sent(sent) => Provenance::Sent(sent.commit.cloned()),
+            Self::Uploaded(uploaded) => Provenance::Uploaded(uploaded.upload.clone().into()),
+        }
+    }
+
+    fn checked_variables(self) -> Option<&'a StoredVariables> {
+        match self {
+            Self::Checkout => None,
+            Self::Sent(Sent { checked_variables, .. })
+            | Self::Uploaded(Uploaded { checked_variables, .. }) => checked_variables,
+        }
+    }
 }
 
 /// Brings a project up on the engine or the cluster.
@@ -259,18 +287,32 @@ pub(super) async fn deploy(
     session: Rc<Session>,
     flags: Parsed,
     mode: Mode,
-    sent: Option<Sent<'_>>,
+    origin: Origin<'_>,
 ) -> Result<i32> {
-    if !cluster::is_requested(&flags)? {
-        return run(session, flags, mode, sent).await;
+    if !is_cluster_requested(&flags)? {
+        return run(session, flags, mode, origin).await;
     }
 
     cluster::refuse_others(&flags, UP.flags, isopod_app_cluster::UP.flags)?;
     let address = cluster::address(&session, &flags)?;
-    let Some(checked) = sent.and_then(|it| it.checked_variables) else {
-        return cluster::run(isopod_app_cluster::up(&address, &flags, provenance(sent))).await;
-    };
-    let request = UpRequest::new(address, &flags, provenance(sent))?.checked_with(Some(checked));
+    // Only a user's own files and an administrator's push may be manifests.
+    if origin.upload().is_none() && origin.checked_variables().is_none() {
+        return cluster::run(isopod_app_cluster::up(&address, &flags, origin.provenance())).await;
+    }
+    let request = UpRequest::new(address, &flags, origin.provenance())?;
+    run_on_cluster(session, flags, request, origin).await
+}
+
+async fn run_on_cluster(
+    session: Rc<Session>,
+    flags: Parsed,
+    request: UpRequest,
+    origin: Origin<'_>,
+) -> Result<i32> {
+    let mut request = request.checked_with(origin.checked_variables());
+    if origin.upload().is_some() {
+        request = request.built_by(Box::new(ClusterBuilder { session, flags }));
+    }
     cluster::run(isopod_app_cluster::deploy(&request)).await
 }
 
@@ -308,15 +350,17 @@ async fn run(
     session: Rc<Session>,
     mut flags: Parsed,
     mode: Mode,
-    sent: Option<Sent<'_>>,
+    origin: Origin<'_>,
 ) -> Result<i32> {
-    let checkout = sent.map(|it| it.tree);
-    let checked = sent.and_then(|it| it.checked_variables);
-    let provenance = provenance(sent);
+    let checkout = origin.sent().map(|it| it.tree);
+    let provenance = origin.provenance();
 
-    let mut files = ProjectFiles::read(&lookup(&flags, &flags.operands), None);
-    let is_from_laptop =
-        mode == Mode::Release && sent.is_none() && session.client.endpoint.is_ssh();
+    let shell = origin.upload().map(|upload| upload.shell.clone());
+    let mut files =
+        ProjectFiles::read(&ProjectLookup { shell, ..lookup(&flags, &flags.operands) }, None);
+    let is_from_laptop = mode == Mode::Release
+        && matches!(origin, Origin::Checkout)
+        && session.client.endpoint.is_ssh();
     // Standard input cannot be read twice.
     let reads_input = flags.list("file").iter().any(|file| file == "-");
     if is_from_laptop
@@ -338,10 +382,7 @@ async fn run(
         let followed =
             cluster::follow_up(&session, &flags, &named(name), is_create, &provenance).await;
         match followed {
-            Ok(Some(request)) => {
-                return cluster::run(isopod_app_cluster::deploy(&request.checked_with(checked)))
-                    .await;
-            }
+            Ok(Some(request)) => return run_on_cluster(session, flags, request, origin).await,
             // A fault of the files is the better message.
             Err(error) if read.is_ok() => return Err(error),
             Ok(None) | Err(_) => {}
@@ -351,16 +392,20 @@ async fn run(
     let read = read?;
     // A generator that has failed leaves such a file, and `--remove-orphans` would remove everything.
     ensure!(!read.found.project.services.is_empty(), "no service selected");
-    if let Some(checked) = checked {
+    if let Some(checked) = origin.checked_variables() {
         ensure_same_variables(&read.found.project.name, checked, &read.source.stored)?;
     }
     if flags.on("existing") {
         application::check_deployed(&session, &read.found.project.name).await?;
     }
 
-    let rule = if mode == Mode::Release { DataRule::Application } else { DataRule::Checkout };
+    let rule = match origin.upload() {
+        Some(upload) => DataRule::Uploaded(upload),
+        None if mode == Mode::Release => DataRule::Application,
+        None => DataRule::Checkout,
+    };
     let loaded = prepare(&session, &flags, read, checkout, rule).await?;
-    run_on_engine(session, flags, mode, &loaded, checkout, provenance).await
+    run_on_engine(session, flags, mode, &loaded, origin).await
 }
 
 /// Checks a project, provides its images, and changes its containers or lets the engine do that.
@@ -369,9 +414,9 @@ async fn run_on_engine(
     flags: Parsed,
     mode: Mode,
     loaded: &Loaded,
-    checkout: Option<&Path>,
-    provenance: Provenance,
+    origin: Origin<'_>,
 ) -> Result<i32> {
+    let checkout = origin.sent().map(|it| it.tree);
     let project = &loaded.project;
     let options = up_options(loaded, &flags, mode)?;
     let (sender, started) = tokio::sync::mpsc::unbounded_channel();
@@ -381,14 +426,14 @@ async fn run_on_engine(
     let is_attached = !options.no_start && !flags.on("detach") && !options.wait;
     let place = application::place(&session, &project.name).await?;
     let is_owned = place.is_some();
-    let provenance = (mode == Mode::Release).then_some(&provenance);
+    let release_origin = (mode == Mode::Release).then_some(origin);
     let draft = is_owned
-        .then(|| Draft::new(&session, loaded, provenance, &executor, &options, &flags))
+        .then(|| Draft::new(&session, loaded, release_origin, &executor, &options, &flags))
         .transpose()?;
     let is_release = mode == Mode::Release && !options.no_start;
 
     // Everything that can be checked is, before the first build.
-    data::check_up(&flags, is_owned, is_release && !is_attached)?;
+    check_backup(&flags, is_owned, is_release && !is_attached)?;
     routes::check(project)?;
     match draft.as_ref().filter(|_| is_release) {
         Some(draft) => draft.check().await?,
@@ -462,6 +507,21 @@ async fn run_on_engine(
         reported => reported?,
     }
     Ok(0)
+}
+
+/// Fails if `--backup` is given to an `up` that the engine does not run.
+fn check_backup(flags: &Parsed, is_owned: bool, is_transaction: bool) -> Result<()> {
+    if flags.on("backup") {
+        ensure!(
+            is_owned,
+            "--backup needs an engine that keeps releases, and this one or its socket does not"
+        );
+        ensure!(
+            is_transaction,
+            "--backup needs `isopod up` with -d or --wait, which the engine runs"
+        );
+    }
+    Ok(())
 }
 
 fn up_options(loaded: &Loaded, flags: &Parsed, mode: Mode) -> Result<UpOptions> {
@@ -574,12 +634,4 @@ fn scale(project: &Project, given: &[String]) -> Result<BTreeMap<String, u32>> {
         scale.insert(name, count);
     }
     Ok(scale)
-}
-
-fn parse_scale(text: &str) -> Result<(String, u32)> {
-    let parsed =
-        text.split_once('=').and_then(|(name, count)| Some((name.to_owned(), count.parse().ok()?)));
-    parsed.filter(|(_, count)| *count <= MAX_SCALE).ok_or_else(|| {
-        anyhow!("invalid --scale {text:?}: expected SERVICE=COUNT, at most {MAX_SCALE}")
-    })
 }

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use anyhow::Result;
+use isopod_app_commands::flags::{CLUSTER, PROJECT_WITH_SHORT_FORMS};
 use isopod_compose::{UpOptions, ordered};
 use isopod_compose_executor::{ImageOptions, Watcher, ensure_images, plan_up};
 use isopod_docker_cli::args::{Flag, Parsed, boolean, switch_on};
@@ -10,10 +11,10 @@ use isopod_docker_cli::commands::{Command, Operands};
 use isopod_docker_cli::session::Session;
 
 use super::build::Images;
-use super::cluster::{self, CLUSTER};
+use super::cluster;
 use super::console::Console;
 use super::foreground::Interrupts;
-use super::project::{PROJECT_WITH_SHORT_FORMS, load};
+use super::project::load;
 
 static FLAGS: &[Flag] = &[
     boolean("no-up", ' ', "Do not build and start the services first"),

@@ -14,6 +14,7 @@
 //! ```
 
 mod follow;
+mod upload;
 
 use std::cell::RefCell;
 use std::pin::Pin;
@@ -23,6 +24,7 @@ use http::{Method, Response, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
+use hyper_util::rt::TokioIo;
 use isopod_app_api::{
     App, AppList, CALLER_HEADER, Caller, Code, Output, Problem, Scope, TrashList, VERSION_HEADER,
     VariableSummary, WARNING_HEADER,
@@ -82,6 +84,14 @@ impl<'a> Client<'a> {
         Self { caller: None, on_warning: |_| {}, connect, idle: RefCell::default() }
     }
 
+    /// Fails unless the server answers. It asks nothing if a connection is open.
+    pub async fn greet(&self) -> Result<(), Error> {
+        if self.idle.borrow().is_some() {
+            return Ok(());
+        }
+        self.get::<serde::de::IgnoredAny>("/v1").await.map(drop)
+    }
+
     /// Lists the applications.
     pub async fn apps(&self, scope: &Scope) -> Result<AppList, Error> {
         self.get(&format!("/v1/apps{}", query(scope))).await
@@ -133,9 +143,11 @@ impl<'a> Client<'a> {
         path: &str,
         body: Bytes,
     ) -> Result<Response<Incoming>, Error> {
-        let mut request = http::Request::builder().method(method).uri(path);
+        let mut request = http::Request::builder().method(&method).uri(path);
         request = request.header(header::HOST, "isopod");
-        request = request.header(header::CONTENT_TYPE, "application/json");
+        let content_type =
+            if method == Method::POST { "application/octet-stream" } else { "application/json" };
+        request = request.header(header::CONTENT_TYPE, content_type);
         if let Some(caller) = &self.caller {
             request = request.header(CALLER_HEADER, serde_json::to_string(caller)?);
         }
@@ -168,7 +180,11 @@ impl<'a> Client<'a> {
             return Ok(idle);
         }
         let stream = (self.connect)().await.map_err(Error::Connection)?;
-        isopod_http::http1::handshake(stream).await.map_err(Error::connection)
+        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
+        let (sender, connection) = handshake.await.map_err(Error::connection)?;
+        // The connection's errors also reach the request that they concern.
+        tokio::spawn(connection);
+        Ok(sender)
     }
 }
 

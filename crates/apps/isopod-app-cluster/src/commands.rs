@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use isopod_app_service::Provenance;
+use isopod_app_checkout::Provenance;
 use isopod_command::output::stdout;
 use isopod_command::{Dialect, Flag, Operands, Parsed, Syntax, boolean, list, text, typed};
 use isopod_compose_executor::git::GitSource;

@@ -35,7 +35,7 @@ pub enum Channel {
 }
 
 /// A stream that sends each write as one message.
-pub(crate) struct Writer(Channel);
+pub struct Writer(Channel);
 
 /// Runs `work` with a console.
 pub async fn within<T>(console: Console, work: impl Future<Output = T>) -> T {
@@ -51,7 +51,9 @@ pub fn warn(message: impl std::fmt::Display) {
     }
 }
 
-pub(crate) fn stdout() -> Writer {
+/// Returns the stream of the output.
+#[must_use]
+pub fn stdout() -> Writer {
     Writer(Channel::Output)
 }
 

@@ -47,7 +47,7 @@ pub use compose::copies::run_migrations;
 pub use compose::pushes::share_pushes;
 pub use compose::release::{Overview, Rollback, Server, WorkloadVerdict, run_releases};
 pub use compose::upkeep::run_upkeep;
-pub use compose::{UpRequest, deploy};
+pub use compose::{Builder, Built, UpRequest, deploy};
 pub use deployed::{Deployed, Reach, Survey};
 pub use exec::Exec;
 pub use firewall::BlockedIngress;

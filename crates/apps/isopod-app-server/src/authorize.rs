@@ -1,6 +1,7 @@
 //! The one decision on what a caller may do.
 
 use isopod_app::{LossClass, parent_of};
+use isopod_app_api::upload::Up;
 use isopod_app_api::{Caller, Change, Code, Problem, Request, Role, Scope};
 
 /// Something that a caller asks for.
@@ -14,6 +15,8 @@ pub(crate) enum Access<'a> {
     Output(&'a str, &'a Scope),
     /// The end of an operation on an application that still waits.
     Cancel(&'a str),
+    /// The files that were uploaded for an application.
+    Upload(&'a str),
     Change(&'a Request),
 }
 
@@ -33,6 +36,7 @@ pub(crate) fn authorize(caller: &Caller, access: Access<'_>) -> Result<(), Probl
         Access::Read(name, scope) => (Level::Viewer, Some(name), scope),
         Access::Output(name, scope) => (Level::Deployer, Some(name), scope),
         Access::Cancel(name) => (Level::Deployer, Some(name), everywhere),
+        Access::Upload(name) => (Level::Deployer, Some(name), everywhere),
         Access::Change(request) => {
             (level_of(request, caller.is_confined), Some(&*request.application), &request.scope)
         }
@@ -73,6 +77,11 @@ fn level_of(request: &Request, is_confined: bool) -> Level {
 
     // A loaded project can mount the host, in a container or in a hook.
     let has_project = match &request.change {
+        Change::Up(terms) if request.scope.cluster.is_some() || concerns_site(terms) => {
+            return Level::Admin;
+        }
+        // The worker checks these files itself.
+        Change::Up(_) => false,
         Change::Deploy(_) => true,
         Change::SetVariables(terms) => terms.stand_in.is_some(),
         Change::Rollback(terms) if terms.data || terms.passwords => return Level::Admin,
@@ -89,4 +98,38 @@ fn level_of(request: &Request, is_confined: bool) -> Level {
     };
     let is_unchecked = (has_project || request.checkout.is_some()) && !is_confined;
     if is_unchecked { Level::Admin } else { Level::Deployer }
+}
+
+/// Reports whether `up` changes the site's settings, chooses among its resources, or gives up data.
+fn concerns_site(terms: &Up) -> bool {
+    let Up {
+        acme_server,
+        acme_email,
+        registry,
+        storage_class,
+        volume_size,
+        leave_data,
+        renew_anon_volumes,
+        source: _,
+        project: _,
+        origin: _,
+        services: _,
+        scale: _,
+        detach: _,
+        wait_timeout_s: _,
+        stop_timeout_s: _,
+        build: _,
+        no_build: _,
+        pull: _,
+        quiet_build: _,
+        quiet_pull: _,
+        force_recreate: _,
+        always_recreate_deps: _,
+        no_recreate: _,
+        no_deps: _,
+        remove_orphans: _,
+        backup: _,
+    } = terms;
+    let settings = [acme_server, acme_email, registry, storage_class, volume_size];
+    settings.iter().any(|setting| setting.is_some()) || *leave_data || *renew_anon_volumes
 }

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use isopod_app::{Variable, VariableChanges, VariableUpdate};
-use isopod_app_api::{Caller, Change, Code, Problem, Request, Role, SetVariables};
+use isopod_app_api::{
+    Caller, Change, Code, Problem, Request, Role, SetVariables, is_variable_name,
+};
 use isopod_base::times::Timestamp;
 use isopod_compose::MAX_SCALE;
 use isopod_compose_executor::WholeModel;
@@ -18,6 +20,7 @@ pub use self::cluster::on_cluster;
 pub(crate) use self::engine::on_engine;
 pub use self::engine::without_record;
 use crate::place::{Effect, OnCluster, Search};
+use crate::uploads;
 
 /// The lengths of random values, in hexadecimal digits. A password has 128 bits, and needs no
 /// escaping in a URL.
@@ -31,7 +34,7 @@ pub fn check(request: &Request) -> Result<(), Problem> {
 
     let (has_dry_run, has_checkout) = match &request.change {
         Change::Start(_) | Change::Stop(_) | Change::Restart(_) | Change::Down(_) => (true, true),
-        Change::Deploy(_) | Change::Rollback(_) => (true, false),
+        Change::Up(_) | Change::Deploy(_) | Change::Rollback(_) => (true, false),
         Change::SetVariables(_)
         | Change::Scale(_)
         | Change::RunJob(_)
@@ -47,6 +50,7 @@ pub fn check(request: &Request) -> Result<(), Problem> {
     }
 
     match &request.change {
+        Change::Up(terms) => return uploads::check_terms(terms),
         Change::SetVariables(terms) => {
             // The message must not repeat the name, which may be `NAME=SECRET`.
             if !terms.values.keys().chain(&terms.generate).all(|name| is_variable_name(name)) {
@@ -87,17 +91,12 @@ pub(crate) fn check_name(name: &str) -> Result<(), Problem> {
     isopod_release::check_name(name).map_err(|message| Problem::new(Code::Invalid, message))
 }
 
-/// Reports whether a text can be the name of a stored variable.
-#[must_use]
-pub fn is_variable_name(text: &str) -> bool {
-    text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-}
-
 /// Returns the application of a request on the cluster, or `None` if it belongs to the engine.
 pub async fn locate(search: &Search<'_>, request: &Request) -> Result<Option<OnCluster>> {
     let effect = match request.change {
-        Change::Deploy(_) | Change::SetVariables(_) | Change::Scale(_) => Effect::Starts,
+        Change::Up(_) | Change::Deploy(_) | Change::SetVariables(_) | Change::Scale(_) => {
+            Effect::Starts
+        }
         Change::Down(_) => Effect::Removes,
         // The trash is the engine's, wherever the application runs now.
         Change::Undelete(_) | Change::Erase(_) => return Ok(None),
@@ -161,4 +160,14 @@ fn timeout(seconds: Option<u64>) -> Option<Duration> {
 fn refuse_on_cluster(flag: &str, is_given: bool) -> Result<()> {
     ensure!(!is_given, "the project runs on the cluster, which does not support --{flag}");
     Ok(())
+}
+
+/// Returns the context of a failed plan of `rollback --data`.
+fn describe_return(release: u64, backup_id: &str) -> String {
+    format!("return to release {release} and backup {backup_id:.8}")
+}
+
+/// Returns the line that ends such a plan.
+fn last_step(release: u64) -> String {
+    format!("start    release {release}\n")
 }

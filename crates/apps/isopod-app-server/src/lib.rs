@@ -16,6 +16,7 @@ pub mod place;
 pub mod reads;
 mod routes;
 mod server;
+mod uploads;
 mod worker;
 
 use std::path::PathBuf;
@@ -24,6 +25,7 @@ use isopod_app_api::{Code, Limits, Problem};
 use serde::{Deserialize, Serialize};
 
 pub use server::main as server_main;
+pub use worker::up::{Deployer, Deployment, Releaser};
 pub use worker::{main as worker_main, waiting_text};
 
 const LIMITS: Limits = Limits {
@@ -43,9 +45,12 @@ struct Machine {
 }
 
 /// Describes an error for a client.
-fn problem_of(error: &anyhow::Error) -> Problem {
+pub fn problem_of(error: &anyhow::Error) -> Problem {
     use isopod_app_service::Error as Refusal;
 
+    if let Some(worker::up::Described(problem)) = error.downcast_ref() {
+        return problem.clone();
+    }
     let refusal = match error.downcast_ref() {
         Some(isopod_release::Error::Refused(refusal)) => Some(refusal),
         _ => error.downcast_ref(),

@@ -3,9 +3,10 @@
 //! Each takes the result of [`Search::find`] with [`EFFECT`].
 
 use anyhow::{Context, Result};
-use isopod_app::Place;
+use isopod_app::{Application, Place, Release};
 use isopod_app_api::{App, AppList, AppSummary, Output, VariableSummary};
 use isopod_app_service::Error::NoOutput;
+use isopod_app_service::kept_equivalent;
 use isopod_client::Client;
 use isopod_client::api::apps::Lookup;
 use isopod_compose::jobs::JobHistory;
@@ -51,12 +52,20 @@ pub async fn apps(search: &Search<'_>) -> Result<AppList> {
 /// Returns an application, unless the engine has no record of it.
 pub async fn app(engine: &Client, found: Option<&OnCluster>, name: &str) -> Result<Option<App>> {
     if let Some(found) = found {
-        return Ok(Some(App { place: found.deployed.place(), ..found.record()?.into() }));
+        return Ok(Some(App { place: found.deployed.place(), ..describe(found.record()?) }));
     }
     Ok(match engine.apps().find(name).await? {
-        Lookup::Known(application) => Some((*application).into()),
+        Lookup::Known(application) => Some(describe(*application)),
         Lookup::Unknown | Lookup::Unsupported => None,
     })
+}
+
+fn describe(application: Application) -> App {
+    let is_kept = |it: &&Release| it.is_kept || kept_equivalent(&application, it.number).is_some();
+    let kept = application.releases.iter().filter(is_kept).map(|it| it.number).collect();
+
+    let Application { name, place, current, releases, inventory, .. } = application;
+    App { name, place, current, releases, kept, named_files: inventory.named_files }
 }
 
 /// Returns what a release on the cluster has printed.

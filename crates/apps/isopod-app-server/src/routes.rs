@@ -6,6 +6,7 @@ mod operations;
 #[cfg(test)]
 mod tests;
 mod trash;
+mod uploads;
 
 use std::sync::Arc;
 
@@ -32,6 +33,8 @@ pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
         .routes(routes!(apps::variables))
         .routes(routes!(apps::preview_variables))
         .routes(routes!(apps::jobs))
+        .routes(routes!(uploads::missing))
+        .routes(routes!(uploads::receive))
         .routes(routes!(trash::trash))
         .routes(routes!(operations::submit, operations::inspect))
         .routes(routes!(operations::follow))

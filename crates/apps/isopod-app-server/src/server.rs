@@ -15,7 +15,7 @@ use isopod_trash::Trash;
 use tokio::net::UnixListener;
 
 use crate::operations::queue::Queue;
-use crate::{Machine, routes};
+use crate::{Machine, routes, uploads};
 
 const CONNECTIONS_MAX: usize = 1024;
 /// Each read has a thread.
@@ -24,6 +24,7 @@ const READS_MAX: usize = 32;
 const STACK_BYTES: usize = 8 << 20;
 /// The trash must give way before a growing database meets a full disk.
 const TIDY_INTERVAL: Duration = Duration::from_secs(10);
+const UPLOADS_TIDY_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Runs the server. `arguments` begin with the part's name. Returns the exit code.
 pub fn main(arguments: Vec<OsString>) -> i32 {
@@ -54,6 +55,9 @@ fn run(arguments: &[OsString]) -> Result<()> {
 async fn serve(machine: Machine) -> Result<()> {
     let data_root = machine.data_root.clone();
     std::thread::Builder::new().spawn(move || tidy_trash(&data_root))?;
+
+    let uploads_root = machine.data_root.clone();
+    std::thread::Builder::new().spawn(move || tidy_uploads(&uploads_root))?;
 
     let queue = Queue::open(OPERATIONS_DIRECTORY.into(), machine);
     let queue = Arc::new(queue.context("cannot read the operations")?);
@@ -93,5 +97,14 @@ fn tidy_trash(data_root: &Path) {
         }
         has_failed = result.is_err();
         std::thread::sleep(TIDY_INTERVAL);
+    }
+}
+
+fn tidy_uploads(data_root: &Path) {
+    loop {
+        if let Err(error) = uploads::expire(data_root) {
+            tracing::warn!(%error, "cannot delete old uploads");
+        }
+        std::thread::sleep(UPLOADS_TIDY_INTERVAL);
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! A worker that ends without a verdict was interrupted, and the server starts another.
 
+mod capture;
+pub(crate) mod up;
+
 use std::ffi::OsString;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -15,10 +18,13 @@ use isopod_app_service::Requester;
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
 use isopod_command::output::{ago, sanitize};
+use isopod_compose::jobs::Run;
 use isopod_daemon::log;
 use isopod_release::{Audience, Directories};
 use tracing::Instrument;
 
+use self::capture::Capture;
+use self::up::Deployer;
 use crate::operations::events::Writer;
 use crate::operations::{Header, Stored};
 use crate::place::Search;
@@ -36,13 +42,17 @@ struct Worker {
     events: Mutex<Writer>,
     /// Whether an earlier worker may have begun the change.
     is_resumed: bool,
+    deployer: Deployer,
+    /// The output of the builds, during `up`.
+    capture: Mutex<Option<Capture>>,
 }
 
 /// Runs the worker. `arguments` begin with the part's name. Returns the exit code.
-pub fn main(arguments: Vec<OsString>) -> i32 {
-    // Standard error is the engine's, so these lines are in its log.
-    log::to_stderr(log::inherited_level(), false).follow_requests();
-    let Err(error) = run(&arguments) else { return 0 };
+pub fn main(arguments: Vec<OsString>, deployer: Deployer) -> i32 {
+    // Standard error is the engine's log. It gets a descriptor of its own, since `up` redirects the other.
+    let Ok(engine_log) = rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), 0) else { return 1 };
+    log::to_file(log::inherited_level(), engine_log.into()).follow_requests();
+    let Err(error) = run(&arguments, deployer) else { return 0 };
     tracing::warn!("a worker ends without a verdict: {error:#}");
     1
 }
@@ -56,7 +66,7 @@ pub fn waiting_text(name: &str, holder: &Author) -> String {
     format!("{}: waiting. `isopod rollback --cancel` ends a release.", sanitize(&text))
 }
 
-fn run(arguments: &[OsString]) -> Result<()> {
+fn run(arguments: &[OsString], deployer: Deployer) -> Result<()> {
     let [_, id] = arguments else { bail!("expected an operation's ID") };
     let stored = Stored::at(OPERATIONS_DIRECTORY.as_ref(), &id.to_string_lossy())?;
     let events = Writer::lock(&stored)?;
@@ -71,9 +81,18 @@ fn run(arguments: &[OsString]) -> Result<()> {
     let Author { name: author, command, .. } = &header.author;
     tracing::debug!(parent: &span, author, command, is_resumed, "beginning");
 
-    let worker = Arc::new(Worker { stored, header, request, events: events.into(), is_resumed });
+    let worker = Arc::new(Worker {
+        stored,
+        header,
+        request,
+        events: events.into(),
+        is_resumed,
+        deployer,
+        capture: Mutex::default(),
+    });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let verdict = runtime.block_on(Box::pin(worker.work()).instrument(span.clone()))?;
+    let work = Box::pin(worker.work()).instrument(span.clone());
+    let verdict = tokio::task::LocalSet::new().block_on(&runtime, work)?;
 
     match &verdict.problem {
         None => tracing::debug!(parent: &span, "the operation is done"),
@@ -151,10 +170,14 @@ impl Worker {
         !self.has_left()
     }
 
-    async fn change(&self, requester: Requester) -> Result<Verdict> {
-        let Self { header: Header { machine, caller, .. }, request, .. } = self;
+    async fn change(self: &Arc<Self>, requester: Requester) -> Result<Verdict> {
+        let Self { header: Header { machine, .. }, request, .. } = &**self;
         let engine = Directories::engine();
         let search = Search::of(machine, &engine, &request.scope)?;
+        if let Change::Up(terms) = &request.change {
+            return Box::pin(self.up(terms, &search, requester)).await;
+        }
+
         let found = match changes::locate(&search, request).await {
             Err(error) if self.is_resumed => {
                 bail!(error.context("the outcome is unknown, since the server was interrupted"))
@@ -162,17 +185,30 @@ impl Worker {
             found => found?,
         };
         if let Some(found) = found {
-            return Ok(changes::on_cluster(&found, request, caller).await);
+            return Ok(changes::on_cluster(&found, request, &self.header.caller).await);
         }
 
-        let run_directory = std::env::current_dir().context("find the run-time directory")?;
-        let directories =
-            Directories { data_root: &machine.data_root, run_directory: &run_directory };
-        let run = changes::on_engine(directories, request, caller, requester, self).await?;
+        let run = self.on_engine(request, requester).await?;
         Ok(Verdict { problem: None, place: Some(Place::Engine), run })
     }
 
+    async fn on_engine(&self, request: &Request, requester: Requester) -> Result<Option<Run>> {
+        let Header { machine, caller, .. } = &self.header;
+        let run_directory = std::env::current_dir().context("find the run-time directory")?;
+        let directories =
+            Directories { data_root: &machine.data_root, run_directory: &run_directory };
+        changes::on_engine(directories, request, caller, requester, self).await
+    }
+
+    /// Stores an event, after the output that precedes it.
     fn push(&self, kind: EventKind, text: &str) {
+        let mut capture = lock(&self.capture);
+        let Some(capture) = capture.as_mut() else { return self.store(kind, text) };
+        capture.drain(&mut |kind, text| self.store(kind, text));
+        self.store(kind, &capture.shorten(text));
+    }
+
+    fn store(&self, kind: EventKind, text: &str) {
         // The change matters more than its output.
         if let Err(error) = lock(&self.events).push(kind, text) {
             tracing::warn!(%error, "cannot store an event");

@@ -79,7 +79,7 @@ fn inputs_of(source: &Source) -> Result<Inputs, isopod_compose_executor::Error> 
             .filter(|it| source.untracked.contains(*it))
             .map(relative)
             .collect(),
-        checkout: source.directory.clone(),
+        checkout: source.checkout.as_ref().unwrap_or(&source.directory).clone(),
         untracked: untracked_texts.map(|(path, text)| (relative(path), text.clone())).collect(),
     })
 }

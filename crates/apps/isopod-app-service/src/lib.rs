@@ -26,7 +26,6 @@
 //! ```
 
 mod begin;
-mod commit;
 mod conclude;
 mod conclusion;
 pub mod data;
@@ -48,7 +47,6 @@ mod variables;
 mod verify;
 
 pub use begin::{Deployment, Proposal, Requester, assess, begin, describe, ensure_same_variables};
-pub use commit::{COMMIT_QUERY, Lineage, Provenance, has_tracked_files, parse_commit};
 pub use conclude::{CANCELED, conclude, without_checks};
 pub use conclusion::{Conclusion, open_release, recorded_cancellation, recorded_result};
 pub use error::Error;

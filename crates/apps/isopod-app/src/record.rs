@@ -119,12 +119,14 @@ pub struct Inventory {
 }
 
 /// The values of `-f` and `--env-file`, relative to the project's directory.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct NamedFiles {
     /// `-f`
+    #[schema(value_type = Vec<String>)]
     pub compose_files: Vec<PathBuf>,
     /// `--env-file`
+    #[schema(value_type = Vec<String>)]
     pub env_files: Vec<PathBuf>,
 }
 

@@ -20,8 +20,11 @@ pub type DataPaths = BTreeMap<PathBuf, PathBuf>;
 pub struct Source {
     /// The project's name.
     pub name: String,
-    /// The project's directory on the client's machine.
+    /// The project's directory on the machine that has loaded it.
     pub directory: PathBuf,
+    /// That directory as its user knows it, if the server has loaded the project from an upload.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checkout: Option<PathBuf>,
     /// The directory whose `.env` is read first, since it may name the compose files.
     pub start_directory: PathBuf,
     /// The compose files, in the order of merging.

@@ -50,7 +50,7 @@ pub fn forward(arguments: &mut Vec<OsString>) -> Option<i32> {
 /// chosen an engine. Those flags arrive in `$ISOPOD_ENGINE_FLAGS`.
 pub(crate) fn default_host() -> Option<String> {
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-    let is_forwarded = variable(isopod_status::monitor::REMOTE_NAME).is_some();
+    let is_forwarded = variable(isopod_base::ssh::REMOTE_NAME).is_some();
     let has_engine_flags = variable("ISOPOD_ENGINE_FLAGS").is_some();
     if is_forwarded || has_engine_flags {
         return None;

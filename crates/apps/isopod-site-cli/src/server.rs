@@ -4,18 +4,16 @@ use std::io::{IsTerminal, Write};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use isopod_base::ssh;
+pub(crate) use isopod_base::ssh::{
+    FAILURE_CODE as SSH_FAILURE, NOT_FOUND_CODE as NO_ISOPOD, Session,
+};
 use isopod_client::install::{self, Machine};
 use isopod_client::{Endpoint, PLAIN_PORT};
 use isopod_command::{Flag, Parsed, boolean, text};
 use isopod_site::calls::{self, Call, NoReply};
 use isopod_site::{block_on, note};
-use isopod_status::monitor::REMOTE_NAME;
 use serde::de::DeserializeOwned;
-
-/// The shell's exit code for a command that it does not find.
-pub(crate) const NO_ISOPOD: i32 = 127;
-/// The exit code of `ssh` for a failure of its own.
-pub(crate) const SSH_FAILURE: i32 = 255;
 
 const COMMANDS_MARK: &str = "isopod-takes-commands";
 
@@ -32,15 +30,6 @@ pub(crate) enum Site {
 
 /// A machine behind `ssh://`.
 pub(crate) struct Server(pub(crate) Endpoint);
-
-/// The kinds of SSH sessions.
-#[derive(Clone, Copy)]
-pub(crate) enum Session {
-    Pipes,
-    Terminal,
-    /// It forwards a port of the loopback address, and its command ends with it.
-    Tunnel(u16),
-}
 
 impl Site {
     /// Returns the site that `--host` or the environment names, or else this machine.
@@ -125,43 +114,17 @@ impl Server {
         program: &str,
         words: &[String],
     ) -> Result<Command> {
-        // sudo has a PATH of its own, and only root can look into the directory of an upgrade.
-        let start = format!(
-            r#"sudo=; [ "$(id -u)" = 0 ] || sudo="sudo -n"; exec $sudo "$(command -v {program} || echo {program})""#
-        );
-        self.ssh(session, &start, words)
+        self.ssh(session, &ssh::as_root(program), words)
     }
 
     /// Returns the `ssh` command that runs isopod as the login account.
-    ///
-    /// `SSH_TTY` is unset, so that the server's isopod treats the command as a remote client's, and
-    /// uses sudo where it needs to.
     pub(crate) fn as_account(&self, session: Session, words: &[String]) -> Result<Command> {
-        let name = assignment(REMOTE_NAME, &self.0.to_string());
-        self.ssh(
-            session,
-            &format!("{name}; export {REMOTE_NAME}; unset SSH_TTY; exec isopod"),
-            words,
-        )
+        self.ssh(session, &ssh::as_account(&self.0.to_string()), words)
     }
 
-    /// Returns the `ssh` command that runs the shell code `start` with `words` as its arguments.
     fn ssh(&self, session: Session, start: &str, words: &[String]) -> Result<Command> {
-        let mut script = format!("command -v isopod >/dev/null || exit {NO_ISOPOD}; ");
-        let forwarding;
-        let options = match session {
-            Session::Pipes => vec!["-T"],
-            Session::Terminal => {
-                // A restore must go on when the connection breaks.
-                script += r#"trap "" HUP; "#;
-                vec!["-t", "-o", "LogLevel=ERROR"]
-            }
-            Session::Tunnel(port) => {
-                forwarding = format!("127.0.0.1:{port}:127.0.0.1:{port}");
-                vec!["-tt", "-o", "ExitOnForwardFailure=yes", "-L", &forwarding]
-            }
-        };
-        Ok(self.0.ssh_command(&options, &(script + &with_arguments(start, words)))?)
+        let (options, script) = session.invocation(start, words);
+        Ok(self.0.ssh_command(&Vec::from_iter(options.iter().map(String::as_str)), &script)?)
     }
 
     pub(crate) fn probe(&self) -> Result<Machine> {
@@ -198,41 +161,6 @@ impl Server {
         if !machine.has_systemd {
             note("warning: the server has no systemd, so nothing starts the engine after a reboot");
         }
-        Ok(())
-    }
-}
-
-/// Returns a script that runs `start` with these arguments.
-fn with_arguments(start: &str, words: &[String]) -> String {
-    let append = |word: &String| format!(r#"{}; set -- "$@" "$word"; "#, assignment("word", word));
-    format!(r#"{}{start} "$@""#, String::from_iter(words.iter().map(append)))
-}
-
-/// Returns shell code that sets a variable. The code passes a login shell of any dialect inside
-/// single quotes, so all special characters are written in octal.
-fn assignment(name: &str, value: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:@=,".contains(&byte);
-    if value.bytes().all(is_plain) {
-        return format!("{name}={value}");
-    }
-
-    // The dot keeps the substitution from dropping newlines at the end.
-    let octal = String::from_iter(value.bytes().map(|byte| format!("\\{byte:03o}")));
-    format!(r#"{name}=$(printf "{octal}."); {name}=${{{name}%.}}"#)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn arguments_stay_text_through_two_shells() -> Result<()> {
-        let words =
-            ["-a=b", "", "it's \"$HOME\" `echo` * ~ ! %s \\ é;", "line\n\n"].map(str::to_owned);
-        let script = with_arguments(r#"printf "%s|""#, &words);
-
-        let output = Command::new("sh").arg("-c").arg(format!("sh -c '{script}'")).output()?;
-        assert_eq!(String::from_utf8(output.stdout)?, words.join("|") + "|");
         Ok(())
     }
 }

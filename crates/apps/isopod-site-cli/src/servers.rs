@@ -2,19 +2,17 @@
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
+use isopod_app_commands::servers::{self, FILE_NAME, project_directory};
+use isopod_base::ssh::REMOTE_NAME;
 use isopod_compose::FILE_NAMES;
 use isopod_site::note;
-use isopod_status::monitor::REMOTE_NAME;
 
 use crate::route::{flags_end, has_flag, take_values};
 use crate::server::{SSH_FAILURE, Server};
-
-const FILE_NAME: &str = ".isopod-servers";
-const SERVERS_MAX: usize = 10;
 
 /// The servers of the file to which a command may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +39,9 @@ pub(crate) fn add_host(words: &mut Vec<String>) -> Result<()> {
         read => read.with_context(|| format!("cannot read {FILE_NAME}"))?,
     };
 
-    let servers = parse(&text)?;
+    let servers: Result<Vec<Server>> =
+        servers::parse(&text)?.into_iter().map(Server::parse).collect();
+    let servers = servers?;
     if let Some(doubt) = find_doubt(words, scope, &directory) {
         bail!("this directory has {FILE_NAME}, but {doubt}: add --host, or run this elsewhere");
     }
@@ -52,15 +52,6 @@ pub(crate) fn add_host(words: &mut Vec<String>) -> Result<()> {
     let end = flags_end(words);
     words.splice(end..end, added);
     Ok(())
-}
-
-/// Returns the nearest directory from here upwards that has the file or a compose file. Compose
-/// searches upwards too, so a command in a subfolder is about that project.
-fn project_directory() -> PathBuf {
-    let here = std::env::current_dir().unwrap_or_default();
-    let has_project = |it: &&Path| FILE_NAMES.iter().any(|name| it.join(name).is_file());
-    let is_own = Path::new(FILE_NAME).exists() || Path::new("Dockerfile").is_file();
-    here.ancestors().find(has_project).filter(|_| !is_own).unwrap_or(Path::new(".")).to_owned()
 }
 
 /// Returns the scope of a command that follows the file. `compose` never does: it is Docker's, and
@@ -161,25 +152,6 @@ fn is_set(variable: &str) -> bool {
     std::env::var_os(variable).is_some_and(|value| !value.is_empty())
 }
 
-fn parse(text: &str) -> Result<Vec<Server>> {
-    let mut servers = Vec::new();
-    for (number, line) in (1..).zip(text.lines()) {
-        let address = line.split('#').next().unwrap_or_default().trim();
-        if address.is_empty() {
-            continue;
-        }
-        let fault = || format!("{FILE_NAME}:{number}: expected one ssh://USER@HOST[:PORT]");
-        ensure!(!address.contains(|c: char| c.is_whitespace() || c == ','), fault());
-        servers.push(Server::parse(address).with_context(fault)?);
-    }
-
-    ensure!(
-        (1..=SERVERS_MAX).contains(&servers.len()),
-        "{FILE_NAME} must name 1 to {SERVERS_MAX} servers"
-    );
-    Ok(servers)
-}
-
 /// Returns the first server, or if that is down the next one of a cluster, with the scope's flag.
 fn choose(servers: &[Server], scope: Scope) -> Result<(&Server, Option<&'static str>)> {
     let (first, others) = servers.split_first().context("no server is named")?;
@@ -229,24 +201,5 @@ mod tests {
                 "{line}"
             );
         }
-    }
-
-    #[test]
-    fn the_file_is_read_as_editors_save_it() {
-        let read = |text| match parse(text) {
-            Ok(all) => Vec::from_iter(all.iter().map(|it| it.0.to_string())).join(" "),
-            Err(error) => error.to_string(),
-        };
-        assert_eq!(read("# shop\r\n ssh://me@a \r\n\r\nssh://b:2 # spare"), "ssh://me@a ssh://b:2");
-        for bad in [
-            "\nme@a",
-            "\nssh://a ssh://b",
-            "\nssh://a,b",
-            "\nunix:///a",
-            "\nssh://-oProxyCommand=x",
-        ] {
-            assert!(read(bad).starts_with(".isopod-servers:2: expected"), "{bad}");
-        }
-        assert!(read("# none").contains("1 to 10"));
     }
 }

@@ -34,7 +34,7 @@ fn supervise() {
         match store::exists() {
             Ok(true) => {
                 let mut agent = crate::own_command(agent::PART);
-                agent.env_remove(isopod_status::monitor::REMOTE_NAME).env_remove("NOTIFY_SOCKET");
+                agent.env_remove(isopod_base::ssh::REMOTE_NAME).env_remove("NOTIFY_SOCKET");
                 agent.env_remove("ISOPOD_HOST").env_remove("DOCKER_HOST");
                 let ended = agent.process_group(0).stdin(Stdio::null()).status();
                 tracing::warn!(?ended, "the site's agent has ended");

@@ -13,9 +13,6 @@ use crate::processes::Process;
 use crate::status::{self, Fault, Machine, Report, State};
 use crate::{alerts, cluster, outlook};
 
-/// The variable with the `ssh://` URL by which a client has reached this machine.
-pub const REMOTE_NAME: &str = "ISOPOD_REMOTE_NAME";
-
 /// Returns the part `site`, if a site is set up.
 pub type SiteProbe = fn() -> Option<SitePart>;
 
@@ -143,5 +140,5 @@ pub fn has_watcher(url: &str) -> bool {
 }
 
 pub(crate) fn remote_name() -> Option<String> {
-    std::env::var(REMOTE_NAME).ok()
+    std::env::var(isopod_base::ssh::REMOTE_NAME).ok()
 }

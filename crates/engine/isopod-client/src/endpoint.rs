@@ -76,7 +76,7 @@ impl Endpoint {
     /// standard input and output. The script is a constant, so its quotes are not checked here.
     pub fn run_over_ssh(&self, script: &'static str) -> io::Result<Box<dyn Transport>> {
         let destination = self.ssh_destination().ok_or(io::ErrorKind::InvalidInput)?;
-        Ok(Box::new(destination.connect(script)?))
+        Ok(Box::new(ssh::connect(&destination, script)?))
     }
 
     /// Returns the `ssh` command, with further options, that runs a script without single quotes.

@@ -9,19 +9,20 @@ use std::path::{Path, PathBuf};
 
 use isopod_client::api::apps::{Bind, DataPaths, Volume};
 use isopod_compose::{Kind, Node, Project, Service};
+use isopod_compose_files::is_placeholder;
 
 use crate::copies;
 use crate::error::{Error, Result};
 use crate::observe::text;
 
-/// The files that only keep an empty directory in a repository.
-const PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
-
 /// The machine on which a project was loaded, from the server's point of view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Checkout {
+pub enum Checkout<'a> {
     /// Another machine, whose files say nothing of the server's.
     Remote,
+    /// Another machine, whose files the server has for the time of one deployment. New paths get a
+    /// location in this directory.
+    Uploaded(&'a Path),
     /// The server itself.
     Local {
         /// Whether the application has a release that runs.
@@ -38,18 +39,20 @@ pub enum Checkout {
 pub fn place_data(
     project: &mut Project,
     recorded: &DataPaths,
-    checkout: Checkout,
+    checkout: Checkout<'_>,
 ) -> Result<DataPaths> {
     let active = paths_written_by(project.services.values(), project);
+    let home = match checkout {
+        Checkout::Uploaded(home) => home.to_owned(),
+        Checkout::Remote | Checkout::Local { .. } => project.directory.clone(),
+    };
     let mut locations = recorded.clone();
     for relative in written_paths(project) {
-        let own = project.directory.join(&relative);
+        let own = home.join(&relative);
         // A new path may contain recorded ones, whose data this checkout lacks.
         let would_lack_data = !recorded.contains_key(&relative)
             && recorded.iter().any(|(inner, location)| {
-                inner.starts_with(&relative)
-                    && has_data(location)
-                    && !has_data(&project.directory.join(inner))
+                inner.starts_with(&relative) && has_data(location) && !has_data(&home.join(inner))
             });
         let is_down_here = checkout == Checkout::Local { is_running: false };
 
@@ -159,12 +162,6 @@ pub fn has_data(path: &Path) -> bool {
 
     let Ok(mut entries) = path.read_dir() else { return true };
     !entries.all(|entry| entry.is_ok_and(|it| is_placeholder(&it.file_name().to_string_lossy())))
-}
-
-/// Reports whether a file's name is one that only keeps an empty directory in a repository.
-#[must_use]
-pub fn is_placeholder(name: &str) -> bool {
-    PLACEHOLDERS.contains(&name)
 }
 
 /// Rewrites the paths of bind mounts, and of volumes that are bind mounts, to their locations.

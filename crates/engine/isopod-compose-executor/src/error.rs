@@ -62,6 +62,17 @@ pub enum Error {
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
+impl From<isopod_compose_files::Error> for Error {
+    fn from(error: isopod_compose_files::Error) -> Self {
+        use isopod_compose_files::Error as Search;
+        match error {
+            Search::Compose(error) => Self::Compose(error),
+            Search::NoComposeFile { directory, name } => Self::NoComposeFile { directory, name },
+            Search::NoDirectory(source) => Self::io("find the current directory")(source),
+        }
+    }
+}
+
 impl Error {
     pub(crate) fn io(action: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         |source| Self::Io { action: action.into(), source }

@@ -2,7 +2,6 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 /// An operation on a file failed.
@@ -40,6 +39,10 @@ pub fn replace_volatile(path: &Path, bytes: &[u8], mode: u32) -> Result<(), File
 
 /// Waits until the entries of a directory are on the disk.
 pub fn sync_directory(path: &Path) -> Result<(), FileError> {
+    // Windows cannot sync a directory, and journals its entries.
+    if cfg!(windows) {
+        return Ok(());
+    }
     File::open(path).and_then(|dir| dir.sync_all()).map_err(FileError::at("sync directory", path))
 }
 
@@ -58,18 +61,22 @@ fn parent(path: &Path) -> &Path {
     }
 }
 
+/// On Windows a new file has the permissions of its directory.
+#[cfg_attr(not(unix), expect(unused_variables))]
+fn create(path: &Path, mode: u32) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, mode);
+    options.write(true).create_new(true).open(path)
+}
+
 fn write_beside(path: &Path, bytes: &[u8], mode: u32, sync: bool) -> Result<(), FileError> {
     let mut name = std::ffi::OsString::from(".");
     name.push(path.file_name().unwrap_or_default());
     name.push(format!(".{}", crate::hex::encode(crate::id::random_bytes::<6>())));
     let temporary = parent(path).join(name);
     let result = (|| {
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(mode)
-            .open(&temporary)
-            .map_err(FileError::at("create", &temporary))?;
+        let mut file = create(&temporary, mode).map_err(FileError::at("create", &temporary))?;
         file.write_all(bytes).map_err(FileError::at("write", &temporary))?;
         if sync {
             file.sync_all().map_err(FileError::at("sync", &temporary))?;

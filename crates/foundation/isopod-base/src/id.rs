@@ -1,22 +1,12 @@
 //! Random identifiers.
 
-use rustix::rand::{GetRandomFlags, getrandom};
-
 /// Number of hexadecimal digits of a full identifier.
 pub const FULL_LENGTH: usize = 64;
 
 /// Fresh bytes from the kernel.
 pub fn random_bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    let mut filled = 0;
-    while filled < N {
-        // Blocks only before the kernel's pool was ever filled; never fails for short reads.
-        match getrandom(&mut bytes[filled..], GetRandomFlags::empty()) {
-            Ok(count) => filled += count,
-            Err(rustix::io::Errno::INTR) => {}
-            Err(error) => panic!("the kernel has no random bytes: {error}"),
-        }
-    }
+    fill(&mut bytes);
     bytes
 }
 
@@ -32,6 +22,26 @@ pub fn full() -> String {
             return id;
         }
     }
+}
+
+/// The system call alone: in a static binary, the crate `getrandom` would need `/dev`.
+#[cfg(target_os = "linux")]
+fn fill(bytes: &mut [u8]) {
+    use rustix::rand::{GetRandomFlags, getrandom};
+
+    let mut filled = 0;
+    while filled < bytes.len() {
+        match getrandom(&mut bytes[filled..], GetRandomFlags::empty()) {
+            Ok(count) => filled += count,
+            Err(rustix::io::Errno::INTR) => {}
+            Err(error) => panic!("the kernel has no random bytes: {error}"),
+        }
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn fill(bytes: &mut [u8]) {
+    getrandom::fill(bytes).expect("the system has random bytes");
 }
 
 #[cfg(test)]

@@ -22,10 +22,12 @@ pub mod path;
 pub mod percent;
 mod quote;
 pub mod signals;
+pub mod ssh;
 pub mod text;
 pub mod times;
 pub mod ulimit;
 pub mod units;
+#[cfg(unix)]
 pub mod user_places;
 pub mod uuid;
 pub mod varint;

@@ -3,7 +3,9 @@
 //! Nothing here looks at the disk, so `link/..` becomes `.` wherever the link points. Names in
 //! archives, which must not climb at all, are the job of `isopod_archive::path`.
 
+#[cfg(unix)]
 use std::ffi::OsString;
+#[cfg(unix)]
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
@@ -24,9 +26,27 @@ pub fn clean(path: &str) -> String {
 }
 
 /// Like [`clean`], for a path that need not be UTF-8.
+#[cfg(unix)]
 #[must_use]
 pub fn clean_path(path: &Path) -> PathBuf {
     OsString::from_vec(clean_bytes(path.as_os_str().as_bytes())).into()
+}
+
+/// Like [`clean`], for a path with a drive and either separator.
+#[cfg(windows)]
+#[must_use]
+pub fn clean_path(path: &Path) -> PathBuf {
+    use std::path::Component;
+
+    let mut cleaned = PathBuf::new();
+    for component in path.components() {
+        match (component, cleaned.components().next_back()) {
+            (Component::CurDir, _) | (Component::ParentDir, Some(Component::RootDir)) => {}
+            (Component::ParentDir, Some(Component::Normal(_))) => _ = cleaned.pop(),
+            _ => cleaned.push(component),
+        }
+    }
+    if cleaned.as_os_str().is_empty() { ".".into() } else { cleaned }
 }
 
 /// Returns the clean absolute path that `path` names in the working directory `directory`.
@@ -51,6 +71,7 @@ pub fn resolve(directory: &str, path: &str) -> String {
 ///
 /// assert_eq!(from_mount_table(br"/a\040b\999\04").to_str(), Some(r"/a b\999\04"));
 /// ```
+#[cfg(unix)]
 #[must_use]
 pub fn from_mount_table(mut field: &[u8]) -> PathBuf {
     let mut path = Vec::with_capacity(field.len());

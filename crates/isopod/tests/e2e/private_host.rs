@@ -176,3 +176,32 @@ fn the_cluster_keeps_each_releases_output_and_commit() {
 fn a_project_names_its_servers_and_its_pushes_follow_their_settings() {
     run("team");
 }
+
+fn run_small_client(runtime: &str) {
+    let client = isopod_testkit::small_client();
+    run_with("small-client", &[("CLIENT", &client.to_string_lossy()), ("RUNTIME", runtime)]);
+}
+
+#[test]
+fn the_small_client_runs_an_application_on_an_engine() {
+    run_small_client("engine");
+}
+
+#[test]
+fn the_small_client_runs_an_application_on_a_cluster() {
+    run_small_client("cluster");
+}
+
+mod long {
+    /// The step `build/clients` of `scripts/long.sh` makes the program.
+    #[test]
+    fn the_small_client_for_windows_runs_an_application_under_wine() {
+        let Ok(client) = std::env::var("ISOPOD_WINDOWS_CLIENT") else {
+            return isopod_testkit::skip(
+                "wine",
+                "needs ISOPOD_WINDOWS_CLIENT: run scripts/test --long",
+            );
+        };
+        super::run_with("small-client", &[("CLIENT", &client), ("RUNTIME", "engine")]);
+    }
+}

@@ -98,6 +98,25 @@ impl<C, O, N: Completer> Command<C, O, N> {
         run: |_, _| unreachable!("every command sets its action"),
     };
 
+    /// Returns the same command with another action, for a program that has another context.
+    pub const fn with_action<D, P, M: Completer>(
+        &self,
+        run: fn(D, Parsed) -> P,
+    ) -> Command<D, P, M> {
+        Command {
+            names: self.names,
+            usage: self.usage,
+            summary: self.summary,
+            details: self.details,
+            examples: self.examples,
+            flags: self.flags,
+            operands: self.operands,
+            complete: M::FILES,
+            operand_ends_flags: self.operand_ends_flags,
+            run,
+        }
+    }
+
     /// Returns the description without the action.
     pub fn spec(&self) -> Spec {
         Spec {

@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 use std::io;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
 use crate::{Part, Program, Spec};
@@ -67,12 +66,10 @@ impl Program {
     /// Asks the part itself, because it parses its own arguments.
     fn part_help(&self, part: &Part) -> Result<String, ManError> {
         let failed = |source| ManError::Help { part: part.name, source };
-        let output = std::process::Command::new(std::env::current_exe().map_err(failed)?)
-            .arg0(&self.name)
-            .args(part.name.split(' '))
-            .arg("--help")
-            .output()
-            .map_err(failed)?;
+        let mut command = std::process::Command::new(std::env::current_exe().map_err(failed)?);
+        #[cfg(unix)]
+        std::os::unix::process::CommandExt::arg0(&mut command, &self.name);
+        let output = command.args(part.name.split(' ')).arg("--help").output().map_err(failed)?;
         Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
     }
 }

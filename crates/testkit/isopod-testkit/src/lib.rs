@@ -35,7 +35,7 @@ pub use busybox::{BusyboxMissing, busybox_rootfs};
 pub use leaks::{Leaks, Snapshot, descendant_pids, remove_cgroups};
 pub use peers::{is_root, kubectl, peer, peer_version};
 pub use processes::{Limited, ProcessGuard};
-pub use product::{init, isobox, isopod};
+pub use product::{init, isobox, isopod, small_client};
 pub use sandbox::{MountSandbox, NetworkSandbox};
 pub use skips::skip;
 pub use tempfile::TempDir;

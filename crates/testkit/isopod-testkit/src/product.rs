@@ -40,6 +40,15 @@ pub fn init() -> PathBuf {
     BUILT.get_or_init(|| named_or_built("ISOPOD_INIT_BIN", "isopod-init")).clone()
 }
 
+/// Returns the small client under test, as [`isopod`] does, by `ISOPOD_REMOTE_BIN`.
+///
+/// # Panics
+/// If the binary does not build.
+#[must_use]
+pub fn small_client() -> PathBuf {
+    named_or_built("ISOPOD_REMOTE_BIN", "isopod-remote")
+}
+
 fn named_or_built(variable: &str, package: &str) -> PathBuf {
     if let Some(path) = std::env::var_os(variable) {
         return path.into();

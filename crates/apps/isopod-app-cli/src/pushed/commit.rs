@@ -4,7 +4,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use isopod_app_service::{COMMIT_QUERY, parse_commit};
+use isopod_app_checkout::{COMMIT_QUERY, parse_commit};
 use isopod_app_source::git;
 use isopod_client::api::apps::Commit;
 

@@ -103,7 +103,7 @@ async fn receive(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     };
     // A record says where the application runs, also after a move back to the engine. So only an
     // application without a record gets `--cluster`.
-    let has_record = crate::releases::find_record(&session, &project).await?.is_some();
+    let has_record = crate::application::find_record(&session, &project).await?.is_some();
     let mut words = up_flags(&settings, is_on_cluster && !has_record);
     words.extend(accepted.iter().map(|id| format!("--accept={id}")));
 

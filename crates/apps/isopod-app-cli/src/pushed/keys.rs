@@ -12,9 +12,11 @@ use std::rc::Rc;
 use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_api::{Caller, Role};
 use isopod_app_source::{
     Account, AuthorizedKeys, LimitedKey, PublicKey, Repository, Sources, check_name,
 };
+use isopod_base::ssh::Destination;
 use isopod_cli_extension::account;
 use isopod_client::api::apps::parent_of;
 use isopod_command::output::print_json;
@@ -67,7 +69,7 @@ pub(crate) static ALLOW: Command = Command {
     summary: "Let the SSH key on standard input deploy these applications, and nothing else",
     details: "Run it on the server, as the account that deploys. The key may push, run `up -`, \
               `releases`, `rollback`, `env` and `compose ps`, `logs`, `restart` and `scale`, each with -p. \
-              A key keeps the applications that it has.",
+              With the small client it may also run `up` from a checkout, and jobs. A key keeps the applications that it has.",
     examples: &[("deploy allow shop <ci.pub", "Let a CI system deploy the shop")],
     operands: Operands::AtLeast(1),
     run: |_, flags| Box::pin(async move { allow(&flags.operands) }),
@@ -123,6 +125,8 @@ pub(crate) struct Limit {
 /// The request of a limited key.
 enum Request {
     Push(String),
+    /// The calls of the small client.
+    Api,
     Run(&'static Command, Parsed),
 }
 
@@ -231,6 +235,13 @@ async fn shell(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     let asked = flags.get("request").map_or_else(original, str::to_owned);
     let key = flags.get("key").map_or_else(|| describe_key(names), str::to_owned);
 
+    let become_root = || {
+        let mut words = vec!["deploy".to_owned(), "shell".to_owned()];
+        words.extend([format!("--key={key}"), format!("--request={asked}")]);
+        words.extend(names.iter().cloned());
+        account::enter_with(&words)
+    };
+
     match judge(&asked, names)? {
         Request::Push(name) => {
             let mut git = Process::new("git");
@@ -238,12 +249,14 @@ async fn shell(session: Rc<Session>, flags: Parsed) -> Result<i32> {
             let status = git.env(KEY_VARIABLE, key).status().context("run git")?;
             Ok(status.code().unwrap_or(1))
         }
+        Request::Api => {
+            become_root()?;
+            let caller =
+                Caller { role: Role::Deployer(names.clone()), is_confined: false, name: Some(key) };
+            super::relay::serve(&session.client, &caller).await
+        }
         Request::Run(command, flags) => {
-            let mut words = vec!["deploy".to_owned(), "shell".to_owned()];
-            words.extend([format!("--key={key}"), format!("--request={asked}")]);
-            words.extend(names.iter().cloned());
-            account::enter_with(&words)?;
-
+            become_root()?;
             act_for(Limit { key, applications: names.clone() })?;
             run(session, command, flags).await
         }
@@ -302,6 +315,11 @@ fn judge(asked: &str, names: &[String]) -> Result<Request> {
     let words = split.with_context(refusal)?.words;
 
     match &words[..] {
+        // isopod's clients wrap their commands so. No shell is run for them either.
+        [shell, flag, script] if shell == "sh" && flag == "-c" => {
+            let is_dial = Destination::parse("server").is_ok_and(|it| it.dial_script() == *script);
+            if is_dial { Ok(Request::Api) } else { judge(script, names) }
+        }
         [program, path] if program == "git-receive-pack" => {
             let name =
                 path.trim_start_matches(['~', '/']).trim_end_matches('/').trim_end_matches(".git");
@@ -364,12 +382,17 @@ mod tests {
             "isopod rollback -p shop 3 web",
             "isopod compose -p shop--fix logs --tail 5 web",
             "isopod env set -p shop --previews KEY",
+            "sh -c 'isopod compose logs --project-name=shop -f'",
+            "sh -c 'command -v isopod >/dev/null && exec isopod system dial-stdio; exec docker system dial-stdio'",
         ] {
             assert!(judge(allowed, &names).is_ok(), "{allowed}");
         }
         for refused in [
             "",
             "sh",
+            "sh -c sh",
+            "sh -c 'isopod system dial-stdio'",
+            "sh -c 'isopod releases -p shop; sh'",
             "git-receive-pack 'bank'",
             "git-receive-pack '../shop'",
             "git-upload-pack 'shop'",

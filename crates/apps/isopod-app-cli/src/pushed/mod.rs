@@ -10,6 +10,7 @@ mod git;
 mod keys;
 mod preview;
 mod previews;
+mod relay;
 mod settings;
 
 use std::io::BufRead;
@@ -17,11 +18,12 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_commands::flags::lookup;
 use isopod_app_source::{Deployment, Source, Sources, Version};
 use isopod_client::api::apps::{
     Application, Commit, LossClass, Origin, Place, Release, StoredVariables,
 };
-use isopod_compose::FILE_NAMES;
+use isopod_compose::{FILE_NAMES, Project};
 use isopod_compose_executor::{Error, ProjectFiles, ProjectLookup, find_project};
 use isopod_docker_cli::args::{Parsed, reparse, spell};
 use isopod_docker_cli::session::Session;
@@ -33,8 +35,7 @@ pub(super) use self::keys::{ALLOW, KEYS, REVOKE, SHELL, is_limited, limit};
 
 use super::console::warn;
 use super::foreground::Interrupts;
-use super::project::lookup;
-use super::{cluster, releases, up};
+use super::{application, cluster, up};
 
 /// The flags of `up` that describe the project, and so hold for a later release of its version too.
 const LASTING_FLAGS: [&str; 9] = [
@@ -103,7 +104,7 @@ async fn deploy_again(
 
     share(session, name).await;
     let source = Sources::own()?.open(name)?;
-    let record = releases::find_record(session, name).await?.unwrap_or_default();
+    let record = application::find_record(session, name).await?.unwrap_or_default();
     let found =
         if record.current.is_some() { source.running(&record)? } else { source.pushes()?.last };
     let mut deployment = found
@@ -163,7 +164,7 @@ pub(super) fn tree_without_file(lookup: &ProjectLookup) -> Result<Option<PathBuf
 /// Releases a version. After a failure the tree has the former version again, since writable bind
 /// mounts show it to the containers that still run.
 async fn deploy(session: &Rc<Session>, source: &Source, deployment: &Deployment) -> Result<i32> {
-    let read_record = async || releases::find_record(session, &source.name).await;
+    let read_record = async || application::find_record(session, &source.name).await;
     let before = read_record().await?.and_then(|record| record.current);
     let mut interrupts = Interrupts::new()?;
     let (tree, former) = lay_out(session, source, deployment).await?;
@@ -257,7 +258,7 @@ async fn release(
     let flags = up::as_deployment(&flags)?;
     let commit = deployment.commit.as_ref();
     let sent = up::Sent { tree, commit, checked_variables: checked_variables.as_ref() };
-    up::deploy(session.clone(), flags, up::Mode::Release, Some(sent)).await
+    up::deploy(session.clone(), flags, up::Mode::Release, up::Origin::Sent(sent)).await
 }
 
 /// A project that may be deployed.
@@ -328,16 +329,23 @@ async fn confine(
     }
 
     let project = loaded.found.project;
-    confinement::check_data(session, &project, tree).await?;
     if is_limited() {
         // A deployment to the cluster does not pass the site's server, which has the same rule.
         if let Some(consent) = flags.list("accept").iter().find(|it| LossClass::needs_admin(it)) {
             bail!("only an admin may accept {consent}");
         }
-        let data = data::admit(session, &project, tree).await?;
-        confinement::check_privileges(&project, tree, &data)?;
+        check_limits(session, &project, tree).await?;
+    } else {
+        confinement::check_data(session, &project, tree).await?;
     }
     Ok(Entered { flags, checked_variables: is_limited().then_some(loaded.source.stored) })
+}
+
+/// Fails if a project asks for more than a limited key may have. All its files must lie in `tree`.
+pub(super) async fn check_limits(session: &Session, project: &Project, tree: &Path) -> Result<()> {
+    confinement::check_data(session, project, tree).await?;
+    let data = data::admit(session, project, tree).await?;
+    confinement::check_privileges(project, tree, &data)
 }
 
 fn flags_for(tree: &Path, words: &[String]) -> Result<Parsed> {

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use isopod_app_checkout::Upload;
 use isopod_app_move::transfer::plan::HOSTNAME_LABEL;
 use isopod_app_service::is_data_path;
 use isopod_client::api::apps::DataPaths;
@@ -41,6 +42,7 @@ pub(crate) async fn place(
     client: &Client,
     query: &Query,
     deployed: &Deployed,
+    upload: Option<&Upload>,
     project: &mut Project,
     target: &mut Target,
 ) -> Result<DataPaths> {
@@ -55,15 +57,27 @@ pub(crate) async fn place(
     known.extend(mounted(project, &DataPaths::new(), &controllers));
 
     let is_here = known.values().all(|it| Some(&it.node) == target.local_node.as_ref());
-    let checkout = match is_here {
-        true => Checkout::Local { is_running: !deployed.controllers.is_empty() },
-        false => Checkout::Remote,
+    let checkout = match upload {
+        Some(upload) if target.local_node.is_some() => Checkout::Uploaded(&upload.data_home),
+        None if is_here => Checkout::Local { is_running: !deployed.controllers.is_empty() },
+        Some(_) | None => Checkout::Remote,
     };
     let recorded = known.iter().map(|(relative, it)| (relative.clone(), it.path.clone())).collect();
     let paths = data::place_data(project, &recorded, checkout)?;
 
     known.retain(|relative, location| paths.get(relative) == Some(&location.path));
     add_parents(&mut known, &paths)?;
+    // The conversion ties a new path to this node only if it lies in the project's directory.
+    if let (Some(upload), Some(node)) = (upload, &target.local_node) {
+        for (relative, path) in paths.iter().filter(|(_, path)| path.starts_with(&upload.data_home))
+        {
+            let is_directory = !upload.file_mounts.contains(&project.directory.join(relative));
+            let above = known.values().find(|it| path.starts_with(&it.path));
+            let location =
+                DataLocation::new(path.clone(), above.map_or(node, |it| &it.node), is_directory);
+            known.entry(relative.clone()).or_insert(location);
+        }
+    }
     ensure_no_lost_location(client, project, &nodes, &known).await?;
     target.data_locations = known.into_values().collect();
     Ok(paths)

@@ -56,7 +56,10 @@ pub(super) async fn prepare(
             .iter()
             .try_for_each(|service| require_on_a_node(&project.image_of(service), nodes))?;
     } else if !built.is_empty() {
-        let ids = build(engine, request, project, &built)?;
+        let ids = match &request.builder {
+            Some(builder) => builder.build(project, &built).await?,
+            None => build(engine, request, project, &built)?,
+        };
         let mut reported = HashSet::new();
         for service in built {
             let image = project.image_of(service);

@@ -41,7 +41,7 @@ use crate::Address;
 pub(super) use crate::console::warn;
 pub(super) use history::History;
 pub(super) use removal::{down, objects};
-pub use request::UpRequest;
+pub use request::{Builder, Built, UpRequest};
 pub(super) use request::{NewVolumes, lookup};
 pub use up::deploy;
 

@@ -1,12 +1,14 @@
 //! The choices of an `up` on a cluster, read from the command line once.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
 use std::time::Duration;
 
 use anyhow::Result;
-use isopod_app_service::Provenance;
+use isopod_app_checkout::Provenance;
 use isopod_client::api::apps::StoredVariables;
 use isopod_command::Parsed;
+use isopod_compose::{Project, Service};
 use isopod_compose_executor::ProjectLookup;
 use isopod_kube_client::Query;
 use isopod_kube_compose::Target;
@@ -37,6 +39,17 @@ pub struct UpRequest {
     pub(super) progress: Option<String>,
     pub(super) is_build_quiet: bool,
     pub(super) checked_variables: Option<StoredVariables>,
+    pub(super) builder: Option<Box<dyn Builder>>,
+}
+
+/// The IDs of built images, by their names.
+pub type Built<'a> = Pin<Box<dyn Future<Output = Result<BTreeMap<String, String>>> + 'a>>;
+
+/// Builds images within this process, in place of `isopod compose build`. That would load the project
+/// again, with the variables of its own process.
+pub trait Builder {
+    /// Builds the images of services.
+    fn build<'a>(&'a self, project: &'a Project, services: &'a [&'a Service]) -> Built<'a>;
 }
 
 /// The settings of the claims that a project does not have yet.
@@ -54,7 +67,10 @@ impl UpRequest {
 
         Ok(Self {
             address,
-            lookup: lookup(flags),
+            lookup: ProjectLookup {
+                shell: provenance.upload().map(|it| it.shell.clone()),
+                ..lookup(flags)
+            },
             provenance,
             scale: flags.list("scale").to_vec(),
             new_volumes: NewVolumes::from_flags(flags),
@@ -70,18 +86,25 @@ impl UpRequest {
             progress: flags.get("progress").map(str::to_owned),
             is_build_quiet: flags.on("quiet-build"),
             checked_variables: None,
+            builder: None,
         })
     }
 
     /// Reports whether the project's files come from another machine than the server.
     pub(super) fn has_sent_files(&self) -> Result<bool> {
-        Ok(self.address.ssh_host()?.is_some() || matches!(self.provenance, Provenance::Sent(_)))
+        Ok(self.address.ssh_host()?.is_some() || !matches!(self.provenance, Provenance::Checkout))
     }
 
     /// Makes the deployment fail if its variables are no longer those with which it was checked.
     #[must_use]
     pub fn checked_with(self, variables: Option<&StoredVariables>) -> Self {
         Self { checked_variables: variables.cloned(), ..self }
+    }
+
+    /// Makes the deployment use a builder.
+    #[must_use]
+    pub fn built_by(self, builder: Box<dyn Builder>) -> Self {
+        Self { builder: Some(builder), ..self }
     }
 }
 

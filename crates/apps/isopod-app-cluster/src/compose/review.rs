@@ -35,6 +35,7 @@ impl Review {
         let files = Vec::from_iter(source.texts.keys().cloned());
         let (commit, lineage) = request.provenance.trace(&project.directory, &files);
         source.untracked = lineage.untracked;
+        source.checkout = request.provenance.upload().map(|upload| upload.checkout.clone());
 
         let mut present = Present::default();
         let mut proposal = Proposal {

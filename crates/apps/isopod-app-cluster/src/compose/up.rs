@@ -4,7 +4,8 @@ use std::io::Write;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use isopod_app_service::{Provenance, ensure_same_variables, logins};
+use isopod_app_checkout::Provenance;
+use isopod_app_service::{ensure_same_variables, logins};
 use isopod_client::api::apps::{Source, StoredVariables};
 use isopod_command::output::stdout;
 use isopod_compose::Project;
@@ -12,6 +13,7 @@ use isopod_compose_executor::{ProjectFiles, stored_variables};
 use isopod_kube_client::Query;
 use isopod_kube_compose::{Application, Target, convert};
 use isopod_kube_workload::object_name;
+use serde_json::Value;
 
 use super::images::logins::Logins;
 use super::inputs::{self, Inputs};
@@ -108,9 +110,15 @@ async fn build_and_convert(
         return Err(isopod_app_service::Error::NotDeployed(project.name).into());
     }
     deployed.describe(&mut target);
-    source.data = data::place(client, &query, &deployed, &mut project, &mut target).await?;
+    let upload = request.provenance.upload();
+    source.data = data::place(client, &query, &deployed, upload, &mut project, &mut target).await?;
     let directories = copies::claim_directories(&project, &source.data, &mut target)?;
-    release::check_domains(client, &project.name, &convert(&project, &target)?).await?;
+    let early = convert(&project, &target)?;
+    release::check_domains(client, &project.name, &early).await?;
+    if let Some(upload) = upload {
+        let objects = early.services.iter().flat_map(|service| &service.objects);
+        objects.flat_map(host_paths).try_for_each(|path| upload.check_mount(path.as_ref()))?;
+    }
 
     certificates::read_stored(client, &project, &query, &mut target).await?;
     let engine = Engine::of(&request.address)?.for_application(&project.name);
@@ -131,6 +139,13 @@ async fn build_and_convert(
         engine,
         has_new_logins,
     })
+}
+
+/// Returns the paths of its node that a workload mounts.
+fn host_paths(object: &Value) -> impl Iterator<Item = &str> {
+    let templates = ["/spec/template/spec/volumes", "/spec/jobTemplate/spec/template/spec/volumes"];
+    let volumes = templates.into_iter().filter_map(|pointer| object.pointer(pointer)?.as_array());
+    volumes.flatten().filter_map(|volume| volume.pointer("/hostPath/path")?.as_str())
 }
 
 /// Stores what outlives a release: the namespace, claims, logins, data locations and variables.
@@ -204,7 +219,7 @@ async fn submit(
     let addresses = rollout::addresses(client, &change.application, query).await?;
     let cluster = match request.provenance {
         // The address would be the server's loopback, which means nothing to the sender.
-        Provenance::Sent(_) => "the cluster".to_owned(),
+        Provenance::Sent(_) | Provenance::Uploaded(_) => "the cluster".to_owned(),
         Provenance::Checkout => connection.address(),
     };
     write!(stdout(), "\nRunning in the namespace {} of {cluster}\n{addresses}", query.namespace)?;
@@ -299,7 +314,10 @@ async fn load_for_dry_run(request: &UpRequest) -> Result<Loaded> {
         StoredVariables::new()
     });
     // The shell can give a real value where a placeholder is invalid, as for a port.
-    stored.retain(|name, _| std::env::var_os(name).is_none());
+    stored.retain(|name, _| match &request.lookup.shell {
+        Some(shell) => !shell.variables.contains_key(name),
+        None => std::env::var_os(name).is_none(),
+    });
     for (name, variable) in &mut stored {
         variable.value = format!("<stored {name}>");
     }
@@ -350,8 +368,10 @@ async fn dry_run(request: &UpRequest, mut project: Project) -> Result<()> {
         target.local_node = connection.local_node();
         target.data_node = data_node;
         deployed.describe(&mut target);
+        let upload = request.provenance.upload();
         let paths =
-            data::place(&connection.client, &query, &deployed, project, &mut target).await?;
+            data::place(&connection.client, &query, &deployed, upload, project, &mut target)
+                .await?;
         copies::claim_directories(project, &paths, &mut target)?;
         let application = convert(project, &target)?;
         release::check_domains(&connection.client, &project.name, &application).await?;

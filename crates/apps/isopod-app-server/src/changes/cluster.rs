@@ -1,13 +1,15 @@
 //! A change of an application on a cluster.
 
-use anyhow::{Result, bail};
+use std::io::Write;
+
+use anyhow::{Context, Result, bail};
 use isopod_app_api::{Caller, Change, Request, Verdict};
-use isopod_app_cluster::console::warn;
+use isopod_app_cluster::console::{self, warn};
 use isopod_app_cluster::{Rollback, Selection};
 use isopod_app_service::{DataTarget, data_target};
 use isopod_compose::jobs::Run;
 
-use super::{refuse_on_cluster, timeout, variable_update};
+use super::{describe_return, last_step, refuse_on_cluster, timeout, variable_update};
 use crate::place::OnCluster;
 use crate::problem_of;
 
@@ -28,7 +30,9 @@ async fn change(found: &OnCluster, request: &Request, caller: &Caller) -> Result
     let selection = |seconds| Selection { services, is_dry_run, timeout: timeout(seconds) };
 
     match &request.change {
-        Change::Deploy(_) => bail!("{} runs on the cluster: run `up` again", request.application),
+        Change::Up(_) | Change::Deploy(_) => {
+            bail!("{} runs on the cluster: run `up` again", request.application)
+        }
         Change::Rollback(terms) => roll_back(found, terms, is_dry_run).await?,
         Change::SetVariables(terms) => {
             deployed.change_variables(&variable_update(terms, caller)).await?;
@@ -84,7 +88,9 @@ async fn roll_back(
 
     let DataTarget { backup_id, release } = data_target(&found.record()?, terms.to)?;
     if is_dry_run {
-        return deployed.plan_data_rollback(release, &backup_id).await;
+        let planned = deployed.plan_data_rollback(release, &backup_id).await;
+        planned.with_context(|| describe_return(release, &backup_id))?;
+        return Ok(write!(console::stdout(), "{}", last_step(release))?);
     }
     deployed.roll_back_data(release, &backup_id, terms.base, timeout).await
 }

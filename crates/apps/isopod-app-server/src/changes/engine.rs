@@ -3,16 +3,17 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_app::Options;
+use isopod_app::{Message, Options};
 use isopod_app_api::{self as api, Caller, Change, Request};
-use isopod_app_service::Requester;
+use isopod_app_service::{DataTarget, Requester, data_target};
 use isopod_client::Client;
+use isopod_client::api::apps::Lookup;
 use isopod_compose::jobs::{Outcome, Run, Trigger};
 use isopod_compose_executor::{Reporter, jobs};
 use isopod_release::lifecycle::{self, Images, Lifecycle, Verb};
 use isopod_release::{Action, Audience, Directories, Rollback};
 
-use super::{project_of, timeout, variable_update};
+use super::{describe_return, last_step, project_of, timeout, variable_update};
 use crate::reads::{NO_JOBS, NO_VARIABLES};
 
 const JOB_POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -27,6 +28,7 @@ pub(crate) async fn on_engine(
 ) -> Result<Option<Run>> {
     let name = &request.application;
     let action = match &request.change {
+        Change::Up(_) => bail!("the files must be loaded and built first"),
         Change::Deploy(terms) if request.is_dry_run => Action::Check(terms.submission.clone()),
         Change::Deploy(terms) => Action::Release(terms.submission.clone()),
         Change::Rollback(terms) => Action::Rollback(rollback(terms, request.is_dry_run)?),
@@ -47,15 +49,20 @@ pub(crate) async fn on_engine(
         Change::Erase(terms) => Action::Erase(terms.id.clone()),
         Change::Cancel => Action::Cancel,
     };
-    Box::pin(isopod_release::perform(
-        directories,
-        name,
-        requester,
-        action,
-        &request.accepted_losses,
-        audience,
-    ))
-    .await?;
+    let accepted = &request.accepted_losses;
+    let perform =
+        Box::pin(isopod_release::perform(directories, name, requester, action, accepted, audience));
+
+    if let Change::Rollback(api::Rollback { data: true, to, .. }) = &request.change
+        && request.is_dry_run
+        && let Lookup::Known(record) = Directories::engine().apps().find(name).await?
+    {
+        let DataTarget { backup_id, release } = data_target(&record, *to)?;
+        perform.await.with_context(|| describe_return(release, &backup_id))?;
+        audience.send(&Message::Output(last_step(release)));
+    } else {
+        perform.await?;
+    }
     Ok(None)
 }
 
@@ -113,7 +120,11 @@ fn lifecycle(request: &Request) -> Result<Lifecycle> {
         Change::SetVariables(_) => bail!(NO_VARIABLES),
         Change::RunJob(_) => bail!(NO_JOBS),
         Change::Undelete(_) | Change::Erase(_) => bail!("this engine or socket has no trash"),
-        Change::Deploy(_) | Change::Rollback(_) | Change::Scale(_) | Change::Cancel => {
+        Change::Up(_)
+        | Change::Deploy(_)
+        | Change::Rollback(_)
+        | Change::Scale(_)
+        | Change::Cancel => {
             bail!("this engine or socket keeps no history: it can only undo the last `up`")
         }
     };

@@ -99,15 +99,15 @@ impl Queue {
 
         let is_queued = is_queued(request);
         let after = earlier.iter().filter(|(_, it)| is_queued && it.is_queued);
+        let claimed = if request.author.is_empty() { "the API" } else { &request.author };
         let header = Header {
             version: VERSION,
             application: name.clone(),
             author: Author {
-                name: if request.author.is_empty() {
-                    "the API".to_owned()
-                } else {
-                    request.author.clone()
-                },
+                name: caller
+                    .name
+                    .as_ref()
+                    .map_or(claimed.to_owned(), |known| format!("{known} as {claimed}")),
                 command: request.change.command().to_owned(),
                 time: Timestamp::now().rfc3339(),
             },
@@ -170,6 +170,8 @@ fn is_queued(request: &Request) -> bool {
         Change::Cancel | Change::RunJob(_) => false,
         // Its plan starts from the state that the earlier ones leave.
         Change::Rollback(_) => true,
+        // It lays out its files in the application's one directory, even for a dry run.
+        Change::Up(_) => true,
         Change::Deploy(_)
         | Change::SetVariables(_)
         | Change::Scale(_)

@@ -17,13 +17,16 @@ const ID: &str = "0123456789abcdef";
 struct Site {
     queue: Arc<Queue>,
     directory: tempfile::TempDir,
+    _data_root: tempfile::TempDir,
 }
 
 impl Site {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let queue = Queue::open(directory.path().into(), Machine::default()).unwrap().into();
-        Self { queue, directory }
+        let data_root = tempfile::tempdir().unwrap();
+        let machine = Machine { data_root: data_root.path().into(), ..Machine::default() };
+        let queue = Queue::open(directory.path().into(), machine).unwrap().into();
+        Self { queue, directory, _data_root: data_root }
     }
 
     /// Stores an operation without starting its worker. Returns those that it waits for.
@@ -83,10 +86,12 @@ async fn every_route_is_called_with_every_role() {
         ("GET /v1/apps/{name}/jobs", 1),
         ("GET /v1/apps/{name}/previews/variables", 1),
         ("GET /v1/apps/{name}/releases/{number}/output", 2),
+        ("GET /v1/apps/{name}/sources/{digest}", 2),
         ("GET /v1/apps/{name}/variables", 1),
         ("GET /v1/operations/{id}", 2),
         ("GET /v1/operations/{id}/events", 2),
         ("GET /v1/trash", 0),
+        ("POST /v1/apps/{name}/blobs", 2),
         ("POST /v1/operations/{id}/cancel", 2),
         ("PUT /v1/operations/{id}", 2),
     ];
@@ -123,6 +128,10 @@ fn a_deployer_gets_neither_the_host_nor_the_data() {
         (json!({"change": {"rollback": {"passwords": true}}}), false, false),
         (json!({"change": {"set_variables": {}}}), true, true),
         (json!({"change": {"set_variables": {"stand_in": {}}}}), false, true),
+        (json!({"change": {"up": {"backup": true}}}), true, true),
+        (json!({"change": {"up": {"acme_server": "letsencrypt"}}}), false, false),
+        (json!({"change": {"up": {"renew_anon_volumes": true}}}), false, false),
+        (json!({"change": {"up": {}}, "scope": {"cluster": false}}), false, false),
         (json!({"change": {"deploy": {}}}), false, true),
         (json!({"change": {"deploy": {}}, "accepted_losses": ["older"]}), false, true),
         (

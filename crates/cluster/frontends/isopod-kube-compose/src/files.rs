@@ -43,7 +43,9 @@ fn visit(path: &Path, relative: &str, entries: &mut Vec<Entry>) -> io::Result<()
         return Err(io::Error::other(format!("{relative} is a symbolic link")));
     }
     if metadata.is_dir() {
-        let mut names = Vec::from_iter(fs::read_dir(path)?.flatten().map(|it| it.file_name()));
+        let names = fs::read_dir(path)?.map(|entry| Ok(entry?.file_name()));
+        let mut names = names.collect::<io::Result<Vec<_>>>()?;
+        names.retain(|name| !isopod_compose_files::is_private(&path.join(name)));
         names.sort();
         for name in names {
             let text = name.to_str().filter(|text| !text.starts_with(".."));

@@ -5,9 +5,9 @@ use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use isopod_base::{Algorithm, Hasher};
+use isopod_compose_files::is_private;
 use isopod_tar::Writer;
 
 use super::CONTENT;
@@ -84,26 +84,6 @@ impl Tree {
                 .map_err(|error| entry.named(&error))
         })
     }
-}
-
-/// Reports whether a file below a copied folder belongs to the checkout only: Git's own directory, or
-/// an environment file that Git ignores. A web server would hand either to its visitors.
-fn is_private(path: &Path) -> bool {
-    let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    let git = |words: &[&str]| {
-        let mut command = Command::new("git");
-        // A pushed `.git` must not name a program to run.
-        command.args(["--no-optional-locks", "-c", "core.fsmonitor="]).args(words);
-        command.current_dir(path.parent().unwrap_or(path)).stdin(Stdio::null());
-        command.output().is_ok_and(|output| output.status.success())
-    };
-
-    let is_environment = name.starts_with(".env") || name.ends_with(".env");
-    // An untracked project may lie in another repository, such as that of a home directory.
-    name == ".git"
-        || (is_environment
-            && git(&["rev-parse", "--verify", "--quiet", "HEAD:./"])
-            && git(&["check-ignore", "--quiet", "--", name]))
 }
 
 impl Entry {

@@ -7,13 +7,12 @@ use std::path::{Path, PathBuf};
 use isopod_client::api::apps::{Source, StoredVariables};
 use isopod_compose::{LoadOptions, Project, Skip, load_environment, load_partly};
 
-use super::{Location, stored};
+use isopod_compose_files::{Location, keep_mentioned};
+
+use super::stored;
 use crate::data::relocate;
 use crate::error::Result;
 use crate::exposure::keep_on_loopback;
-
-/// The variables that count although no file mentions them, beside those of `COMPOSE_*`.
-const IMPLICIT_VARIABLES: [&str; 2] = ["DOCKER_DEFAULT_PLATFORM", "HOME"];
 
 /// Returns the inputs of a project that has just been loaded. `texts` are the files that were read.
 pub(super) fn capture(
@@ -26,8 +25,7 @@ pub(super) fn capture(
 ) -> Source {
     let Location { options, start_directory, working_directory } = location;
     shell.insert("PWD".to_owned(), working_directory.display().to_string());
-    // The rest of the shell may hold the user's own secrets, and stays on her machine.
-    shell.retain(|name, _| is_mentioned(name, texts) || IMPLICIT_VARIABLES.contains(&&**name));
+    keep_mentioned(&mut shell, texts);
 
     Source {
         name: project.name.clone(),
@@ -78,18 +76,6 @@ pub fn load_source(source: &Source) -> Result<Project> {
         keep_on_loopback(&mut project, open_ports);
     }
     Ok(project)
-}
-
-/// Reports whether loading may use a variable: a file has its name as a whole word.
-pub(super) fn is_mentioned(name: &str, texts: &BTreeMap<PathBuf, String>) -> bool {
-    let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let has_word = |text: &String| {
-        text.match_indices(name).any(|(start, _)| {
-            !text[..start].ends_with(is_in_name)
-                && !text[start + name.len()..].starts_with(is_in_name)
-        })
-    };
-    name.starts_with("COMPOSE_") || texts.values().any(has_word)
 }
 
 /// The files and variables of a source, as the loader asks for them.

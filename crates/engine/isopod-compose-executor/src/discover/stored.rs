@@ -9,9 +9,11 @@ use std::path::{Path, PathBuf};
 use isopod_client::Client;
 use isopod_client::api::apps::{Source, StoredVariables};
 use isopod_compose::{Kind, Node, Project, Warning, normalize_name};
+use isopod_compose_files::{
+    Disk, FoundProject, Location, ProjectLookup, find_in, is_mentioned, regular_files,
+};
 
-use super::{FoundProject, Location, ProjectLookup, find_in, regular_files, source};
-use crate::disk::Disk;
+use super::source;
 use crate::error::{Error, Result};
 
 /// The field of a secret or config that changes with its variable, and with it the services' hashes.
@@ -42,9 +44,9 @@ impl ProjectFiles {
     /// Reads the files. With a `root`, no file outside that directory is read.
     #[must_use]
     pub fn read(lookup: &ProjectLookup, root: Option<&Path>) -> Self {
-        let disk = Disk { root: root.map(Path::to_owned), ..Disk::new() };
+        let disk = Disk::of(lookup).within(root);
         let mut cache = BTreeMap::new();
-        let plain = find_in(lookup, disk.clone(), &mut cache);
+        let plain = find_in(lookup, disk.clone(), &mut cache).map_err(Error::from);
 
         // The project may need a stored variable to load at all. If it has another fault, `load`
         // reports that.
@@ -116,7 +118,7 @@ pub async fn stored_variables(client: &Client, name: &str) -> Result<StoredVaria
 }
 
 fn unused_variables(source: &Source) -> impl Iterator<Item = &String> {
-    source.stored.keys().filter(|name| !source::is_mentioned(name, &source.texts))
+    source.stored.keys().filter(|name| !is_mentioned(name, &source.texts))
 }
 
 /// Adds the effects of stored variables that interpolation does not have. `without_files` is the

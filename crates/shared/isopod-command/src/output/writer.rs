@@ -1,34 +1,27 @@
 //! Standard output and error, unbuffered: what is written is out.
 
-use std::io::{self, Write};
-use std::os::fd::BorrowedFd;
-
-use rustix::event::{PollFd, PollFlags};
+use std::io::{self, IsTerminal, Write};
 
 /// A standard stream.
 #[derive(Debug, Clone, Copy)]
-pub struct Out(BorrowedFd<'static>);
+pub struct Out {
+    is_error: bool,
+}
 
 /// Standard output.
 pub fn stdout() -> Out {
-    Out(rustix::stdio::stdout())
+    Out { is_error: false }
 }
 
 /// Standard error.
 pub fn stderr() -> Out {
-    Out(rustix::stdio::stderr())
+    Out { is_error: true }
 }
 
 impl Out {
     /// Whether it is a terminal.
     pub fn is_terminal(self) -> bool {
-        rustix::termios::isatty(self.0)
-    }
-
-    /// The terminal's height and width.
-    pub fn size(self) -> Option<(u32, u32)> {
-        let size = rustix::termios::tcgetwinsize(self.0).ok()?;
-        Some((u32::from(size.ws_row), u32::from(size.ws_col)))
+        if self.is_error { io::stderr().is_terminal() } else { io::stdout().is_terminal() }
     }
 
     /// Returns the terminal's width, or 80 if it has none.
@@ -37,20 +30,57 @@ impl Out {
     }
 }
 
-impl Write for Out {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+#[cfg(unix)]
+impl Out {
+    /// The terminal's height and width.
+    pub fn size(self) -> Option<(u32, u32)> {
+        let size = rustix::termios::tcgetwinsize(self.descriptor()).ok()?;
+        Some((u32::from(size.ws_row), u32::from(size.ws_col)))
+    }
+
+    fn descriptor(self) -> std::os::fd::BorrowedFd<'static> {
+        if self.is_error { rustix::stdio::stderr() } else { rustix::stdio::stdout() }
+    }
+
+    fn write_unbuffered(self, bytes: &[u8]) -> io::Result<usize> {
+        use rustix::event::{PollFd, PollFlags};
+
+        let descriptor = self.descriptor();
         loop {
-            match rustix::io::write(self.0, bytes) {
+            match rustix::io::write(descriptor, bytes) {
                 Ok(count) => return Ok(count),
                 Err(rustix::io::Errno::INTR) => {}
                 // The terminal may be shared with a program that made it non-blocking.
                 Err(rustix::io::Errno::AGAIN) => {
-                    let mut fds = [PollFd::new(&self.0, PollFlags::OUT)];
+                    let mut fds = [PollFd::new(&descriptor, PollFlags::OUT)];
                     rustix::event::poll(&mut fds, None)?;
                 }
                 Err(error) => return Err(error.into()),
             }
         }
+    }
+}
+
+#[cfg(not(unix))]
+impl Out {
+    /// The terminal's height and width, which are not known here.
+    pub fn size(self) -> Option<(u32, u32)> {
+        None
+    }
+
+    /// The standard library converts the text for a console.
+    fn write_unbuffered(self, bytes: &[u8]) -> io::Result<usize> {
+        if self.is_error {
+            return io::stderr().write(bytes);
+        }
+        let count = io::stdout().write(bytes)?;
+        io::stdout().flush().map(|()| count)
+    }
+}
+
+impl Write for Out {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_unbuffered(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -89,7 +89,7 @@ pub(super) async fn reproduce(
     narrow(&mut project, &source.services, &[])?;
     let mut target = new_target(query);
     target.local_node = connection.local_node();
-    source.data = data::place(client, query, &deployed, &mut project, &mut target).await?;
+    source.data = data::place(client, query, &deployed, None, &mut project, &mut target).await?;
     for service in running.values() {
         let controller: Controller = view(service.controller());
         target.images.insert(service.service.clone(), controller.image().to_owned());

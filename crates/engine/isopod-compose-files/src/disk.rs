@@ -3,27 +3,43 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use isopod_compose::{FILE_LIMIT_BYTES, LoadOptions, Source, join_path, load_environment};
 
-use crate::error::{Error, Result};
+use crate::{Error, ProjectLookup, Result};
 
+/// The files and variables that a project is loaded from.
 #[derive(Clone)]
-pub(crate) struct Disk {
-    pub(crate) variables: BTreeMap<String, String>,
+pub struct Disk {
+    /// The variables.
+    pub variables: BTreeMap<String, String>,
     /// The files read so far. Loading reads some twice, which stdin and pipes do not allow.
     pub(crate) cache: RefCell<BTreeMap<PathBuf, String>>,
     /// The canonical path of the directory that every file must be in.
-    pub(crate) root: Option<PathBuf>,
+    root: Option<PathBuf>,
     /// The optional files that this and its clones have looked for in vain.
-    pub(crate) absent: Arc<Mutex<BTreeSet<PathBuf>>>,
+    pub absent: Arc<Mutex<BTreeSet<PathBuf>>>,
 }
 
 impl Disk {
-    pub(crate) fn new() -> Self {
+    /// Returns the disk with the variables of a command.
+    #[must_use]
+    pub fn of(lookup: &ProjectLookup) -> Self {
+        match &lookup.shell {
+            Some(shell) => Self { variables: shell.variables.clone(), ..Self::new() },
+            None => Self::new(),
+        }
+    }
+
+    /// Keeps it from reading a file outside a directory, whose path is canonical.
+    #[must_use]
+    pub fn within(self, root: Option<&Path>) -> Self {
+        Self { root: root.map(Path::to_owned), ..self }
+    }
+
+    fn new() -> Self {
         // A compose file is text, so it cannot use a variable that is not UTF-8.
         let variables = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
@@ -88,14 +104,11 @@ impl Source for Disk {
 
 /// Returns the working directory as the shell has it, with symbolic links unresolved.
 pub fn current_directory() -> Result<PathBuf> {
-    let physical = std::env::current_dir().map_err(Error::io("find the current directory"))?;
+    let physical = std::env::current_dir().map_err(Error::NoDirectory)?;
     // `$PWD` is used only if it is known to be the same directory. The physical path is always right.
-    let identity =
-        |path: &Path| path.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()));
+    let is_same = |path: &PathBuf| path.canonicalize().is_ok_and(|real| real == physical);
     let logical = std::env::var_os("PWD").map(|path| join_path(Path::new("/"), path));
-    Ok(logical
-        .filter(|path| identity(path).is_some() && identity(path) == identity(&physical))
-        .unwrap_or(physical))
+    Ok(logical.filter(is_same).unwrap_or(physical))
 }
 
 /// Returns the variables that environment files define. References resolve among the files.

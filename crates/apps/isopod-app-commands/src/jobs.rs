@@ -1,50 +1,45 @@
 //! `jobs ls`, `jobs runs` and `jobs run`: the services that have `x-isopod.schedule`.
 
 use std::cmp::Reverse;
-use std::io::Write;
-use std::rc::Rc;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use isopod_app_api::{Change, RunJob};
 use isopod_base::times::Timestamp;
 use isopod_base::units::human_duration;
-use isopod_command::output::print_json;
-use isopod_compose::jobs::{Job, JobHistory, Outcome, Run};
-use isopod_docker_cli::args::{Flag, Parsed, boolean, text};
-use isopod_docker_cli::commands::{Command, Operands};
-use isopod_docker_cli::output::{ago, align, sanitize, stdout};
-use isopod_docker_cli::session::Session;
+use isopod_command::output::{ago, print_json, sanitize};
+use isopod_command::{Flag, Operands, boolean};
+use isopod_compose::jobs::{Job, Outcome, Run};
 
-use super::cluster::{self, CLUSTER_WITH_SHORT_FORMS};
-use super::project::PROJECT_WITH_SHORT_FORMS;
-use super::site::Site;
+use crate::console::print_table;
+use crate::flags::{CLUSTER_WITH_SHORT_FORMS, OUTPUT, PROJECT_WITH_SHORT_FORMS, wants_json};
+use crate::{Backend, Description, Site};
 
-static OUTPUT: &[Flag] = &[text("output", 'o', "Output format: table or json")];
 static RUN_FLAGS: &[Flag] = &[boolean("detach", 'd', "Do not wait for the end of the run")];
 
-pub(super) static LIST: Command = Command {
+/// `jobs ls`
+pub const LIST: Description = Description {
     names: &["jobs ls", "jobs list"],
     usage: "[OPTIONS]",
     summary: "List the scheduled services of a project",
     examples: &[("jobs ls -p shop", "Show each schedule with its next and last run")],
     flags: &[OUTPUT, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
     operands: Operands::None,
-    run: |session, flags| Box::pin(list(session, flags)),
-    ..Command::DEFAULT
+    ..Description::DEFAULT
 };
 
-pub(super) static RUNS: Command = Command {
+/// `jobs runs`
+pub const RUNS: Description = Description {
     names: &["jobs runs"],
     usage: "[OPTIONS] [SERVICE]",
     summary: "List the runs of scheduled services, the newest first",
     examples: &[("jobs runs -p shop report", "Show the history of one service")],
     flags: &[OUTPUT, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
     operands: Operands::AtMost(1),
-    run: |session, flags| Box::pin(runs(session, flags)),
-    ..Command::DEFAULT
+    ..Description::DEFAULT
 };
 
-pub(super) static RUN: Command = Command {
+/// `jobs run`
+pub const RUN: Description = Description {
     names: &["jobs run"],
     usage: "[OPTIONS] SERVICE",
     summary: "Run a scheduled service now",
@@ -53,13 +48,13 @@ pub(super) static RUN: Command = Command {
     examples: &[("jobs run -p shop report", "Try a job without waiting for its time")],
     flags: &[RUN_FLAGS, OUTPUT, PROJECT_WITH_SHORT_FORMS, CLUSTER_WITH_SHORT_FORMS],
     operands: Operands::Exactly(1),
-    run: |session, flags| Box::pin(run(session, flags)),
-    ..Command::DEFAULT
+    ..Description::DEFAULT
 };
 
-async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let is_json = wants_json(&flags)?;
-    let histories = histories(&session, &flags).await?;
+/// Runs `jobs ls`.
+pub async fn list(site: &Site<'_, impl Backend>) -> Result<i32> {
+    let is_json = wants_json(site.flags)?;
+    let histories = site.backend.jobs(&site.name).await?;
 
     let jobs = Vec::from_iter(histories.into_iter().map(|history| history.job));
     if is_json {
@@ -73,10 +68,11 @@ async fn list(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     Ok(0)
 }
 
-async fn runs(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let is_json = wants_json(&flags)?;
-    let mut histories = histories(&session, &flags).await?;
-    if let Some(service) = flags.operands.first() {
+/// Runs `jobs runs`.
+pub async fn runs(site: &Site<'_, impl Backend>) -> Result<i32> {
+    let is_json = wants_json(site.flags)?;
+    let mut histories = site.backend.jobs(&site.name).await?;
+    if let Some(service) = site.flags.operands.first() {
         histories.retain(|history| history.job.service == *service);
         ensure!(!histories.is_empty(), "no scheduled service {service:?}: see `isopod jobs ls`");
     }
@@ -96,11 +92,11 @@ async fn runs(session: Rc<Session>, flags: Parsed) -> Result<i32> {
     Ok(0)
 }
 
-async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
-    let is_json = wants_json(&flags)?;
+/// Runs `jobs run`.
+pub async fn run(site: &Site<'_, impl Backend>) -> Result<i32> {
+    let is_json = wants_json(site.flags)?;
+    let Site { flags, name: project, .. } = site;
     let service = &flags.operands[0];
-    let project = cluster::read_project(&session, &flags, &[]).await?.project.name;
-    let site = Site::new(&session, &flags, &project)?;
 
     let change = Change::RunJob(RunJob { service: service.clone(), detach: flags.on("detach") });
     let run =
@@ -116,20 +112,6 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         sanitize(&run.message)
     );
     Ok(0)
-}
-
-/// Returns the project's scheduled services.
-async fn histories(session: &Session, flags: &Parsed) -> Result<Vec<JobHistory>> {
-    let project = cluster::read_project(session, flags, &[]).await?.project;
-    Site::new(session, flags, &project.name)?.jobs().await
-}
-
-fn wants_json(flags: &Parsed) -> Result<bool> {
-    match flags.get("output") {
-        None | Some("table") => Ok(false),
-        Some("json") => Ok(true),
-        Some(other) => bail!("invalid output {other:?}: expected table or json"),
-    }
 }
 
 fn job_row(job: &Job) -> [String; 6] {
@@ -167,15 +149,6 @@ fn print_runs(runs: &[Run]) -> Result<()> {
         ]
     };
     print_table("SERVICE\tTIME\tTRIGGER\tOUTCOME\tDURATION\tNOTE", runs.iter().map(row))
-}
-
-fn print_table(header: &str, rows: impl Iterator<Item = [String; 6]>) -> Result<()> {
-    let mut text = format!("{header}\n");
-    for row in rows {
-        text += &row.map(|cell| sanitize(&cell.replace(['\t', '\n'], " "))).join("\t");
-        text.push('\n');
-    }
-    write!(stdout(), "{}", align(&text)).context("write to standard output")
 }
 
 fn time(text: Option<&str>) -> Option<Timestamp> {

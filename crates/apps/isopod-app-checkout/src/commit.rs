@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use isopod_app::Commit;
-use isopod_compose_executor::data::is_placeholder;
+use isopod_compose_files::is_placeholder;
+
+use crate::Upload;
 
 /// The arguments of `git` whose output [`parse_commit`] reads.
 pub const COMMIT_QUERY: [&str; 4] = ["log", "-1", "--no-show-signature", "--format=%H%n%an%n%s"];
@@ -19,6 +21,8 @@ pub enum Provenance {
     /// They were pushed, fetched or unpacked. Git must not look at them: the configuration in an
     /// archive's `.git` could make it run any command.
     Sent(Option<Commit>),
+    /// A client has uploaded them, and has asked Git itself.
+    Uploaded(Box<Upload>),
 }
 
 /// The ancestors that a release names. A commit that runs and is further back counts as missing.
@@ -51,6 +55,16 @@ impl Provenance {
         match self {
             Self::Checkout => checkout_commit(directory),
             Self::Sent(commit) => commit.clone(),
+            Self::Uploaded(upload) => upload.commit.clone(),
+        }
+    }
+
+    /// Returns the upload, if the files are one.
+    #[must_use]
+    pub fn upload(&self) -> Option<&Upload> {
+        match self {
+            Self::Uploaded(upload) => Some(upload),
+            Self::Checkout | Self::Sent(_) => None,
         }
     }
 
@@ -63,8 +77,10 @@ impl Provenance {
     }
 
     fn lineage(&self, directory: &Path, files: &[PathBuf]) -> Lineage {
-        if let Self::Sent(_) = self {
-            return Lineage::default();
+        match self {
+            Self::Checkout => {}
+            Self::Sent(_) => return Lineage::default(),
+            Self::Uploaded(upload) => return upload.lineage.clone(),
         }
         let lines = |words: &[&str]| git(directory, words).unwrap_or_default();
 
@@ -108,7 +124,7 @@ fn checkout_commit(directory: &Path) -> Option<Commit> {
     Some(Commit { is_modified, ..parse_commit(&git(&COMMIT_QUERY)?) })
 }
 
-fn git(directory: &Path, words: &[&str]) -> Option<String> {
+pub(crate) fn git(directory: &Path, words: &[&str]) -> Option<String> {
     let mut command = Command::new("git");
     command.args(["--no-optional-locks", "-c", "core.fsmonitor="]).args(words);
     let output = command.current_dir(directory).stdin(Stdio::null()).output().ok()?;

@@ -26,8 +26,7 @@ pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>> {
     // A name alone passes the shell's value on, unless it is a line of a quoted value.
     let is_bare = |line: &str| {
         let name = line.trim().trim_start_matches("export ");
-        isopod_app_server::changes::is_variable_name(name)
-            && !values.values().any(|it| it.contains(name))
+        isopod_app_api::is_variable_name(name) && !values.values().any(|it| it.contains(name))
     };
     let warned =
         warnings.first().map(|warning| warning.place.as_ref().map_or(1, |place| place.line));

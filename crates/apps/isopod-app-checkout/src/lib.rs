@@ -1,0 +1,21 @@
+//! A developer's checkout: its commit, and the files that a server needs of it. The crate knows no
+//! engine, and builds for macOS and Windows too.
+//!
+//! A client makes a [`Parcel`], and the server that has got its files knows them as an [`Upload`].
+//!
+//! ```
+//! let commit = isopod_app_checkout::parse_commit("1a2b\nA developer\nFix the cart\n");
+//! assert_eq!(commit.subject, "Fix the cart");
+//! ```
+
+mod commit;
+mod content;
+mod inputs;
+mod parcel;
+mod received;
+#[cfg(test)]
+mod tests;
+
+pub use commit::{COMMIT_QUERY, Lineage, Provenance, has_tracked_files, parse_commit};
+pub use parcel::{Loaded, Parcel};
+pub use received::Upload;

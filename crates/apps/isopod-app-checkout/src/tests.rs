@@ -1,0 +1,133 @@
+//! The files that leave a checkout, and those that never do.
+
+use std::path::Path;
+use std::process::Command;
+
+use isopod_app_api::upload::{Entry, Manifest};
+use isopod_compose_files::{ProjectLookup, Shell};
+
+use crate::{Loaded, Parcel};
+
+/// Runs a script in a new repository `shop`, and returns the directory above that.
+fn checkout(script: &str) -> tempfile::TempDir {
+    let home = tempfile::tempdir().unwrap();
+    let prelude = "set -e; git init -q shop; cd shop; commit() { git add -A; git -c user.name=a -c user.email=a@a commit -qm one; }";
+    let mut shell = Command::new("sh");
+    shell.arg("-c").arg(format!("{prelude}\n{script}")).current_dir(&home);
+    assert!(shell.status().unwrap().success());
+    home
+}
+
+fn lookup(directory: &Path) -> ProjectLookup {
+    let variables = [("TAG", "1"), ("IN_ENV_FILE", "2"), ("CLOUD_KEY", "3")];
+    let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    ProjectLookup {
+        shell: Some(Shell { directory: directory.to_owned(), variables }),
+        ..Default::default()
+    }
+}
+
+fn pack(directory: &Path) -> anyhow::Result<Parcel> {
+    Parcel::of(&Loaded::new(&lookup(directory), &[])?)
+}
+
+fn manifest(parcel: &Parcel) -> Manifest {
+    serde_json::from_slice(&parcel.content(&parcel.source).unwrap()).unwrap()
+}
+
+fn names(parcel: &Parcel) -> String {
+    Vec::from_iter(manifest(parcel).into_keys()).join(" ")
+}
+
+#[test]
+fn only_the_inputs_of_the_services_are_sent() {
+    let home = checkout(
+        r#"mkdir -p web/node_modules/a web/empty site data notes
+        touch web/Dockerfile web/node_modules/a/x web/node_modules/kept site/page site/.env data/rows notes/plan key .env
+        printf 'node_modules\n!node_modules/kept\nDockerfile\n' >web/.dockerignore
+        printf '.env\nweb.env\n' >.gitignore
+        echo 'A=$IN_ENV_FILE' >web.env
+        cat >compose.yaml <<'END'
+services:
+  web:
+    build: web
+    image: web:$TAG
+    env_file: [web.env, {path: gone.env, required: false}]
+    secrets: [key]
+    volumes: [./site:/site:ro, ./data:/data, ./data/rows:/rows:ro, /etc/hostname:/name:ro]
+secrets: {key: {file: key}}
+END
+        commit"#,
+    );
+    let parcel = pack(&home.path().join("shop")).unwrap();
+
+    assert_eq!(
+        names(&parcel),
+        "shop/.env shop/compose.yaml shop/key shop/site/page shop/web.env shop/web/.dockerignore \
+         shop/web/Dockerfile shop/web/empty shop/web/node_modules/kept"
+    );
+    assert_eq!(Vec::from_iter(parcel.choice.variables.keys()), ["IN_ENV_FILE", "TAG"]);
+    assert_eq!(Vec::from_iter(&parcel.origin.untracked), ["shop/.env", "shop/web.env"]);
+    assert_eq!(parcel.origin.ignored, parcel.origin.untracked);
+    assert_eq!(Vec::from_iter(&parcel.origin.tracked_mounts), ["shop/data"]);
+}
+
+#[test]
+fn a_checkout_with_the_settings_of_windows_has_the_same_manifest() {
+    let home = checkout(
+        r#"printf 'services: {web: {build: .}}\n' >compose.yaml
+        printf 'FROM scratch\n' >Dockerfile; printf '.git\n' >.dockerignore
+        printf '#!/bin/sh\necho\n' >start; chmod +x start; ln -s start link
+        printf '#!/bin/sh\n' >sourced; printf 'a\r\nb\r\n' >dos.txt; printf 'a\n' >run.bat
+        echo '*.bat text eol=crlf' >.gitattributes
+        commit; rm run.bat; git checkout -q run.bat; mkdir ../windows
+        git clone -q -c core.autocrlf=true -c core.symlinks=false . ../windows/shop
+        cd ../windows/shop; git config core.filemode false; chmod -x start; chmod +x Dockerfile
+        grep -q "$(printf '\r')" start"#,
+    );
+    let linux = pack(&home.path().join("shop")).unwrap();
+    let windows = pack(&home.path().join("windows/shop")).unwrap();
+
+    assert_eq!(manifest(&windows), manifest(&linux));
+    let Entry::Executable(digest) = &manifest(&windows)["shop/start"] else {
+        panic!("no execute bit")
+    };
+    assert_eq!(windows.content(digest).unwrap(), b"#!/bin/sh\necho\n");
+}
+
+#[test]
+fn a_project_may_reach_into_its_repository_and_no_further() {
+    let home = checkout(
+        r#"mkdir deploy lib; touch lib/Dockerfile ../private-key
+        echo 'services: {web: {build: ../lib}}' >deploy/compose.yaml
+        echo 'services: {web: {image: a, env_file: ../private-key}}' >compose.yaml"#,
+    );
+    let parcel = pack(&home.path().join("shop/deploy")).unwrap();
+    assert_eq!(names(&parcel), "shop/deploy/compose.yaml shop/lib/Dockerfile");
+    assert_eq!(parcel.choice.working_directory, "shop/deploy");
+
+    let refusal = pack(&home.path().join("shop")).err().unwrap().to_string();
+    assert!(refusal.contains("private-key lies outside"), "{refusal}");
+}
+
+#[test]
+fn a_stored_variable_lets_a_project_load_and_is_not_sent() {
+    let home =
+        checkout("echo 'services: {web: {image: a, ports: [\"${PORT:?}:80\"]}}' >compose.yaml");
+    let lookup = lookup(&home.path().join("shop"));
+    assert!(Loaded::new(&lookup, &[]).is_err());
+
+    let parcel = Parcel::of(&Loaded::new(&lookup, &["PORT".to_owned()]).unwrap()).unwrap();
+    assert!(parcel.choice.variables.is_empty());
+}
+
+#[test]
+fn a_file_that_changes_meanwhile_is_not_sent_under_its_old_digest() {
+    let home = checkout("echo 'services: {web: {image: a}}' >compose.yaml");
+    let parcel = pack(&home.path().join("shop")).unwrap();
+    std::fs::write(home.path().join("shop/compose.yaml"), "").unwrap();
+
+    let entry = &manifest(&parcel)["shop/compose.yaml"];
+    let refusal = parcel.content(entry.blob().unwrap()).unwrap_err().to_string();
+    assert!(refusal.contains("has changed while it was sent"), "{refusal}");
+}

@@ -1,0 +1,26 @@
+//! The commands of applications that are plain clients of the site's API: their flags, their requests
+//! and their output. The full program and the small client both run them, each with its [`Backend`].
+//! The crate knows no engine, and builds for macOS and Windows too.
+//!
+//! ```
+//! assert_eq!(isopod_app_commands::variables::SET.names, ["env set"]);
+//! ```
+
+pub mod apps;
+pub mod console;
+mod env_file;
+pub mod flags;
+pub mod jobs;
+pub mod lifecycle;
+pub mod named_files;
+pub mod releases;
+pub mod rollback;
+pub mod servers;
+mod site;
+pub mod trash;
+pub mod variables;
+
+pub use site::{Backend, Site, ensure_success};
+
+/// A command without its action, which a program adds by `with_action`.
+pub type Description = isopod_command::Command<(), ()>;

@@ -1,0 +1,165 @@
+//! Finds a command's server, and reaches its API through one login of the user's own `ssh`.
+
+use std::io::{ErrorKind, Write};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use isopod_app_api::{
+    App, AppList, Event, Output, Request, Scope, TrashList, VariableSummary, Verdict,
+};
+use isopod_app_client::{BoxError, Client, Error, Stream};
+use isopod_app_commands::console::warn;
+use isopod_app_commands::servers::{self, FILE_NAME};
+use isopod_app_commands::{Backend, flags};
+use isopod_base::ssh::{Destination, SCHEME};
+use isopod_command::Parsed;
+use isopod_command::output::stderr;
+use isopod_compose::jobs::JobHistory;
+
+pub(crate) const NO_SSH: &str = "cannot run ssh: install OpenSSH's client";
+
+/// The address of a server.
+#[derive(Clone)]
+pub(crate) struct Server(pub(crate) String);
+
+/// A server's API.
+pub(crate) struct Api {
+    server: Server,
+    pub(crate) client: Client<'static>,
+    scope: Scope,
+}
+
+impl Server {
+    /// Returns the server of `--host`, of `$ISOPOD_HOST`, or of the project's file.
+    pub(crate) fn find(flag: Option<String>) -> Result<Self> {
+        let variable = || std::env::var("ISOPOD_HOST").ok().filter(|host| !host.is_empty());
+        let server = flag.or_else(variable).map_or_else(Self::of_project, |host| Ok(Self(host)))?;
+        server.destination()?;
+        Ok(server)
+    }
+
+    fn of_project() -> Result<Self> {
+        let directory = servers::project_directory();
+        let file = directory.join(FILE_NAME);
+        let text = match isopod_base::text::read(&file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                bail!("name a server with --host ssh://USER@HOST, or in the project's {FILE_NAME}")
+            }
+            read => read.with_context(|| format!("cannot read {FILE_NAME}"))?,
+        };
+        // Anybody can leave a file in a shared directory.
+        ensure!(has_same_owner(&file, &directory)?, "another account owns {FILE_NAME}: add --host");
+
+        let first = servers::parse(&text)?[0];
+        writeln!(stderr(), "Using {first}, from {FILE_NAME}")?;
+        Ok(Self(first.to_owned()))
+    }
+
+    /// Returns the `ssh` command that runs a script.
+    pub(crate) fn ssh(&self, options: &[&str], script: &str) -> Result<Command> {
+        let mut command = Command::new("ssh");
+        command.args(self.destination()?.arguments(options, script));
+        Ok(command)
+    }
+
+    /// The message must not repeat the address, which may have a password.
+    fn destination(&self) -> Result<Destination<'_>> {
+        let rest = self.0.strip_prefix(SCHEME).context("invalid host: expected ssh://USER@HOST")?;
+        Destination::parse(rest).map_err(|reason| anyhow!("invalid host: {reason}"))
+    }
+
+    /// Logs in. The messages of `ssh`, such as a refused key, go to standard error, and it ends with
+    /// its input.
+    fn dial(&self) -> Result<Box<dyn Stream>> {
+        let ssh = self.ssh(&["-T", "-C"], &self.destination()?.dial_script())?;
+        let mut ssh = tokio::process::Command::from(ssh);
+        let mut child = ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context(NO_SSH)?;
+
+        let input = child.stdin.take().expect("it was piped");
+        let output = child.stdout.take().expect("it was piped");
+        Ok(Box::new(tokio::io::join(output, input)))
+    }
+}
+
+impl Api {
+    /// Returns the API of a command's server. It logs in at the first call.
+    pub(crate) fn new(host: Option<String>, flags: &Parsed) -> Result<Self> {
+        let scope = flags::scope(flags)?;
+        let server = Server::find(host)?;
+
+        let dialer = server.clone();
+        let mut client =
+            Client::new(move || std::future::ready(dialer.dial().map_err(BoxError::from)));
+        client.on_warning = |text| warn(text);
+        Ok(Self { server, client, scope })
+    }
+
+    /// Names the server in the error of a call that has not reached its API.
+    pub(crate) fn explain<T>(&self, result: Result<T, Error>) -> Result<T> {
+        let host = &self.server.0;
+        result.map_err(|error| match error {
+            Error::Connection(_) => anyhow!(error).context(format!(
+                "cannot reach {host}, which needs a login by SSH and isopod's package"
+            )),
+            _ => error.into(),
+        })
+    }
+}
+
+impl Backend for Api {
+    fn author(&self) -> String {
+        let variable = |names: &[&str]| names.iter().find_map(|name| std::env::var(name).ok());
+        // The name is a courtesy, and grants nothing.
+        let asked = || String::from_utf8(Command::new("hostname").output().ok()?.stdout).ok();
+        let user =
+            variable(&["USER", "USERNAME", "LOGNAME"]).unwrap_or_else(|| "somebody".to_owned());
+        let machine =
+            variable(&["COMPUTERNAME"]).or_else(asked).unwrap_or_else(|| "a laptop".to_owned());
+        format!("{user}@{}", machine.trim())
+    }
+
+    async fn apps(&self) -> Result<AppList> {
+        self.explain(self.client.apps(&self.scope).await)
+    }
+
+    async fn trash(&self) -> Result<TrashList> {
+        self.explain(self.client.trash().await)
+    }
+
+    async fn app(&self, name: &str) -> Result<Option<App>> {
+        self.explain(self.client.app(name, &self.scope).await)
+    }
+
+    async fn output(&self, name: &str, number: u64) -> Result<Output> {
+        self.explain(self.client.output(name, number, &self.scope).await)
+    }
+
+    async fn variables(&self, name: &str, of_previews: bool) -> Result<Vec<VariableSummary>> {
+        self.explain(self.client.variables(name, of_previews, &self.scope).await)
+    }
+
+    async fn jobs(&self, name: &str) -> Result<Vec<JobHistory>> {
+        self.explain(self.client.jobs(name, &self.scope).await)
+    }
+
+    async fn change(&self, request: Request, on_event: &mut dyn FnMut(&Event)) -> Result<Verdict> {
+        // A change is sent again until it arrives, so a login that cannot work must fail before it.
+        self.explain(self.client.greet().await)?;
+        let request = Request { scope: self.scope.clone(), ..request };
+        self.explain(self.client.change(&request, on_event).await)
+    }
+}
+
+#[cfg(unix)]
+fn has_same_owner(file: &Path, directory: &Path) -> Result<bool> {
+    use std::os::unix::fs::MetadataExt;
+
+    Ok(file.symlink_metadata()?.uid() == directory.metadata()?.uid())
+}
+
+/// Windows has no directory that all accounts write to by default.
+#[cfg(not(unix))]
+fn has_same_owner(_: &Path, _: &Path) -> Result<bool> {
+    Ok(true)
+}
