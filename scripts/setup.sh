@@ -94,7 +94,9 @@ have_rust() {
 # isopod's build.rs drops the tables that remain.
 # The programs name no folder of this machine, so the same commit builds the same bytes elsewhere.
 release() {
-    rust_flags="'-Cforce-unwind-tables=no'"
+    # Windows requires the tables.
+    case $* in *-windows-*) tables=yes ;; *) tables=no ;; esac
+    rust_flags="'-Cforce-unwind-tables=$tables'"
     c_flags=
     rename_folder "$root" /isopod
     rename_folder "$target" /target

@@ -1,30 +1,14 @@
-//! Remembers `-f` and `--env-file`, so that a deployment which forgets them does not send a
-//! developer's files to the server.
+//! Adds the `-f` and `--env-file` of the last deployment to the flags of `up`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Result;
 use isopod_app_commands::named_files;
-use isopod_client::api::apps::{NamedFiles, Source};
 use isopod_compose_executor::ProjectFiles;
 use isopod_docker_cli::args::{Parsed, reparse, spell};
 use isopod_docker_cli::session::Session;
 
 use crate::{application, up};
-
-/// Returns the files of a source that flags have named. One outside the project is not remembered,
-/// since it means nothing on another laptop.
-pub(super) fn of(flags: &Parsed, source: &Source) -> NamedFiles {
-    let relative = |flag: &str, paths: &[PathBuf]| {
-        let inside = |path: &PathBuf| path.strip_prefix(&source.directory).ok().map(Path::to_owned);
-        let all: Option<Vec<_>> = paths.iter().map(inside).collect();
-        all.filter(|_| flags.given(flag)).unwrap_or_default()
-    };
-    NamedFiles {
-        compose_files: relative("file", &source.compose_files),
-        env_files: relative("env-file", &source.env_files),
-    }
-}
 
 /// Returns the flags of `up` with the files that the last deployment has named, if those add any.
 /// Files that this checkout lacks are left to the review.

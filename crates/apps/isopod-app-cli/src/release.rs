@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use isopod_app_api::{Change, Deploy, Request};
 use isopod_app_checkout::{Lineage, has_tracked_files};
-use isopod_app_commands::flags::wait_timeout_s;
+use isopod_app_commands::flags::{lookup, wait_timeout_s};
+use isopod_app_commands::named_files;
 use isopod_client::Endpoint;
 use isopod_client::api::apps::{Commit, NamedFiles, Operation, Options, Submission};
 use isopod_compose::{Kind, Project, Service, UpOptions};
@@ -17,7 +18,6 @@ use isopod_docker_cli::session::Session;
 use super::application;
 use super::build::Images;
 use super::console::Console;
-use super::named_files;
 use super::project::Loaded;
 use super::site::{Router, Site};
 use super::up::{Origin, Uploaded};
@@ -72,7 +72,7 @@ impl<'a> Draft<'a> {
             }
             Some(Origin::Checkout | Origin::Sent(_)) | None => BTreeSet::new(),
         };
-        let named_files = named_files::of(flags, &loaded.source);
+        let named_files = named_files::of(&lookup(flags, &[]), &loaded.source);
 
         let UpOptions {
             services,

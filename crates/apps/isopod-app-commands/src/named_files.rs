@@ -6,9 +6,10 @@ use std::io::Write;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::Result;
-use isopod_app::NamedFiles;
+use isopod_app::{NamedFiles, Source};
 use isopod_command::Parsed;
 use isopod_command::output::{sanitize, stderr};
+use isopod_compose_files::ProjectLookup;
 
 /// A flag that the command line lacks.
 pub enum Recalled {
@@ -16,6 +17,21 @@ pub enum Recalled {
     File(PathBuf),
     /// `--env-file`
     EnvFile(PathBuf),
+}
+
+/// Returns the files of a source that flags have named. One outside the project is not remembered,
+/// since it means nothing on another laptop.
+#[must_use]
+pub fn of(lookup: &ProjectLookup, source: &Source) -> NamedFiles {
+    let relative = |given: &[String], paths: &[PathBuf]| {
+        let inside = |path: &PathBuf| path.strip_prefix(&source.directory).ok().map(Path::to_owned);
+        let all: Option<Vec<_>> = paths.iter().map(inside).collect();
+        all.filter(|_| !given.is_empty()).unwrap_or_default()
+    };
+    NamedFiles {
+        compose_files: relative(&lookup.files, &source.compose_files),
+        env_files: relative(&lookup.env_files, &source.env_files),
+    }
 }
 
 /// Returns the flags to add for a project's directory, and says so. Files that this checkout lacks are

@@ -59,6 +59,7 @@ pub(crate) struct Change {
     /// The project that was converted, and its inputs.
     pub(crate) origin: Option<(Project, Source)>,
     pub(crate) commit: Option<apps::Commit>,
+    pub(super) named_files: Option<apps::NamedFiles>,
     /// The review of a user's `up`. A move or a restore has none.
     pub(super) review: Option<Review>,
 }
@@ -105,6 +106,7 @@ impl Change {
             image_node: None,
             origin: None,
             commit: None,
+            named_files: None,
             review: None,
         }
     }

@@ -192,6 +192,7 @@ fn describe_change(
     change.disabled = project.disabled.keys().map(|name| object_name(name)).collect();
     change.removes_orphans = request.removes_orphans;
     change.backs_up = request.backs_up;
+    change.named_files = Some(isopod_app_commands::named_files::of(&request.lookup, &source));
     change.origin = Some((project.clone(), source));
     if request.registry.is_none() {
         // A name with a digest can be pulled from its registry.

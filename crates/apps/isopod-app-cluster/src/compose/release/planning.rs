@@ -76,6 +76,7 @@ impl<'a> Planner<'a> {
         }
         task.built_images.clone_from(&change.built_images);
         task.image_node.clone_from(&change.image_node);
+        task.named_files.clone_from(&change.named_files);
         task.new_hosts =
             domains::new_hosts(self.client, &self.history.query, &change.application).await?;
         if change.removes_orphans {
@@ -233,6 +234,7 @@ impl<'a> Planner<'a> {
             new_hosts: BTreeSet::new(),
             idle: BTreeSet::new(),
             restore_from: None,
+            named_files: None,
             options,
         }
     }

@@ -223,7 +223,11 @@ impl Runtime for ClusterSite<'_> {
             .await
     }
 
-    fn commit(&self, _: &mut Application) {}
+    fn commit(&self, application: &mut Application) {
+        if let Some(named) = self.history.task.as_ref().and_then(|task| task.named_files.clone()) {
+            application.inventory.named_files = named;
+        }
+    }
 
     async fn clean_up(&mut self, _: &Application, conclusion: &Conclusion) {
         let spared = match conclusion.verdict {

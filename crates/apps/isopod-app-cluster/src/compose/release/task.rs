@@ -34,6 +34,9 @@ pub(in crate::compose) struct Task {
     /// The backup that `rollback --data` has yet to restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::compose) restore_from: Option<String>,
+    /// The files that the flags of `up` have named.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) named_files: Option<isopod_app::NamedFiles>,
     pub(super) options: Options,
 }
 
