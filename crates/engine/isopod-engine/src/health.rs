@@ -5,7 +5,9 @@ mod early;
 use crate::container_store::{Container, ContainerStore, HealthMonitor};
 use crate::error::{Error, ErrorKind};
 use crate::exec::ExecService;
-use crate::{Config, CreateExec, Health, HealthResult, HealthStatus, Healthcheck, StartExec};
+use crate::{
+    Config, CreateExec, Health, HealthResult, HealthStatus, Healthcheck, StartExec, Status,
+};
 use early::EarlyChecks;
 use isopod_base::lock;
 use isopod_base::times::Timestamp;
@@ -151,7 +153,12 @@ impl HealthService {
             }
             tokio::time::sleep(wait.saturating_sub(waiting_since.elapsed())).await;
 
+            let was_paused = container.status() == Status::Paused;
             let result = self.run_check(&container, &check, &words).await;
+            // A paused container can run no check, which says nothing of its health.
+            if result.exit_code != 0 && (was_paused || container.status() == Status::Paused) {
+                continue;
+            }
             // The output is the container's own, and stays out of the log.
             tracing::debug!(exit_code = result.exit_code, "ran the health check");
             let in_start_period = began.elapsed() < start_period;

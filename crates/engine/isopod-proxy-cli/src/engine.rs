@@ -200,7 +200,8 @@ fn describe(
         service,
         created_s: summary.created,
         is_ready: summary.state == "running" && !is_waiting,
-        is_starting: ["created", "restarting"].contains(&summary.state.as_str())
+        // A checkpoint or a backup pauses it for a moment, which its visitors should wait out.
+        is_starting: ["created", "paused", "restarting"].contains(&summary.state.as_str())
             || summary.status.contains("(health: starting)"),
         is_standby,
         labels,

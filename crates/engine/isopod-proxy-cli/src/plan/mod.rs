@@ -29,7 +29,7 @@ pub(crate) struct Container {
     pub(crate) created_s: i64,
     /// Whether it runs, and passes its health check if it has one.
     pub(crate) is_ready: bool,
-    /// Whether it is new or restarts, and may soon be ready.
+    /// Whether it is new, paused or restarts, and may soon be ready.
     pub(crate) is_starting: bool,
     /// Whether a start-first update keeps new requests from it.
     pub(crate) is_standby: bool,
