@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
 use isopod_base::{Digest, files};
-use isopod_client::api::apps::PREVIEW_INFIX;
+use isopod_client::api::apps::{PREVIEW_INFIX, parent_of};
 use isopod_compose::jobs::is_scheduled;
 use isopod_compose::{Node, Project, Service};
 use serde_json::{Value, json};
@@ -88,9 +88,6 @@ fn overrides(project: &Project, branch: &str) -> String {
         move_domains(&mut route, &label, &mut domains);
         Some(route)
     }));
-    let is_built = |image: &str| {
-        services.iter().any(|it| it.at("build").is_some() && it.text("image") == Some(image))
-    };
 
     let mut text = "services:\n".to_owned();
     for (service, route) in services.iter().zip(routes) {
@@ -111,8 +108,8 @@ fn overrides(project: &Project, branch: &str) -> String {
             let networks = Value::from_iter(keys.map(|key| (key, json!({}))));
             fields.push(format!("networks: {}", literal(&networks)));
         }
-        if let Some(image) = service.text("image").filter(|image| is_built(image)) {
-            let own = format!("{}:{}", project.name, Digest::sha256(image.as_bytes()).short());
+        if let Some(own) = service.text("image").and_then(|it| built_image(project, &services, it))
+        {
             fields.push(format!("image: {}", literal(&own.into())));
         }
         for field in ["command", "entrypoint"] {
@@ -152,6 +149,25 @@ fn overrides(project: &Project, branch: &str) -> String {
     };
     let configs = Value::Object(project.configs.iter().filter_map(moved_config).collect());
     text + &format!("configs: {}\n", literal(&configs))
+}
+
+/// Returns the preview's name for an image that one of the services builds under any of its names.
+fn built_image(project: &Project, services: &[&Service], image: &str) -> Option<String> {
+    let production = parent_of(&project.name).unwrap_or(&project.name);
+    let is_same =
+        |name: &str| name.trim_end_matches(":latest") == image.trim_end_matches(":latest");
+    let builds_it = |service: &&&Service| {
+        let default = format!("{production}-{}", service.name);
+        let mut tags = service.items("build.tags").iter().filter_map(Node::as_str);
+        service.at("build").is_some()
+            && (is_same(service.text("image").unwrap_or(&default)) || tags.any(is_same))
+    };
+
+    let builder = services.iter().find(builds_it)?;
+    Some(match builder.text("image") {
+        Some(name) => format!("{}:{}", project.name, Digest::sha256(name.as_bytes()).short()),
+        None => project.image_of(builder),
+    })
 }
 
 /// Changes the keys of `x-isopod` to the preview's domains, and notes each beside production's.
@@ -254,6 +270,9 @@ services:
     environment: {URL: 'https://shop.test/$$x', MAIL: me@shop.test, CDN: cdn.shop.test}
     x-isopod: {domain: shop.test, redirect_from: www.shop.test, routes: {a: {domain: ['*.api.test']}}}
   worker: {image: shop-app, volumes: ['data:/data'], x-isopod-preview-online: true}
+  tagged: {image: shop}
+  api: {build: api}
+  mailer: {image: 'shop-api:latest'}
   remind: {image: a, x-isopod: {schedule: '@daily'}}
 configs: {site: {content: 'server_name shop.test;'}}
 volumes: {data: {name: production}}";
@@ -278,6 +297,8 @@ volumes: {data: {name: production}}";
         assert_eq!([web, worker].map(has_way_out), [false, true]);
         assert!(web.text("image").unwrap().starts_with("shop--x:"));
         assert_eq!(web.text("image"), worker.text("image"));
+        assert_eq!(web.text("image"), preview.services["tagged"].text("image"));
+        assert_eq!(preview.services["mailer"].text("image"), Some("shop--x-api"));
         assert_eq!(
             web.at("build.args").unwrap().to_json(),
             json!({"API": "https://x.preview.shop.test/api", "B": "b"})
