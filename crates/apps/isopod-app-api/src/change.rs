@@ -6,6 +6,8 @@ use isopod_app::Submission;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::{CheckpointId, TakeCheckpoint};
+
 /// A change of one application.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -89,6 +91,10 @@ pub enum Change {
     Undelete(TrashId),
     /// Deletes an entry of the trash for good.
     Erase(TrashId),
+    /// Takes a checkpoint of the data.
+    TakeCheckpoint(TakeCheckpoint),
+    /// Deletes a checkpoint for good.
+    EraseCheckpoint(CheckpointId),
     /// Makes the release that is under way fail, which undoes it.
     Cancel,
 }
@@ -112,8 +118,12 @@ pub struct Rollback {
     pub base: Option<u64>,
     /// The services that return, or none for all.
     pub services: Vec<String>,
-    /// Whether the data returns too, to the backup of `up --backup`. All later writes are lost.
+    /// Whether the data returns too, to the checkpoint or backup from before the last `up`, or from
+    /// the end of the release `to`.
     pub data: bool,
+    /// With `data`, and in place of `to`: the ID of the checkpoint to return to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checkpoint: Option<String>,
     /// On a cluster, after a restore of volumes: whether the passwords return too.
     pub passwords: bool,
     /// Whether the services are checked. On a cluster they always are.
@@ -256,7 +266,7 @@ impl Request {
 
 impl Change {
     /// The names of the kinds.
-    pub const KINDS: [&str; 12] = [
+    pub const KINDS: [&str; 14] = [
         "deploy",
         "rollback",
         "set_variables",
@@ -268,6 +278,8 @@ impl Change {
         "run_job",
         "undelete",
         "erase",
+        "take_checkpoint",
+        "erase_checkpoint",
         "cancel",
     ];
 
@@ -287,6 +299,7 @@ impl Change {
             Self::RunJob(_) => "jobs run",
             Self::Undelete(_) => "trash restore",
             Self::Erase(_) => "trash erase",
+            Self::TakeCheckpoint(_) | Self::EraseCheckpoint(_) => "checkpoints",
         }
     }
 
@@ -305,6 +318,8 @@ impl Change {
             | Self::RunJob(_)
             | Self::Undelete(_)
             | Self::Erase(_)
+            | Self::TakeCheckpoint(_)
+            | Self::EraseCheckpoint(_)
             | Self::Cancel => &[],
         }
     }

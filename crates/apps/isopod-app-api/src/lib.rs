@@ -14,6 +14,7 @@
 
 mod caller;
 mod change;
+mod checkpoint;
 mod event;
 mod problem;
 mod reads;
@@ -23,6 +24,7 @@ pub use change::{
     Change, Checkout, Deploy, Down, Images, Request, Restart, Rollback, RunJob, Scale, Scope,
     SetVariables, Start, Stop, TrashId,
 };
+pub use checkpoint::{CheckpointId, CheckpointList, TakeCheckpoint};
 pub use event::{Event, EventKind, Operation, Verdict};
 pub use problem::{Code, Problem};
 pub use reads::{

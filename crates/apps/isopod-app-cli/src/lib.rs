@@ -11,6 +11,7 @@ mod application;
 mod apps;
 mod bake;
 mod build;
+mod checkpoints;
 mod cluster;
 mod conceal;
 mod config;
@@ -60,6 +61,7 @@ pub const COMMANDS: &[&Command] = &[
     &lifecycle::DOWN,
     &rollback::ROLLBACK,
     &releases::RELEASES,
+    &checkpoints::CHECKPOINTS,
     &apps::APPS,
     &trash::LIST,
     &trash::RESTORE,

@@ -150,7 +150,10 @@ pub(super) fn describe_commit(commit: &Commit) -> String {
 fn note(release: &Release, previous: Option<&Release>) -> String {
     match (release.origin, previous) {
         _ if release.outcome == Outcome::Failed => release.cause.clone(),
-        (Origin::Rollback(to), _) => format!("rollback to {to}"),
+        (Origin::Rollback(to), _) => match &release.data_from {
+            Some(id) => format!("rollback to {to}, with the data of {id:.8}"),
+            None => format!("rollback to {to}"),
+        },
         (_, None) => "first release".to_owned(),
         (_, Some(previous)) => {
             let identity = |release: &Release, name: &String| {

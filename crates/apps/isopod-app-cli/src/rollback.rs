@@ -34,18 +34,19 @@ pub(super) static ROLLBACK: Command = Command {
     details: "Goes to the last good release before the present one, or to RELEASE, a number from \
               `releases`. After a failed `up` it goes to the last good one. No job runs, and \
               volumes keep their present data. A second rollback undoes the first. With --data, it \
-              goes to the backup of the last `up --backup`, or to the last one taken while RELEASE \
-              ran: it prints its plan, and asks.",
+              goes to the checkpoint or backup from before the last `up`, or from the end of \
+              RELEASE: it prints the writes that it sets aside, and asks.",
     examples: &[
         ("rollback", "Undo the last release of the project in the current directory"),
         ("rollback 7", "Return to release 7"),
         ("rollback -p shop web", "Return one service, without the compose file"),
-        ("rollback --data", "Undo the last `up --backup`, with all changes to the data since"),
+        ("rollback --data", "Undo the last `up`, with all changes to the data since"),
         ("rollback --cancel", "End a release that does not finish"),
     ],
     flags: &[
         FLAGS,
         data::ROLLBACK_FLAGS,
+        site::ACCEPT,
         WAITING,
         TIMEOUT,
         PROJECT_WITH_SHORT_FORMS,
@@ -90,8 +91,11 @@ async fn run(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         }
 
         if terms.data {
-            let app = app.with_context(|| releases::no_release(&project.name))?;
-            data::roll_back(&site, &flags, &app.into(), terms).await?;
+            ensure!(
+                app.is_some() || terms.checkpoint.is_some(),
+                releases::no_release(&project.name)
+            );
+            data::roll_back(&site, &flags, terms).await?;
         } else {
             site.change(site.request(Change::Rollback(terms))).await?;
         }
@@ -126,6 +130,7 @@ fn terms(flags: &Parsed, to: Option<u64>, services: &[String]) -> Rollback {
         to,
         services: services.to_vec(),
         data: flags.on("data"),
+        checkpoint: flags.get("checkpoint").map(str::to_owned),
         passwords: flags.on("passwords"),
         wait: wait || is_on_server,
         wait_timeout_s,

@@ -9,8 +9,8 @@ use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_api::{
-    App, AppList, Caller, Change, Code, Event, EventKind, Output, Request, Role, Scope, TrashList,
-    VariableSummary, Verdict,
+    App, AppList, Caller, Change, CheckpointList, Code, Event, EventKind, Output, Request, Role,
+    Scope, TrashList, VariableSummary, Verdict,
 };
 use isopod_app_client::{Client, Stream};
 use isopod_app_server::place::OnCluster;
@@ -112,6 +112,14 @@ impl<'a> Site<'a> {
         match self.route(None).await? {
             Route::Server(scope) => Ok(server.variables(name, of_previews, &scope).await?),
             route => reads::variables(&session.client, route.on_cluster(), name, of_previews).await,
+        }
+    }
+
+    pub(super) async fn checkpoints(&self) -> Result<CheckpointList> {
+        match self.route(None).await? {
+            Route::Server(scope) => Ok(self.server.checkpoints(&self.name, &scope).await?),
+            Route::Cluster(_) => bail!(isopod_app_server::checkpoints::NONE_ON_CLUSTER),
+            Route::Engine => bail!("this engine or socket has no checkpoints"),
         }
     }
 

@@ -24,8 +24,8 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use isopod_app_api::{
-    App, AppList, CALLER_HEADER, Caller, Code, Output, Problem, Scope, TrashList, VERSION_HEADER,
-    VariableSummary, WARNING_HEADER,
+    App, AppList, CALLER_HEADER, Caller, CheckpointList, Code, Output, Problem, Scope, TrashList,
+    VERSION_HEADER, VariableSummary, WARNING_HEADER,
 };
 use isopod_base::percent;
 use isopod_compose::jobs::JobHistory;
@@ -114,6 +114,11 @@ impl<'a> Client<'a> {
     /// Lists the scheduled services, with their runs.
     pub async fn jobs(&self, name: &str, scope: &Scope) -> Result<Vec<JobHistory>, Error> {
         self.get(&path(name, "/jobs", scope)).await
+    }
+
+    /// Lists an application's checkpoints.
+    pub async fn checkpoints(&self, name: &str, scope: &Scope) -> Result<CheckpointList, Error> {
+        self.get(&path(name, "/checkpoints", scope)).await
     }
 
     /// Lists the trash.

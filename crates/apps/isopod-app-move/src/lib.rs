@@ -14,11 +14,11 @@
 //! assert_eq!(Phase::Stopping.after_failure(Kind::Replace), None);
 //! ```
 
-pub mod mirror;
 pub mod mover;
 pub mod pair;
 mod phase;
 pub mod transfer;
 pub mod verdict;
 
+pub use isopod_mirror as mirror;
 pub use phase::{Kind, Phase};

@@ -77,7 +77,7 @@ fn level_of(request: &Request, is_confined: bool) -> Level {
         Change::SetVariables(terms) => terms.stand_in.is_some(),
         Change::Rollback(terms) if terms.data || terms.passwords => return Level::Admin,
         Change::Down(_) if parent_of(&request.application).is_none() => return Level::Admin,
-        Change::Undelete(_) | Change::Erase(_) => return Level::Admin,
+        Change::Undelete(_) | Change::Erase(_) | Change::EraseCheckpoint(_) => return Level::Admin,
         Change::Rollback(_)
         | Change::Scale(_)
         | Change::Start(_)
@@ -85,6 +85,7 @@ fn level_of(request: &Request, is_confined: bool) -> Level {
         | Change::Restart(_)
         | Change::Down(_)
         | Change::RunJob(_)
+        | Change::TakeCheckpoint(_)
         | Change::Cancel => false,
     };
     let is_unchecked = (has_project || request.checkout.is_some()) && !is_confined;

@@ -37,6 +37,8 @@ pub fn check(request: &Request) -> Result<(), Problem> {
         | Change::RunJob(_)
         | Change::Undelete(_)
         | Change::Erase(_)
+        | Change::TakeCheckpoint(_)
+        | Change::EraseCheckpoint(_)
         | Change::Cancel => (false, false),
     };
     if request.is_dry_run && !has_dry_run {
@@ -77,6 +79,11 @@ pub fn check(request: &Request) -> Result<(), Problem> {
         {
             return invalid("--passwords needs a RELEASE, and takes no service".to_owned());
         }
+        Change::Rollback(terms)
+            if terms.checkpoint.is_some() && (!terms.data || terms.to.is_some()) =>
+        {
+            return invalid("--checkpoint needs --data, and takes no RELEASE".to_owned());
+        }
         _ => {}
     }
     Ok(())
@@ -99,13 +106,14 @@ pub async fn locate(search: &Search<'_>, request: &Request) -> Result<Option<OnC
     let effect = match request.change {
         Change::Deploy(_) | Change::SetVariables(_) | Change::Scale(_) => Effect::Starts,
         Change::Down(_) => Effect::Removes,
-        // The trash is the engine's, wherever the application runs now.
-        Change::Undelete(_) | Change::Erase(_) => return Ok(None),
+        // The trash and the checkpoints are the engine's, wherever the application runs now.
+        Change::Undelete(_) | Change::Erase(_) | Change::EraseCheckpoint(_) => return Ok(None),
         Change::Rollback(_)
         | Change::Start(_)
         | Change::Stop(_)
         | Change::Restart(_)
         | Change::RunJob(_)
+        | Change::TakeCheckpoint(_)
         | Change::Cancel => Effect::None,
     };
     let defined = project_of(request)?.model.services;

@@ -11,6 +11,7 @@
 
 mod authorize;
 pub mod changes;
+pub mod checkpoints;
 mod operations;
 pub mod place;
 pub mod reads;

@@ -2,6 +2,7 @@
 
 mod answer;
 mod apps;
+mod checkpoints;
 mod operations;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,7 @@ pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
         .routes(routes!(apps::variables))
         .routes(routes!(apps::preview_variables))
         .routes(routes!(apps::jobs))
+        .routes(routes!(checkpoints::checkpoints))
         .routes(routes!(trash::trash))
         .routes(routes!(operations::submit, operations::inspect))
         .routes(routes!(operations::follow))

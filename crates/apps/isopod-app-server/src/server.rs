@@ -15,7 +15,7 @@ use isopod_trash::Trash;
 use tokio::net::UnixListener;
 
 use crate::operations::queue::Queue;
-use crate::{Machine, routes};
+use crate::{Machine, checkpoints, routes};
 
 const CONNECTIONS_MAX: usize = 1024;
 /// Each read has a thread.
@@ -67,7 +67,7 @@ async fn serve(machine: Machine) -> Result<()> {
     for (stored, header) in queue.unfinished() {
         tokio::spawn(Arc::clone(&queue).attend(stored, header));
     }
-    let (router, _) = routes::router(queue);
+    let (router, _) = routes::router(Arc::clone(&queue));
     let serving = serve_forever(listener, CONNECTIONS_MAX, |stream| {
         let router = router.clone();
         Http::new().serve(stream, move |request| routes::answer(router.clone(), request))
@@ -76,6 +76,7 @@ async fn serve(machine: Machine) -> Result<()> {
     let (mut input, mut sink) = (tokio::io::stdin(), tokio::io::sink());
     tokio::select! {
         never = serving => match never {},
+        never = checkpoints::attend(queue) => match never {},
         // A failure to read ends the input as well.
         _ = tokio::io::copy(&mut input, &mut sink) => Ok(()),
     }
@@ -85,11 +86,12 @@ async fn serve(machine: Machine) -> Result<()> {
 fn tidy_trash(data_root: &Path) {
     let mut has_failed = false;
     loop {
-        let result = Trash::of(data_root).tidy();
+        let freed = checkpoints::give_way(data_root);
+        let result = Trash::of(data_root).tidy().map_err(anyhow::Error::from).and(freed);
         if let Err(error) = &result
             && !has_failed
         {
-            tracing::warn!("cannot empty the trash: {}", isopod_base::chain(error));
+            tracing::warn!("cannot erase old data: {error:#}");
         }
         has_failed = result.is_err();
         std::thread::sleep(TIDY_INTERVAL);

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use isopod_app::{
-    Application, Author, Origin, Outcome, PendingVariables, Release, ServiceSummary, Source,
-    StoredVariables, VariableChanges,
+    Application, Author, DataReturn, Origin, Outcome, PendingVariables, Release, ServiceSummary,
+    Source, StoredVariables, VariableChanges,
 };
 use isopod_base::times::Timestamp;
 use isopod_compose::{Kind, Project};
@@ -14,6 +14,7 @@ use isopod_transaction::baseline::{self, Findings};
 use isopod_transaction::plan::{self, Before};
 use isopod_transaction::{history, machine};
 
+use crate::checkpoint;
 use crate::error::Error;
 use crate::faults::probe_within;
 use crate::policy::policy;
@@ -42,6 +43,8 @@ pub struct Proposal<Model, Work> {
     pub timeout_s: Option<u64>,
     /// The changes that are stored if it succeeds.
     pub variables: Option<VariableChanges>,
+    /// The checkpoint to which the data returns first.
+    pub data_return: Option<DataReturn>,
 }
 
 /// The sender of a command.
@@ -113,8 +116,16 @@ pub async fn begin<R: Runtime>(
     proposal: Proposal<R::Model, R::Work>,
     requester: Requester,
 ) -> Result<(), R::Error> {
-    let Proposal { mut release, model, work, applied, deployments, timeout_s, variables } =
-        proposal;
+    let Proposal {
+        mut release,
+        model,
+        work,
+        applied,
+        deployments,
+        timeout_s,
+        variables,
+        data_return,
+    } = proposal;
     deployments.iter().try_for_each(check_environment)?;
     release.request_id = requester.id;
     release.author = Author { time: Timestamp::now().rfc3339(), ..requester.author };
@@ -129,6 +140,8 @@ pub async fn begin<R: Runtime>(
     let has_new_code = !deployments.is_empty() && variables.is_none();
     // Without new code, a release inherits the deployment ID and the commit of an earlier release.
     let base = match release.origin {
+        // A checkpoint has brought them.
+        Origin::Rollback(_) if data_return.is_some() => None,
         Origin::Rollback(number) => application.release(number),
         _ if has_new_code => None,
         _ => application.current_release(),
@@ -138,11 +151,18 @@ pub async fn begin<R: Runtime>(
         release.commit.clone_from(&base.commit);
     }
     let preferred = base.map(|it| it.number);
-    describe(site, application, preferred, &mut release.services, deployments).await?;
+    if data_return.is_none() {
+        describe(site, application, preferred, &mut release.services, deployments).await?;
+    }
 
     let fallback = choose_fallback(application, findings);
     let mut baseline = baseline::take(application, findings, &release.services, &applied, fallback);
     baseline.timeout_s = timeout_s;
+    // A return of the data takes its checkpoint later, once the services have stopped.
+    if data_return.is_none() {
+        release.checkpoint =
+            checkpoint::before_release(site, application, &release, &baseline, &applied).await?;
+    }
 
     let number = history::next_number(application);
     tracing::info!(release = number, origin = ?release.origin, fallback, "beginning a release");
@@ -162,6 +182,7 @@ pub async fn begin<R: Runtime>(
         fallback.map(|it| plan::way_back(application, it, &Before::new(findings, applied)));
     if let Some(open) = &mut application.transaction {
         open.return_plan = return_plan;
+        open.data_return = data_return;
     }
     Ok(())
 }

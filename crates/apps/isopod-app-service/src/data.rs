@@ -10,7 +10,8 @@ pub const NOT_BEGUN: &str = "Without a backup, the release has not begun.";
 /// The exit code after a failure that has left the application running on its data.
 pub const UNCHANGED_CODE: i32 = 4;
 /// The number of times that a restore may begin.
-const ATTEMPTS_MAX: u32 = 3;
+pub(crate) const ATTEMPTS_MAX: u32 = 3;
+pub(crate) const INTERRUPTED: &str = "the restore was interrupted three times";
 const CAUSE_BYTES_MAX: usize = 16 << 10;
 
 /// A failure of `isopod backup for-release`.
@@ -59,7 +60,10 @@ pub async fn restore<S: Store>(
     backup_id: &str,
     attempt: impl AsyncFn() -> Result<Result<(), Failure>, S::Error>,
 ) -> Result<Result<(), String>, S::Error> {
-    let mut cause = "the restore was interrupted three times".to_owned();
+    if let Some(release) = application.releases.last_mut() {
+        release.data_from = Some(backup_id.to_owned());
+    }
+    let mut cause = INTERRUPTED.to_owned();
     while let Some(open) = application.transaction.as_mut().filter(|it| it.attempts < ATTEMPTS_MAX)
     {
         open.attempts += 1;
@@ -97,7 +101,7 @@ pub async fn restore<S: Store>(
 }
 
 /// Stores the passwords that belong to the restored data, whether or not its release then works.
-async fn complete_restore<S: Store>(
+pub(crate) async fn complete_restore<S: Store>(
     store: &mut S,
     application: &mut Application,
 ) -> Result<(), S::Error> {

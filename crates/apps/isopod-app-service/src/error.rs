@@ -31,7 +31,7 @@ pub enum Error {
     )]
     IsPassword(String),
     #[error("{0}")]
-    NoBackup(String),
+    NoEarlierData(String),
     #[error(transparent)]
     Rollback(#[from] isopod_transaction::history::RollbackError),
     #[error(

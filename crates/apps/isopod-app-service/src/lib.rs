@@ -5,8 +5,8 @@
 //! lock held, an operation takes these steps:
 //!
 //! ```text
-//! assess ─ plan ─ begin ─ conclude:  apply ─ verify ─ commit
-//!                                      └───────┴─▶ return ─ verify
+//! assess ─ plan ─ checkpoint ─ begin ─ conclude:  apply ─ verify ─ commit
+//!                                                   └───────┴─▶ return ─ verify
 //! ```
 //!
 //! `up` is planned by the runtime, a rollback by [`plan_rollback`], and a change of variables by
@@ -26,6 +26,7 @@
 //! ```
 
 mod begin;
+pub mod checkpoint;
 mod commit;
 mod conclude;
 mod conclusion;
@@ -56,10 +57,14 @@ pub use faults::faults;
 pub use finish::{finish, recover};
 pub use images::can_keep_image;
 pub use inputs::{compare_inputs, consent, prevailing_source_id};
-pub use mounts::{check_mounts, is_data_path};
+pub use mounts::{
+    check_mounts, foreign_writers, idle_mounts, is_data_path, new_sources, predecessors, sources_of,
+};
 pub use review::review;
 pub use revision::Revision;
-pub use rollback::target::{DATA_STAYS, DataTarget, check_base, data_target};
+pub use rollback::target::{
+    DATA_STAYS, DataSource, DataTarget, check_base, data_source, data_target,
+};
 pub use rollback::{RollbackPlan, RollbackRequest, kept_equivalent, plan_rollback};
 pub use secrets::Secrets;
 pub use site::{Event, Guidance, Probe, Runtime, StepResult, Store};

@@ -1,7 +1,10 @@
-//! Keeps a release from exchanging a service's data for an empty directory.
+//! The facts about data that the review of a release needs, and the check that keeps any other change
+//! from exchanging a service's data for an empty directory.
 
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
+use isopod_app::{Application, Inventory, Place};
 use isopod_transaction::review::Mount;
 
 use crate::error::Error;
@@ -36,4 +39,85 @@ pub fn check_mounts(application: &str, running: &[Mount], planned: &[Mount]) -> 
         }
     }
     Ok(())
+}
+
+/// Returns all sources of an inventory, as a [`Mount`] names them.
+#[must_use]
+pub fn sources_of(inventory: &Inventory) -> BTreeSet<String> {
+    select_sources(inventory, |_| true)
+}
+
+/// Returns the data of an application that is down, as far as the `sources` of its next release lack
+/// it. No container shows that any more. The caller finds out which of it has content.
+pub fn idle_mounts(application: &Application, sources: &BTreeSet<String>) -> Vec<Mount> {
+    if application.current.is_some() || !application.is_guarded() {
+        return Vec::new();
+    }
+    let mount = |source| Mount {
+        service: application.name.clone(),
+        target: PathBuf::new(),
+        source,
+        has_data: false,
+    };
+    (&private_sources(&application.inventory) - sources).into_iter().map(mount).collect()
+}
+
+/// Returns the private sources of an inventory that are `planned`, and not `running` yet. An external
+/// volume is shared on purpose.
+#[must_use]
+pub fn new_sources(
+    inventory: &Inventory,
+    running: &[Mount],
+    planned: &[Mount],
+) -> BTreeSet<String> {
+    let mut new = private_sources(inventory);
+    new.retain(|source| planned.iter().any(|it| it.source == *source));
+    new.retain(|source| running.iter().all(|it| it.source != *source));
+    new
+}
+
+/// Returns those of the `sources` to which another of an engine's applications writes, with its record.
+#[must_use]
+pub fn foreign_writers(
+    name: &str,
+    sources: &BTreeSet<String>,
+    all: Vec<Application>,
+) -> BTreeMap<String, Application> {
+    let mut writers = BTreeMap::new();
+    for other in all.into_iter().filter(|it| it.name != name && it.place == Place::Engine) {
+        let shared = &private_sources(&other.inventory) & sources;
+        writers.extend(shared.into_iter().map(|source| (source, other.clone())));
+    }
+    writers
+}
+
+/// Returns the services that are not among the new `services`, and whose data one of those takes over.
+/// Two database servers on one volume destroy it.
+#[must_use]
+pub fn predecessors(
+    services: &BTreeSet<String>,
+    running: &[Mount],
+    planned: &[Mount],
+) -> BTreeSet<String> {
+    let is_taken_over = |old: &&Mount| {
+        let mut writers = planned.iter().filter(|new| new.source == old.source);
+        writers.any(|new| {
+            running.iter().all(|it| it.service != new.service || it.source != new.source)
+        })
+    };
+    let dropped = running.iter().filter(|old| !services.contains(&old.service));
+    dropped.filter(is_taken_over).map(|old| old.service.clone()).collect()
+}
+
+/// Returns the sources that only this application should write to.
+fn private_sources(inventory: &Inventory) -> BTreeSet<String> {
+    select_sources(inventory, |is_private| is_private)
+}
+
+fn select_sources(inventory: &Inventory, keeps: fn(bool) -> bool) -> BTreeSet<String> {
+    let volumes = inventory.volumes.iter().filter(|volume| keeps(!volume.is_external));
+    let binds =
+        inventory.binds.iter().filter(|bind| keeps(bind.is_writable && is_data_path(&bind.source)));
+    let paths = binds.map(|bind| bind.source.display().to_string());
+    volumes.map(|volume| format!("the volume {}", volume.name)).chain(paths).collect()
 }

@@ -16,6 +16,7 @@ use isopod_transaction::baseline::RuntimeLimits;
 use isopod_transaction::plan::EarlierJournal;
 
 use crate::begin::Proposal;
+use crate::checkpoint::{Capture, Order};
 use crate::conclusion::Conclusion;
 use crate::error::Error;
 use crate::revision::Revision;
@@ -98,6 +99,14 @@ pub trait Runtime: Store {
 
     /// Reports whether the open transaction waits for its services to work.
     fn is_verified(&self) -> bool;
+
+    /// Takes a checkpoint of the application's data, with its [`State`](crate::checkpoint::State). A
+    /// failure that leaves the site as it was is no error.
+    async fn take_checkpoint(
+        &mut self,
+        application: &Application,
+        order: &Order<'_>,
+    ) -> Result<Capture, Self::Error>;
 
     /// Restores the data that the open transaction still lacks. A failure closes the transaction.
     async fn restore_data(

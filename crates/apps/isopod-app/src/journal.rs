@@ -24,6 +24,20 @@ pub struct Transaction {
     /// The way back to the fallback. A transaction that an earlier isopod has begun lacks it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub return_plan: Option<Plan>,
+    /// The checkpoint whose data must be restored before the first phase.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_return: Option<DataReturn>,
+}
+
+/// The return of an application's data to a checkpoint.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataReturn {
+    /// The checkpoint's ID.
+    pub checkpoint: String,
+    /// Whether the user has agreed to lose the present data if it cannot be set aside.
+    pub may_discard: bool,
+    /// Whether the present data may have been replaced in part.
+    pub has_begun: bool,
 }
 
 /// The services that a runtime brings to a release. It leaves all others as they are.

@@ -11,6 +11,7 @@
 //! assert!(application.current_release().is_none());
 //! ```
 
+mod checkpoint;
 mod journal;
 mod loss;
 mod operation;
@@ -22,8 +23,9 @@ mod stamp;
 mod variables;
 pub mod verdict;
 
+pub use checkpoint::{CHECKPOINT_DIRECTORY, Checkpoint, CheckpointReason};
 pub use journal::{
-    Action, Baseline, Phase, Plan, Scrutiny, ServiceBaseline, ServicePlan, Transaction,
+    Action, Baseline, DataReturn, Phase, Plan, Scrutiny, ServiceBaseline, ServicePlan, Transaction,
 };
 pub use loss::{Loss, LossClass};
 pub use operation::{

@@ -179,6 +179,12 @@ pub struct Release {
     /// The backup that was taken before it began.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<ReleaseBackup>,
+    /// The ID of the checkpoint that was taken before it changed anything.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checkpoint: Option<String>,
+    /// The ID of the checkpoint or backup to which it has returned the data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_from: Option<String>,
     /// The commit of its code, if that came from Git.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub commit: Option<Commit>,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use isopod_app::{Options, Submission, VariableUpdate};
+use isopod_app::{CheckpointReason, Options, Submission, VariableUpdate};
 use isopod_app_service::Requester;
 use isopod_client::{Client, Endpoint};
 
@@ -40,6 +40,10 @@ pub enum Action {
     Undelete(String),
     /// Deletes that entry for good.
     Erase(String),
+    /// Takes a checkpoint.
+    TakeCheckpoint(CheckpointReason),
+    /// Deletes the checkpoint with this ID for good.
+    EraseCheckpoint(String),
     /// Makes the release that is under way fail.
     Cancel,
 }
@@ -52,6 +56,8 @@ pub struct Rollback {
     pub base: Option<u64>,
     /// Whether the data returns too.
     pub has_data: bool,
+    /// The checkpoint to which it returns, in place of the one that `to` leads to.
+    pub checkpoint: Option<String>,
     /// The flags. `services` names the services to roll back, or is empty for all.
     pub options: Options,
     /// The values of secrets, for a release that was adopted without them.

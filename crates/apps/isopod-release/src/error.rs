@@ -22,6 +22,8 @@ pub enum Error {
     #[error(transparent)]
     Trash(#[from] isopod_trash::Error),
     #[error(transparent)]
+    Checkpoint(#[from] isopod_checkpoint::Error),
+    #[error(transparent)]
     Refused(#[from] isopod_app_service::Error),
     #[error("{} is damaged: restore it from a backup, or delete its directory to forget the application's history", path.display())]
     Damaged { path: PathBuf, source: serde_json::Error },

@@ -12,6 +12,7 @@
 mod action;
 mod archive;
 mod backup_age;
+pub mod checkpoints;
 mod client;
 mod engine;
 mod error;

@@ -15,6 +15,7 @@ use crate::client::Peer;
 use crate::error::{Error, Result};
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const PAUSE_EXTENSION: &str = "paused";
 /// A holder whose client has just left needs a moment to notice, and is not worth a message.
 const QUIET_WAIT: Duration = Duration::from_millis(500);
 
@@ -22,12 +23,21 @@ const QUIET_WAIT: Duration = Duration::from_millis(500);
 pub(crate) struct LockFiles {
     lock: PathBuf,
     cancel: PathBuf,
+    /// The list of the containers that a checkpoint has paused.
+    pub(crate) pause: PathBuf,
+    /// The cause for which the last checkpoint was not taken.
+    pub(crate) missed: PathBuf,
 }
 
 impl LockFiles {
     pub(crate) fn new(run_directory: &Path, name: &str) -> Self {
         let path = |extension: &str| run_directory.join(format!("{name}.{extension}"));
-        Self { lock: path("lock"), cancel: path("cancel") }
+        Self {
+            lock: path("lock"),
+            cancel: path("cancel"),
+            pause: path(PAUSE_EXTENSION),
+            missed: path("missed"),
+        }
     }
 
     /// Waits for the lock, for as long as `is_wanted` holds, and tells the client who has it.

@@ -8,6 +8,7 @@ use isopod_app::{
     Application, Inventory, PendingVariables, Plan, Source, StoredVariables, VariableChanges,
     Variables,
 };
+use isopod_app_service::checkpoint::{self, Capture, Order, Restorer};
 use isopod_app_service::{
     Conclusion, Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult, Store,
 };
@@ -209,7 +210,18 @@ impl Runtime for EngineSite<'_> {
         self.task.as_ref().is_some_and(|task| task.goal.options.wait)
     }
 
+    async fn take_checkpoint(
+        &mut self,
+        application: &Application,
+        order: &Order<'_>,
+    ) -> Result<Capture> {
+        Box::pin(self.worker.take_checkpoint(application, order)).await
+    }
+
     async fn restore_data(&mut self, application: &mut Application) -> Result<StepResult> {
+        if application.transaction.as_ref().is_some_and(|open| open.data_return.is_some()) {
+            return checkpoint::restore(self, application).await;
+        }
         self.worker.restore(application, self.task()?).await
     }
 
@@ -321,6 +333,12 @@ impl Runtime for EngineSite<'_> {
             Event::Note(text) | Event::Committed(text) => peer.note(text),
             Event::Warning(text) => peer.warn(text),
         }
+    }
+}
+
+impl Restorer for EngineSite<'_> {
+    async fn restore_checkpoint(&mut self, id: &str) -> Result<StepResult> {
+        self.judge_step(Box::pin(self.worker.restore_checkpoint(id)).await).await
     }
 }
 

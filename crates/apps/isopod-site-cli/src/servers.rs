@@ -66,15 +66,15 @@ fn project_directory() -> PathBuf {
 /// Returns the scope of a command that follows the file. `compose` never does: it is Docker's, and
 /// developers run `compose down --volumes` on their own copy.
 fn scope(words: &[String]) -> Option<Scope> {
-    let scope =
-        match words.iter().find(|word| !matches!(word.as_str(), "-D" | "--debug"))?.as_str() {
-            "up" | "env" => Scope::Site(Some("--existing")),
-            "apps" | "dashboard" | "explain" | "jobs" | "releases" | "rollback" | "site"
-            | "status" => Scope::Site(None),
-            "backup" | "deploy" | "down" | "move" | "proxy" | "trash" => Scope::Machine,
-            "cluster" | "restore" => Scope::Unclear,
-            _ => return None,
-        };
+    let scope = match words.iter().find(|word| !matches!(word.as_str(), "-D" | "--debug"))?.as_str()
+    {
+        "up" | "env" => Scope::Site(Some("--existing")),
+        "apps" | "checkpoints" | "dashboard" | "explain" | "jobs" | "releases" | "rollback"
+        | "site" | "status" => Scope::Site(None),
+        "backup" | "deploy" | "down" | "move" | "proxy" | "trash" => Scope::Machine,
+        "cluster" | "restore" => Scope::Unclear,
+        _ => return None,
+    };
 
     let names_host = !take_values(&mut words.to_vec(), "--host", "-H").is_empty();
     let stays_here = has_flag(words, &["--context", "--kubeconfig", "--help", "-h"]);

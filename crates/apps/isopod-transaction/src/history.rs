@@ -52,11 +52,15 @@ pub(crate) fn commit(application: &mut Application) -> u64 {
         // A release with a backup stays apart: its jobs may have changed the data, and
         // `rollback --data` needs that backup.
         && last.backup.is_none()
+        // A return of the data discards writes, and the history must show who did that.
+        && last.data_from.is_none()
         && content(before, &[]) == content(last, &[])
     {
         before.request_id = std::mem::take(&mut last.request_id);
         before.deployment_id = std::mem::take(&mut last.deployment_id);
         before.commit = last.commit.take().or(before.commit.take());
+        // The earlier checkpoint is the one from before these definitions met the data.
+        before.checkpoint = before.checkpoint.take().or(last.checkpoint.take());
         before.services = std::mem::take(&mut last.services);
         if last.outcome == Outcome::Good {
             before.outcome = Outcome::Good;

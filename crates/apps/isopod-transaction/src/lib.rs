@@ -13,6 +13,7 @@
 //! ```
 
 pub mod baseline;
+pub mod checkpoints;
 pub mod history;
 pub mod machine;
 pub mod plan;

@@ -21,9 +21,10 @@ use isopod_client::SYSTEM_SOCKET;
 /// The variables by which a user chooses an engine or its data.
 const CHOICES: [&str; 4] = ["DOCKER_CONTEXT", "DOCKER_HOST", "ISOPOD_DATA_ROOT", "ISOPOD_HOST"];
 /// The commands that act on an application or report on the site.
-const APPLICATION_COMMANDS: [&str; 14] = [
+const APPLICATION_COMMANDS: [&str; 15] = [
     "apps",
     "backup",
+    "checkpoints",
     "compose",
     "dashboard",
     "down",

@@ -28,8 +28,8 @@ pub(crate) struct AppHolds {
 impl AppHolds {
     pub(crate) fn read(data_root: &Path) -> Self {
         let mut holds = Self::default();
-        // An entry of the trash has the files of its application, whose images must outlast it.
-        for directory in ["apps", "trash"] {
+        // A checkpoint or an entry of the trash has a release, whose images must outlast it.
+        for directory in ["apps", "checkpoints", "trash"] {
             holds.add(&data_root.join(directory));
         }
         holds

@@ -123,6 +123,11 @@ fn deleted_and_replaced_data_comes_back_from_the_trash() {
 }
 
 #[test]
+fn data_returns_to_a_checkpoint_that_nobody_asked_for() {
+    run("checkpoints");
+}
+
+#[test]
 fn a_release_is_judged_against_what_ran_before() {
     run("verdict");
 }

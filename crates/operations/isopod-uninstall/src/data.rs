@@ -40,7 +40,7 @@ const EXEC_ROOT: [&str; 17] = [
     EXEC_ROOT_OWNER,
 ];
 /// The entries that isopod creates in a data root.
-const DATA_ROOT: [&str; 29] = [
+const DATA_ROOT: [&str; 30] = [
     "alerts",
     "applications",
     "apps",
@@ -59,6 +59,7 @@ const DATA_ROOT: [&str; 29] = [
     "backup/status.json",
     "backup/verify",
     "build",
+    "checkpoints",
     "containers",
     "images",
     "init",

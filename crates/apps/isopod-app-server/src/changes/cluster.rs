@@ -8,6 +8,7 @@ use isopod_app_service::{DataTarget, data_target};
 use isopod_compose::jobs::Run;
 
 use super::{refuse_on_cluster, timeout, variable_update};
+use crate::checkpoints::NONE_ON_CLUSTER;
 use crate::place::OnCluster;
 use crate::problem_of;
 
@@ -58,6 +59,7 @@ async fn change(found: &OnCluster, request: &Request, caller: &Caller) -> Result
             return deployed.run_job(&terms.service, terms.detach).await.map(Some);
         }
         Change::Undelete(_) | Change::Erase(_) => bail!("only an engine has a trash"),
+        Change::TakeCheckpoint(_) | Change::EraseCheckpoint(_) => bail!(NONE_ON_CLUSTER),
         Change::Cancel => deployed.cancel().await?,
     }
     Ok(None)
@@ -82,6 +84,7 @@ async fn roll_back(
         return deployed.roll_back(rollback, timeout).await;
     }
 
+    anyhow::ensure!(terms.checkpoint.is_none(), NONE_ON_CLUSTER);
     let DataTarget { backup_id, release } = data_target(&found.record()?, terms.to)?;
     if is_dry_run {
         return deployed.plan_data_rollback(release, &backup_id).await;

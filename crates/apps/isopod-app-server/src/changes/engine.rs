@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_app::Options;
+use isopod_app::{CheckpointReason, Options};
 use isopod_app_api::{self as api, Caller, Change, Request};
 use isopod_app_service::Requester;
 use isopod_client::Client;
@@ -45,6 +45,11 @@ pub(crate) async fn on_engine(
         }
         Change::Undelete(terms) => Action::Undelete(terms.id.clone()),
         Change::Erase(terms) => Action::Erase(terms.id.clone()),
+        Change::TakeCheckpoint(terms) if terms.hourly => {
+            Action::TakeCheckpoint(CheckpointReason::Hourly)
+        }
+        Change::TakeCheckpoint(_) => Action::TakeCheckpoint(CheckpointReason::Manual),
+        Change::EraseCheckpoint(terms) => Action::EraseCheckpoint(terms.id.clone()),
         Change::Cancel => Action::Cancel,
     };
     Box::pin(isopod_release::perform(
@@ -77,6 +82,7 @@ fn rollback(terms: &api::Rollback, is_dry_run: bool) -> Result<Rollback> {
         base,
         services,
         data,
+        checkpoint,
         passwords,
         wait,
         wait_timeout_s,
@@ -90,7 +96,7 @@ fn rollback(terms: &api::Rollback, is_dry_run: bool) -> Result<Rollback> {
 
     let wait_timeout_s = timeout(wait_timeout_s).map(|it| it.as_secs());
     let options = Options { services, wait, wait_timeout_s, stop_timeout_s, ..Options::default() };
-    Ok(Rollback { to, base, has_data: data, options, variables, is_dry_run })
+    Ok(Rollback { to, base, has_data: data, checkpoint, options, variables, is_dry_run })
 }
 
 /// Fails for a change that needs a record.
@@ -113,6 +119,9 @@ fn lifecycle(request: &Request) -> Result<Lifecycle> {
         Change::SetVariables(_) => bail!(NO_VARIABLES),
         Change::RunJob(_) => bail!(NO_JOBS),
         Change::Undelete(_) | Change::Erase(_) => bail!("this engine or socket has no trash"),
+        Change::TakeCheckpoint(_) | Change::EraseCheckpoint(_) => {
+            bail!("this engine or socket has no checkpoints")
+        }
         Change::Deploy(_) | Change::Rollback(_) | Change::Scale(_) | Change::Cancel => {
             bail!("this engine or socket keeps no history: it can only undo the last `up`")
         }

@@ -168,6 +168,8 @@ fn is_queued(request: &Request) -> bool {
     match request.change {
         // A job's run may last for hours, and the runtime keeps it apart from releases.
         Change::Cancel | Change::RunJob(_) => false,
+        // An hourly one takes the application's lock only for its pause.
+        Change::TakeCheckpoint(ref terms) => !terms.hourly,
         // Its plan starts from the state that the earlier ones leave.
         Change::Rollback(_) => true,
         Change::Deploy(_)
@@ -178,6 +180,7 @@ fn is_queued(request: &Request) -> bool {
         | Change::Restart(_)
         | Change::Undelete(_)
         | Change::Erase(_)
+        | Change::EraseCheckpoint(_)
         | Change::Down(_) => !request.is_dry_run,
     }
 }

@@ -163,7 +163,7 @@ async fn list_variables(
 ///
 /// It gets a thread and a runtime of its own: the runtimes' futures are not `Send`, and no task of
 /// their clients must outlive the request.
-async fn read<T: Serialize>(
+pub(super) async fn read<T: Serialize>(
     queue: &Queue,
     scope: Scope,
     work: impl AsyncFnOnce(&Search<'_>) -> Result<T> + Send + 'static,

@@ -1,8 +1,9 @@
 //! The checks that choose what a rollback undoes, before it is planned.
 
-use isopod_app::{Application, Origin, Outcome, ReleaseBackup};
+use isopod_app::{Application, Checkpoint, Origin, Outcome, Release, ReleaseBackup};
 
 use crate::Error;
+use crate::checkpoint::command_for;
 
 /// The warning after a rollback that has left the data alone.
 pub const DATA_STAYS: &str =
@@ -15,6 +16,15 @@ pub struct DataTarget {
     pub backup_id: String,
     /// The release's number.
     pub release: u64,
+}
+
+/// The earlier data to which `rollback --data` returns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DataSource {
+    /// A backup of `up --backup`.
+    Backup(DataTarget),
+    /// The checkpoint with this ID.
+    Checkpoint(String),
 }
 
 /// Fails if a release has succeeded after `base`, the last one that the caller knew to have ended.
@@ -32,11 +42,57 @@ pub fn check_base(application: &Application, base: Option<u64>) -> Result<(), Er
     }
 }
 
-/// Chooses the backup of `rollback --data`.
+/// Chooses the data of `rollback --data`, among the backups and the application's `checkpoints`.
+///
+/// That is what was saved before the last `up`, or before the last release that followed release `to`.
+/// An hourly checkpoint is never chosen, since it may be from after a failed release's job. A release
+/// that has both gets its backup, which the user has asked for, and which may have more.
+pub fn data_source(
+    application: &Application,
+    checkpoints: &[Checkpoint],
+    to: Option<u64>,
+) -> Result<DataSource, Error> {
+    let checkpoint_of = |release: &Release| {
+        let found = checkpoints.iter().find(|it| Some(&it.id) == release.checkpoint.as_ref());
+        found.filter(|it| to.is_none() || it.release == to)
+    };
+    let has_backup = |release: &Release| {
+        release.backup.as_ref().is_some_and(|it| to.is_none() || it.release == to)
+    };
+    let chosen = application.releases.iter().rfind(|release| match to {
+        Some(_) => has_backup(release) || checkpoint_of(release).is_some(),
+        None => !matches!(release.origin, Origin::Rollback(_)),
+    });
+
+    if chosen.is_some_and(has_backup) || !application.is_guarded() {
+        return data_target(application, to).map(DataSource::Backup);
+    }
+    if let Some(checkpoint) = chosen.and_then(checkpoint_of) {
+        return Ok(DataSource::Checkpoint(checkpoint.id.clone()));
+    }
+
+    let cause = match (to, chosen.and_then(|release| release.checkpoint.as_ref())) {
+        (Some(number), _) => {
+            format!("no checkpoint or backup from the end of release {number} is kept")
+        }
+        (None, Some(id)) => {
+            format!("the checkpoint {id} from before the last `up` is no longer kept")
+        }
+        (None, None) => "the last release took no checkpoint".to_owned(),
+    };
+    Err(Error::NoEarlierData(match checkpoints.is_empty() {
+        true => cause,
+        false => {
+            format!("{cause}: choose one from `isopod checkpoints`, for {}", command_for("ID"))
+        }
+    }))
+}
+
+/// Chooses the backup of `rollback --data`, where there are no checkpoints.
 pub fn data_target(application: &Application, to: Option<u64>) -> Result<DataTarget, Error> {
-    let ReleaseBackup { id, release } = choose(application, to).map_err(Error::NoBackup)?;
+    let ReleaseBackup { id, release } = choose(application, to).map_err(Error::NoEarlierData)?;
     let release = release.ok_or_else(|| {
-        Error::NoBackup(format!(
+        Error::NoEarlierData(format!(
             "no release of {} was running when backup {id:.8} was taken; `isopod restore {id:.8}` \
              on the server brings back its data",
             application.name
@@ -72,9 +128,47 @@ fn choose(application: &Application, to: Option<u64>) -> Result<&ReleaseBackup, 
 
 #[cfg(test)]
 mod tests {
-    use isopod_app::Release;
-
     use super::*;
+
+    #[test]
+    fn the_choice_of_a_checkpoint() {
+        let release = |origin, id: &str| Release {
+            origin,
+            checkpoint: Some(id.to_owned()).filter(|id| !id.is_empty()),
+            backup: (id == "b").then(|| ReleaseBackup { id: "backup".into(), release: Some(2) }),
+            ..Release::default()
+        };
+        let history = [
+            release(Origin::Up, ""),
+            release(Origin::Up, "a"),
+            release(Origin::Up, "b"),
+            release(Origin::Rollback(1), "aside"),
+            release(Origin::Up, "gone"),
+        ];
+        let kept = [("a", 1), ("hourly", 1), ("b", 2), ("aside", 3)].map(|(id, release)| {
+            Checkpoint { id: id.into(), release: Some(release), ..Checkpoint::default() }
+        });
+
+        for (count, to, expected) in [
+            (1, None, "the last release took no checkpoint: choose one"),
+            (2, None, "a"),
+            (3, None, "backup"),
+            (4, None, "backup"),
+            (5, None, "the checkpoint gone from before the last `up` is no longer kept"),
+            (5, Some(1), "a"),
+            (5, Some(2), "backup"),
+            (5, Some(3), "aside"),
+            (5, Some(4), "no checkpoint or backup from the end of release 4"),
+        ] {
+            let releases = history[..count].to_vec();
+            let application = Application { releases, was_sent: true, ..Application::new("shop") };
+            match data_source(&application, &kept, to) {
+                Ok(DataSource::Checkpoint(id)) => assert_eq!(id, expected),
+                Ok(DataSource::Backup(target)) => assert_eq!(target.backup_id, expected),
+                Err(error) => assert!(error.to_string().starts_with(expected), "{error}"),
+            }
+        }
+    }
 
     #[test]
     fn the_choice_of_a_backup() {

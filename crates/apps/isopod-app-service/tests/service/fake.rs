@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use isopod_app::verdict::{Check, Instance, Observation, State};
 use isopod_app::{
-    Action, Application, PendingVariables, Plan, Release, ServiceSummary, Source, StoredVariables,
-    VariableChanges, Variables,
+    Action, Application, Checkpoint, CheckpointReason, PendingVariables, Plan, Release,
+    ServiceSummary, Source, StoredVariables, VariableChanges, Variables,
 };
+use isopod_app_service::checkpoint::{self, Capture, Order, Restorer};
 use isopod_app_service::{
     Conclusion, Error, Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult, Store,
 };
-use isopod_compose::Project;
+use isopod_compose::{Node, Project};
 use isopod_transaction::baseline::RuntimeLimits;
 use isopod_transaction::plan::EarlierJournal;
 
@@ -33,9 +34,11 @@ pub(crate) struct Definition {
     /// - `stuck`: runs, and never becomes healthy.
     /// - `mute`: healthy, but its route answers 502.
     /// - `retrying`: healthy after five restarts.
+    /// - `harmful`: a job that succeeds, and deletes all rows.
     pub(crate) mode: String,
     pub(crate) greeting: String,
-    pub(crate) has_data: bool,
+    /// The volume or path of its data, as the review names it.
+    pub(crate) storage: Option<String>,
     pub(crate) is_job: bool,
 }
 
@@ -49,6 +52,14 @@ pub(crate) struct Container {
     /// Whether something outside the release makes it crash.
     pub(crate) is_sabotaged: bool,
     pub(crate) is_stopped: bool,
+}
+
+/// A checkpoint with all that it holds.
+#[derive(Clone)]
+pub(crate) struct Saved {
+    pub(crate) checkpoint: Checkpoint,
+    pub(crate) state: checkpoint::State<Model>,
+    pub(crate) rows: Vec<u32>,
 }
 
 #[derive(Debug)]
@@ -68,6 +79,13 @@ pub(crate) struct Fake {
     work: BTreeSet<String>,
 
     pub(crate) containers: BTreeMap<String, Container>,
+    /// The application's data.
+    pub(crate) rows: Vec<u32>,
+    /// Whether a restore has written a part of the rows.
+    pub(crate) is_half_restored: bool,
+    pub(crate) checkpoints: Vec<Saved>,
+    /// Whether checkpoints fail. One that stops the services fails only after that.
+    pub(crate) is_disk_full: bool,
     pub(crate) created: u32,
     pub(crate) job_runs: u32,
     /// The services whose running containers a return has replaced on their data.
@@ -88,7 +106,7 @@ pub(crate) struct Fake {
 
 impl Definition {
     pub(crate) fn hash(&self) -> String {
-        format!("{} {}", self.mode, self.greeting)
+        format!("{} {} {:?}", self.mode, self.greeting, self.storage)
     }
 }
 
@@ -100,7 +118,11 @@ pub(crate) fn model_of(project: &Project) -> Model {
             image: text("image"),
             mode: text("environment.MODE"),
             greeting: text("environment.GREETING"),
-            has_data: !service.items("volumes").is_empty(),
+            storage: service.items("volumes").first().map(|mount| {
+                let source = mount.get("source").and_then(Node::as_str).unwrap();
+                let name = project.volumes.get(source).and_then(|it| it.get("name")?.as_str());
+                name.map_or(source.to_owned(), |name| format!("the volume {name}"))
+            }),
             is_job: project.is_job(name),
         }
     };
@@ -127,6 +149,7 @@ pub(crate) fn propose(
         deployments: Vec::new(),
         timeout_s: None,
         variables: None,
+        data_return: None,
     }
 }
 
@@ -148,6 +171,10 @@ impl Fake {
     fn create(&mut self, name: &str, definition: &Definition) -> Result<(), Fault> {
         self.effect(|fake| drop(fake.containers.remove(name)))?;
         self.effect(|fake| {
+            assert!(!fake.is_half_restored, "a container starts on half of the data");
+            if definition.mode == "harmful" {
+                fake.rows.clear();
+            }
             fake.created += 1;
             fake.job_runs += u32::from(definition.is_job);
             let container = Container {
@@ -161,12 +188,16 @@ impl Fake {
         })
     }
 
+    fn stop_all(&mut self) -> Result<(), Fault> {
+        self.effect(|fake| fake.containers.values_mut().for_each(|it| it.is_stopped = true))
+    }
+
     fn has(&self, name: &str, definition: &Definition) -> bool {
         self.containers.get(name).is_some_and(|it| it.definition == *definition && !it.is_stopped)
     }
 
     fn instance(&self, name: &str, container: &Container) -> Instance {
-        let Definition { mode, is_job, has_data, .. } = &container.definition;
+        let Definition { mode, is_job, storage, .. } = &container.definition;
         let age = self.clock.get() - container.started;
         let healthy_after = |time| match age >= time {
             true => (State::Running(age), Check::Passing),
@@ -190,7 +221,7 @@ impl Fake {
             restarts: if state == State::Restarting(1) || mode == "retrying" { 5 } else { 0 },
             state,
             check,
-            writes_data: *has_data,
+            writes_data: storage.is_some(),
             is_outdated: false,
         }
     }
@@ -298,7 +329,34 @@ impl Runtime for Fake {
         true
     }
 
-    async fn restore_data(&mut self, _: &mut Application) -> Result<StepResult, Fault> {
+    async fn take_checkpoint(
+        &mut self,
+        application: &Application,
+        order: &Order<'_>,
+    ) -> Result<Capture, Fault> {
+        if order.reason == CheckpointReason::SetAside {
+            self.stop_all()?;
+        }
+        if self.is_disk_full {
+            return Ok(Capture::Missed("the disk is short of space".to_owned()));
+        }
+
+        let state = checkpoint::State::read(self, application).await?;
+        let checkpoint = Checkpoint {
+            id: self.checkpoints.len().to_string(),
+            reason: order.reason,
+            release: state.release.as_ref().map(|(release, _)| release.number),
+            ..Checkpoint::default()
+        };
+        let saved = Saved { checkpoint: checkpoint.clone(), state, rows: self.rows.clone() };
+        self.effect(|fake| fake.checkpoints.push(saved))?;
+        Ok(Capture::Taken(checkpoint))
+    }
+
+    async fn restore_data(&mut self, application: &mut Application) -> Result<StepResult, Fault> {
+        if application.transaction.as_ref().is_some_and(|open| open.data_return.is_some()) {
+            return checkpoint::restore(self, application).await;
+        }
         Ok(if self.fails_to_restore { Err("cannot restore".to_owned()) } else { Ok(()) })
     }
 
@@ -361,12 +419,15 @@ impl Runtime for Fake {
     ) -> Result<StepResult, Fault> {
         self.is_canceling |= self.is_canceled_in_return;
         let mut running = plan.with(&[Action::Run]);
+        // As on an engine, a service that keeps its definition is started if it has stopped meanwhile.
+        let is_stopped = |name: &String| self.containers.get(name).is_none_or(|it| it.is_stopped);
+        running.extend(plan.with(&[Action::Keep]).into_iter().filter(|(name, _)| is_stopped(name)));
         running.retain(|name, _| !guidance.finished.contains(name));
         for (name, service) in &self.model(fallback)? {
             if !running.contains_key(name) || self.has(name, service) {
                 continue;
             }
-            let holder = self.containers.get(name).filter(|it| it.definition.has_data);
+            let holder = self.containers.get(name).filter(|it| it.definition.storage.is_some());
             if holder.is_some_and(|it| matches!(self.instance(name, it).state, State::Running(_))) {
                 self.interrupted_holders.push(name.clone());
             }
@@ -410,4 +471,22 @@ impl Runtime for Fake {
     }
 
     fn report(&self, _: Event<'_>) {}
+}
+
+impl Restorer for Fake {
+    async fn restore_checkpoint(&mut self, id: &str) -> Result<StepResult, Fault> {
+        self.stop_all()?;
+        self.effect(|fake| {
+            fake.rows.clear();
+            fake.is_half_restored = true;
+        })?;
+        if self.fails_to_restore {
+            return Ok(Err("cannot restore".to_owned()));
+        }
+        self.effect(|fake| {
+            fake.rows = fake.checkpoints[id.parse::<usize>().unwrap()].rows.clone();
+            fake.is_half_restored = false;
+        })
+        .map(Ok)
+    }
 }

@@ -13,19 +13,19 @@ const HISTORIES: u64 = 300;
 const COMMANDS: u32 = 15;
 const SERVERS: [&str; 2] = ["db", "web"];
 /// A phase that is lost three times is given up, so two losses must do no harm.
-const LOSSES_MAX: u64 = 2;
+pub(crate) const LOSSES_MAX: u64 = 2;
 
 /// A linear congruential generator, so that a seed always gives the same history.
-struct Random(u64);
+pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
-    fn below(&mut self, limit: u64) -> u64 {
+    pub(crate) fn below(&mut self, limit: u64) -> u64 {
         self.0 =
             self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % limit
     }
 
-    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+    pub(crate) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[usize::try_from(self.below(choices.len() as u64)).unwrap()]
     }
 
@@ -51,7 +51,11 @@ impl Random {
 }
 
 /// Runs a command, and recovers from each loss of the site.
-fn run_with_losses(fake: &mut Fake, command: &Command, random: &mut Random) -> Option<Conclusion> {
+pub(crate) fn run_with_losses(
+    fake: &mut Fake,
+    command: &Command,
+    random: &mut Random,
+) -> Option<Conclusion> {
     let mut losses_left = random.below(LOSSES_MAX + 1);
     let mut plan_loss = |fake: &Fake| {
         let steps = u32::try_from(random.below(30)).unwrap();
@@ -82,7 +86,7 @@ fn run_with_losses(fake: &mut Fake, command: &Command, random: &mut Random) -> O
 }
 
 /// Asserts that no release is open, and that the record describes the containers that run.
-fn check_record(fake: &Fake, context: &str) {
+pub(crate) fn check_record(fake: &Fake, context: &str) {
     let record = &fake.record;
     assert_eq!(record.transaction, None, "{context}");
     assert!(record.releases.iter().all(|it| it.outcome != Outcome::Pending), "{context}");

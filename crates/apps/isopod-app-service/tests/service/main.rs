@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod checkpoints;
+mod consents;
 mod data;
 mod fake;
 mod histories;

@@ -131,10 +131,11 @@ fn a_copy_of_files_goes_only_if_no_kept_release_has_it() {
 fn an_unchanged_release_keeps_its_model_and_its_backup() {
     let mut fake = deployed();
     // The fake's hash does not cover this field, as a real one does not cover the values of secrets.
-    let conclusion =
-        up_changed(&mut fake, &FIRST, |it| it.model.get_mut("web").unwrap().has_data = true);
+    let conclusion = up_changed(&mut fake, &FIRST, |it| {
+        it.model.get_mut("web").unwrap().storage = Some("files".into())
+    });
     assert_eq!(conclusion.unwrap().verdict, Verdict::Committed(1));
-    assert!(fake.models[&1]["web"].has_data);
+    assert!(fake.models[&1]["web"].storage.is_some());
 
     let backup = Some(ReleaseBackup { id: "backup".to_owned(), release: Some(1) });
     up_changed(&mut fake, &FIRST, |it| it.release.backup.clone_from(&backup)).unwrap();

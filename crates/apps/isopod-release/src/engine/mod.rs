@@ -3,7 +3,9 @@
 mod apply;
 mod checks;
 mod mounts;
+mod pause;
 mod survey;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,7 +18,9 @@ use isopod_compose_executor::{
     self as executor, Executor, Labeled, Model, containers, output_of, plan_up,
 };
 
+pub(crate) use self::pause::end_abandoned_pause;
 pub(crate) use self::survey::{Survey, describes};
+pub(crate) use self::volumes::{Data, resolve};
 use crate::client::{Peer, Progress};
 use crate::error::{Error, Result};
 use crate::store::Goal;

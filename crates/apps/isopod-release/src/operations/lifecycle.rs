@@ -124,7 +124,10 @@ impl Worker<'_> {
 
         // The return of an entry restarts the whole application, so it is not for a service without data.
         let is_harmless = !is_whole && removal.deleted.is_empty() && removal.detached.is_empty();
-        if now || is_harmless {
+        if now {
+            return self.erase_checkpoints_of(|volume| removal.deleted.contains(volume));
+        }
+        if is_harmless {
             return Ok(());
         }
         // The end of the application expires its releases, and with them their copies of files.

@@ -1,12 +1,14 @@
 //! The operations on an application: each takes the lock, and hands a plan to the service.
 
 mod adopt;
+mod checkpoint;
 mod data;
 mod lifecycle;
 mod plan;
 mod review;
 mod transact;
 mod trash;
+mod undo;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -16,7 +18,7 @@ use isopod_app::{
     Author, Message, Operation, Options, Origin, Place, Request, Submission, VariableUpdate,
 };
 use isopod_app_service::{
-    self as service, DataTarget, Deployment, Requester, RollbackRequest, StandIn,
+    self as service, DataSource, DataTarget, Deployment, Requester, RollbackRequest, StandIn,
 };
 use isopod_client::Client;
 use isopod_compose_executor::{Model, remove_copies};
@@ -25,6 +27,7 @@ use isopod_transaction::history;
 pub(crate) use self::adopt::add_missing_variables;
 pub(crate) use self::plan::goal_of;
 use self::plan::{Situation, defined_by};
+pub(crate) use self::review::is_anonymous;
 use crate::action::{Action, Directories, Rollback};
 use crate::client::Peer;
 use crate::engine::Engine;
@@ -68,6 +71,10 @@ impl<'a> Worker<'a> {
             Action::Check(submission) => return self.check(submission, accepted).await.map(drop),
             Action::Cancel => return self.cancel(&author).await,
             Action::Erase(id) => return self.erase(id),
+            Action::TakeCheckpoint(reason) => return self.checkpoint(&author, *reason).await,
+            Action::EraseCheckpoint(id) => {
+                return Ok(self.checkpoints().erase(self.engine.name, id)?);
+            }
             Action::Lifecycle(change) => return self.change_state(&author, change, accepted).await,
             _ => self.lock_in_place(&author).await?,
         };
@@ -84,11 +91,16 @@ impl<'a> Worker<'a> {
                 self.remind_of_backups(&author);
                 Ok(())
             }
-            Action::Rollback(rollback) => self.roll_back(requester, rollback).await,
+            Action::Rollback(rollback) => self.roll_back(requester, rollback, accepted).await,
             Action::ChangeVariables(update) => self.change_variables(requester, &update).await,
             Action::Scale(options) => self.scale(requester, options).await,
             Action::Undelete(id) => self.undelete(requester, &id, accepted).await,
-            Action::Check(_) | Action::Cancel | Action::Erase(_) | Action::Lifecycle(_) => {
+            Action::Check(_)
+            | Action::Cancel
+            | Action::Erase(_)
+            | Action::TakeCheckpoint(_)
+            | Action::EraseCheckpoint(_)
+            | Action::Lifecycle(_) => {
                 unreachable!("they have returned")
             }
         }
@@ -193,21 +205,45 @@ impl<'a> Worker<'a> {
         let (mut application, survey, findings) =
             self.assess(&requester.author, &goal.model).await?;
         application.was_sent = application.is_guarded() || submission.is_sent;
+        // A release must work on a full disk, and the site's server tries this again.
+        if application.is_guarded()
+            && let Err(error) = self.checkpoints().enable()
+        {
+            tracing::warn!("cannot prepare for checkpoints: {}", isopod_base::chain(&error));
+        }
 
         let situation = Situation { application: &application, survey: &survey };
         let proposal = self.plan_release(&situation, goal, submission).await?;
         self.transact(application, &findings, proposal, requester).await
     }
 
-    async fn roll_back(&self, requester: Requester, rollback: Rollback) -> Result<()> {
-        let Rollback { mut to, base, has_data, mut options, variables, is_dry_run } = rollback;
+    async fn roll_back(
+        &self,
+        requester: Requester,
+        mut rollback: Rollback,
+        accepted: &BTreeSet<String>,
+    ) -> Result<()> {
         let before = self.store.load()?;
-        service::check_base(&before, base)?;
-        if has_data {
-            let DataTarget { backup_id, release } = service::data_target(&before, to)?;
-            to = Some(release);
-            options.restore_from = Some(backup_id);
+        service::check_base(&before, rollback.base)?;
+        if rollback.has_data {
+            let kept = self.checkpoints().of_application(self.engine.name)?;
+            let source = match rollback.checkpoint.take() {
+                Some(id) => DataSource::Checkpoint(id),
+                None => service::data_source(&before, &kept, rollback.to)?,
+            };
+            match source {
+                DataSource::Checkpoint(id) => {
+                    return Box::pin(self.return_to_checkpoint(requester, &id, rollback, accepted))
+                        .await;
+                }
+                DataSource::Backup(DataTarget { backup_id, release }) => {
+                    rollback.to = Some(release);
+                    rollback.options.restore_from = Some(backup_id);
+                }
+            }
         }
+
+        let Rollback { to, has_data, options, variables, is_dry_run, .. } = rollback;
         // A rollback may be the cure for a release that has filled the disk.
         self.engine.client.apps().make_room().await?;
 
@@ -218,7 +254,11 @@ impl<'a> Worker<'a> {
         let plan = service::plan_rollback(&EngineSite::new(self), &application, request).await?;
         let goal = self.rollback_goal(&situation, &plan, options, hints).await?;
         if is_dry_run {
-            self.peer.send(&Message::Output(self.plan(&goal).await?));
+            let mut text = self.plan(&goal).await?;
+            text.extend(
+                to.filter(|_| has_data).map(|number| format!("start    release {number}\n")),
+            );
+            self.peer.send(&Message::Output(text));
             return Ok(());
         }
 

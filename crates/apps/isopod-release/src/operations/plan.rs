@@ -26,6 +26,15 @@ pub(super) struct Situation<'a> {
     pub(super) survey: &'a Survey,
 }
 
+impl Situation<'_> {
+    /// A rollback restores definitions, and keeps the present numbers of replicas.
+    pub(super) fn keep_replicas(&self, goal: &mut Goal) {
+        for (name, count) in &mut goal.options.scale {
+            *count = self.survey.get(name).map_or(*count, |deployed| deployed.replicas);
+        }
+    }
+}
+
 impl Worker<'_> {
     /// Plans `up`.
     pub(super) async fn plan_release(
@@ -54,18 +63,15 @@ impl Worker<'_> {
         options: Options,
         hints: &Model,
     ) -> Result<Goal> {
-        let Situation { application, survey } = situation;
+        let application = situation.application;
         let named = options.services.clone();
         let target = plan.target;
         let is_selected = |name: &String| named.is_empty() || named.contains(name);
         let restore_from = options.restore_from.clone();
-        let mut goal = self.return_to(target, is_selected, options)?;
+        let mut goal = return_goal(target, self.store.model(target.number)?, is_selected, options);
         goal.options.restore_from = restore_from;
 
-        // A rollback restores definitions, and keeps the present numbers of replicas.
-        for (name, count) in &mut goal.options.scale {
-            *count = survey.get(name).map_or(*count, |deployed| deployed.replicas);
-        }
+        situation.keep_replicas(&mut goal);
         if named.is_empty()
             && let Some(current) = application.current_release()
         {
@@ -95,10 +101,11 @@ impl Worker<'_> {
         }
         let current = current.ok_or_else(|| Error::Failed("name a service to scale".to_owned()))?;
 
-        let project = self.store.model(current.number)?.project(self.engine.name, &[]);
+        let model = self.store.model(current.number)?;
+        let project = model.project(self.engine.name, &[]);
         let needed = ordered(&project, &options.services, options.no_deps);
         let is_needed = |name: &String| needed.iter().any(|service| service.name == *name);
-        let mut goal = self.return_to(current, is_needed, options.clone())?;
+        let mut goal = return_goal(current, model, is_needed, options.clone());
         goal.options.scale.extend(options.scale);
         goal.options.services = goal.options.scale.keys().cloned().collect();
         goal.options.no_recreate = true;
@@ -207,37 +214,6 @@ impl Worker<'_> {
         }
     }
 
-    /// Returns the goal that brings back the selected services of a release, without its jobs.
-    fn return_to(
-        &self,
-        release: &Release,
-        is_selected: impl Fn(&String) -> bool,
-        flags: Options,
-    ) -> Result<Goal> {
-        let mut model = self.store.model(release.number)?;
-        // Services that were added after this release must not be reported as orphans.
-        model.variables.insert(IGNORE_ORPHANS.to_owned(), "true".to_owned());
-
-        let services = release.services.iter().filter(|(name, it)| !it.is_job && is_selected(name));
-        let scale = BTreeMap::from_iter(services.map(|(name, it)| (name.clone(), it.replicas)));
-        let options = Options {
-            services: scale.keys().cloned().collect(),
-            scale,
-            no_deps: true,
-            wait: flags.wait,
-            wait_timeout_s: flags.wait_timeout_s,
-            stop_timeout_s: flags.stop_timeout_s,
-            ..Options::default()
-        };
-        Ok(Goal {
-            model,
-            options,
-            removed: BTreeSet::new(),
-            idle: BTreeMap::new(),
-            is_return: true,
-        })
-    }
-
     /// Checks a goal, and describes the release that it makes. `replicas` has the services that
     /// take their definitions from the goal.
     pub(super) async fn propose(
@@ -257,6 +233,7 @@ impl Worker<'_> {
             deployments: Vec::new(),
             timeout_s: goal.options.wait_timeout_s,
             variables: None,
+            data_return: None,
             work: Task { goal, inventory: None, present: None, completed: BTreeSet::new() },
         })
     }
@@ -299,6 +276,30 @@ impl Worker<'_> {
         }
         Ok((model, services))
     }
+}
+
+/// Returns the goal that brings back the selected services of a release, without its jobs.
+pub(super) fn return_goal(
+    release: &Release,
+    mut model: Model,
+    is_selected: impl Fn(&String) -> bool,
+    flags: Options,
+) -> Goal {
+    // Services that were added after this release must not be reported as orphans.
+    model.variables.insert(IGNORE_ORPHANS.to_owned(), "true".to_owned());
+
+    let services = release.services.iter().filter(|(name, it)| !it.is_job && is_selected(name));
+    let scale = BTreeMap::from_iter(services.map(|(name, it)| (name.clone(), it.replicas)));
+    let options = Options {
+        services: scale.keys().cloned().collect(),
+        scale,
+        no_deps: true,
+        wait: flags.wait,
+        wait_timeout_s: flags.wait_timeout_s,
+        stop_timeout_s: flags.stop_timeout_s,
+        ..Options::default()
+    };
+    Goal { model, options, removed: BTreeSet::new(), idle: BTreeMap::new(), is_return: true }
 }
 
 /// Reports whether a service of the current release outlasts a goal with its definition unchanged.

@@ -3,9 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use isopod_app::{Application, Inventory, Place, Submission};
-use isopod_app_service::{compare_inputs, consent, is_data_path, prevailing_source_id};
+use isopod_app::{Application, Submission};
+use isopod_app_service::{
+    compare_inputs, consent, foreign_writers, idle_mounts, is_data_path, new_sources, predecessors,
+    prevailing_source_id, sources_of,
+};
+use isopod_client::api::optional;
 use isopod_compose::{Node, Project};
+use isopod_compose_executor::data::has_data;
 use isopod_compose_executor::exposure;
 use isopod_transaction::review::{self, Inputs, Mount, Present, Proposal};
 
@@ -40,9 +45,11 @@ impl Worker<'_> {
         if goal.options.no_recreate {
             planned.retain(|new| running.iter().all(|old| old.service != new.service));
         }
-        goal.removed.extend(predecessors(&project, &running, &planned));
+        let mut known = BTreeSet::from_iter(running.iter().map(|old| old.service.clone()));
+        known.retain(|name| project.service(name).is_some());
+        goal.removed.extend(predecessors(&known, &running, &planned));
 
-        let mut sources = sources_of(&submission.inventory, |_| true);
+        let mut sources = sources_of(&submission.inventory);
         // An anonymous volume passes from a container to its successor, except with `up -V`.
         let started = self.engine.replicas(goal);
         let is_passed_on = |old: &&Mount| {
@@ -54,11 +61,12 @@ impl Worker<'_> {
 
         let (old_inputs, inputs) =
             if is_guarded { self.inputs(&application, submission)? } else { Default::default() };
-        let present = Present {
-            inputs: old_inputs,
-            foreign: self.foreign_writers(&running, &planned, &submission.inventory).await?,
-            mounts: running,
-        };
+        let foreign =
+            self.foreign_writers(&new_sources(&submission.inventory, &running, &planned)).await?;
+        let mut present = Present { inputs: old_inputs, foreign, mounts: running };
+        for idle in idle_mounts(&application, &sources) {
+            present.mounts.push(Mount { has_data: self.has_data(&idle.source).await?, ..idle });
+        }
         let proposal = Proposal {
             is_sent: submission.is_sent,
             services: goal.model.services.keys().cloned().collect(),
@@ -98,40 +106,29 @@ impl Worker<'_> {
         Ok(compare_inputs(old.flatten().as_ref(), new)?)
     }
 
-    /// Returns the other applications that write to a source which this one does not mount yet.
+    /// Returns the other applications that write to some of the sources.
     async fn foreign_writers(
         &self,
-        running: &[Mount],
-        planned: &[Mount],
-        inventory: &Inventory,
+        sources: &BTreeSet<String>,
     ) -> Result<BTreeMap<String, Application>> {
-        // An external volume is shared on purpose.
-        let mut new = sources_of(inventory, |is_private| is_private);
-        new.retain(|source| planned.iter().any(|it| it.source == *source));
-        new.retain(|source| running.iter().all(|it| it.source != *source));
-        if new.is_empty() {
+        if sources.is_empty() {
             return Ok(BTreeMap::new());
         }
-
-        let mut writers = BTreeMap::new();
-        for other in self.engine.client.apps().list_readable().await?.records {
-            if other.name != self.engine.name && other.place == Place::Engine {
-                let shared = &sources_of(&other.inventory, |is_private| is_private) & &new;
-                writers.extend(shared.into_iter().map(|source| (source, other.clone())));
-            }
-        }
-        Ok(writers)
+        let all = self.engine.client.apps().list_readable().await?.records;
+        Ok(foreign_writers(self.engine.name, sources, all))
     }
-}
 
-/// Returns the sources of an inventory as a [`Mount`] names them. `keeps` is told whether a source is
-/// data that only this application should write.
-fn sources_of(inventory: &Inventory, keeps: fn(bool) -> bool) -> BTreeSet<String> {
-    let volumes = inventory.volumes.iter().filter(|volume| keeps(!volume.is_external));
-    let binds =
-        inventory.binds.iter().filter(|bind| keeps(bind.is_writable && is_data_path(&bind.source)));
-    let paths = binds.map(|bind| bind.source.display().to_string());
-    volumes.map(|volume| format!("the volume {}", volume.name)).chain(paths).collect()
+    /// Reports whether a source, as a [`Mount`] names it, holds data.
+    async fn has_data(&self, source: &str) -> Result<bool> {
+        let Some(name) = source.strip_prefix("the volume ") else {
+            return Ok(has_data(source.as_ref()));
+        };
+        let volume = optional(self.engine.client.volumes().inspect(name).await)?;
+        // A volume with a driver or options shows its files only while it is mounted.
+        Ok(volume.is_some_and(|it| {
+            it.driver != "local" || !it.options.is_empty() || has_data(it.mountpoint.as_ref())
+        }))
+    }
 }
 
 /// Returns the planned mounts of data to which several replicas of a database server write.
@@ -152,19 +149,6 @@ fn contested_mounts(project: &Project, goal: &Goal, planned: &[Mount]) -> Vec<Mo
 }
 
 /// Reports whether a volume has a name that the engine has made up.
-pub(super) fn is_anonymous(name: &str) -> bool {
+pub(crate) fn is_anonymous(name: &str) -> bool {
     name.len() == ANONYMOUS_NAME_LENGTH && name.bytes().all(|byte| byte.is_ascii_hexdigit())
-}
-
-/// Returns the services that the files have dropped, and whose data a new service takes over. Two
-/// database servers on one volume destroy it.
-fn predecessors(project: &Project, running: &[Mount], planned: &[Mount]) -> BTreeSet<String> {
-    let is_taken_over = |old: &&Mount| {
-        let mut writers = planned.iter().filter(|new| new.source == old.source);
-        writers.any(|new| {
-            running.iter().all(|it| it.service != new.service || it.source != new.source)
-        })
-    };
-    let dropped = running.iter().filter(|old| project.service(&old.service).is_none());
-    dropped.filter(is_taken_over).map(|old| old.service.clone()).collect()
 }

@@ -38,6 +38,9 @@ impl Worker<'_> {
     /// Finishes the transaction of a worker that has died. If that fails, the caller's own
     /// operation goes on after a warning, unless the engine was lost.
     pub(super) async fn recover(&self) -> Result<()> {
+        if let Err(error) = self.end_abandoned_pause().await {
+            self.peer.warn(isopod_base::chain(&error).to_string());
+        }
         // The operations that need the record report its damage, and `down` works without it.
         let Ok(Some(mut application)) = self.store.find() else { return Ok(()) };
         let mut site = EngineSite::new(self);

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use isopod_app::{Application, Author, Options, Place, VariableChanges};
+use isopod_app::{Application, Author, Options, Place, Release, VariableChanges};
 use isopod_app_service::{Guidance, Requester, consent};
 use isopod_base::files::FileError;
 use isopod_client::api::optional;
 use isopod_compose::labels;
 use isopod_compose_executor::data::has_data;
-use isopod_compose_executor::{Labeled, WholeModel, containers, is_copy};
+use isopod_compose_executor::{Labeled, Model, WholeModel, containers, is_copy};
 use isopod_docker_types::{ContainerSummary, Filters, VolumeCreateRequest};
 use isopod_transaction::review::{self, Removal};
 use isopod_trash::{AnonymousMount, Item, OpenEntry, Origin, Trash};
@@ -120,11 +120,14 @@ impl Worker<'_> {
         // A directory returns before the paths inside it. An anonymous volume needs a container, and
         // that needs the other volumes.
         let (anonymous, named): (Vec<_>, Vec<_>) =
-            entry.items.iter().rev().partition(|item| mount_of(item).is_some());
+            entry.items.iter().rev().partition(|item| mount_of(&item.origin).is_some());
         for item in named {
             self.put_back(item, &mut replaced).await?;
         }
-        self.create_users(&application, &anonymous).await?;
+        if let Some(release) = application.current_release().filter(|_| !anonymous.is_empty()) {
+            let origins = Vec::from_iter(anonymous.iter().map(|item| &item.origin));
+            self.create_users(release, self.store.model(release.number)?, &origins).await?;
+        }
         for item in anonymous {
             self.put_back(item, &mut replaced).await?;
         }
@@ -161,7 +164,7 @@ impl Worker<'_> {
             }
             // A copy of files is named after its content, so the present one is no loss.
             let is_copy = is_copy(&item.origin.name());
-            let target = self.find_target(item).await?;
+            let target = self.find_target(&item.origin).await?;
             if !is_copy && target.is_some_and(|path| path != item.location && has_data(&path)) {
                 replaced.push(item.origin.name());
             }
@@ -172,7 +175,7 @@ impl Worker<'_> {
         Ok(has_containers)
     }
 
-    async fn stop_all(&self) -> Result<()> {
+    pub(super) async fn stop_all(&self) -> Result<()> {
         let stop = Lifecycle {
             verb: Verb::Stop,
             project: WholeModel::default(),
@@ -199,16 +202,24 @@ impl Worker<'_> {
     }
 
     /// Creates the containers that had these anonymous volumes, and starts none.
-    async fn create_users(&self, application: &Application, items: &[&Item]) -> Result<()> {
-        let Some(release) = application.current_release() else { return Ok(()) };
-        let services = items.iter().filter_map(|item| Some(&mount_of(item)?.service));
-        let replicas = |name: &String| Some((name.clone(), release.services.get(name)?.replicas));
+    pub(super) async fn create_users(
+        &self,
+        release: &Release,
+        model: Model,
+        origins: &[&Origin],
+    ) -> Result<()> {
+        let survey = self.engine.survey().await?;
+        let services = origins.iter().filter_map(|origin| Some(&mount_of(origin)?.service));
+        // A replica that was added since must not lose its own anonymous volumes.
+        let replicas = |name: &String| {
+            let present = survey.get(name).map_or(0, |deployed| deployed.replicas);
+            Some((name.clone(), release.services.get(name)?.replicas.max(present)))
+        };
         let idle = BTreeMap::from_iter(services.filter_map(replicas));
         if idle.is_empty() {
             return Ok(());
         }
 
-        let model = self.store.model(release.number)?;
         let options = Options::default();
         let goal = Goal { model, options, removed: BTreeSet::new(), idle, is_return: true };
         self.engine.apply(&goal, &Guidance::default(), &|| false).await
@@ -222,16 +233,7 @@ impl Worker<'_> {
             }
             return Ok(());
         }
-        let target = match (self.find_target(item).await?, &item.origin) {
-            (Some(path), _) => path,
-            (None, Origin::Path(path)) => path.clone(),
-            (None, Origin::Volume { name, labels, .. }) => {
-                let (name, labels) = (name.clone(), labels.clone());
-                let request = VolumeCreateRequest { name, labels, ..Default::default() };
-                self.engine.client.volumes().create(&request).await?.mountpoint.into()
-            }
-        };
-
+        let target = self.create_target(&item.origin).await?;
         if target == item.location {
             return Ok(());
         }
@@ -249,20 +251,38 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Returns the place that an item would return to, unless that is a volume which does not exist.
-    async fn find_target(&self, item: &Item) -> Result<Option<PathBuf>> {
-        let client = self.engine.client;
-        let mut name = match &item.origin {
-            Origin::Path(path) => return Ok(Some(path.clone())),
-            Origin::Volume { name, .. } => name.clone(),
+    /// Returns the place that data returns to, and creates it if it is a volume which does not exist.
+    pub(super) async fn create_target(&self, origin: &Origin) -> Result<PathBuf> {
+        Ok(match (self.find_target(origin).await?, origin) {
+            (Some(path), _) => path,
+            (None, Origin::Path(path)) => path.clone(),
+            (None, Origin::Volume { name, labels, .. }) => {
+                let (name, labels) = (name.clone(), labels.clone());
+                let request = VolumeCreateRequest { name, labels, ..Default::default() };
+                self.engine.client.volumes().create(&request).await?.mountpoint.into()
+            }
+        })
+    }
+
+    /// Returns the anonymous volume that is now mounted where an earlier one was.
+    pub(super) async fn anonymous_volume(&self, origin: &Origin) -> Result<Option<String>> {
+        let Some(AnonymousMount { container, target, .. }) = mount_of(origin) else {
+            return Ok(None);
         };
-        if let Some(AnonymousMount { container, target, .. }) = mount_of(item)
-            && let Some(user) = optional(client.containers().inspect(container).await)?
-            && let Some(mount) = user.mounts.into_iter().find(|it| it.destination == *target)
-            && is_anonymous(&mount.name)
-        {
-            name = mount.name;
-        }
+        let user = optional(self.engine.client.containers().inspect(container).await)?;
+        let mount = user.into_iter().flat_map(|it| it.mounts).find(|it| it.destination == *target);
+        Ok(mount.map(|it| it.name).filter(|name| is_anonymous(name)))
+    }
+
+    /// Returns the place that data would return to, unless that is a volume which does not exist.
+    pub(super) async fn find_target(&self, origin: &Origin) -> Result<Option<PathBuf>> {
+        let client = self.engine.client;
+        let name = match origin {
+            Origin::Path(path) => return Ok(Some(path.clone())),
+            Origin::Volume { name, .. } => {
+                self.anonymous_volume(origin).await?.unwrap_or(name.clone())
+            }
+        };
 
         match optional(client.volumes().inspect(&name).await)? {
             Some(volume) if volume.driver != "local" || !volume.options.is_empty() => {
@@ -283,11 +303,12 @@ impl Worker<'_> {
             to: number,
             base: None,
             has_data: false,
+            checkpoint: None,
             options: Options { wait: true, ..Options::default() },
             variables: BTreeMap::new(),
             is_dry_run: false,
         };
-        let started = self.roll_back(requester, rollback).await;
+        let started = self.roll_back(requester, rollback, &BTreeSet::new()).await;
         if started.as_ref().is_err_and(|error| !matches!(error, Error::Interrupted)) {
             self.peer.warn("the data is back, but its release has not started: use `isopod up`");
         }
@@ -316,8 +337,8 @@ impl Worker<'_> {
     }
 }
 
-fn mount_of(item: &Item) -> Option<&AnonymousMount> {
-    match &item.origin {
+pub(super) fn mount_of(origin: &Origin) -> Option<&AnonymousMount> {
+    match origin {
         Origin::Volume { anonymous, .. } => anonymous.as_ref(),
         Origin::Path(_) => None,
     }

@@ -15,7 +15,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
-use isopod_app::{DIRECTORY, OPERATIONS_DIRECTORY, SITE_SOCKET, TRASH_DIRECTORY};
+use isopod_app::{
+    CHECKPOINT_DIRECTORY, DIRECTORY, OPERATIONS_DIRECTORY, SITE_SOCKET, TRASH_DIRECTORY,
+};
 use isopod_base::lock;
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
@@ -71,13 +73,17 @@ async fn pass_on(api: &Arc<Api>, request: Request<Incoming>) -> ApiResult<Reply>
 }
 
 /// Starts the server if an earlier engine had one, since that may have left operations unfinished, or if
-/// the trash has entries, which the server erases in time.
+/// it has work in time: entries of the trash to erase, or hourly checkpoints to take.
 pub(super) fn resume(api: &Arc<Api>) {
     let config = api.engine.config();
     let operations = config.exec_root.join(DIRECTORY).join(OPERATIONS_DIRECTORY);
     let trash = config.data_root.join(TRASH_DIRECTORY).read_dir();
     let has_trash = trash.is_ok_and(|mut entries| entries.next().is_some());
-    if !has_trash && matches!(operations.try_exists(), Ok(false)) {
+    let is_absent = |path: &Path| matches!(path.try_exists(), Ok(false));
+    if !has_trash
+        && is_absent(&operations)
+        && is_absent(&config.data_root.join(CHECKPOINT_DIRECTORY))
+    {
         return;
     }
     let api = Arc::clone(api);

@@ -92,6 +92,12 @@ git checkout -q compose.yaml
 # The named consent is enough.
 MODE=debug up --accept input:MODE
 is debug remote exec shop-store-1 sh -c 'echo $MODE'
+
+# The data is still known after `down`.
+remote down --accept stop
+sed -i 's/"rows:/"other:/' compose.yaml
+fails '--accept abandon:shop_rows' up
+git checkout -q compose.yaml
 remote down --volumes --accept stop:shop --accept delete:shop_rows
 is '' remote volume ls -q --filter name=shop_rows
 

@@ -40,7 +40,8 @@ impl Deployed {
         let plan =
             data_job::run(client, &self.name, &self.query, &isopod_base::id::full(), &action)
                 .await?;
-        Ok(write!(stdout(), "{}", plan.map_err(|failure| anyhow!(failure.cause))?)?)
+        let plan = plan.map_err(|failure| anyhow!(failure.cause))?;
+        Ok(stdout().write_all(format!("{plan}start    release {number}\n").as_bytes())?)
     }
 
     /// Returns to a backup of `up --backup`, and to the release that ran then.

@@ -152,6 +152,7 @@ impl<'a> Planner<'a> {
             deployments: Vec::new(),
             timeout_s: options.is_timeout_given.then_some(options.timeout.as_secs()),
             variables: None,
+            data_return: None,
             model: services,
             work: task,
         }

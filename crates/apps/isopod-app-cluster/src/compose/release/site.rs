@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use isopod_app::verdict::{Instance, Observation};
+use isopod_app_service::checkpoint::{Capture, Order};
 use isopod_app_service::{
     self as service, Conclusion, Event, Guidance, Probe, Proposal, Revision, Runtime, StepResult,
     Store,
@@ -168,6 +169,10 @@ impl Runtime for ClusterSite<'_> {
 
     fn is_verified(&self) -> bool {
         true
+    }
+
+    async fn take_checkpoint(&mut self, _: &Application, _: &Order<'_>) -> Result<Capture> {
+        Ok(Capture::Unsupported("a cluster takes none"))
     }
 
     async fn restore_data(&mut self, application: &mut Application) -> Result<StepResult> {

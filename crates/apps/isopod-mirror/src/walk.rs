@@ -53,7 +53,7 @@ pub(super) struct Attributes {
 }
 
 /// A step of a walk, other than a regular file.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Step {
     /// The start of a directory. A walk begins inside the root.
     Enter(CString),
@@ -99,6 +99,20 @@ pub(super) fn walk(root: &Path, pass: Pass, visitor: &mut dyn Visitor) -> Result
 
     let mut walk = Walk { root, visitor, pass, settled_before_s, first_names: HashMap::new() };
     walk.directory(&directory, Path::new(""), attributes)
+}
+
+/// Shows a visitor one regular file, and no step.
+pub(super) fn walk_file(
+    path: &Path,
+    pass: Pass,
+    visitor: &mut dyn Visitor,
+) -> Result<(), FileError> {
+    let (directory, name) = open_parent(path)?;
+    let settled_before_s = settle(&directory, pass).map_err(FileError::at("sync", path))?;
+
+    let mut walk =
+        Walk { root: path, visitor, pass, settled_before_s, first_names: HashMap::new() };
+    walk.entry(&directory, &name, Path::new("")).map(drop).map_err(FileError::at("copy", path))
 }
 
 /// Returns the time before which a `ctime` proves that a file has not changed.
@@ -161,8 +175,7 @@ impl Walk<'_> {
                 return Ok(Some((below, attributes)));
             }
             FileType::RegularFile => {
-                let ctime = (stat.st_ctime, stat.st_ctime_nsec.try_into().unwrap_or(0));
-                let version = (identity(&stat), ctime);
+                let version = version(&stat);
                 let is_settled = stat.st_ctime < self.settled_before_s;
                 let file = SourceFile { directory, name, path, attributes, version, is_settled };
                 self.visitor.file(file)?;
@@ -239,6 +252,14 @@ pub(super) fn open_root(path: &Path) -> Result<OwnedFd, FileError> {
     opened.map_err(|errno| FileError::at("open", path)(errno.into()))
 }
 
+/// Returns a file's directory, and its name there.
+pub(super) fn open_parent(path: &Path) -> Result<(OwnedFd, CString), FileError> {
+    let name = path.file_name().and_then(|name| CString::new(name.as_bytes()).ok());
+    let invalid = || FileError::at("open", path)(io::ErrorKind::InvalidFilename.into());
+    let (parent, name) = path.parent().zip(name).ok_or_else(invalid)?;
+    Ok((open_root(parent)?, name))
+}
+
 pub(super) fn open_directory(parent: &OwnedFd, name: &CStr) -> rustix::io::Result<OwnedFd> {
     fs::openat(parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())
 }
@@ -256,4 +277,8 @@ pub(super) fn kind(stat: &Stat) -> FileType {
 
 pub(super) fn identity(stat: &Stat) -> Identity {
     (stat.st_dev, stat.st_ino)
+}
+
+pub(super) fn version(stat: &Stat) -> Version {
+    (identity(stat), (stat.st_ctime, stat.st_ctime_nsec.try_into().unwrap_or(0)))
 }

@@ -71,7 +71,7 @@ impl Visitor for Copier<'_> {
 }
 
 /// Writes the blocks that differ, so holes stay holes. Returns whether there were any.
-fn copy_content(from: &File, to: &File) -> io::Result<bool> {
+pub(super) fn copy_content(from: &File, to: &File) -> io::Result<bool> {
     let length = from.metadata()?.len();
     let mut has_changed = to.metadata()?.len() != length;
     if has_changed {

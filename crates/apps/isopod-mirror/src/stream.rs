@@ -1,7 +1,7 @@
 //! A copy of a directory on another machine, as a stream in one direction.
 //!
 //! The sender remembers a hash of each block that it has sent, so a later pass carries only the
-//! blocks that differ, and needs no round trip. `DESIGN.md` has the format.
+//! blocks that differ, and needs no round trip. `isopod-app-move/DESIGN.md` has the format.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ffi::CString;
@@ -24,7 +24,7 @@ use super::{BLOCK_BYTES, ensure_room};
 const HEADER_MAX_BYTES: u32 = 16 << 20;
 /// The data that is written between two looks at the free space.
 const SPACE_CHECK_BYTES: u64 = 16 << 20;
-static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
+pub(super) static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
 
 /// The hashes of a file's blocks that are not all zeros, by their offsets.
 type Blocks = BTreeMap<u64, [u8; 32]>;
@@ -240,7 +240,7 @@ fn write_header(output: &mut dyn Write, header: &Header) -> io::Result<()> {
 }
 
 /// Reads zeros past the end of a file that has shrunk, so that the hash is of what the copy holds.
-fn read_padded(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+pub(super) fn read_padded(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<()> {
     let mut filled = 0;
     while filled < buffer.len() {
         match file.read_at(&mut buffer[filled..], offset + filled as u64)? {
@@ -252,7 +252,7 @@ fn read_padded(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<()> {
     Ok(())
 }
 
-fn block_length(remaining_bytes: u64) -> usize {
+pub(super) fn block_length(remaining_bytes: u64) -> usize {
     usize::try_from(remaining_bytes).unwrap_or(BLOCK_BYTES).min(BLOCK_BYTES)
 }
 

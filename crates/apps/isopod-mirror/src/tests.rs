@@ -1,15 +1,22 @@
-//! Each case runs through both kinds of mirror.
+//! Each case runs through both kinds of mirror, and through a snapshot.
 
 use std::path::Path;
 use std::process::Command;
 
+use super::snapshot::{Pieces, Snapshot};
 use super::stream::{Baseline, receive, send, send_end};
 use super::{Mirror, Pass, used_bytes};
 
-fn shell(directory: &Path, script: &str) -> String {
+pub(crate) fn shell(directory: &Path, script: &str) -> String {
     let output = Command::new("sh").args(["-ec", script]).current_dir(directory).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+pub(crate) fn describe(directory: &Path) -> String {
+    let script = "find . -printf '%p %y %m %U:%G %n %T@ %l\\n' | sort; \
+                  find . -type f -size -9M -exec cksum {} + | sort";
+    shell(directory, script)
 }
 
 fn encode(source: &Path, pass: Pass, baseline: &mut Baseline) -> Vec<u8> {
@@ -29,20 +36,32 @@ fn check(before: &str, change: &str) {
     let mut stream =
         |pass| receive(&remote, &mut &encode(&source, pass, &mut baseline)[..]).unwrap();
 
+    let store = tempfile::tempdir().unwrap();
+    let pieces = Pieces::new(store.path());
+    let capture = |base: &Snapshot, pass| base.update(&source, pass, &pieces, &|_| Ok(())).unwrap();
+
     shell(&source, before);
     mirror.copy(Pass::Live).unwrap();
     stream(Pass::Live);
+    let (earlier, earlier_files) = (capture(&Snapshot::default(), Pass::Live), describe(&source));
 
     shell(&source, change);
     mirror.copy(Pass::Final).unwrap();
     stream(Pass::Final);
     assert_eq!(stream(Pass::Final), 0, "{before}; {change}");
 
-    let describe = "find . -printf '%p %y %m %U:%G %n %T@ %l\\n' | sort; \
-                    find . -type f -size -9M -exec cksum {} + | sort";
+    let later_files = describe(&source);
     for copy in [&local, &remote] {
-        assert_eq!(shell(copy, describe), shell(&source, describe), "{copy:?}: {before}; {change}");
+        assert_eq!(describe(copy), later_files, "{copy:?}: {before}; {change}");
         assert!(used_bytes(copy).unwrap() < 4 << 20);
+    }
+
+    let later = capture(&earlier, Pass::Final);
+    for (snapshot, files) in [(earlier, earlier_files), (later, later_files)] {
+        snapshot.restore(store.path(), &source).unwrap();
+        assert_eq!(describe(&source), files, "{before}; {change}");
+        assert!(snapshot.compare(store.path(), &source).unwrap().is_empty(), "{before}; {change}");
+        assert!(used_bytes(&source).unwrap() + used_bytes(store.path()).unwrap() < 8 << 20);
     }
     assert_eq!(shell(root.path(), "cat outside/*"), "secret\n");
 }

@@ -1,9 +1,22 @@
 //! Makes one directory equal to another, in passes that get shorter.
 //!
-//! [`walk`] reads the source and [`writer`] changes the destination. [`local`] joins the two on one
-//! machine, and [`stream`] across a network.
+//! `walk` reads the source and `writer` changes the destination. [`Mirror`] joins the two on one
+//! machine, [`stream`] across a network, and [`snapshot`] across time.
+//!
+//! ```
+//! use isopod_mirror::{Mirror, Pass};
+//!
+//! let (source, copy) = (tempfile::tempdir()?, tempfile::tempdir()?);
+//! std::fs::write(source.path().join("rows"), "orders")?;
+//! Mirror::new(source.path().into(), copy.path().into()).copy(Pass::Final)?;
+//! assert!(copy.path().join("rows").exists());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+#![forbid(unsafe_code)]
 
 mod local;
+pub mod snapshot;
 pub mod stream;
 #[cfg(test)]
 mod tests;

@@ -1,0 +1,91 @@
+//! The server's work for checkpoints: it takes the hourly ones, thins all, and frees a short disk.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use isopod_app_api::{Caller, Change, Request, Scope, TakeCheckpoint};
+use isopod_base::times::Timestamp;
+use isopod_checkpoint::Checkpoints;
+use isopod_release::{Directories, checkpoints};
+
+use crate::operations::Stored;
+use crate::operations::queue::Queue;
+
+/// The refusal for an application on a cluster.
+pub const NONE_ON_CLUSTER: &str = "an application on a cluster has no checkpoints: `up --backup` saves its data for `rollback --data`";
+
+const INTERVAL: Duration = Duration::from_secs(60);
+/// A killed worker's successor ends its pause at once. This is for one that has no successor.
+const PAUSE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Does the work in time, for as long as the server runs.
+pub(crate) async fn attend(queue: Arc<Queue>) -> Infallible {
+    let data_root = &queue.machine.data_root;
+    let mut attempts = BTreeMap::new();
+    tokio::select! {
+        never = repeat(INTERVAL, "take the hourly checkpoints", async || take_due(&queue, &mut attempts).await) => never,
+        never = repeat(INTERVAL, "thin the checkpoints", async || thin(data_root).await) => never,
+        never = repeat(PAUSE_CHECK_INTERVAL, "end a pause", async || Ok(checkpoints::end_abandoned_pauses(directories(data_root)).await?)) => never,
+    }
+}
+
+/// Erases checkpoints while the disk is short. Call it before the trash gives way, which has the only
+/// copy of its data.
+pub(crate) fn give_way(data_root: &Path) -> Result<()> {
+    Ok(Checkpoints::of(data_root).give_way()?)
+}
+
+/// A lasting failure is logged once.
+async fn repeat(
+    interval: Duration,
+    action: &str,
+    mut work: impl AsyncFnMut() -> Result<()>,
+) -> Infallible {
+    let mut has_failed = false;
+    loop {
+        let result = work().await;
+        if let Err(error) = &result
+            && !has_failed
+        {
+            tracing::warn!("cannot {action}: {error:#}");
+        }
+        has_failed = result.is_err();
+        tokio::time::sleep(interval).await;
+    }
+}
+
+async fn thin(data_root: &Path) -> Result<()> {
+    let checkpoints = Checkpoints::of(data_root);
+    Ok(tokio::task::spawn_blocking(move || checkpoints.tidy()).await??)
+}
+
+/// Takes them one after another, so that they do not compete for the disk.
+async fn take_due(queue: &Arc<Queue>, attempts: &mut BTreeMap<String, Timestamp>) -> Result<()> {
+    let (data_root, known) = (queue.machine.data_root.clone(), attempts.clone());
+    let due =
+        tokio::task::spawn_blocking(move || checkpoints::due(directories(&data_root), &known));
+
+    for name in due.await?? {
+        let request = Request {
+            scope: Scope { cluster: Some(false), ..Scope::default() },
+            author: "the server".to_owned(),
+            ..Request::new(&name, Change::TakeCheckpoint(TakeCheckpoint { hourly: true }))
+        };
+        attempts.insert(name, Timestamp::now());
+
+        let stored = Stored::at(&queue.root, &isopod_base::id::full())?;
+        let body = serde_json::to_vec(&request)?;
+        if let Some(header) = queue.accept(&stored, &request, &body, Caller::default())? {
+            Arc::clone(queue).attend(stored, header).await;
+        }
+    }
+    Ok(())
+}
+
+fn directories(data_root: &Path) -> Directories<'_> {
+    Directories { data_root, run_directory: ".".as_ref() }
+}

@@ -1,0 +1,46 @@
+//! The description of a checkpoint. It holds no variable and no secret.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::record::Author;
+
+/// The directory of the checkpoints, in an engine's data root.
+pub const CHECKPOINT_DIRECTORY: &str = "checkpoints";
+
+/// An application's data, release and variables at one instant, kept on its machine.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Checkpoint {
+    /// Its random ID.
+    pub id: String,
+    /// The application's name.
+    pub application: String,
+    /// The reason for which it was taken.
+    pub reason: CheckpointReason,
+    /// The command that took it, and the instant.
+    pub author: Author,
+    /// The release that was running, unless the application was down.
+    pub release: Option<u64>,
+    /// The volumes and paths that it holds.
+    pub data: Vec<String>,
+    /// The application's data that it lacks, or holds without a pause, each with the cause.
+    pub gaps: Vec<String>,
+    /// The size of its data. Checkpoints share what has not changed, so it takes less of the disk.
+    pub size_bytes: u64,
+}
+
+/// The reason for a [`Checkpoint`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum CheckpointReason {
+    /// A release was about to run a job, or to replace a service with data.
+    Release,
+    /// An hour had passed.
+    Hourly,
+    /// `rollback --data` was about to replace the data. It has the only copy of the last writes.
+    SetAside,
+    /// Somebody asked for it.
+    #[default]
+    #[serde(other)]
+    Manual,
+}

@@ -1,0 +1,73 @@
+//! The checkpoints as the site's server sees them: its list, and its work by the clock.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+
+use isopod_app::{Checkpoint, DIRECTORY};
+use isopod_base::files::FileError;
+use isopod_base::times::Timestamp;
+use isopod_checkpoint::Checkpoints;
+use isopod_transaction::checkpoints::{is_covered, is_due};
+
+use crate::action::Directories;
+use crate::engine::end_abandoned_pause;
+use crate::error::Result;
+use crate::lock::{LockFiles, PAUSE_EXTENSION};
+
+/// Returns an application's checkpoints, the oldest first, and the reasons why some may be missing.
+pub fn list(directories: Directories<'_>, name: &str) -> Result<(Vec<Checkpoint>, Vec<String>)> {
+    let mut listing = Checkpoints::of(directories.data_root).list()?;
+    listing.checkpoints.retain(|checkpoint| checkpoint.application == name);
+
+    let mut problems =
+        Vec::from_iter(listing.problems.iter().map(|it| isopod_base::chain(it).to_string()));
+    let missed = LockFiles::new(directories.run_directory, name).missed;
+    match std::fs::read_to_string(&missed) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        text => problems.push(text.map_err(FileError::at("read", &missed))?),
+    }
+    Ok((listing.checkpoints, problems))
+}
+
+/// Returns the applications whose hourly checkpoints are due, given the last `attempts` at them.
+pub fn due(
+    directories: Directories<'_>,
+    attempts: &BTreeMap<String, Timestamp>,
+) -> Result<Vec<String>> {
+    let directory = directories.data_root.join(DIRECTORY);
+    let entries = match directory.read_dir() {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.map_err(FileError::at("list", &directory))?,
+    };
+    let checkpoints = Checkpoints::of(directories.data_root);
+    let all = checkpoints.list()?.checkpoints;
+
+    let mut due = Vec::new();
+    for entry in entries {
+        let name =
+            entry.map_err(FileError::at("list", &directory))?.file_name().display().to_string();
+        // `status` reports a record that cannot be read, which must not cost the others their turn.
+        let Ok(Some(application)) = directories.store(&name).and_then(|it| it.find()) else {
+            continue;
+        };
+        if is_covered(&application) {
+            checkpoints.enable()?;
+        }
+        if is_due(&application, &all, attempts.get(&name).copied(), Timestamp::now()) {
+            due.push(name);
+        }
+    }
+    Ok(due)
+}
+
+/// Ends the pauses of workers that have died.
+pub async fn end_abandoned_pauses(directories: Directories<'_>) -> Result<()> {
+    let directory = directories.run_directory;
+    for entry in directory.read_dir().map_err(FileError::at("list", directory))? {
+        let path = entry.map_err(FileError::at("list", directory))?.path();
+        if path.extension().is_some_and(|extension| extension == PAUSE_EXTENSION) {
+            end_abandoned_pause(&Directories::engine(), &path).await?;
+        }
+    }
+    Ok(())
+}
