@@ -57,6 +57,7 @@ pub const COMMANDS: &[&Command] = &[
     &lifecycle::DOWN,
     &rollback::ROLLBACK,
     &plain::RELEASES,
+    &plain::CHECKPOINTS,
     &plain::APPS,
     &plain::TRASH_LIST,
     &plain::TRASH_RESTORE,

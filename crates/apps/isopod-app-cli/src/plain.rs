@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use anyhow::{Result, bail, ensure};
 use isopod_app_api::Change;
-use isopod_app_commands::{apps, jobs, releases, trash};
+use isopod_app_commands::{apps, checkpoints, jobs, releases, trash};
 use isopod_docker_cli::args::Parsed;
 use isopod_docker_cli::commands::Command;
 use isopod_docker_cli::session::Session;
@@ -19,6 +19,10 @@ pub(super) static APPS: Command = apps::APPS.with_action(|session, flags| {
 
 pub(super) static RELEASES: Command =
     releases::RELEASES.with_action(|session, flags| Box::pin(list_releases(session, flags)));
+
+pub(super) static CHECKPOINTS: Command = checkpoints::CHECKPOINTS.with_action(|session, flags| {
+    Box::pin(async move { checkpoints::run(&application(&session, &flags).await?).await })
+});
 
 pub(super) static TRASH_LIST: Command = trash::LIST.with_action(|session, flags| {
     Box::pin(async move { trash::list(&Router::new(&session, &flags)?, &flags).await })

@@ -7,7 +7,7 @@ use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_api::{
-    App, AppList, Caller, Event, Output, Request, Role, Scope, TrashList, VariableSummary, Verdict,
+    App, AppList, Caller, CheckpointList, Event, Output, Request, Role, Scope, TrashList, VariableSummary, Verdict,
 };
 use isopod_app_client::{Client, Stream};
 use isopod_app_commands::Backend;
@@ -121,6 +121,14 @@ impl Backend for Router<'_> {
             route => {
                 reads::variables(&self.session.client, route.on_cluster(), name, of_previews).await
             }
+        }
+    }
+
+    async fn checkpoints(&self, name: &str) -> Result<CheckpointList> {
+        match self.route(name, None).await? {
+            Route::Server(scope) => Ok(self.server.checkpoints(name, &scope).await?),
+            Route::Cluster(_) => bail!(isopod_app_server::checkpoints::NONE_ON_CLUSTER),
+            Route::Engine => bail!("this engine or socket has no checkpoints"),
         }
     }
 

@@ -35,7 +35,7 @@ pub enum Channel {
 }
 
 /// A stream that sends each write as one message.
-pub struct Writer(Channel);
+pub(crate) struct Writer(Channel);
 
 /// Runs `work` with a console.
 pub async fn within<T>(console: Console, work: impl Future<Output = T>) -> T {
@@ -51,9 +51,7 @@ pub fn warn(message: impl std::fmt::Display) {
     }
 }
 
-/// Returns the stream of the output.
-#[must_use]
-pub fn stdout() -> Writer {
+pub(crate) fn stdout() -> Writer {
     Writer(Channel::Output)
 }
 

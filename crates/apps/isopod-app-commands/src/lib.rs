@@ -7,6 +7,7 @@
 //! ```
 
 pub mod apps;
+pub mod checkpoints;
 pub mod console;
 mod env_file;
 pub mod flags;

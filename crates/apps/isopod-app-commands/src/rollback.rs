@@ -3,20 +3,21 @@
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use isopod_app_api::{App, Change, Request, Rollback};
-use isopod_command::{Flag, Operands, Parsed, boolean};
+use isopod_command::{Flag, Operands, Parsed, boolean, text};
 
 use crate::console::ask;
 use crate::flags::{
-    CLUSTER_WITH_SHORT_FORMS, DRY_RUN, PROJECT_WITH_SHORT_FORMS, TIMEOUT, WAITING, wait_timeout_s,
+    ACCEPT, CLUSTER_WITH_SHORT_FORMS, DRY_RUN, PROJECT_WITH_SHORT_FORMS, TIMEOUT, WAITING, wait_timeout_s,
 };
 use crate::releases::no_release;
 use crate::{Backend, Description, Site};
 
 static DATA_FLAGS: &[Flag] = &[
-    boolean("data", ' ', "Also return the data to the backup that `up --backup` took"),
-    boolean("yes", 'y', "With --data: lose the later changes without asking"),
+    text("checkpoint", ' ', "With --data: return to this checkpoint, from `isopod checkpoints`"),
+    boolean("data", ' ', "Also return the data to its state before the last `up`"),
+    boolean("yes", 'y', "With --data: undo the later changes without asking"),
 ];
 
 static FLAGS: &[Flag] = &[
@@ -32,18 +33,19 @@ pub const ROLLBACK: Description = Description {
     details: "Goes to the last good release before the present one, or to RELEASE, a number from \
               `releases`. After a failed `up` it goes to the last good one. No job runs, and \
               volumes keep their present data. A second rollback undoes the first. With --data, it \
-              goes to the backup of the last `up --backup`, or to the last one taken while RELEASE \
-              ran: it prints its plan, and asks.",
+              goes to the checkpoint or backup from before the last `up`, or from the end of \
+              RELEASE: it prints the writes that it sets aside, and asks.",
     examples: &[
         ("rollback", "Undo the last release of the project in the current directory"),
         ("rollback 7", "Return to release 7"),
         ("rollback -p shop web", "Return one service, without the compose file"),
-        ("rollback --data", "Undo the last `up --backup`, with all changes to the data since"),
+        ("rollback --data", "Undo the last `up`, with all changes to the data since"),
         ("rollback --cancel", "End a release that does not finish"),
     ],
     flags: &[
         FLAGS,
         DATA_FLAGS,
+        ACCEPT,
         WAITING,
         TIMEOUT,
         PROJECT_WITH_SHORT_FORMS,
@@ -94,6 +96,7 @@ pub fn check_flags(flags: &Parsed, Target { release, services, .. }: &Target) ->
         ensure!(!flags.on("data"), "--data and --cancel are incompatible");
     }
     ensure!(flags.on("data") || !flags.on("yes"), "--yes requires --data");
+    ensure!(flags.on("data") || !flags.given("checkpoint"), "--checkpoint requires --data");
     ensure!(
         !flags.on("data") || services.is_empty(),
         "--data returns the whole project, and takes no service"
@@ -116,6 +119,7 @@ pub async fn run(site: &Site<'_, impl Backend>, app: Option<&App>, target: Targe
         base: app.filter(|_| release.is_none() || data).map(App::base),
         services,
         data,
+        checkpoint: flags.get("checkpoint").map(str::to_owned),
         passwords: flags.on("passwords"),
         wait: flags.on("wait") || (is_remote && !flags.given("wait")),
         wait_timeout_s: wait_timeout_s(flags),
@@ -124,9 +128,8 @@ pub async fn run(site: &Site<'_, impl Backend>, app: Option<&App>, target: Targe
     }));
 
     if data {
-        app.with_context(|| no_release(&site.name))?;
-        let planned = site.attempt(Request { is_dry_run: true, ..request.clone() }).await?;
-        planned.problem.map_or(Ok(()), Err)?;
+        ensure!(app.is_some() || flags.given("checkpoint"), no_release(&site.name));
+        site.change(Request { is_dry_run: true, ..request.clone() }).await?;
         if flags.on("dry-run") {
             return Ok(());
         }
@@ -139,11 +142,9 @@ fn confirm_loss(flags: &Parsed, name: &str) -> Result<()> {
     if flags.on("yes") {
         return Ok(());
     }
-    let loss = format!("everything that {name} has written since that backup");
-    ensure!(std::io::stdin().is_terminal(), "nothing was changed; pass --yes to lose {loss}");
-    ensure!(
-        ask(&format!("You will lose {loss}.\nAre you sure you want to continue?")),
-        "nothing was changed"
-    );
+    let writes = format!("everything that {name} has written since then");
+    ensure!(std::io::stdin().is_terminal(), "nothing was changed; pass --yes to undo {writes}");
+    let question = format!("This undoes {writes}.\nAre you sure you want to continue?");
+    ensure!(ask(&question), "nothing was changed");
     Ok(())
 }

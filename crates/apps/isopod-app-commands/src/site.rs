@@ -7,7 +7,7 @@ use std::io::Write;
 use anyhow::{Context, Result, anyhow, bail};
 use isopod_app::Place;
 use isopod_app_api::{
-    App, AppList, Change, Code, Event, EventKind, Output, Request, TrashList, VariableSummary,
+    App, AppList, Change, CheckpointList, Code, Event, EventKind, Output, Request, TrashList, VariableSummary,
     Verdict,
 };
 use isopod_command::Parsed;
@@ -31,6 +31,8 @@ pub trait Backend {
     async fn output(&self, name: &str, number: u64) -> Result<Output>;
     /// Lists the stored variables of an application, or those of its previews.
     async fn variables(&self, name: &str, of_previews: bool) -> Result<Vec<VariableSummary>>;
+    /// Lists the checkpoints.
+    async fn checkpoints(&self, name: &str) -> Result<CheckpointList>;
     /// Lists the scheduled services.
     async fn jobs(&self, name: &str) -> Result<Vec<JobHistory>>;
     /// Submits a change, and passes its events on. A failed change is a verdict.

@@ -40,6 +40,8 @@ pub fn check(request: &Request) -> Result<(), Problem> {
         | Change::RunJob(_)
         | Change::Undelete(_)
         | Change::Erase(_)
+        | Change::TakeCheckpoint(_)
+        | Change::EraseCheckpoint(_)
         | Change::Cancel => (false, false),
     };
     if request.is_dry_run && !has_dry_run {
@@ -81,6 +83,11 @@ pub fn check(request: &Request) -> Result<(), Problem> {
         {
             return invalid("--passwords needs a RELEASE, and takes no service".to_owned());
         }
+        Change::Rollback(terms)
+            if terms.checkpoint.is_some() && (!terms.data || terms.to.is_some()) =>
+        {
+            return invalid("--checkpoint needs --data, and takes no RELEASE".to_owned());
+        }
         _ => {}
     }
     Ok(())
@@ -98,13 +105,14 @@ pub async fn locate(search: &Search<'_>, request: &Request) -> Result<Option<OnC
             Effect::Starts
         }
         Change::Down(_) => Effect::Removes,
-        // The trash is the engine's, wherever the application runs now.
-        Change::Undelete(_) | Change::Erase(_) => return Ok(None),
+        // The trash and the checkpoints are the engine's, wherever the application runs now.
+        Change::Undelete(_) | Change::Erase(_) | Change::EraseCheckpoint(_) => return Ok(None),
         Change::Rollback(_)
         | Change::Start(_)
         | Change::Stop(_)
         | Change::Restart(_)
         | Change::RunJob(_)
+        | Change::TakeCheckpoint(_)
         | Change::Cancel => Effect::None,
     };
     let defined = project_of(request)?.model.services;
@@ -160,14 +168,4 @@ fn timeout(seconds: Option<u64>) -> Option<Duration> {
 fn refuse_on_cluster(flag: &str, is_given: bool) -> Result<()> {
     ensure!(!is_given, "the project runs on the cluster, which does not support --{flag}");
     Ok(())
-}
-
-/// Returns the context of a failed plan of `rollback --data`.
-fn describe_return(release: u64, backup_id: &str) -> String {
-    format!("return to release {release} and backup {backup_id:.8}")
-}
-
-/// Returns the line that ends such a plan.
-fn last_step(release: u64) -> String {
-    format!("start    release {release}\n")
 }

@@ -2,6 +2,7 @@
 
 mod answer;
 mod apps;
+mod checkpoints;
 mod operations;
 #[cfg(test)]
 mod tests;
@@ -33,6 +34,7 @@ pub(crate) fn router(queue: Arc<Queue>) -> (Router, OpenApi) {
         .routes(routes!(apps::variables))
         .routes(routes!(apps::preview_variables))
         .routes(routes!(apps::jobs))
+        .routes(routes!(checkpoints::checkpoints))
         .routes(routes!(uploads::missing))
         .routes(routes!(uploads::receive))
         .routes(routes!(trash::trash))

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use anyhow::{Context, Result, ensure};
 use isopod_app_api::{Change, Down, SetVariables};
 use isopod_app_commands::rollback::Target;
-use isopod_app_commands::{Site, apps, jobs, lifecycle, releases, rollback, trash, variables};
+use isopod_app_commands::{Site, apps, checkpoints, jobs, lifecycle, releases, rollback, trash, variables};
 use isopod_command::Parsed;
 
 use crate::project::select;
@@ -23,6 +23,9 @@ pub(crate) static ALL: &[&Command] = &[
     }),
     &releases::RELEASES.with_action(|host, flags| Box::pin(list_releases(host, flags))),
     &rollback::ROLLBACK.with_action(|host, flags| Box::pin(roll_back(host, flags))),
+    &checkpoints::CHECKPOINTS.with_action(|host, flags| {
+        Box::pin(async move { checkpoints::run(&open(host, &flags)?).await })
+    }),
     &variables::LIST.with_action(|host, flags| {
         Box::pin(async move { variables::list(&open(host, &flags)?).await })
     }),

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use isopod_app_api::{
-    App, AppList, Event, Output, Request, Scope, TrashList, VariableSummary, Verdict,
+    App, AppList, CheckpointList, Event, Output, Request, Scope, TrashList, VariableSummary, Verdict,
 };
 use isopod_app_client::{BoxError, Client, Error, Stream};
 use isopod_app_commands::console::warn;
@@ -137,6 +137,10 @@ impl Backend for Api {
 
     async fn variables(&self, name: &str, of_previews: bool) -> Result<Vec<VariableSummary>> {
         self.explain(self.client.variables(name, of_previews, &self.scope).await)
+    }
+
+    async fn checkpoints(&self, name: &str) -> Result<CheckpointList> {
+        self.explain(self.client.checkpoints(name, &self.scope).await)
     }
 
     async fn jobs(&self, name: &str) -> Result<Vec<JobHistory>> {

@@ -1,15 +1,14 @@
 //! A change of an application on a cluster.
 
-use std::io::Write;
-
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use isopod_app_api::{Caller, Change, Request, Verdict};
-use isopod_app_cluster::console::{self, warn};
+use isopod_app_cluster::console::warn;
 use isopod_app_cluster::{Rollback, Selection};
 use isopod_app_service::{DataTarget, data_target};
 use isopod_compose::jobs::Run;
 
-use super::{describe_return, last_step, refuse_on_cluster, timeout, variable_update};
+use super::{refuse_on_cluster, timeout, variable_update};
+use crate::checkpoints::NONE_ON_CLUSTER;
 use crate::place::OnCluster;
 use crate::problem_of;
 
@@ -62,6 +61,7 @@ async fn change(found: &OnCluster, request: &Request, caller: &Caller) -> Result
             return deployed.run_job(&terms.service, terms.detach).await.map(Some);
         }
         Change::Undelete(_) | Change::Erase(_) => bail!("only an engine has a trash"),
+        Change::TakeCheckpoint(_) | Change::EraseCheckpoint(_) => bail!(NONE_ON_CLUSTER),
         Change::Cancel => deployed.cancel().await?,
     }
     Ok(None)
@@ -86,11 +86,10 @@ async fn roll_back(
         return deployed.roll_back(rollback, timeout).await;
     }
 
+    anyhow::ensure!(terms.checkpoint.is_none(), NONE_ON_CLUSTER);
     let DataTarget { backup_id, release } = data_target(&found.record()?, terms.to)?;
     if is_dry_run {
-        let planned = deployed.plan_data_rollback(release, &backup_id).await;
-        planned.with_context(|| describe_return(release, &backup_id))?;
-        return Ok(write!(console::stdout(), "{}", last_step(release))?);
+        return deployed.plan_data_rollback(release, &backup_id).await;
     }
     deployed.roll_back_data(release, &backup_id, terms.base, timeout).await
 }

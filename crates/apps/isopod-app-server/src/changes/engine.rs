@@ -3,17 +3,16 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_app::{Message, Options};
+use isopod_app::{CheckpointReason, Options};
 use isopod_app_api::{self as api, Caller, Change, Request};
-use isopod_app_service::{DataTarget, Requester, data_target};
+use isopod_app_service::Requester;
 use isopod_client::Client;
-use isopod_client::api::apps::Lookup;
 use isopod_compose::jobs::{Outcome, Run, Trigger};
 use isopod_compose_executor::{Reporter, jobs};
 use isopod_release::lifecycle::{self, Images, Lifecycle, Verb};
 use isopod_release::{Action, Audience, Directories, Rollback};
 
-use super::{describe_return, last_step, project_of, timeout, variable_update};
+use super::{project_of, timeout, variable_update};
 use crate::reads::{NO_JOBS, NO_VARIABLES};
 
 const JOB_POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -47,22 +46,22 @@ pub(crate) async fn on_engine(
         }
         Change::Undelete(terms) => Action::Undelete(terms.id.clone()),
         Change::Erase(terms) => Action::Erase(terms.id.clone()),
+        Change::TakeCheckpoint(terms) if terms.hourly => {
+            Action::TakeCheckpoint(CheckpointReason::Hourly)
+        }
+        Change::TakeCheckpoint(_) => Action::TakeCheckpoint(CheckpointReason::Manual),
+        Change::EraseCheckpoint(terms) => Action::EraseCheckpoint(terms.id.clone()),
         Change::Cancel => Action::Cancel,
     };
-    let accepted = &request.accepted_losses;
-    let perform =
-        Box::pin(isopod_release::perform(directories, name, requester, action, accepted, audience));
-
-    if let Change::Rollback(api::Rollback { data: true, to, .. }) = &request.change
-        && request.is_dry_run
-        && let Lookup::Known(record) = Directories::engine().apps().find(name).await?
-    {
-        let DataTarget { backup_id, release } = data_target(&record, *to)?;
-        perform.await.with_context(|| describe_return(release, &backup_id))?;
-        audience.send(&Message::Output(last_step(release)));
-    } else {
-        perform.await?;
-    }
+    Box::pin(isopod_release::perform(
+        directories,
+        name,
+        requester,
+        action,
+        &request.accepted_losses,
+        audience,
+    ))
+    .await?;
     Ok(None)
 }
 
@@ -84,6 +83,7 @@ fn rollback(terms: &api::Rollback, is_dry_run: bool) -> Result<Rollback> {
         base,
         services,
         data,
+        checkpoint,
         passwords,
         wait,
         wait_timeout_s,
@@ -97,7 +97,7 @@ fn rollback(terms: &api::Rollback, is_dry_run: bool) -> Result<Rollback> {
 
     let wait_timeout_s = timeout(wait_timeout_s).map(|it| it.as_secs());
     let options = Options { services, wait, wait_timeout_s, stop_timeout_s, ..Options::default() };
-    Ok(Rollback { to, base, has_data: data, options, variables, is_dry_run })
+    Ok(Rollback { to, base, has_data: data, checkpoint, options, variables, is_dry_run })
 }
 
 /// Fails for a change that needs a record.
@@ -120,11 +120,10 @@ fn lifecycle(request: &Request) -> Result<Lifecycle> {
         Change::SetVariables(_) => bail!(NO_VARIABLES),
         Change::RunJob(_) => bail!(NO_JOBS),
         Change::Undelete(_) | Change::Erase(_) => bail!("this engine or socket has no trash"),
-        Change::Up(_)
-        | Change::Deploy(_)
-        | Change::Rollback(_)
-        | Change::Scale(_)
-        | Change::Cancel => {
+        Change::TakeCheckpoint(_) | Change::EraseCheckpoint(_) => {
+            bail!("this engine or socket has no checkpoints")
+        }
+        Change::Up(_) | Change::Deploy(_) | Change::Rollback(_) | Change::Scale(_) | Change::Cancel => {
             bail!("this engine or socket keeps no history: it can only undo the last `up`")
         }
     };
