@@ -7,7 +7,8 @@ use std::io::Write;
 
 use anyhow::{Context, Result, bail, ensure};
 use isopod_app_api::{
-    App, AppList, Caller, CheckpointList, Event, Output, Request, Role, Scope, TrashList, VariableSummary, Verdict,
+    App, AppList, Caller, CheckpointList, Event, Output, Request, Role, Scope, TrashList,
+    VariableSummary, Verdict,
 };
 use isopod_app_client::{Client, Stream};
 use isopod_app_commands::Backend;

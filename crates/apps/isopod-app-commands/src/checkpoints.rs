@@ -51,10 +51,7 @@ pub async fn run(site: &Site<'_, impl Backend>) -> Result<i32> {
     }
 
     let CheckpointList { mut checkpoints, problems } = site.backend.checkpoints(&site.name).await?;
-    ensure!(
-        !checkpoints.is_empty() || site.app().await?.is_some(),
-        no_release(&site.name)
-    );
+    ensure!(!checkpoints.is_empty() || site.app().await?.is_some(), no_release(&site.name));
     problems.iter().for_each(|problem| warn(sanitize(problem)));
     checkpoints.reverse();
     if is_json {

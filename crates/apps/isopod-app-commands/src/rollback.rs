@@ -9,7 +9,8 @@ use isopod_command::{Flag, Operands, Parsed, boolean, text};
 
 use crate::console::ask;
 use crate::flags::{
-    ACCEPT, CLUSTER_WITH_SHORT_FORMS, DRY_RUN, PROJECT_WITH_SHORT_FORMS, TIMEOUT, WAITING, wait_timeout_s,
+    ACCEPT, CLUSTER_WITH_SHORT_FORMS, DRY_RUN, PROJECT_WITH_SHORT_FORMS, TIMEOUT, WAITING,
+    wait_timeout_s,
 };
 use crate::releases::no_release;
 use crate::{Backend, Description, Site};

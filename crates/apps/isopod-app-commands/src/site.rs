@@ -7,8 +7,8 @@ use std::io::Write;
 use anyhow::{Context, Result, anyhow, bail};
 use isopod_app::Place;
 use isopod_app_api::{
-    App, AppList, Change, CheckpointList, Code, Event, EventKind, Output, Request, TrashList, VariableSummary,
-    Verdict,
+    App, AppList, Change, CheckpointList, Code, Event, EventKind, Output, Request, TrashList,
+    VariableSummary, Verdict,
 };
 use isopod_command::Parsed;
 use isopod_command::output::{sanitize, stderr, stdout};

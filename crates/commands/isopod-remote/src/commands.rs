@@ -5,7 +5,9 @@ use std::pin::Pin;
 use anyhow::{Context, Result, ensure};
 use isopod_app_api::{Change, Down, SetVariables};
 use isopod_app_commands::rollback::Target;
-use isopod_app_commands::{Site, apps, checkpoints, jobs, lifecycle, releases, rollback, trash, variables};
+use isopod_app_commands::{
+    Site, apps, checkpoints, jobs, lifecycle, releases, rollback, trash, variables,
+};
 use isopod_command::Parsed;
 
 use crate::project::select;

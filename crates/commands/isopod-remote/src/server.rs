@@ -6,7 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use isopod_app_api::{
-    App, AppList, CheckpointList, Event, Output, Request, Scope, TrashList, VariableSummary, Verdict,
+    App, AppList, CheckpointList, Event, Output, Request, Scope, TrashList, VariableSummary,
+    Verdict,
 };
 use isopod_app_client::{BoxError, Client, Error, Stream};
 use isopod_app_commands::console::warn;

@@ -123,7 +123,11 @@ fn lifecycle(request: &Request) -> Result<Lifecycle> {
         Change::TakeCheckpoint(_) | Change::EraseCheckpoint(_) => {
             bail!("this engine or socket has no checkpoints")
         }
-        Change::Up(_) | Change::Deploy(_) | Change::Rollback(_) | Change::Scale(_) | Change::Cancel => {
+        Change::Up(_)
+        | Change::Deploy(_)
+        | Change::Rollback(_)
+        | Change::Scale(_)
+        | Change::Cancel => {
             bail!("this engine or socket keeps no history: it can only undo the last `up`")
         }
     };
