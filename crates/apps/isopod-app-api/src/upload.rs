@@ -16,6 +16,9 @@ pub const FILE_BYTES_MAX: u64 = 1 << 30;
 /// The size of all files of a manifest.
 pub const SOURCE_BYTES_MAX: u64 = 4 << 30;
 
+/// The name of the server's cache of uploads, in the data root.
+pub const UPLOADS_DIRECTORY: &str = "uploads-v1";
+
 /// The files of a project, by their paths. As JSON it is a blob itself, whose digest names the source.
 pub type Manifest = BTreeMap<String, Entry>;
 

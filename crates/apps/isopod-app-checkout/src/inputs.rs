@@ -15,7 +15,11 @@ use isopod_dockerfile::IgnoreList;
 
 /// The paths so far. A symbolic link is followed only if the project names it itself.
 #[derive(Default)]
-pub(crate) struct Inputs(pub(crate) BTreeMap<PathBuf, Metadata>);
+pub(crate) struct Inputs {
+    pub(crate) paths: BTreeMap<PathBuf, Metadata>,
+    /// Those that the project names itself.
+    pub(crate) followed: BTreeSet<PathBuf>,
+}
 
 impl Inputs {
     /// Adds all that the enabled services need, beside the files that loading has read.
@@ -49,14 +53,18 @@ impl Inputs {
 
     /// Adds a path if it is a regular file.
     pub(crate) fn add_file(&mut self, path: &Path) -> Result<()> {
-        self.0.extend(examine(path)?.filter(Metadata::is_file).map(|it| (path.to_owned(), it)));
-        Ok(())
+        self.follow(path, Metadata::is_file).map(drop)
     }
 
     /// Adds a directory without its content. Returns whether the path is one.
     pub(crate) fn add_directory(&mut self, path: &Path) -> Result<bool> {
-        let Some(metadata) = examine(path)?.filter(Metadata::is_dir) else { return Ok(false) };
-        self.0.insert(path.to_owned(), metadata);
+        self.follow(path, Metadata::is_dir)
+    }
+
+    fn follow(&mut self, path: &Path, has_type: fn(&Metadata) -> bool) -> Result<bool> {
+        let Some(metadata) = examine(path)?.filter(has_type) else { return Ok(false) };
+        self.paths.insert(path.to_owned(), metadata);
+        self.followed.insert(path.to_owned());
         Ok(true)
     }
 
@@ -95,7 +103,7 @@ impl Inputs {
         let rules_file =
             own_rules.filter(|it| it.is_file()).unwrap_or(context.join(".dockerignore"));
         self.add_file(&rules_file)?;
-        let rules = match self.0.contains_key(&rules_file) {
+        let rules = match self.paths.contains_key(&rules_file) {
             true => read_rules(&rules_file).with_context(|| rules_file.display().to_string())?,
             false => IgnoreList::default(),
         };
@@ -127,11 +135,11 @@ impl Inputs {
                 }
                 // A link that the project names itself stands for its target.
                 if step == Step::Take {
-                    self.0.entry(entry.path()).or_insert(metadata);
+                    self.paths.entry(entry.path()).or_insert(metadata);
                 }
             }
             ensure!(
-                self.0.len() <= FILES_MAX,
+                self.paths.len() <= FILES_MAX,
                 "the project has over {FILES_MAX} files with those in {}: list some in .dockerignore",
                 top.display()
             );
@@ -149,10 +157,19 @@ enum Step {
     Skip,
 }
 
-/// Returns the files of the enabled services' `env_file`.
+/// Returns the files of the enabled services' `env_file` and `label_file`.
 pub(crate) fn environment_files(project: &Project) -> Vec<PathBuf> {
-    let entries = project.services.values().flat_map(|service| service.items("env_file"));
-    entries.filter_map(|entry| Some(entry.get("path")?.as_str()?.into())).collect()
+    let services = project.services.values();
+    let entries = services.flat_map(|it| it.items("env_file").iter().chain(it.items("label_file")));
+    entries.filter_map(|entry| Some(entry.get("path").unwrap_or(entry).as_str()?.into())).collect()
+}
+
+/// Returns the paths of the environment files that may be missing.
+pub(crate) fn optional_files(project: &Project) -> Vec<&str> {
+    let services = project.services.values().chain(project.disabled.values());
+    let entries = services.flat_map(|service| service.items("env_file"));
+    let is_optional = |entry: &&Node| entry.get("required").is_some_and(|it| it.as_bool() != Some(true));
+    entries.filter(is_optional).filter_map(|entry| entry.get("path")?.as_str()).collect()
 }
 
 /// Returns the paths in the project that a service can write to, also one of an inactive profile.

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use isopod_app_api::upload::{Manifest, Origin, ProjectChoice, SOURCE_BYTES_MAX};
 use isopod_base::Digest;
-use isopod_compose::{Project, join_path};
+use isopod_compose::{Project, is_true, join_path};
 use isopod_compose_files::{
-    Disk, Error, Location, ProjectLookup, find_in, is_private, keep_mentioned,
+    Disk, Error, Location, ProjectLookup, find_in, find_project, is_private, keep_mentioned,
 };
 
 use crate::commit::git;
 use crate::content::{Conversions, not_utf8};
-use crate::inputs::{Inputs, environment_files, written_paths};
+use crate::inputs::{Inputs, environment_files, optional_files, written_paths};
 use crate::{Provenance, has_tracked_files};
 
 /// The value of a stored variable while a client looks for paths. It is valid as a number too.
@@ -63,6 +63,17 @@ impl Loaded {
         Ok(Self { project: found.project, services: found.services, lookup, location, texts })
     }
 
+    /// Returns the paths of the optional environment files that depend on a variable, as they are written.
+    /// The server cannot tell whether such a file is missing or was not sent.
+    #[must_use]
+    pub fn variable_optional_files(&self) -> Vec<String> {
+        let lookup = ProjectLookup { no_interpolate: true, ..self.lookup.clone() };
+        // Some projects load only with their variables, as when one names an included file.
+        let Ok(found) = find_project(&lookup) else { return Vec::new() };
+        let paths = optional_files(&found.project).into_iter();
+        paths.filter(|path| path.contains('$')).map(str::to_owned).collect()
+    }
+
     /// Returns the absolute forms of paths on the command line.
     fn absolute<'a>(&self, paths: impl IntoIterator<Item = &'a String>) -> Vec<PathBuf> {
         paths.into_iter().map(|path| join_path(&self.location.working_directory, path)).collect()
@@ -98,6 +109,12 @@ impl Parcel {
             ensure!(path.is_file(), "{} is no regular file, so it cannot be sent", path.display());
         }
 
+        ensure!(
+            !project.environment.get("ISOPOD_REMOTE_FILES").is_some_and(|it| is_true(it)),
+            "ISOPOD_REMOTE_FILES is set, but this client cannot leave a project's files to the server: \
+             give those files absolute paths, and remove the variable"
+        );
+
         let mut inputs = Inputs::default();
         texts.keys().try_for_each(|path| inputs.add_file(path))?;
         inputs.add_project(project)?;
@@ -105,16 +122,7 @@ impl Parcel {
         inputs.add_directory(&location.start_directory)?;
 
         let boundary = boundary_of(&project.directory);
-        let is_named = |path: &Path| {
-            named.iter().any(|it| it.starts_with(path) || path == it.with_file_name(".env"))
-        };
-        if let Some(path) = inputs.0.keys().find(|it| !it.starts_with(&boundary) && !is_named(it)) {
-            anyhow::bail!(
-                "{} lies outside {}, and is not sent: move it there, or store a secret with `isopod env set`",
-                path.display(),
-                boundary.display()
-            );
-        }
+        check_boundary(&inputs, &boundary, &named)?;
 
         let working_directory = match location.working_directory.starts_with(&boundary) {
             true => &location.working_directory,
@@ -122,7 +130,7 @@ impl Parcel {
         };
         inputs.add_directory(working_directory)?;
 
-        let top = Top::above(inputs.0.keys())?;
+        let top = Top::above(inputs.paths.keys())?;
         let choice = ProjectChoice {
             working_directory: top.name(working_directory)?,
             start_directory: lookup
@@ -170,7 +178,7 @@ impl Parcel {
         let mut manifest = Manifest::new();
         let mut files = BTreeMap::new();
         let mut total_bytes = 0;
-        for (path, metadata) in &inputs.0 {
+        for (path, metadata) in &inputs.paths {
             let (entry, size_bytes) = conversions.describe(path, metadata)?;
             total_bytes += size_bytes;
             ensure!(
@@ -207,12 +215,34 @@ fn origin_of(loaded: &Loaded, inputs: &Inputs, top: &Top) -> Result<Origin> {
     Ok(Origin {
         checkout: directory.display().to_string(),
         untracked: top.names(&lineage.untracked)?,
-        ignored: top.names(inputs.0.keys().filter(|path| is_private(path)))?,
+        ignored: top.names(inputs.paths.keys().filter(|path| is_private(path)))?,
         tracked_mounts: top.names(written.iter().filter(is_tracked))?,
         file_mounts: top.names(written.iter().filter(|path| path.is_file()))?,
         ancestors: lineage.ancestors,
         commit,
     })
+}
+
+/// Fails if a path leads out of the boundary, unless the command line has `named` it.
+fn check_boundary(inputs: &Inputs, boundary: &Path, named: &[PathBuf]) -> Result<()> {
+    let resolve = |path: &Path| path.canonicalize().with_context(|| format!("examine {}", path.display()));
+    let is_named = |path: &Path| {
+        named.iter().any(|it| it.starts_with(path) || path == it.with_file_name(".env"))
+    };
+
+    let real_boundary = resolve(boundary)?;
+    for path in &inputs.followed {
+        let real = resolve(path)?;
+        // A directory above a named file is exempt, but its other content is not.
+        let mut below = inputs.paths.range(path.clone()..).take_while(|(it, _)| it.starts_with(path));
+        ensure!(
+            (path.starts_with(boundary) && real.starts_with(&real_boundary)) || below.all(|(it, _)| is_named(it)),
+            "{} lies outside {}, and is not sent: move it there, or store a secret with `isopod env set`",
+            real.display(),
+            boundary.display()
+        );
+    }
+    Ok(())
 }
 
 /// Returns the directory outside which a compose file cannot make a client send a file: the

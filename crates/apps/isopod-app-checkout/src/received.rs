@@ -41,6 +41,7 @@ impl Upload {
             shell: Shell {
                 directory: isopod_compose::join_path(top, &project.working_directory),
                 variables: project.variables.clone(),
+                root: None,
             },
             checkout: origin.checkout.clone().into(),
             tracked_mounts: paths(&origin.tracked_mounts),

@@ -22,7 +22,7 @@ fn lookup(directory: &Path) -> ProjectLookup {
     let variables = [("TAG", "1"), ("IN_ENV_FILE", "2"), ("CLOUD_KEY", "3")];
     let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     ProjectLookup {
-        shell: Some(Shell { directory: directory.to_owned(), variables }),
+        shell: Some(Shell { directory: directory.to_owned(), variables, root: None }),
         ..Default::default()
     }
 }
@@ -43,7 +43,7 @@ fn names(parcel: &Parcel) -> String {
 fn only_the_inputs_of_the_services_are_sent() {
     let home = checkout(
         r#"mkdir -p web/node_modules/a web/empty site data notes
-        touch web/Dockerfile web/node_modules/a/x web/node_modules/kept site/page site/.env data/rows notes/plan key .env
+        touch web/Dockerfile web/node_modules/a/x web/node_modules/kept site/page site/.env data/rows notes/plan key labels .env
         printf 'node_modules\n!node_modules/kept\nDockerfile\n' >web/.dockerignore
         printf '.env\nweb.env\n' >.gitignore
         echo 'A=$IN_ENV_FILE' >web.env
@@ -54,6 +54,7 @@ services:
     image: web:$TAG
     env_file: [web.env, {path: gone.env, required: false}]
     secrets: [key]
+    label_file: labels
     volumes: [./site:/site:ro, ./data:/data, ./data/rows:/rows:ro, /etc/hostname:/name:ro]
 secrets: {key: {file: key}}
 END
@@ -63,7 +64,7 @@ END
 
     assert_eq!(
         names(&parcel),
-        "shop/.env shop/compose.yaml shop/key shop/site/page shop/web.env shop/web/.dockerignore \
+        "shop/.env shop/compose.yaml shop/key shop/labels shop/site/page shop/web.env shop/web/.dockerignore \
          shop/web/Dockerfile shop/web/empty shop/web/node_modules/kept"
     );
     assert_eq!(Vec::from_iter(parcel.choice.variables.keys()), ["IN_ENV_FILE", "TAG"]);
@@ -130,4 +131,23 @@ fn a_file_that_changes_meanwhile_is_not_sent_under_its_old_digest() {
     let entry = &manifest(&parcel)["shop/compose.yaml"];
     let refusal = parcel.content(entry.blob().unwrap()).unwrap_err().to_string();
     assert!(refusal.contains("has changed while it was sent"), "{refusal}");
+}
+
+#[test]
+fn a_link_does_not_lead_out_of_the_repository() {
+    for service in ["env_file: link/key", "volumes: [./link:/l:ro]", "build: link"] {
+        let home = checkout(&format!(
+            "mkdir ../keys; touch ../keys/key; ln -s ../keys link
+            echo 'services: {{web: {{image: a, {service}}}}}' >compose.yaml"
+        ));
+        let refusal = pack(&home.path().join("shop")).err().unwrap().to_string();
+        assert!(refusal.contains("/keys") && refusal.contains("lies outside"), "{refusal}");
+    }
+}
+
+#[test]
+fn a_project_that_leaves_its_files_to_the_server_is_refused() {
+    let home = checkout("echo 'services: {web: {image: a}}' >compose.yaml; echo ISOPOD_REMOTE_FILES=1 >.env");
+    let refusal = pack(&home.path().join("shop")).err().unwrap().to_string();
+    assert!(refusal.contains("ISOPOD_REMOTE_FILES is set"), "{refusal}");
 }

@@ -310,7 +310,8 @@ async fn run_on_cluster(
     origin: Origin<'_>,
 ) -> Result<i32> {
     let mut request = request.checked_with(origin.checked_variables());
-    if origin.upload().is_some() {
+    // The usual builder loads the files again, with variables that may have changed since the checks.
+    if origin.upload().is_some() || origin.checked_variables().is_some() {
         request = request.built_by(Box::new(ClusterBuilder { session, flags }));
     }
     cluster::run(isopod_app_cluster::deploy(&request)).await

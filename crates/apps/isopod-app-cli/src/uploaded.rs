@@ -24,7 +24,7 @@ pub fn worker_main<const HAS_CLUSTER: bool>(arguments: Vec<OsString>) -> i32 {
     })
 }
 
-async fn deploy(deployment: Deployment<'_>, has_cluster_part: bool) -> Result<()> {
+async fn deploy(mut deployment: Deployment<'_>, has_cluster_part: bool) -> Result<()> {
     let client = Client::new(deployment.engine.clone(), false, None);
     let mut session =
         Session::new("isopod".to_owned(), client, config_directory(&Parsed::default()));
@@ -32,14 +32,16 @@ async fn deploy(deployment: Deployment<'_>, has_cluster_part: bool) -> Result<()
     session.has_cluster_part = has_cluster_part;
 
     let flags = up::as_deployment(&flags_of(&deployment)?)?;
-    let Deployment { upload, releaser, top, caller, request, .. } = &deployment;
+    let Deployment { upload, releaser, top, caller, request, .. } = &mut deployment;
     let mut checked = None;
     if caller.role != Role::Admin {
+        // A file that only the release could read might make it load another project than the checks.
+        upload.shell.root = Some(top.to_owned());
         // The checks must see the values that the release will get.
         cluster::refresh_variables(&session, &flags, &request.application).await?;
         let lookup =
             ProjectLookup { shell: Some(upload.shell.clone()), ..lookup(&flags, &flags.operands) };
-        let loaded = ProjectFiles::read(&lookup, Some(top)).load_on(&session.client).await?;
+        let loaded = ProjectFiles::read(&lookup, None).load_on(&session.client).await?;
         pushed::check_limits(&session, &loaded.found.project, top).await?;
         checked = Some(loaded.source.stored);
     }

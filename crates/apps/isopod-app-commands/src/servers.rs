@@ -20,6 +20,22 @@ pub fn project_directory() -> PathBuf {
     here.ancestors().find(has_project).filter(|_| !is_own).unwrap_or(Path::new(".")).to_owned()
 }
 
+/// Returns one of a command's compose files and project directories that lies outside `directory`,
+/// and so is about another project than the file there.
+#[must_use]
+pub fn find_outside<'a>(directory: &Path, named: &'a [String], operands: &'a [String]) -> Option<&'a String> {
+    let is_project = |word: &&String| {
+        FILE_NAMES.iter().chain(&["Dockerfile"]).any(|name| Path::new(word).join(name).is_file())
+    };
+
+    // A path that cannot be resolved is left to the command, which cannot open it either. If the
+    // working directory cannot be resolved, every other path counts as outside.
+    let here = directory.canonicalize();
+    let is_here = |path: &Path| here.as_ref().is_ok_and(|here| path.starts_with(here));
+    let is_outside = |path: &&String| Path::new(path).canonicalize().is_ok_and(|it| !is_here(&it));
+    named.iter().chain(operands.iter().filter(is_project)).find(is_outside)
+}
+
 /// Returns the addresses in the file.
 pub fn parse(text: &str) -> Result<Vec<&str>> {
     let mut servers = Vec::new();

@@ -80,12 +80,16 @@ fn level_of(request: &Request, is_confined: bool) -> Level {
         Change::Up(terms) if request.scope.cluster.is_some() || concerns_site(terms) => {
             return Level::Admin;
         }
+        // Only a push applies the rules for previews.
+        Change::Up(_) if parent_of(&request.application).is_some() => return Level::Admin,
         // The worker checks these files itself.
         Change::Up(_) => false,
         Change::Deploy(_) => true,
         Change::SetVariables(terms) => terms.stand_in.is_some(),
         Change::Rollback(terms) if terms.data || terms.passwords => return Level::Admin,
         Change::Down(_) if parent_of(&request.application).is_none() => return Level::Admin,
+        // Another application may use the same image.
+        Change::Down(terms) if terms.images.is_some() => return Level::Admin,
         Change::Undelete(_) | Change::Erase(_) | Change::EraseCheckpoint(_) => return Level::Admin,
         Change::Rollback(_)
         | Change::Scale(_)

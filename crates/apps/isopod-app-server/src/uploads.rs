@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_app_api::upload::{
+use isopod_app_api::upload::{UPLOADS_DIRECTORY, 
     Entry, FILE_BYTES_MAX, FILES_MAX, Manifest, Missing, Origin, ProjectChoice, SOURCE_BYTES_MAX,
     Up,
 };
@@ -21,7 +21,6 @@ use isopod_base::files::ignore_missing;
 use isopod_base::{Algorithm, Hasher};
 use isopod_compose_files::IGNORED_LIST;
 
-const DIRECTORY: &str = "uploads-v1";
 const MANIFEST_BYTES_MAX: u64 = 64 << 20;
 /// The line before a blob has its digest and its size.
 const HEAD_BYTES_MAX: u64 = 128;
@@ -46,7 +45,7 @@ pub(crate) struct Layout(pub(crate) PathBuf);
 impl Uploads {
     /// `name` must have been checked.
     pub(crate) fn of(data_root: &Path, name: &str) -> Self {
-        let store = data_root.join(DIRECTORY);
+        let store = data_root.join(UPLOADS_DIRECTORY);
         Self { home: store.join(name), store }
     }
 
@@ -218,7 +217,7 @@ pub(crate) fn check_terms(terms: &Up) -> Result<(), Problem> {
 
 /// Deletes the blobs that no client has used for a week.
 pub(crate) fn expire(data_root: &Path) -> io::Result<()> {
-    let applications = match data_root.join(DIRECTORY).read_dir() {
+    let applications = match data_root.join(UPLOADS_DIRECTORY).read_dir() {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         listed => listed?,
     };

@@ -8,7 +8,6 @@ use std::process::Stdio;
 use anyhow::{Context, Result, bail};
 use isopod_app_commands::servers::{self, FILE_NAME, project_directory};
 use isopod_base::ssh::REMOTE_NAME;
-use isopod_compose::FILE_NAMES;
 use isopod_site::note;
 
 use crate::route::{flags_end, has_flag, take_values};
@@ -137,15 +136,7 @@ fn find_outside_path(words: &[String], directory: &Path) -> Option<String> {
     let mut operands = words.to_vec();
     let files = take_values(&mut operands, "--file", "-f");
     let directories = take_values(&mut operands, "--project-directory", "--project-directory");
-    // An operand counts as a project directory if a compose file can be found in it.
-    operands.retain(|word| FILE_NAMES.iter().any(|name| Path::new(word).join(name).is_file()));
-
-    // A path that cannot be resolved is left to the command, which cannot open it either. If the
-    // working directory cannot be resolved, every other path counts as outside.
-    let here = directory.canonicalize();
-    let is_here = |path: &Path| here.as_ref().is_ok_and(|here| path.starts_with(here));
-    let is_outside = |path: &String| Path::new(path).canonicalize().is_ok_and(|it| !is_here(&it));
-    [files, directories, operands].into_iter().flatten().find(is_outside)
+    servers::find_outside(directory, &[files, directories].concat(), &operands).cloned()
 }
 
 fn is_set(variable: &str) -> bool {

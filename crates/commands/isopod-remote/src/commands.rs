@@ -73,6 +73,7 @@ fn open_with<'a>(
     flags: &'a Parsed,
     operands: &[String],
 ) -> Result<(Site<'a, Api>, Vec<String>)> {
+    ensure!(flags.list("profile").is_empty(), "only `up` takes --profile here: name the services");
     let selection = select(flags, operands)?;
     Ok((Site::new(Api::new(host, flags)?, flags, &selection.name), selection.services))
 }

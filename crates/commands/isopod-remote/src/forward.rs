@@ -5,7 +5,7 @@ use std::io::{IsTerminal, Write};
 use std::net::{Ipv4Addr, TcpListener};
 use std::process::Stdio;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use isopod_app_commands::Description;
 use isopod_app_commands::flags::PROJECT_WITH_SHORT_FORMS;
 use isopod_base::ssh::{self, NOT_FOUND_CODE, Session};
@@ -62,7 +62,6 @@ pub(crate) static ALL: &[Remote] = &[
     remote(&["deploy"], "Take deployments by git push and from CI", Kind::Account),
     remote(&["backup"], "Save the server's applications", Kind::Account),
     remote(&["restore"], "Bring them back from a backup", Kind::Account),
-    remote(&["move"], "Move an application to a cluster or another machine", Kind::Account),
     remote(&["site"], "Set up backups and alerts, and recover", Kind::Root),
     remote(&["proxy"], "Show domains and certificates, and set up the proxy", Kind::Root),
     remote(&["cluster"], "Grow to several machines", Kind::Root),
@@ -92,15 +91,11 @@ impl Remote {
         .spec()
     }
 
-    /// Runs the command line, and returns its exit code. `host` is the flag before the command.
-    pub(crate) fn run(&self, host: Option<&str>, mut words: Vec<String>) -> Result<i32> {
+    /// Runs the command line, and returns its exit code. `global` has the flags before the command.
+    pub(crate) fn run(&self, global: &Parsed, mut words: Vec<String>) -> Result<i32> {
         let mut arguments = words.split_off(self.name_length(&words).unwrap_or_default());
         let own = self.take_own_flags(&mut arguments)?;
-        let host = crate::one_host(host, own.get("host"))?;
-        // These may replace a machine's data, and a file in some folder must not choose that machine.
-        let must_be_named = matches!(self.names, ["restore" | "cluster"]);
-        ensure!(host.is_some() || !must_be_named, "this command must name its machine: add --host");
-        let server = Server::find(host)?;
+        let server = Server::find(crate::named_host(global, &own)?, &own)?;
 
         // A terminal lets the command ask questions, but would garble output that is redirected.
         let is_interactive = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();

@@ -14,7 +14,7 @@ use std::io::Write;
 use anyhow::{Context, Result, anyhow, ensure};
 use isopod_app_commands::flags::rewrite;
 use isopod_command::output::{is_broken_pipe, stderr, stdout};
-use isopod_command::{Flag, Group, Program, Request, boolean, text, version};
+use isopod_command::{Flag, Group, Parsed, Program, Request, boolean, text, version};
 
 static GLOBAL: &[&[Flag]] = &[&[
     text("host", 'H', "Server, as ssh://USER@HOST (default: the first in .isopod-servers)"),
@@ -65,7 +65,7 @@ fn run() -> Result<i32> {
 
     let words = rewrite(&global.operands);
     if let Some(remote) = forward::find(&words) {
-        return remote.run(global.get("host"), words);
+        return remote.run(&global, words);
     }
     let (command, flags) = match program.select(&words) {
         Ok(Request::Command { index, flags }) => (commands::ALL[index], flags),
@@ -73,7 +73,7 @@ fn run() -> Result<i32> {
         Err(reply) => return Ok(reply.print()),
     };
 
-    let host = one_host(global.get("host"), flags.get("host"))?;
+    let host = named_host(&global, &flags)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("set up for talking to the server")?;
     let result = runtime.block_on((command.run)(host, flags));
@@ -91,7 +91,7 @@ fn program() -> Program {
         sections: &[
             ("Deploy", &["init", "up", "releases", "rollback", "checkpoints", "down", "deploy"]),
             ("Look", &["apps", "status", "ps", "logs", "exec", "explain", "dashboard"]),
-            ("Keep the site", &["site", "backup", "restore", "proxy", "cluster", "move"]),
+            ("Keep the site", &["site", "backup", "restore", "proxy", "cluster"]),
         ],
         examples: &[
             ("up --host ssh://me@server", "Deploy the project in this directory"),
@@ -102,9 +102,18 @@ fn program() -> Program {
     }
 }
 
-/// Returns the `--host` before or after a command.
-fn one_host(before: Option<&str>, after: Option<&str>) -> Result<Option<String>> {
+/// Returns the `--host` before or after a command, or else `$ISOPOD_HOST`.
+fn named_host(global: &Parsed, flags: &Parsed) -> Result<Option<String>> {
+    let (before, after) = (global.get("host"), flags.get("host"));
     let is_conflict = before.zip(after).is_some_and(|(one, other)| one != other);
     ensure!(!is_conflict, "conflicting options: --host is given before and after the command");
-    Ok(before.or(after).map(str::to_owned))
+    let variable = || std::env::var("ISOPOD_HOST").ok().filter(|host| !host.is_empty());
+    let host = before.or(after).map(str::to_owned).or_else(variable);
+
+    // A file in some folder must not choose the machine for these. In the full program, `compose`
+    // acts on the developer's own copy, and the others may replace a machine's data.
+    let command = global.operands.first().map_or("", String::as_str);
+    let must_be_named = matches!(command, "compose" | "restore" | "cluster");
+    ensure!(host.is_some() || !must_be_named, "`{command}` must name its machine: add --host");
+    Ok(host)
 }

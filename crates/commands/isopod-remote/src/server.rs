@@ -32,15 +32,14 @@ pub(crate) struct Api {
 }
 
 impl Server {
-    /// Returns the server of `--host`, of `$ISOPOD_HOST`, or of the project's file.
-    pub(crate) fn find(flag: Option<String>) -> Result<Self> {
-        let variable = || std::env::var("ISOPOD_HOST").ok().filter(|host| !host.is_empty());
-        let server = flag.or_else(variable).map_or_else(Self::of_project, |host| Ok(Self(host)))?;
+    /// Returns the server that is named, or else that of the project's file.
+    pub(crate) fn find(named: Option<String>, flags: &Parsed) -> Result<Self> {
+        let server = named.map_or_else(|| Self::of_project(flags), |host| Ok(Self(host)))?;
         server.destination()?;
         Ok(server)
     }
 
-    fn of_project() -> Result<Self> {
+    fn of_project(flags: &Parsed) -> Result<Self> {
         let directory = servers::project_directory();
         let file = directory.join(FILE_NAME);
         let text = match isopod_base::text::read(&file) {
@@ -51,6 +50,12 @@ impl Server {
         };
         // Anybody can leave a file in a shared directory.
         ensure!(has_same_owner(&file, &directory)?, "another account owns {FILE_NAME}: add --host");
+
+        let mut named = flags.list("file").to_vec();
+        named.extend(flags.get("project-directory").map(str::to_owned));
+        if let Some(path) = servers::find_outside(&directory, &named, &flags.operands) {
+            bail!("this directory has {FILE_NAME}, but {path} lies outside it: add --host, or run this elsewhere");
+        }
 
         let first = servers::parse(&text)?[0];
         writeln!(stderr(), "Using {first}, from {FILE_NAME}")?;
@@ -87,7 +92,7 @@ impl Api {
     /// Returns the API of a command's server. It logs in at the first call.
     pub(crate) fn new(host: Option<String>, flags: &Parsed) -> Result<Self> {
         let scope = flags::scope(flags)?;
-        let server = Server::find(host)?;
+        let server = Server::find(host, flags)?;
 
         let dialer = server.clone();
         let mut client =

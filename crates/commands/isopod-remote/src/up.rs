@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use isopod_app_api::Change;
 use isopod_app_api::upload::Up;
 use isopod_app_checkout::{Loaded, Parcel};
@@ -121,11 +121,22 @@ async fn lookup_with_last_files(
 
 /// Loads the project. The names of the stored variables cost a round trip, so they come second.
 async fn load(site: &Site<'_, Api>, lookup: &ProjectLookup) -> Result<Loaded> {
-    if let Ok(loaded) = Loaded::new(lookup, &[]) {
-        return Ok(loaded);
+    let stored = async || -> Result<Vec<String>> {
+        let variables = site.backend.variables(&site.name, false).await?;
+        Ok(variables.into_iter().map(|variable| variable.name).collect())
+    };
+    let loaded = match Loaded::new(lookup, &[]) {
+        Ok(loaded) => loaded,
+        Err(_) => Loaded::new(lookup, &stored().await?)?,
+    };
+
+    for path in loaded.variable_optional_files() {
+        let is_used = |name: &String| path.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|word| word == name);
+        if let Some(name) = stored().await?.into_iter().find(is_used) {
+            bail!("the stored variable {name} chooses the optional file {path}, so it cannot be sent: name the file");
+        }
     }
-    let stored = site.backend.variables(&site.name, false).await?;
-    Ok(Loaded::new(lookup, &Vec::from_iter(stored.into_iter().map(|variable| variable.name)))?)
+    Ok(loaded)
 }
 
 /// Returns the terms that do not depend on the files.

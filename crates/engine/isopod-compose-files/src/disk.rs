@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use isopod_compose::{FILE_LIMIT_BYTES, LoadOptions, Source, join_path, load_environment};
 
-use crate::{Error, ProjectLookup, Result};
+use crate::{Error, ProjectLookup, Result, Shell};
 
 /// The files and variables that a project is loaded from.
 #[derive(Clone)]
@@ -28,7 +28,7 @@ impl Disk {
     #[must_use]
     pub fn of(lookup: &ProjectLookup) -> Self {
         match &lookup.shell {
-            Some(shell) => Self { variables: shell.variables.clone(), ..Self::new() },
+            Some(Shell { variables, root, .. }) => Self { variables: variables.clone(), root: root.clone(), ..Self::new() },
             None => Self::new(),
         }
     }
@@ -36,7 +36,7 @@ impl Disk {
     /// Keeps it from reading a file outside a directory, whose path is canonical.
     #[must_use]
     pub fn within(self, root: Option<&Path>) -> Self {
-        Self { root: root.map(Path::to_owned), ..self }
+        Self { root: root.map(Path::to_owned).or(self.root), ..self }
     }
 
     fn new() -> Self {
@@ -132,6 +132,17 @@ mod tests {
 
         std::os::unix::fs::symlink(".env", &path).unwrap();
         assert!(Disk::new().exists(&path));
+    }
+
+    #[test]
+    fn a_shells_root_confines_every_load() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().canonicalize().unwrap();
+        std::os::unix::fs::symlink("/dev/null", root.join(".env")).unwrap();
+
+        let shell = Shell { root: Some(root.clone()), ..Shell::default() };
+        let lookup = ProjectLookup { shell: Some(shell), ..ProjectLookup::default() };
+        assert!(Disk::of(&lookup).within(None).read(&root.join(".env")).is_err());
     }
 
     #[test]

@@ -51,6 +51,8 @@ pub struct Shell {
     pub directory: PathBuf,
     /// The variables.
     pub variables: BTreeMap<String, String>,
+    /// The canonical path of a directory outside which no file is read.
+    pub root: Option<PathBuf>,
 }
 
 /// A loaded project.

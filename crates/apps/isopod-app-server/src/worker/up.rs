@@ -91,6 +91,10 @@ impl Worker {
             // The caller must still recognise an interrupted release.
             let mut problem = problem_of(&error);
             problem.message = capture.shorten(&problem.message);
+            if self.is_resumed && !releaser.is_used.get() {
+                // The first worker may have begun the release, which then goes on without it.
+                problem.message += "\nThe outcome is unknown, since the server was interrupted: see `isopod releases`";
+            }
             problem.losses.iter_mut().for_each(|loss| loss.text = capture.shorten(&loss.text));
             return Err(error.context(Described(problem)));
         }

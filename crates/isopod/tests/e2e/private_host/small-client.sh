@@ -109,6 +109,17 @@ fails 'the mount of beside has no lasting place' client up
 git checkout -q compose.yaml
 is 'two hello first-key' inside web 'cat /tmp/page'
 
+# The project's server is not that of another project, or of a command that Compose runs on a laptop.
+mkdir ../blog && echo 'FROM demo' >../blog/Dockerfile
+fails 'lies outside it' client up ../blog
+fails 'must name its machine' client compose down
+fails 'only `up` takes --profile' client down --profile tools
+
+# A file that the client cannot choose is not left out in silence.
+sed -i 's|env_file: site/.env|env_file: [{path: "${KEY:-dev}.env", required: false}]|' compose.yaml
+fails 'the stored variable KEY chooses' client up
+git checkout -q compose.yaml
+
 # The files of the last deployment are named again.
 echo 'services: {web: {environment: {GREETING: production}}}' >production.yaml
 commit production
@@ -130,9 +141,14 @@ git checkout -q compose.yaml
 fails 'does not cover blog' limited up -p blog
 fails 'only an admin' limited down --accept stop
 fails 'only an admin' limited up --acme-server letsencrypt
+fails 'only an admin' limited up -p shop--preview
+fails 'only an admin' limited down -p shop--preview --rmi all
 fails 'this is a limited key' isopod --host ssh://ci@server.test ps
 
-[ "$RUNTIME" = engine ] || exit 0
+if [ "$RUNTIME" = cluster ]; then
+    fails 'only an admin may use --dry-run' limited up --dry-run
+    exit 0
+fi
 says 'nothing to change' client up --dry-run --no-build
 fails '--accept stop:shop' client down
 client down --accept stop

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use isopod_app_api::upload::UPLOADS_DIRECTORY;
 use isopod_client::api::apps::{self, Application, Place};
 use isopod_docker_types::ContainerInspect;
 
@@ -92,10 +93,12 @@ impl Inventory {
     pub(super) fn add_files_of(&mut self, container: &ContainerInspect) {
         let label = |name| container.config.labels.get(name).map(String::as_str);
         let project = label(PROJECT_LABEL);
-        let directory = label(WORKING_DIR_LABEL).map(Path::new).filter(|it| it.is_absolute());
+        // An upload's files exist only during an `up`, and are those of the next release then.
+        let is_lasting = |path: &&Path| path.is_absolute() && !path.iter().any(|name| name == UPLOADS_DIRECTORY);
+        let directory = label(WORKING_DIR_LABEL).map(Path::new).filter(is_lasting);
 
         let files = label(CONFIG_FILES_LABEL).into_iter().flat_map(|files| files.split(','));
-        for file in files.map(Path::new).filter(|file| file.is_absolute()) {
+        for file in files.map(Path::new).filter(is_lasting) {
             self.add_project_file(file, project);
         }
         if let Some(directory) = directory {
@@ -202,5 +205,19 @@ mod tests {
         inventory.add_project_file(&on_laptop, Some("shop"));
         inventory.add_application(&application, root.path());
         assert_eq!(Vec::from_iter(inventory.missing_files.into_keys()), [on_server]);
+    }
+
+    #[test]
+    fn the_files_of_an_upload_are_not_the_projects() {
+        let root = tempfile::tempdir().unwrap();
+        for (name, count) in [("checkout", 1), (UPLOADS_DIRECTORY, 0)] {
+            let file = root.path().join(name).join("compose.yaml");
+            let mut container = ContainerInspect::default();
+            container.config.labels.insert(CONFIG_FILES_LABEL.into(), file.display().to_string());
+
+            let mut inventory = Inventory::default();
+            inventory.add_files_of(&container);
+            assert_eq!(inventory.missing_files.len(), count);
+        }
     }
 }
