@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::health_path::{HealthPath, ProbeTargets};
 use crate::middleware::Middleware;
 use crate::path::{self, Pattern};
+use crate::selector::Selector;
 use crate::sticky::StickyCookie;
 
 const DEFAULT_HOLD: Duration = Duration::from_secs(30);
@@ -41,6 +42,9 @@ pub struct Route {
     pub host: String,
     /// The paths that it takes.
     pub path: PathMatch,
+    /// Its further tests of a request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selector: Option<Box<Selector>>,
     /// Its rank among the routes of its host, as in Traefik: the highest wins, and the default is
     /// the length of the rule ``Host(`HOST`) && PathPrefix(`PATH`)``.
     pub priority: Option<i64>,
@@ -89,6 +93,7 @@ impl Route {
             name: name.into(),
             host: host.trim_end_matches('.').to_ascii_lowercase(),
             path,
+            selector: None,
             priority: None,
             serves_http: true,
             serves_https: true,

@@ -31,7 +31,7 @@ pub(crate) struct Exchange<'a> {
     pub(crate) origin: &'a Origin,
     pub(crate) interim: Interim<'a>,
     pub(crate) visitor: Visitor,
-    /// The host and port that the client asked for.
+    /// The host and port that the client asked for, until a middleware replaces them.
     pub(crate) authority: Authority,
     host_text: HeaderValue,
     /// The body, unless it is empty or has been sent.
@@ -188,7 +188,13 @@ impl<'a> Exchange<'a> {
         // wire, which saves growing and hashing the map.
         self.defers_forwarded = true;
         let uses_headers = |step: &Middleware| {
-            matches!(step, Middleware::ForwardAuth(_) | Middleware::RequestHeader(..))
+            matches!(
+                step,
+                Middleware::ForwardAuth(_)
+                    | Middleware::RequestHeader(..)
+                    | Middleware::AddRequestHeader(..)
+                    | Middleware::ReplaceHost(_)
+            )
         };
         if route.middlewares.iter().any(uses_headers) {
             self.insert_forwarded();

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock::now_ms;
 use crate::exchange::{Exchange, Refusal};
+use crate::location::{Location, PathChange};
 use crate::password::User;
 use crate::path::{self, Pattern};
 use crate::rate::RateLimiter;
@@ -29,6 +30,8 @@ pub enum Middleware {
     /// Answers 404, for a route whose guards were not understood. Without the route, a shorter
     /// path could lead its requests to the same backend.
     Refuse,
+    /// Answers 500, as the Gateway API requires of a rule without a valid backend or filter.
+    Fail,
     /// Sends requests without TLS to HTTPS.
     RedirectToHttps {
         /// 301, 302 or 308. For other methods than GET and HEAD, the first two become 308 and 307.
@@ -42,6 +45,13 @@ pub enum Middleware {
         status: u16,
         /// The URL, in which [`Self::REDIRECT_VARIABLES`] stand for parts of the request.
         location: String,
+    },
+    /// Sends every request to its own URL, with some parts changed.
+    Relocate {
+        /// A status from 300 to 308.
+        status: u16,
+        /// The changes.
+        location: Location,
     },
     /// Answers 403 to clients outside these ranges.
     Allow(Vec<Subnet>),
@@ -67,6 +77,14 @@ pub enum Middleware {
         /// The new path, in which `$1` to `$9` are the expression's groups.
         target: String,
     },
+    /// Replaces the path, or its prefix.
+    ReplacePath(PathChange),
+    /// Replaces the `Host` that the backend gets.
+    ReplaceHost(String),
+    /// Adds a value to a request's header.
+    AddRequestHeader(String, String),
+    /// Adds a value to a response's header.
+    AddResponseHeader(String, String),
     /// Sets a request's header, or removes it if the value is empty.
     RequestHeader(String, String),
     /// Sets a response's header, or removes it if the value is empty.
@@ -111,7 +129,9 @@ impl Middleware {
         matches!(
             self,
             Self::Refuse
+                | Self::Fail
                 | Self::Redirect { .. }
+                | Self::Relocate { .. }
                 | Self::Allow(_)
                 | Self::Deny(_)
                 | Self::BasicAuth { .. }
@@ -126,15 +146,16 @@ impl Middleware {
         match self {
             Self::Refuse => "refuse (the route's settings are invalid)",
             Self::RedirectToHttps { .. } => "redirect to HTTPS",
-            Self::Redirect { .. } => "redirect",
+            Self::Fail => "fail (the rule has no valid backend or filter)",
+            Self::Redirect { .. } | Self::Relocate { .. } => "redirect",
             Self::Allow(_) => "allow list of addresses",
             Self::Deny(_) => "deny list of addresses",
             Self::BasicAuth { .. } => "basic auth",
             Self::BodyLimit(_) => "body limit",
             Self::StripPrefix(_) => "strip prefix",
-            Self::Rewrite { .. } => "rewrite",
-            Self::RequestHeader(..) => "request header",
-            Self::ResponseHeader(..) => "response header",
+            Self::Rewrite { .. } | Self::ReplacePath(_) | Self::ReplaceHost(_) => "rewrite",
+            Self::RequestHeader(..) | Self::AddRequestHeader(..) => "request header",
+            Self::ResponseHeader(..) | Self::AddResponseHeader(..) => "response header",
             Self::Hsts(_) => "HSTS",
             Self::RateLimit { .. } => "rate limit",
             Self::ForwardAuth(_) => "forward auth",
@@ -153,12 +174,16 @@ impl Middleware {
         let is_listed = |ranges: &[Subnet]| visitor::is_listed(ranges, address);
         match self {
             Self::Refuse => return Err(StatusCode::NOT_FOUND.into()),
+            Self::Fail => return Err(StatusCode::INTERNAL_SERVER_ERROR.into()),
             Self::RedirectToHttps { status, port } if !exchange.visitor.is_tls => {
                 return Err(redirect_to_https(exchange, *status, *port));
             }
             Self::Redirect { status, location } => {
                 let status = StatusCode::from_u16(*status).unwrap_or(StatusCode::FOUND);
                 return Err(Refusal::with(status, LOCATION, expand(location, exchange)));
+            }
+            Self::Relocate { status, location } => {
+                return Err(relocate(exchange, *status, location));
             }
             Self::Allow(ranges) if !is_listed(ranges) => return Err(StatusCode::FORBIDDEN.into()),
             Self::Deny(ranges) if is_listed(ranges) => return Err(StatusCode::FORBIDDEN.into()),
@@ -181,9 +206,14 @@ impl Middleware {
             Self::BodyLimit(bytes) => exchange.limit_body(*bytes)?,
             Self::StripPrefix(prefixes) => strip_prefix(exchange, prefixes)?,
             Self::Rewrite { pattern, target } => rewrite(exchange, pattern, target)?,
+            Self::ReplacePath(change) => replace_path(exchange, &change.apply(exchange.path()))?,
+            Self::ReplaceHost(host) => {
+                exchange.authority = host.parse().map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
+            }
+            Self::AddRequestHeader(name, value) => add(&mut exchange.head.headers, name, value),
             Self::RequestHeader(name, value) => set(&mut exchange.head.headers, name, value),
             Self::RedirectToHttps { .. } | Self::Allow(_) | Self::Deny(_) => {}
-            Self::ResponseHeader(..) | Self::Hsts(_) => {}
+            Self::ResponseHeader(..) | Self::AddResponseHeader(..) | Self::Hsts(_) => {}
         }
         Ok(())
     }
@@ -191,6 +221,7 @@ impl Middleware {
     pub(crate) fn on_response(&self, headers: &mut HeaderMap, is_tls: bool) {
         match self {
             Self::ResponseHeader(name, value) => set(headers, name, value),
+            Self::AddResponseHeader(name, value) => add(headers, name, value),
             // RFC 6797, section 7.2, forbids it without TLS.
             Self::Hsts(value) if is_tls => set(headers, STRICT_TRANSPORT_SECURITY.as_str(), value),
             _ => {}
@@ -235,6 +266,14 @@ fn redirect_to_https(exchange: &Exchange<'_>, status: u16, port: u16) -> Refusal
     let port = if port == 443 { String::new() } else { format!(":{port}") };
     let original = exchange.head.uri.path_and_query().map_or("/", |target| target.as_str());
     Refusal::with(status, LOCATION, format!("https://{}{port}{original}", exchange.host()))
+}
+
+fn relocate(exchange: &Exchange<'_>, status: u16, location: &Location) -> Refusal {
+    let status = StatusCode::from_u16(status).unwrap_or(StatusCode::FOUND);
+    let query = exchange.head.uri.query();
+    let url =
+        location.url(exchange.visitor.is_tls, &exchange.host(), exchange.routed_path(), query);
+    Refusal::with(status, LOCATION, url)
 }
 
 /// Replaces the variables in a redirect's URL. Their values stay percent-encoded.
@@ -316,13 +355,24 @@ fn replace_path(exchange: &mut Exchange<'_>, new: &str) -> Result<(), Refusal> {
 
 /// Sets a header, or removes it if the value is empty.
 fn set(headers: &mut HeaderMap, name: &str, value: &str) {
-    let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) else {
-        tracing::debug!("not setting the header {name:?}: its name or its value is invalid");
-        return;
-    };
+    let Some((name, value)) = field(name, value) else { return };
     if value.is_empty() {
         headers.remove(name);
     } else {
         headers.insert(name, value);
     }
+}
+
+fn add(headers: &mut HeaderMap, name: &str, value: &str) {
+    if let Some((name, value)) = field(name, value) {
+        headers.append(name, value);
+    }
+}
+
+fn field(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
+    let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) else {
+        tracing::debug!("not setting the header {name:?}: its name or its value is invalid");
+        return None;
+    };
+    Some((name, value))
 }

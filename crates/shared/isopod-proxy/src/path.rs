@@ -10,7 +10,7 @@ use crate::SettingError;
 
 /// The times that a path is decoded in search of `..`, for backends that decode more than once.
 const DECODINGS: usize = 3;
-const PATTERN_BYTES_MAX: usize = 1 << 18;
+pub(crate) const PATTERN_BYTES_MAX: usize = 1 << 18;
 
 /// Returns a request's path in normal form, or `None` if it is malformed or has a `..` segment.
 /// Empty and `.` segments go, as in Traefik, so that `//admin` meets the route of `/admin`.

@@ -2,10 +2,16 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use http::HeaderMap;
 
 use crate::config::{PathMatch, Route};
 use crate::path;
+use crate::selector::{RequestView, Selector};
 
+/// The most dots in a name of DNS. It bounds the work for a host that a client has made up.
+const DOTS_MAX: usize = 127;
 const EMPTY_RULE: &str = "Host(``) && PathPrefix(``)";
 
 /// An index of routes by host and path.
@@ -13,11 +19,15 @@ const EMPTY_RULE: &str = "Host(``) && PathPrefix(``)";
 pub struct Router {
     /// The routes of each host, best first. The key may be a wildcard, or empty for any host.
     hosts: HashMap<String, Vec<Entry>>,
+    has_spanning_wildcards: bool,
+    has_shares: bool,
+    draws: AtomicU32,
 }
 
 #[derive(Debug)]
 struct Entry {
     path: PathMatch,
+    selector: Option<Box<Selector>>,
     priority: i64,
     serves_http: bool,
     serves_https: bool,
@@ -36,33 +46,59 @@ impl Router {
                 PathMatch::Fallback => route.priority.unwrap_or(i64::MIN),
                 _ => route.priority.unwrap_or(rule_length as i64),
             };
-            let entry = Entry { path, priority, serves_http, serves_https, index };
+            let selector = route.selector.clone();
+            let entry = Entry { path, selector, priority, serves_http, serves_https, index };
             hosts.entry(route.host.clone()).or_default().push(entry);
         }
         for entries in hosts.values_mut() {
             entries.sort_by_key(|entry| (Reverse(entry.priority), entry.rank()));
         }
-        Self { hosts }
+
+        let mut selectors = routes.iter().filter_map(|route| route.selector.as_deref());
+        Self {
+            hosts,
+            has_spanning_wildcards: selectors.clone().any(|selector| selector.spans_labels),
+            has_shares: selectors.any(|selector| selector.share.is_some()),
+            draws: AtomicU32::new(0),
+        }
     }
 
-    /// Returns the position of a request's route. `host` is lowercase and has no port.
+    /// Returns the position of the route of a GET without headers. `host` is lowercase and has no port.
     pub fn route(&self, host: &str, path: &str, is_tls: bool) -> Option<usize> {
-        self.find(host, &path::normalize(path)?, is_tls)
+        let headers = &HeaderMap::new();
+        let request = RequestView { host, is_tls, method: "GET", headers, query: "", draw: 0 };
+        self.find(&request, &path::normalize(path)?)
     }
 
-    /// Like [`Self::route`], for a normalized path.
-    pub(crate) fn find(&self, host: &str, path: &str, is_tls: bool) -> Option<usize> {
-        by_host(host, |key| {
-            let mut entries = self.hosts.get(key)?.iter();
-            entries.find(|entry| entry.matches(path, is_tls)).map(|entry| entry.index)
-        })
+    /// Returns the position of a request's route. `path` is normalized.
+    pub fn find(&self, request: &RequestView<'_>, path: &str) -> Option<usize> {
+        self.entries_of(request.host).find(|entry| entry.matches(request, path)).map(|it| it.index)
+    }
+
+    /// Returns the next request's [`RequestView::draw`].
+    ///
+    /// The multiples of the golden ratio fill each share evenly, even over a few requests.
+    pub fn draw(&self) -> u32 {
+        const GOLDEN_RATIO: u32 = 0x9e37_79b9;
+
+        if self.has_shares { self.draws.fetch_add(GOLDEN_RATIO, Ordering::Relaxed) } else { 0 }
     }
 
     /// Returns the positions of all routes that can take a host's requests.
     pub(crate) fn routes_of(&self, host: &str) -> impl Iterator<Item = usize> {
-        let wildcard = host.split_once('.').and_then(|(_, it)| self.hosts.get(&format!("*.{it}")));
-        let lists = [self.hosts.get(host), wildcard, self.hosts.get("")];
-        lists.into_iter().flatten().flatten().map(|entry| entry.index)
+        self.entries_of(host).map(|entry| entry.index)
+    }
+
+    /// Returns the routes of a host by its name, then by ever shorter wildcards, then as any host.
+    fn entries_of(&self, host: &str) -> impl Iterator<Item = &Entry> {
+        let entries = |key: &str| self.hosts.get(key).into_iter().flatten();
+        let depth_max = if self.has_spanning_wildcards { DOTS_MAX } else { 1 };
+        let dots = host.match_indices('.').take(depth_max).enumerate();
+        let by_wildcard = dots.flat_map(move |(depth, (position, _))| {
+            let all = entries(&format!("*{}", &host[position..]));
+            all.filter(move |entry| depth == 0 || entry.spans_labels())
+        });
+        entries(host).chain(by_wildcard).chain(std::iter::once("").flat_map(entries))
     }
 }
 
@@ -83,8 +119,12 @@ impl Entry {
         }
     }
 
-    fn matches(&self, path: &str, is_tls: bool) -> bool {
-        let is_served = if is_tls { self.serves_https } else { self.serves_http };
+    fn spans_labels(&self) -> bool {
+        self.selector.as_ref().is_some_and(|selector| selector.spans_labels)
+    }
+
+    fn matches(&self, request: &RequestView<'_>, path: &str) -> bool {
+        let is_served = if request.is_tls { self.serves_https } else { self.serves_http };
         is_served
             && match &self.path {
                 PathMatch::Exact(exact) => path == exact,
@@ -95,5 +135,6 @@ impl Entry {
                 PathMatch::Pattern(pattern) => pattern.regex.is_match(path),
                 PathMatch::Fallback => true,
             }
+            && self.selector.as_ref().is_none_or(|selector| selector.matches(request))
     }
 }

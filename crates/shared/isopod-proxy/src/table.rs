@@ -17,6 +17,7 @@ use crate::metrics::Responses;
 use crate::middleware::Middleware;
 use crate::rate::RateLimiter;
 use crate::router::Router;
+use crate::selector::RequestView;
 use crate::{certificates, path};
 
 /// The key by which a route is recognised in the next configuration.
@@ -139,14 +140,16 @@ impl Table {
     }
 
     /// Returns this table's version of a route from another table, older or newer: the route with
-    /// the same [`Identity`], schemes and kind of path match.
+    /// the same [`Identity`], schemes, selector and kind of path match.
     pub(crate) fn successor(&self, route: &Route) -> Option<Arc<ActiveRoute>> {
         let mut candidates =
             self.by_identity.get(&identity(route))?.iter().map(|&index| &self.routes[index]);
         let shape = |route: &Route| {
             (route.serves_http, route.serves_https, std::mem::discriminant(&route.path))
         };
-        candidates.find(|active| shape(&active.route) == shape(route)).cloned()
+        let is_same =
+            |other: &Route| shape(other) == shape(route) && other.selector == route.selector;
+        candidates.find(|active| is_same(&active.route)).cloned()
     }
 
     /// Returns whether several services have routes on a host.
@@ -166,14 +169,21 @@ impl Table {
     pub(crate) fn find(&self, exchange: &mut Exchange<'_>) -> Result<&ActiveRoute, StatusCode> {
         let host = exchange.host();
         let path = exchange.routed_path();
-        let is_tls = exchange.origin.is_tls;
-        let Some(index) = self.router.find(&host, path, is_tls) else {
-            tracing::debug!("no route: {}", self.why_no_route(&host, path, is_tls));
+        let request = RequestView {
+            host: &host,
+            is_tls: exchange.origin.is_tls,
+            method: exchange.head.method.as_str(),
+            headers: &exchange.head.headers,
+            query: exchange.head.uri.query().unwrap_or_default(),
+            draw: self.router.draw(),
+        };
+        let Some(index) = self.router.find(&request, path) else {
+            tracing::debug!("no route: {}", self.why_no_route(&request, path));
             return Err(StatusCode::NOT_FOUND);
         };
         let active = &self.routes[index];
 
-        if self.could_bypass_guard(&active.route, &host, path, is_tls) {
+        if self.could_bypass_guard(&active.route, &request, path) {
             return Err(bad_request("a backend could read its path as that of a guarded route"));
         }
         if !exchange.has_odd_path() {
@@ -196,15 +206,16 @@ impl Table {
 
     /// Returns whether a lenient backend could read `path`, which has matched `route`, as the path of
     /// a guarded route whose guards differ from those of `route`.
-    fn could_bypass_guard(&self, route: &Route, host: &str, path: &str, is_tls: bool) -> bool {
+    fn could_bypass_guard(&self, route: &Route, request: &RequestView<'_>, path: &str) -> bool {
         let Some(lenient) = path::lenient_reading(path) else { return false };
-        let Some(index) = self.router.find(host, &lenient, is_tls) else { return false };
+        let Some(index) = self.router.find(request, &lenient) else { return false };
         let other = &self.routes[index].route;
         other.is_guarded() && !has_same_guards(other, route)
     }
 
-    fn why_no_route(&self, host: &str, path: &str, is_tls: bool) -> String {
-        if self.router.find(host, path, !is_tls).is_some() {
+    fn why_no_route(&self, request: &RequestView<'_>, path: &str) -> String {
+        let RequestView { host, is_tls, .. } = *request;
+        if self.router.find(&RequestView { is_tls: !is_tls, ..*request }, path).is_some() {
             let served = if is_tls { "HTTP" } else { "HTTPS" };
             return format!("the route for this host and path serves only {served}");
         }
@@ -220,7 +231,12 @@ impl Table {
     fn uniformly_guarded_prefix(&self, route: &Route, host: &str) -> Option<String> {
         let prefix = literal_prefix(&route.path)?;
         let reads_path = |step: &Middleware| {
-            matches!(step, Middleware::ForwardAuth(_) | Middleware::Rewrite { .. })
+            matches!(
+                step,
+                Middleware::ForwardAuth(_)
+                    | Middleware::Rewrite { .. }
+                    | Middleware::ReplacePath(_)
+            )
         };
         let mut others = self.router.routes_of(host).map(|index| &self.routes[index].route);
         let has_guard_below = others.any(|other| {

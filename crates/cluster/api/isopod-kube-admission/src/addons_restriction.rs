@@ -10,7 +10,7 @@ use isopod_kube_types::core::{
 use isopod_kube_types::{Map, Meta};
 use serde_json::Value;
 
-use crate::kinds::{LoadBalanced, NodeSettings};
+use crate::kinds::{AddressedGateway, LoadBalanced, NodeSettings};
 use crate::object::decode;
 use crate::{Operation, Refusal, Request, require};
 
@@ -28,6 +28,10 @@ pub fn restrict_addons(request: &Request<'_>, node: &str, object: &Value) -> Res
         ("Service" | "Ingress", _) => {
             (adds_only_own_addresses(request, node, object)?, "add only that node's addresses")
         }
+        ("Gateway", _) => (
+            gives_gateway_only_own_addresses(request, node, object)?,
+            "add only that node's addresses",
+        ),
         ("PersistentVolume", Operation::Delete) => {
             let volume: PersistentVolume = decode(request.old)?;
             let is_released = volume.status.phase == Some(VolumePhase::Released);
@@ -77,6 +81,22 @@ fn adds_only_own_addresses(
     };
     let mut entries = new.status.load_balancer.ingress.iter();
     Ok(keeps_metadata && entries.all(|entry| entry.hostname.is_empty() && is_known(&entry.ip)))
+}
+
+/// The status of a custom resource carries no metadata, so only its addresses need a check.
+fn gives_gateway_only_own_addresses(
+    request: &Request<'_>,
+    node: &str,
+    object: &Value,
+) -> Result<bool, Refusal> {
+    let old: AddressedGateway = decode(request.old)?;
+    let new: AddressedGateway = decode(object)?;
+    let node: Node = request.get("", node)?.unwrap_or_default();
+
+    Ok(new.status.addresses.iter().all(|address| {
+        let is_own = node.status.addresses.iter().any(|own| own.address == address.value);
+        old.status.addresses.contains(address) || address.r#type == "IPAddress" && is_own
+    }))
 }
 
 fn updates_own_replica_group(

@@ -202,6 +202,26 @@ lean! {
     }
 }
 
+// A Gateway is a custom resource, so the schema does not have it.
+message! {
+    pub(crate) struct AddressedGateway {
+        status: GatewayStatus = omit_empty("status"),
+    }
+}
+
+message! {
+    pub(crate) struct GatewayStatus {
+        addresses: Vec<GatewayAddress> = omit_empty("addresses"),
+    }
+}
+
+message! {
+    pub(crate) struct GatewayAddress {
+        r#type: String = omit_empty("type"),
+        value: String = omit_empty("value"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use isopod_kube_schema::Message;

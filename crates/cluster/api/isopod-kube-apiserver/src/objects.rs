@@ -80,6 +80,11 @@ impl Cluster for Objects {
         self.all(kind, namespace).into_iter().map(|object| share(kind, object)).collect()
     }
 
+    fn list_custom(&self, resource: &str, namespace: &str) -> Vec<Stored<'_>> {
+        let objects = self.storage.all(resource, namespace).into_iter();
+        objects.map(|object| share(resource, object)).collect()
+    }
+
     fn pods_on(&self, node: &str, namespace: &str) -> Vec<Stored<'_>> {
         let served = self.registry.builtin("Pod");
         let is_on_node = |pod: &Arc<Object>| {

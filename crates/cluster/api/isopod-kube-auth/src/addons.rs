@@ -1,8 +1,11 @@
-//! The one permission of a node's add-ons that RBAC cannot express: the Secrets of Ingresses.
+//! The one permission of a node's add-ons that RBAC cannot express: the Secrets of Ingresses and
+//! Gateways.
 
 use serde_json::Value;
 
-use crate::views::{Ingress, IngressClass, Object, Secret};
+use crate::views::{
+    Gateway, GatewayClass, GatewayReference, Ingress, IngressClass, Object, ReferenceGrant, Secret,
+};
 use crate::{Attributes, Cluster, User};
 
 const GROUP: &str = "system:isopod-network";
@@ -18,6 +21,9 @@ pub const INGRESS_SETTINGS_ANNOTATION: &str = "isopod.io/ingress-settings-v1";
 pub const NGINX_CONTROLLER: &str = "k8s.io/ingress-nginx";
 /// The class by which an annotation asks for ingress-nginx.
 pub const NGINX_CLASS: &str = "nginx";
+/// The controller of the GatewayClasses that the add-on serves.
+pub const GATEWAY_CONTROLLER: &str = "traefik.io/gateway-controller";
+const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
 
 impl User {
     /// Returns the node's name, if these are the add-ons of a node.
@@ -48,7 +54,7 @@ fn ingress_label(node: &Value) -> Option<&str> {
 }
 
 /// Returns whether a node's action reads a Secret that it needs to serve Ingresses: an automatic
-/// certificate, or by name the certificate or the password file of an Ingress.
+/// certificate, or by name a certificate or a password file of an Ingress or a Gateway.
 pub fn reads_ingress_secret(cluster: &dyn Cluster, node: &str, action: &Attributes<'_>) -> bool {
     let Attributes { namespace, name, .. } = *action;
     let is_read = (action.group, action.resource, action.subresource) == ("", "secrets", "")
@@ -93,7 +99,49 @@ pub fn reads_ingress_secret(cluster: &dyn Cluster, node: &str, action: &Attribut
     let secret = stored.as_ref().map(|secret| Secret(secret));
     let ingresses = cluster.list("Ingress", namespace);
     let mut ingresses = ingresses.iter().map(|ingress| Ingress(ingress));
+    let may_be_certificate = secret.is_none_or(|secret| secret.data().get("tls.key").is_some());
     ingresses.any(|ingress| needs(ingress, namespace, name, secret) && is_served(ingress))
+        || may_be_certificate && is_gateway_certificate(cluster, namespace, name)
+}
+
+/// Returns whether a Gateway that the add-on serves names a Secret, and is allowed to.
+fn is_gateway_certificate(cluster: &dyn Cluster, namespace: &str, name: &str) -> bool {
+    let list =
+        |plural, namespace| cluster.list_custom(&format!("{plural}.{GATEWAY_GROUP}"), namespace);
+    let is_secret =
+        |target: GatewayReference<'_>| (target.group(), target.kind()) == ("", "Secret");
+
+    let classes = list("gatewayclasses", "");
+    let is_served = |gateway: Gateway<'_>| {
+        classes.iter().any(|class| {
+            Object(class).metadata().name() == gateway.spec().class()
+                && GatewayClass(class).spec().controller() == GATEWAY_CONTROLLER
+        })
+    };
+
+    let grants = list("referencegrants", namespace);
+    let is_granted = |own: &str| {
+        let is_source = |source: GatewayReference<'_>| {
+            (source.group(), source.kind(), source.namespace())
+                == (GATEWAY_GROUP, "Gateway", Some(own))
+        };
+        let is_target = |target| is_secret(target) && target.name().is_none_or(|it| it == name);
+        let mut specs = grants.iter().map(|grant| ReferenceGrant(grant).spec());
+        specs.any(|spec| {
+            spec.sources().iter().any(is_source) && spec.targets().iter().any(is_target)
+        })
+    };
+
+    list("gateways", "").iter().map(|gateway| Gateway(gateway)).any(|gateway| {
+        let own = gateway.metadata().namespace();
+        let listeners = gateway.spec().listeners().iter();
+        let mut certificates = listeners.flat_map(|listener| listener.tls().certificates().iter());
+        let names_secret = certificates.any(|target| {
+            is_secret(target)
+                && (target.namespace().unwrap_or(own), target.name()) == (namespace, Some(name))
+        });
+        names_secret && is_served(gateway) && (own == namespace || is_granted(own))
+    })
 }
 
 /// Returns whether the administrator has given the add-on ingress-nginx's Ingresses too.
@@ -200,6 +248,38 @@ mod tests {
                 assert_eq!(actual, expected, "{labels:?} in {namespace}");
             }
             assert!(!reads(&cluster(labels), "a", "kube-system", "isopod-certificate-issuer"));
+        }
+    }
+
+    #[test]
+    fn a_gateways_key_is_read_only_for_our_class_and_with_a_grant() {
+        let object = |plural, namespace, spec| {
+            json!({"kind": format!("{plural}.{GATEWAY_GROUP}"), "spec": spec,
+                "metadata": {"namespace": namespace, "name": "edge"}})
+        };
+        for (controller, own, secret, granted, expected) in [
+            (GATEWAY_CONTROLLER, "shop", "unused", "", true),
+            (GATEWAY_CONTROLLER, "shop", "db", "", false),
+            ("example.org/other", "shop", "unused", "", false),
+            (GATEWAY_CONTROLLER, "edge", "unused", "tls", false),
+            (GATEWAY_CONTROLLER, "edge", "unused", "unused", true),
+            (GATEWAY_CONTROLLER, "other", "unused", "unused", false),
+        ] {
+            let tls = json!({"certificateRefs": [{"kind": "Secret", "namespace": "shop", "name": secret}]});
+            let grant = json!({"from": [{"group": GATEWAY_GROUP, "kind": "Gateway", "namespace": "edge"}],
+                "to": [{"kind": "Secret", "name": granted}]});
+            let mut objects = cluster([None, None]);
+            objects.extend([
+                object("gatewayclasses", "", json!({"controllerName": controller})),
+                object(
+                    "gateways",
+                    own,
+                    json!({"gatewayClassName": "edge", "listeners": [{"tls": tls}]}),
+                ),
+                object("referencegrants", "shop", grant),
+            ]);
+            let actual = reads(&objects, "a", "shop", secret);
+            assert_eq!(actual, expected, "{secret} for {own} and {controller}, with {granted:?}");
         }
     }
 

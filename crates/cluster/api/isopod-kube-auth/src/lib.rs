@@ -33,8 +33,9 @@ use serde_json::Value;
 use crate::views::{NodeBound, Object};
 
 pub use addons::{
-    CERTIFICATES_NAMESPACE, INGRESS_LABEL, INGRESS_SETTINGS_ANNOTATION, NGINX_CLASS,
-    NGINX_CONTROLLER, reads_ingress_secret, serves_ingresses, serves_ingresses_by_label,
+    CERTIFICATES_NAMESPACE, GATEWAY_CONTROLLER, INGRESS_LABEL, INGRESS_SETTINGS_ANNOTATION,
+    NGINX_CLASS, NGINX_CONTROLLER, reads_ingress_secret, serves_ingresses,
+    serves_ingresses_by_label,
 };
 pub use audit::{AuditDecision, AuditLevel, AuditPolicy, AuditPolicyError, AuditStage};
 pub use bootstrap_token::bootstrap_user;
@@ -61,6 +62,10 @@ pub trait Cluster {
     /// Returns the objects of a kind in a namespace.
     fn list(&self, kind: &str, namespace: &str) -> Vec<Stored<'_>>;
 
+    /// Returns the objects of a custom resource, which is named `PLURAL.GROUP`. An empty `namespace`
+    /// selects all.
+    fn list_custom(&self, resource: &str, namespace: &str) -> Vec<Stored<'_>>;
+
     /// Returns the pods of a namespace that are bound to a node.
     fn pods_on(&self, node: &str, namespace: &str) -> Vec<Stored<'_>> {
         let mut pods = self.list("Pod", namespace);
@@ -82,5 +87,12 @@ impl Cluster for Vec<Value> {
             .filter(|object| object.kind() == kind && object.metadata().namespace() == namespace)
             .map(|object| Box::new(object.0) as Stored<'_>)
             .collect()
+    }
+
+    /// An object here has the name of its resource as its kind.
+    fn list_custom(&self, resource: &str, namespace: &str) -> Vec<Stored<'_>> {
+        let objects = self.iter().map(Object).filter(|object| object.kind() == resource);
+        let selected = objects.filter(|it| ["", it.metadata().namespace()].contains(&namespace));
+        selected.map(|object| Box::new(object.0) as Stored<'_>).collect()
     }
 }

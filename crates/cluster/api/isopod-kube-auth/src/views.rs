@@ -194,6 +194,41 @@ views! {
         controller: &'a str = "controller",
     }
 
+    GatewayClass {
+        spec: GatewayClassSpec<'a> = "spec",
+    }
+    GatewayClassSpec {
+        controller: &'a str = "controllerName",
+    }
+    Gateway {
+        metadata: Metadata<'a> = "metadata",
+        spec: GatewaySpec<'a> = "spec",
+    }
+    GatewaySpec {
+        class: &'a str = "gatewayClassName",
+        listeners: List<'a, Listener<'a>> = "listeners",
+    }
+    Listener {
+        tls: ListenerTls<'a> = "tls",
+    }
+    ListenerTls {
+        certificates: List<'a, GatewayReference<'a>> = "certificateRefs",
+    }
+    ReferenceGrant {
+        spec: ReferenceGrantSpec<'a> = "spec",
+    }
+    ReferenceGrantSpec {
+        sources: List<'a, GatewayReference<'a>> = "from",
+        targets: List<'a, GatewayReference<'a>> = "to",
+    }
+    /// A certificate's reference, or either side of a ReferenceGrant.
+    GatewayReference {
+        group: &'a str = "group",
+        kind: &'a str = "kind",
+        namespace: Option<&'a str> = "namespace",
+        name: Option<&'a str> = "name",
+    }
+
     /// A Pod, a ResourceSlice or a VolumeAttachment.
     NodeBound of "storage.v1.VolumeAttachment" {
         spec: NodeBoundSpec<'a> = "spec",

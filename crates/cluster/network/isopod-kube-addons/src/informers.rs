@@ -11,6 +11,9 @@ use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::networking::{Ingress, IngressClass};
 use isopod_kube_types::{Kind, Map, decode_lossy};
 use serde_json::Value;
+use tokio::sync::OnceCell;
+
+use crate::ingress::GatewayCaches;
 
 const SERVICE_INDEX: &str = "service";
 
@@ -23,6 +26,8 @@ pub(crate) struct Informers {
     ingress_classes: OnceLock<TypedInformer<IngressClass>>,
     claims: OnceLock<TypedInformer<PersistentVolumeClaim>>,
     volumes: OnceLock<TypedInformer<PersistentVolume>>,
+    /// They exist once their kinds are defined and listed.
+    pub(crate) gateway_api: OnceCell<GatewayCaches>,
 }
 
 impl Informers {
@@ -36,6 +41,7 @@ impl Informers {
             ingress_classes: OnceLock::new(),
             claims: OnceLock::new(),
             volumes: OnceLock::new(),
+            gateway_api: OnceCell::new(),
         }
     }
 

@@ -48,7 +48,9 @@ pub(crate) async fn run(context: Arc<Context>, latest: watch::Sender<Latest>) ->
     context.on_node_change(move || on_node.add(()));
     if context.is_enabled("traefik") {
         let on_ingress = queue.clone();
-        ingress::on_placement_change(&context, move || on_ingress.add(())).await;
+        let changed = move || on_ingress.add(());
+        ingress::on_placement_change(&context, changed.clone()).await;
+        ingress::on_gateway_change(&context, changed).await;
     }
     policies.synced().await;
     context.informers.nodes().synced().await;
@@ -146,7 +148,8 @@ fn proxies(context: &Context) -> Vec<IpAddr> {
 
 /// Returns the nodes whose ports 80 and 443 are the Ingress controller's.
 fn placement(context: &Context) -> ProxyPlacement {
-    if !context.is_enabled("traefik") || ingress::served(context).is_empty() {
+    let is_in_use = || !ingress::served(context).is_empty() || ingress::has_gateways(context);
+    if !context.is_enabled("traefik") || !is_in_use() {
         return ProxyPlacement::default();
     }
     let mut others = ingress::serving_nodes(context);

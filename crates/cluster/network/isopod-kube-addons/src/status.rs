@@ -1,4 +1,4 @@
-//! `status.loadBalancer` of Services and Ingresses, into which each node writes its own addresses.
+//! The status of Services, Ingresses and Gateways, into which each node writes its own addresses.
 
 use std::net::IpAddr;
 
@@ -49,8 +49,18 @@ pub(crate) async fn publish<K: Published>(
 
     let mut object = object.clone();
     object.set_listed(addresses.iter().map(IpAddr::to_string).collect());
-    match context.client.update_status(&K::RESOURCE, &object.to_json()).await {
-        Ok(written) => K::informer(&context.informers).observe(written),
+    write(context, &K::RESOURCE, K::informer(&context.informers), &object).await
+}
+
+/// Writes an object's status, unless the object has changed meanwhile.
+pub(crate) async fn write<K: Kind + Send + Sync>(
+    context: &Context,
+    resource: &Resource,
+    informer: &TypedInformer<K>,
+    object: &K,
+) -> Result<()> {
+    match context.client.update_status(resource, &object.to_json()).await {
+        Ok(written) => informer.observe(written),
         // The change that won brings another pass.
         Err(error) if error.is_not_found() || error.is_conflict() => {}
         Err(error) => return Err(error.into()),

@@ -8,8 +8,8 @@ use isopod_kube_types::core::{IpFamily, Service, ServicePort, ServiceType};
 use isopod_kube_types::{Key, Meta};
 use isopod_proxy::Protocol;
 
-use crate::Cluster;
 use crate::spec::{PortReference, ServiceBackend};
+use crate::{Cluster, Reach};
 
 const SERVERS_SCHEME: &str = "traefik.ingress.kubernetes.io/service.serversscheme";
 
@@ -33,6 +33,28 @@ pub(crate) enum BackendError {
     ExternalName(String),
     #[error("Service {service} has no TCP port {port}")]
     NoPort { service: String, port: String },
+}
+
+impl Resolved {
+    /// Keeps the endpoints that the controller may use, and returns a message for each that a
+    /// NetworkPolicy blocks.
+    pub(crate) fn keep_reachable(&mut self, namespace: &str, cluster: &dyn Cluster) -> Vec<String> {
+        let name = self.service.name();
+        let mut messages = Vec::new();
+        self.endpoints.retain(|&endpoint| match cluster.reach(namespace, endpoint) {
+            Reach::Open => true,
+            Reach::Undecided => false,
+            Reach::Blocked(policy) => {
+                messages.push(format!(
+                    "NetworkPolicy {policy} keeps the controller from port {} of Service {name}. To \
+                     policies it is a pod of kube-system with the label app.kubernetes.io/name=traefik",
+                    endpoint.port(),
+                ));
+                false
+            }
+        });
+        messages
+    }
 }
 
 /// Finds a backend's endpoints.

@@ -1,7 +1,8 @@
 //! The Ingress controller's routing table.
 //!
 //! [`Routes`] is a pure function of API objects, and `isopod-proxy` serves it. The caller watches
-//! the objects, binds the ports, and gives the proxy each new table.
+//! the objects, binds the ports, and gives the proxy each new table. [`gateway::Plan`] adds the
+//! routes of the Gateway API.
 //!
 //! ```
 //! fn apply(routes: isopod_kube_ingress::Routes, proxy: &isopod_proxy::Proxy) {
@@ -11,6 +12,7 @@
 
 mod annotations;
 mod backend;
+pub mod gateway;
 mod middlewares;
 mod references;
 mod routes;

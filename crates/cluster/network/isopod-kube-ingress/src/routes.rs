@@ -12,7 +12,7 @@ use isopod_proxy::{Certificate, Config, Middleware, PathMatch, Pattern, Route};
 
 use crate::annotations::{self, Annotations, Fault, Settings};
 use crate::backend::{self, Resolved};
-use crate::references::{Cluster, Reach, authenticator_key, secret_text};
+use crate::references::{Cluster, authenticator_key, secret_text};
 use crate::spec::{CertificateSource, Path, PathKind, PortReference, ServiceBackend, Spec};
 
 const HTTPS_PORT: u16 = 443;
@@ -22,7 +22,7 @@ const SHARE_WITH: &str = "proxy.isopod.io/share-with";
 const METACHARACTERS: [char; 11] = ['(', ')', '[', '\\', '.', '*', '?', '+', '{', '^', '$'];
 /// The quantifiers that can make the character before them optional.
 const OPTIONAL_QUANTIFIERS: [char; 3] = ['*', '?', '{'];
-const HIGHEST_PRIORITY: i64 = i64::MAX;
+pub(crate) const HIGHEST_PRIORITY: i64 = i64::MAX;
 /// The paths that ingress-nginx never redirects by default, so that cert-manager's solvers work.
 const ACME_CHALLENGES: &str = "/.well-known/acme-challenge";
 
@@ -221,20 +221,9 @@ impl Routes {
             }
         };
 
-        let name = resolved.service.name();
-        resolved.endpoints.retain(|&endpoint: &SocketAddr| match cluster.reach(namespace, endpoint) {
-            Reach::Open => true,
-            Reach::Undecided => false,
-            Reach::Blocked(policy) => {
-                let message = format!(
-                    "NetworkPolicy {policy} keeps the controller from port {} of Service {name}. To \
-                     policies it is a pod of kube-system with the label app.kubernetes.io/name=traefik",
-                    endpoint.port(),
-                );
-                self.report(ingress, "BlockedByNetworkPolicy", message);
-                false
-            }
-        });
+        for message in resolved.keep_reachable(namespace, cluster) {
+            self.report(ingress, "BlockedByNetworkPolicy", message);
+        }
         Some(resolved)
     }
 
@@ -251,12 +240,7 @@ impl Routes {
         for path in &spec.paths {
             let (matchers, priority) = match path_match(path, annotations.has_patterns(), false) {
                 Ok(matcher) => (vec![matcher], annotations.priority()),
-                // The requests that an invalid pattern was meant for are unknown, so every path
-                // with the literal prefix of an alternative is closed, whatever other rules say.
-                Err(_) => {
-                    let prefixes = alternatives(path.text).into_iter().map(literal_prefix);
-                    (Vec::from_iter(prefixes.map(match_in_any_case)), Some(HIGHEST_PRIORITY))
-                }
+                Err(_) => (prefixes_of_invalid_pattern(path.text), Some(HIGHEST_PRIORITY)),
             };
             for matcher in matchers {
                 let mut route = Route::new(ingress.key().to_string(), path.host, matcher);
@@ -274,26 +258,29 @@ impl Routes {
                 hosts = spec.paths.iter().map(|path| path.host.to_owned()).collect();
             }
 
-            let Some(secret) = cluster.secret(&Key::new(ingress.namespace(), name)) else {
-                let message = format!("Cannot use Secret {name}: it does not exist");
-                self.report(ingress, "InvalidCertificate", message);
-                continue;
-            };
-            let [chain, key] =
-                ["tls.crt", "tls.key"].map(|it| secret_text(&secret, it).unwrap_or_default());
-            let certificate = Certificate::new(hosts, chain, key);
-            match certificate.check() {
-                Ok(_) => self.config.certificates.push(certificate),
-                Err(error) => {
-                    self.report(
-                        ingress,
-                        "InvalidCertificate",
-                        format!("Cannot use Secret {name}: {error}"),
-                    );
-                }
+            match load_certificate(cluster, &Key::new(ingress.namespace(), name), hosts) {
+                Ok(certificate) => self.config.certificates.push(certificate),
+                Err(message) => self.report(ingress, "InvalidCertificate", message),
             }
         }
     }
+}
+
+/// Returns the certificate in a Secret, or the message that says why it cannot be served.
+pub(crate) fn load_certificate(
+    cluster: &dyn Cluster,
+    key: &Key,
+    hosts: Vec<String>,
+) -> Result<Certificate, String> {
+    let name = &key.name;
+    let missing = || format!("Cannot use Secret {name}: it does not exist");
+    let secret = cluster.secret(key).ok_or_else(missing)?;
+
+    let [chain, key] =
+        ["tls.crt", "tls.key"].map(|it| secret_text(&secret, it).unwrap_or_default());
+    let certificate = Certificate::new(hosts, chain, key);
+    certificate.check().map_err(|error| format!("Cannot use Secret {name}: {error}"))?;
+    Ok(certificate)
 }
 
 /// Returns the hosts under an Ingress's `tls`. An entry without any stands for those of its rules.
@@ -326,6 +313,12 @@ fn path_match(path: &Path<'_>, has_patterns: bool, is_exact: bool) -> Result<Pat
 
 fn pattern(text: &str) -> Result<Pattern, Fault> {
     Pattern::try_from(text.to_owned()).map_err(|error| Fault::Invalid("path".into(), error))
+}
+
+/// Returns the paths to close for an invalid pattern, whatever other rules say. The requests that it
+/// was meant for are unknown, so these are all that have the literal prefix of an alternative.
+pub(crate) fn prefixes_of_invalid_pattern(text: &str) -> Vec<PathMatch> {
+    alternatives(text).into_iter().map(literal_prefix).map(match_in_any_case).collect()
 }
 
 /// Splits a pattern, which may be invalid, at each `|` outside groups and character classes.

@@ -25,7 +25,7 @@ pub struct Overview {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct RouteOverview {
-    /// The Ingress, as `NAMESPACE/NAME`.
+    /// The Ingress, as `NAMESPACE/NAME`, or `httproute/NAMESPACE/NAME`.
     pub name: String,
     /// The host and the path.
     pub place: String,
@@ -61,8 +61,8 @@ impl Overview {
 impl RouteOverview {
     fn new(route: &Route, recent: RouteHealth) -> Self {
         let own_answer = route.middlewares.iter().find_map(|step| match step {
-            Middleware::Refuse => Some("refused"),
-            Middleware::Redirect { .. } => Some("redirect"),
+            Middleware::Refuse | Middleware::Fail => Some("refused"),
+            Middleware::Redirect { .. } | Middleware::Relocate { .. } => Some("redirect"),
             Middleware::Maintenance(_) => Some("maintenance"),
             _ => None,
         });

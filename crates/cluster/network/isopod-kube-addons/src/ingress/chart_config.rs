@@ -87,6 +87,10 @@ pub(super) struct Settings {
     unknown_http_guard: Option<String>,
     /// The same for port 443.
     unknown_https_guard: Option<String>,
+    /// The first option of Traefik's provider for the Gateway API that may restrict it. It closes
+    /// all Gateways.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unknown_gateway_guard: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -121,6 +125,7 @@ impl HelmChartConfig {
             redirect_status: values.take_redirect(),
             logs_requests: access_log.contains(&Some(true)),
             serves_nginx: values.take_nginx_provider(),
+            unknown_gateway_guard: values.take_gateway_provider(),
             trusted_proxies: values.take_trusted("forwardedHeaders"),
             proxy_protocol: values.take_trusted("proxyProtocol"),
             ..Settings::default()
@@ -189,6 +194,17 @@ impl Settings {
              with --disable traefik and install a controller that does"
         );
         Some(Problem { ingress, reason: "UnsupportedChartValue", message })
+    }
+
+    /// Returns the reason why no Gateway may use port 80, and the same for port 443.
+    pub(super) fn gateway_closures(&self) -> [Option<String>; 2] {
+        [&self.unknown_http_guard, &self.unknown_https_guard].map(|own| {
+            let guard = own.as_ref().or(self.unknown_gateway_guard.as_ref())?;
+            Some(format!(
+                "The built-in controller does not support {guard} of the HelmChartConfig traefik, \
+                 which may restrict access"
+            ))
+        })
     }
 
     pub(super) fn apply(&self, config: &mut Config) {
@@ -286,6 +302,27 @@ impl Values {
         !switches.is_empty()
     }
 
+    /// Takes the switch of the provider for the Gateway API, which is on by default here. Returns
+    /// the path of a value that turns it off, or that may choose among its objects.
+    fn take_gateway_provider(&mut self) -> Option<String> {
+        const HARMLESS: [&str; 4] = [".experimental", ".nativelb", ".statusaddress", ".throttle"];
+
+        let mut guard = None;
+        self.0.retain(|path, value| {
+            let lowercase = path.trim_start_matches('-').to_ascii_lowercase();
+            let is_guard = match lowercase.strip_prefix("providers.kubernetesgateway") {
+                None => false,
+                Some("" | ".enabled") if switch(value) == Some(true) => return false,
+                Some(option) => value != "" && !HARMLESS.iter().any(|it| option.starts_with(it)),
+            };
+            if is_guard {
+                guard.get_or_insert_with(|| path.clone());
+            }
+            true
+        });
+        guard
+    }
+
     /// Returns the status of a redirect from the entry point `web` to `websecure`.
     fn take_redirect(&mut self) -> Option<u16> {
         let is_https = |to: &Value| matches!(to.as_str()?, "websecure" | ":443").then_some(());
@@ -353,6 +390,22 @@ mod tests {
             ignored,
             ["ports.web.forwardedHeaders.insecure", "ports.websecure.forwardedHeaders.trustedIPs"]
         );
+    }
+
+    #[test]
+    fn a_choice_among_gateways_closes_them_all() {
+        for (options, is_closed, ignored) in [
+            ("enabled: true", false, 0),
+            ("enabled: true, experimentalChannel: true, labelselector: ''", false, 2),
+            ("enabled: false", true, 1),
+            ("enabled: true, namespaces: [a]", true, 1),
+        ] {
+            let reading =
+                read(&format!("providers: {{kubernetesGateway: {{{options}}}}}")).unwrap();
+            let closed = reading.settings.gateway_closures().map(|reason| reason.is_some());
+            assert_eq!((closed, reading.ignored.len()), ([is_closed; 2], ignored), "{options}");
+            assert_eq!(reading.settings.problem(Key::new("a", "b")), None);
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! status. The worker gets routes and keys, and no access to the API.
 
 mod chart_config;
+mod gateways;
 mod placement;
 mod ports;
 mod reports;
@@ -35,12 +36,16 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
+use self::gateways::Gateways;
+pub(crate) use self::gateways::{
+    GatewayCaches, has_gateways, install as install_gateway_api, on_gateway_change,
+};
 pub(crate) use self::placement::{class, on_placement_change, served, serves_here, serving_nodes};
 use self::ports::Ports;
 use self::reports::{ACCESS_LOG, Outages};
 pub use self::reports::{INGRESS_SOCKET, IngressQuestion};
 pub(crate) use self::service::publish_service;
-use self::sources::Sources;
+use self::sources::{Sources, Table};
 use crate::context::{Context, Task, settle, started_queue};
 use crate::error::{Error, Result};
 use crate::policy::Latest;
@@ -62,6 +67,7 @@ struct Controller {
     /// The engine's proxy, while it has the ports and serves the Ingresses too.
     engine: Option<Link<Config, Overview>>,
     sources: Sources,
+    gateways: Gateways,
     /// The routes of the last update.
     routes: Vec<Route>,
     problems: BTreeSet<Problem>,
@@ -100,6 +106,7 @@ pub(crate) async fn run(
     let on_node = queue.clone();
     context.on_node_change(move || on_node.add(()));
     let sources = Sources::start(&context, &queue).await;
+    let gateways = Gateways::start(&context, &queue).await;
     // No request may pass before the NetworkPolicies are known.
     policies.wait_for(Option::is_some).await.map_err(|_| Error::PoliciesUnknown)?;
 
@@ -122,6 +129,7 @@ pub(crate) async fn run(
         ports,
         engine: None,
         sources,
+        gateways,
         routes: Vec::new(),
         problems: BTreeSet::new(),
         outages: Outages::default(),
@@ -161,6 +169,7 @@ pub(crate) async fn run(
         let has_port = controller.has_port();
         if (is_listening.swap(has_port, Ordering::Relaxed) != has_port) || has_updated {
             status_queue.add(());
+            controller.gateways.publish(has_port);
         }
     }
 }
@@ -190,23 +199,27 @@ async fn or_pending<T>(future: Option<impl Future<Output = T>>) -> T {
 }
 
 impl Controller {
-    /// Runs the proxy while this node has an Ingress to serve, unless the engine's does that.
+    /// Runs the proxy while this node has an Ingress or a Gateway to serve, unless the engine's does that.
     async fn update(&mut self, policies: &Snapshot) -> Result<()> {
         let ingresses = self.ingresses();
-        let (mut config, mut problems) = self.sources.config(&ingresses, policies).await;
+        let settings = service::settings(&self.context);
+        let objects = self.gateways.objects(&settings).await;
+        let table = self.sources.table(&ingresses, &objects, policies).await;
+        let Table { mut config, mut problems, gateways } = table;
         config.sources = source_addresses(&self.context, &config);
         config.logs_requests = self.edge.logs_requests;
 
-        let settings = service::settings(&self.context);
         settings.apply(&mut config);
         problems.extend(ingresses.iter().filter_map(|ingress| settings.problem(ingress.key())));
         self.routes.clone_from(&config.routes);
 
-        if self.engine.is_some() || ingresses.is_empty() {
+        let is_idle = ingresses.is_empty() && gateways.served_gateways().next().is_none();
+        if self.engine.is_some() || is_idle {
             self.engine.iter().for_each(|engine| engine.send(&config));
             self.proxy.stop();
             self.ports.close();
             self.report(&ingresses, problems);
+            self.gateways.adopt(gateways);
             return Ok(());
         }
 
@@ -214,6 +227,7 @@ impl Controller {
         self.share_access_log().await;
         // An Event that a route is closed must not come before that is so.
         self.report(&ingresses, problems);
+        self.gateways.adopt(gateways);
         self.open_ports(&ingresses).await
     }
 
@@ -251,7 +265,7 @@ impl Controller {
             self.overview
                 .send_replace(Overview { is_listening, ..Overview::new(&self.routes, &health, 0) });
         }
-        self.outages.report(&self.context, &self.overview.borrow());
+        self.outages.report(&self.context, &self.gateways.plan, &self.overview.borrow());
     }
 
     /// The sites are served without a log too.
@@ -294,8 +308,10 @@ impl Controller {
             let node = self.context.node_name().to_owned();
             let error = Error::PortUnavailable { port: address.port().to_string(), node, source };
             let message = chain(&error).to_string();
-            for ingress in ingresses.iter().filter(|_| port != Port::Metrics) {
-                self.context.events.warning(&ingress.reference(), "PortUnavailable", &message);
+            let gateways = self.gateways.plan.served_gateways().map(|it| it.reference());
+            let objects = ingresses.iter().map(|it| it.reference()).chain(gateways);
+            for object in objects.filter(|_| port != Port::Metrics) {
+                self.context.events.warning(&object, "PortUnavailable", &message);
             }
             result = Err(error);
         }

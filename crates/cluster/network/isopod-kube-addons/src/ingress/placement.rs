@@ -7,12 +7,13 @@ use isopod_kube_auth::{
     serves_ingresses_by_label,
 };
 use isopod_kube_client::{Key, TypedChange};
-use isopod_kube_network::{NodeView, unknown_fields};
+use isopod_kube_network::{Node, NodeView, unknown_fields};
 use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::networking::{Ingress, IngressClass, IngressClassSpec};
 use isopod_kube_types::{Kind, Meta};
 
 use super::service;
+use crate::builtin::ROLE_ANNOTATION;
 use crate::context::Context;
 
 const CLASS: &str = "traefik";
@@ -74,6 +75,20 @@ pub(crate) fn serving_nodes(context: &Context) -> Vec<Arc<NodeView>> {
     let is_serving =
         |node: &&Arc<NodeView>| serves_ingresses_by_label(label(node), labels.iter().copied());
     nodes.iter().filter(is_serving).cloned().collect()
+}
+
+/// Returns the serving nodes that run the proxy and are not lost, by name.
+pub(super) fn proxy_nodes(context: &Context) -> Vec<Arc<NodeView>> {
+    let mut nodes = serving_nodes(context);
+    let runs_proxy = |node: &NodeView| is_machine(node) || node.name() == context.node_name();
+    nodes.retain(|node| runs_proxy(node) && !Node::of(node).is_lost);
+    nodes.sort_by(|a, b| a.name().cmp(b.name()));
+    nodes
+}
+
+/// Returns whether a node runs the add-ons, unlike a kubelet's or a simulated one.
+pub(super) fn is_machine(node: &NodeView) -> bool {
+    node.annotation(ROLE_ANNOTATION).is_some()
 }
 
 /// Calls `changed` when an Ingress, a class, the settings or a node's label changes, and waits for

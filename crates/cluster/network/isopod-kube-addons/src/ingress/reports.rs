@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use isopod_http::server::next_client;
+use isopod_kube_ingress::gateway::{Plan, route_name};
 use isopod_kube_types::{Kind, Meta};
 use isopod_proxy::parent::{AccessLog, LogCursor, Overview, sockets};
 use serde::{Deserialize, Serialize};
@@ -37,13 +38,13 @@ pub enum IngressQuestion {
     },
 }
 
-/// The Ingresses that were last reported as failing, each with the time of that.
+/// The Ingresses and HTTPRoutes that were last reported as failing, each with the time of that.
 #[derive(Default)]
 pub(super) struct Outages(BTreeMap<String, Instant>);
 
 impl Outages {
-    /// Records an Event for each Ingress that begins to fail, goes on failing, or has recovered.
-    pub(super) fn report(&mut self, context: &Context, overview: &Overview) {
+    /// Records an Event for each that begins to fail, goes on failing, or has recovered.
+    pub(super) fn report(&mut self, context: &Context, gateways: &Plan, overview: &Overview) {
         let mut causes = BTreeMap::new();
         for route in &overview.routes {
             if let Some(fault) = &route.fault {
@@ -63,20 +64,22 @@ impl Outages {
 
         let node = context.node_name();
         let earlier = std::mem::take(&mut self.0);
-        for ingress in super::served(context) {
-            let name = ingress.key().to_string();
+        let ingresses = super::served(context).into_iter();
+        let ingresses = ingresses.map(|ingress| (ingress.key().to_string(), ingress.reference()));
+        let routes = gateways.own_routes().map(|route| (route_name(route), route.reference()));
+        for (name, object) in ingresses.chain(routes) {
             match (causes.get(&name), earlier.get(&name)) {
                 (Some(_), Some(&time)) if time.elapsed() < REPEAT_INTERVAL => {
                     self.0.insert(name, time);
                 }
                 (Some(cause), _) => {
                     let message = format!("On node {node}, {cause}");
-                    context.events.warning(&ingress.reference(), "RequestsFailing", &message);
+                    context.events.warning(&object, "RequestsFailing", &message);
                     self.0.insert(name, Instant::now());
                 }
                 (None, Some(_)) => {
                     let message = format!("On node {node}, requests succeed again");
-                    context.events.normal(&ingress.reference(), "RequestsRecovered", &message);
+                    context.events.normal(&object, "RequestsRecovered", &message);
                 }
                 (None, None) => {}
             }

@@ -18,8 +18,9 @@ use isopod_kube_types::meta::ObjectMeta;
 use isopod_kube_types::{Json, Kind, Meta, merge_patch};
 
 use super::chart_config::{HelmChartConfig, Settings};
-use super::{HTTP_PORT, HTTPS_PORT, serving_nodes};
-use crate::builtin::{self, MANAGED_BY, MANAGER, ROLE_ANNOTATION, service_port, slice_port};
+use super::placement::{is_machine, proxy_nodes};
+use super::{HTTP_PORT, HTTPS_PORT};
+use crate::builtin::{self, MANAGED_BY, MANAGER, service_port, slice_port};
 use crate::context::{Context, Task, settle, started_queue};
 use crate::error::Result;
 use crate::informers::decode;
@@ -90,11 +91,6 @@ fn on_service_change(context: &Context, queue: &WorkQueue<()>) {
     });
 }
 
-/// Returns whether a node runs the add-ons, unlike a kubelet's or a simulated one.
-fn is_machine(node: &NodeView) -> bool {
-    node.annotation(ROLE_ANNOTATION).is_some()
-}
-
 async fn reconcile(context: &Context, client: &Client) -> Result<()> {
     let service = match context.informers.services().get(&key()) {
         Some(service) => Arc::unwrap_or_clone(service),
@@ -105,10 +101,7 @@ async fn reconcile(context: &Context, client: &Client) -> Result<()> {
         return Ok(());
     }
 
-    let mut nodes = serving_nodes(context);
-    let runs_proxy = |node: &NodeView| is_machine(node) || node.name() == context.node_name();
-    nodes.retain(|node| runs_proxy(node) && !Node::of(node).is_lost);
-    nodes.sort_by(|a, b| a.name().cmp(b.name()));
+    let mut nodes = proxy_nodes(context);
     nodes.truncate(NODES_MAX);
     for slice in slices(&nodes) {
         if slice.endpoints.is_empty() {

@@ -1,5 +1,5 @@
-//! Watches the objects that Ingresses refer to, each only while it is needed, and builds the
-//! proxy's configuration from them.
+//! Watches the objects that Ingresses and Gateways refer to, each only while it is needed, and
+//! builds the proxy's configuration from them.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +10,7 @@ use std::time::Duration;
 use isopod_base::lock;
 use isopod_kube_auth::CERTIFICATES_NAMESPACE;
 use isopod_kube_client::{Key, Query, Resource, TypedInformer, WorkQueue};
+use isopod_kube_ingress::gateway::{self, Objects, Plan};
 use isopod_kube_ingress::{
     Cluster, Problem, Reach, Routes, TraefikMiddleware, automatic_hosts, referenced_services,
 };
@@ -40,6 +41,14 @@ pub(super) struct Sources {
     services: Arc<Mutex<BTreeSet<Key>>>,
     watches: BTreeMap<Watched, Watch>,
     has_built_config: bool,
+}
+
+/// The result of a pass.
+pub(super) struct Table {
+    pub(super) config: Config,
+    /// The faults of Ingresses.
+    pub(super) problems: BTreeSet<Problem>,
+    pub(super) gateways: Plan,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,19 +94,22 @@ impl Sources {
         }
     }
 
-    pub(super) async fn config(
+    pub(super) async fn table(
         &mut self,
         ingresses: &[Arc<Ingress>],
+        gateways: &Objects,
         policies: &Snapshot,
-    ) -> (Config, BTreeSet<Problem>) {
-        *lock(&self.services) =
-            ingresses.iter().flat_map(|ingress| referenced_services(ingress)).collect();
+    ) -> Table {
+        let of_ingresses = ingresses.iter().flat_map(|ingress| referenced_services(ingress));
+        let of_routes = gateways.routes.iter().flat_map(|it| gateway::referenced_services(it));
+        *lock(&self.services) = of_ingresses.chain(of_routes).collect();
+
         // A new watch can lead to another, as a Middleware does to its Secret.
         loop {
-            let (config, problems, asked) = self.build(ingresses, policies);
+            let (table, asked) = self.build(ingresses, gateways, policies);
             if !self.watch(asked).await {
                 self.has_built_config = true;
-                return (config, problems);
+                return table;
             }
         }
     }
@@ -105,8 +117,9 @@ impl Sources {
     fn build(
         &self,
         ingresses: &[Arc<Ingress>],
+        gateways: &Objects,
         policies: &Snapshot,
-    ) -> (Config, BTreeSet<Problem>, BTreeSet<Watched>) {
+    ) -> (Table, BTreeSet<Watched>) {
         let reach = ProxyReach::new(policies);
         let view = View { sources: self, policies, reach, asked: RefCell::default() };
 
@@ -125,7 +138,10 @@ impl Sources {
                 .challenges
                 .extend(stored.iter().filter_map(|secret| secrets::read_challenge(secret)));
         }
-        (config, problems, view.asked.take())
+
+        let gateways = Plan::new(gateways, &view);
+        gateways.add_to(&mut config);
+        (Table { config, problems, gateways }, view.asked.take())
     }
 
     /// Keeps exactly these watches. Returns whether one is new.

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 pub(crate) const NODE_IP: &str = "192.0.2.1";
+pub(crate) const GATEWAY_API: &str = "gateway.networking.k8s.io/v1";
 const INSIDE: &str = "ISOPOD_TEST_NODE";
 const DEADLINE: Duration = isopod_testkit::HANG;
 /// How long a connection may take before it counts as dropped.
@@ -214,6 +215,8 @@ fn resource(kind: &str) -> Resource {
         "Middleware" => {
             return Resource::fixed("traefik.io/v1alpha1", "Middleware", "middlewares", true);
         }
+        "Gateway" => return Resource::fixed(GATEWAY_API, "Gateway", "gateways", true),
+        "HTTPRoute" => return Resource::fixed(GATEWAY_API, "HTTPRoute", "httproutes", true),
         _ => {}
     }
     let versions = ["v1", "discovery.k8s.io/v1", "networking.k8s.io/v1", "storage.k8s.io/v1"];

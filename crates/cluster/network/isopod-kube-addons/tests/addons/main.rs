@@ -4,6 +4,7 @@
 
 mod dns;
 mod fixture;
+mod gateways;
 mod https;
 mod ingress;
 mod manifests;

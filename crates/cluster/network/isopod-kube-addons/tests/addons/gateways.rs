@@ -1,0 +1,98 @@
+//! The Gateway API, asked with curl. The planner's own tests have the rules.
+
+use serde_json::Value;
+
+use crate::fixture::{GATEWAY_API, NODE_IP, Node, eventually, on_node};
+use crate::ingress::{curl, web_pod};
+
+/// Returns the types of the conditions that hold.
+fn holding(conditions: &Value) -> String {
+    let all = conditions.as_array().into_iter().flatten();
+    let types = all.filter(|it| it["status"] == "True").filter_map(|it| it["type"].as_str());
+    Vec::from_iter(types).join(" ")
+}
+
+fn route_conditions(node: &Node) -> String {
+    holding(&node.get("HTTPRoute", "shop")["status"]["parents"][0]["conditions"])
+}
+
+#[test]
+fn an_http_route_is_served_and_reported() {
+    on_node(|node| {
+        let _pods = [2, 3].map(web_pod);
+        for (service, endpoint) in [("a", "10.42.0.2"), ("b", "10.42.0.3")] {
+            node.service(service, "type: ClusterIP");
+            node.set_endpoints(service, &[endpoint]);
+        }
+        eventually("the class", "Accepted", || {
+            holding(
+                &node.read(&format!("/apis/{GATEWAY_API}/gatewayclasses/traefik"))["status"]["conditions"],
+            )
+        });
+
+        node.apply(
+            "{kind: Gateway, metadata: {name: edge}, spec: {gatewayClassName: traefik,
+            listeners: [{name: web, port: 80, protocol: HTTP, hostname: '*.shop.test'}]}}",
+        );
+        node.apply(
+            "{kind: HTTPRoute, metadata: {name: shop}, spec: {parentRefs: [{name: edge}], rules: [
+            {backendRefs: [{name: a, port: 80}]},
+            {matches: [{headers: [{name: canary, value: 'yes'}]}], backendRefs: [{name: a, port: 80}, {name: b, port: 80}]},
+            {matches: [{path: {value: /admin}}], backendRefs: [{name: a, port: 80}],
+                filters: [{type: ExtensionRef, extensionRef: {group: traefik.io, kind: Middleware, name: login}}]},
+            {matches: [{path: {value: /old}}], filters: [{type: RequestRedirect, requestRedirect: {scheme: https,
+                statusCode: 308, path: {type: ReplacePrefixMatch, replacePrefixMatch: /new}}}]},
+            {matches: [{path: {value: /api}}], backendRefs: [{name: b, port: 80}], filters: [
+                {type: URLRewrite, urlRewrite: {hostname: inner, path: {type: ReplacePrefixMatch, replacePrefixMatch: /}}},
+                {type: RequestHeaderModifier, requestHeaderModifier: {add: [{name: tag, value: two}], remove: [secret]}},
+                {type: ResponseHeaderModifier, responseHeaderModifier: {add: [{name: via-rule, value: api}]}}]}]}}",
+        );
+        eventually("the route", "Accepted ResolvedRefs PartiallyInvalid", || {
+            route_conditions(node)
+        });
+        eventually("the Gateway", "Accepted Programmed", || {
+            holding(&node.get("Gateway", "edge")["status"]["conditions"])
+        });
+        let status = &node.get("Gateway", "edge")["status"];
+        assert_eq!(status["addresses"][0]["value"], NODE_IP);
+        assert_eq!(status["listeners"][0]["attachedRoutes"], 1);
+
+        assert!(curl(node, "a.b.shop.test/").starts_with("pod 2"));
+        assert_eq!(curl(node, "shop.test/"), "404 page not found");
+        let split = curl(node, "-H canary:yes 'a.shop.test/[1-4]'");
+        assert!(split.contains("pod 2") && split.contains("pod 3"), "{split}");
+
+        let outcome = |path: &str| {
+            curl(
+                node,
+                &format!("-o /dev/null -w '%{{http_code}} %{{redirect_url}}' a.shop.test{path}"),
+            )
+        };
+        assert_eq!(outcome("/admin/users"), "500");
+        assert_eq!(outcome("/admin%2Fusers"), "400");
+        assert_eq!(outcome("/old/x?q=1"), "308 https://a.shop.test/new/x?q=1");
+
+        let api = curl(node, "-i -H tag:one -H secret:x a.shop.test/api/users?q").to_lowercase();
+        for line in [
+            "via-rule: api",
+            "pod 3",
+            "get /users?q ",
+            "\nhost: inner",
+            "x-forwarded-host: a.shop.test",
+            "tag: one\ntag: two",
+        ] {
+            assert!(api.contains(line), "{line} in {api}");
+        }
+        assert!(!api.contains("secret"), "{api}");
+
+        // The definitions are applied again at each start, and the status must not be.
+        let version = node.get("HTTPRoute", "shop")["metadata"]["resourceVersion"].clone();
+        node.restart();
+        eventually("the restart", true, || curl(node, "a.shop.test/").starts_with("pod 2"));
+        assert_eq!(node.get("HTTPRoute", "shop")["metadata"]["resourceVersion"], version);
+
+        node.delete("Gateway", "edge");
+        eventually("the route without its parent", "", || route_conditions(node));
+        eventually("the port", "refused", || node.outside.connect(&format!("{NODE_IP}:80")));
+    });
+}
