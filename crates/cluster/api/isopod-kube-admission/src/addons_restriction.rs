@@ -28,7 +28,8 @@ pub fn restrict_addons(request: &Request<'_>, node: &str, object: &Value) -> Res
         ("Service" | "Ingress", _) => {
             (adds_only_own_addresses(request, node, object)?, "add only that node's addresses")
         }
-        ("Gateway", _) => (
+        // The request names no kind for a custom resource.
+        ("", _) if object["kind"] == "Gateway" => (
             gives_gateway_only_own_addresses(request, node, object)?,
             "add only that node's addresses",
         ),

@@ -198,6 +198,21 @@ impl Node {
         self.runtime.block_on(self.client.delete(&resource, &key, &Value::Null)).unwrap();
     }
 
+    /// Writes an object's status with the rights of this node's add-ons. A failure is its message.
+    pub(crate) fn update_status_as_node(&self, object: &Value) -> Result<(), String> {
+        let path = resource(object["kind"].text()).path(&object.key()) + "/status";
+        let headers = [
+            ("content-type", "application/json"),
+            ("impersonate-user", "system:isopod-network:node"),
+            ("impersonate-group", "system:isopod-network"),
+        ];
+        let headers = headers.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+        let headers = http::HeaderMap::from_iter(headers);
+        let request =
+            self.client.request(http::Method::PUT, &path, headers, object.to_string().into());
+        self.runtime.block_on(request).map(drop).map_err(|error| error.to_string())
+    }
+
     /// Waits for an Event whose message contains `text`.
     #[track_caller]
     pub(crate) fn expect_event(&self, text: &str) {

@@ -85,6 +85,13 @@ fn an_http_route_is_served_and_reported() {
         }
         assert!(!api.contains("secret"), "{api}");
 
+        // A node must not send a Gateway's visitors, or its DNS records, to another address.
+        let mut forged = node.get("Gateway", "edge");
+        forged["status"]["addresses"][0]["value"] = "203.0.113.9".into();
+        let refusal = node.update_status_as_node(&forged).unwrap_err();
+        assert!(refusal.contains("add only that node's addresses"), "{refusal}");
+        assert_eq!(node.update_status_as_node(&node.get("Gateway", "edge")), Ok(()));
+
         // The definitions are applied again at each start, and the status must not be.
         let version = node.get("HTTPRoute", "shop")["metadata"]["resourceVersion"].clone();
         node.restart();

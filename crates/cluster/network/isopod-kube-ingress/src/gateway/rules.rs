@@ -18,6 +18,8 @@ use crate::spec::{PortReference, ServiceBackend};
 
 /// The greatest weight that the specification allows.
 const WEIGHT_MAX: u32 = 1_000_000;
+/// The most matches that it allows in all rules of a route. Each gives a route for each backend.
+const MATCHES_MAX: usize = 128;
 
 /// The rules of one HTTPRoute.
 #[derive(Default)]
@@ -138,6 +140,11 @@ fn routes_of(
     let Rule { name: _, matches: _, backend_refs: _, filters, timeouts, other } = rule;
     require_known("spec", &route.spec.other)?;
     require_known("rules", other)?;
+    if route.spec.rules.iter().map(|rule| rule.matches.len()).sum::<usize>() > MATCHES_MAX {
+        return Err(Objection::unsupported(format!(
+            "A route with more than {MATCHES_MAX} matches"
+        )));
+    }
     if let Some(objection) = matchers.iter().find_map(|matcher| matcher.objection.clone()) {
         return Err(objection);
     }

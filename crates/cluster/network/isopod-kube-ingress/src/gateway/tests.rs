@@ -502,6 +502,15 @@ fn a_rule_that_is_not_understood_closes_its_requests() {
 }
 
 #[test]
+fn a_route_has_at_most_128_matches() {
+    let half = ["{path: {value: /a}}"; 64].join(", ");
+    let mut pairs = vec![(half.as_str(), "v1"); 2];
+    World::new(WEB).route("a", &rules(&pairs)).check("a/a => v1");
+    pairs.push(("{}", "v2"));
+    World::new(WEB).route("a", &rules(&pairs)).check("a/a => 500");
+}
+
+#[test]
 fn a_gateway_that_is_not_understood_serves_nothing() {
     for (more, reason) in [
         ("infrastructure: {parametersRef: {name: x}}", "InvalidParameters"),
