@@ -32,6 +32,23 @@ pub(crate) fn expand(argument: &str, directory: &Path) -> Result<Vec<String>, Er
     }
 }
 
+/// Returns the pairs of a file with one in each line. Paths in them start at the file's directory.
+pub(crate) fn read(file: &Path) -> Result<Vec<String>, Error> {
+    let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let text = crate::build::read_text(file)?;
+
+    let mut arguments = Vec::new();
+    for (line, number) in text.lines().map(str::trim).zip(1..).filter(|(line, _)| !line.is_empty())
+    {
+        // The line may hold a secret, so it is not repeated.
+        if line.split_once('=').is_none_or(|(name, _)| name.is_empty()) {
+            return Err(Error::Input(format!("{}:{number}: expected NAME=VALUE", file.display())));
+        }
+        arguments.extend(expand(line, directory.unwrap_or(Path::new(".")))?);
+    }
+    Ok(arguments)
+}
+
 /// Returns `LINUXKIT_CA_CERTS` for `linuxkit/ca-certs:TAG`.
 fn variable_stem(name: &ImageName) -> String {
     name.repository.replace(['/', '-'], "_").to_uppercase()
@@ -101,5 +118,18 @@ mod tests {
                 Err(error) => assert!(error.to_string().contains(expected), "{argument}: {error}"),
             }
         }
+    }
+
+    #[test]
+    fn a_file_has_an_argument_in_each_line() {
+        let root = isopod_testkit::temp_dir("packages").unwrap();
+        let file = root.path().join("arguments");
+        std::fs::create_dir(root.path().join("init")).unwrap();
+        std::fs::write(root.path().join("init/build.yml"), "image: init").unwrap();
+
+        std::fs::write(&file, "A=b=c\r\n\n INIT=@lkt:pkg:init\n").unwrap();
+        assert_eq!(read(&file).unwrap(), ["A=b=c", "INIT=linuxkit/init:latest"]);
+        std::fs::write(&file, "A=b\nsecret\n").unwrap();
+        assert!(read(&file).unwrap_err().to_string().ends_with(":2: expected NAME=VALUE"));
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::Path;
 
 use isopod_assemble::Error;
-use isopod_command::{Flag, Operands, Parsed, boolean, text};
+use isopod_command::{Flag, Operands, Parsed, boolean, list, text};
 use isopod_linuxkit::{CONFIG_LABEL, Item, Package};
 
 use crate::{Command, NO_LETTER, build_arguments, cache, print};
@@ -29,7 +29,11 @@ pub(crate) static BUILD: Command = Command {
     flags: &[
         FLAGS,
         cache::FLAGS,
-        &[boolean("network", NO_LETTER, "Let the build use the network")],
+        &[
+            list("build-arg-file", NO_LETTER, "File with a NAME=VALUE build argument in each line")
+                .named("FILE"),
+            boolean("network", NO_LETTER, "Let the build use the network"),
+        ],
     ],
     operands: Operands::AtLeast(1),
     run: |(), flags| {
@@ -86,8 +90,10 @@ fn describe<'a>(
 
 /// Returns the output of git in a directory, or `None` if git does not track it.
 fn git(directory: &Path, arguments: &[&str]) -> Option<String> {
-    let output =
-        std::process::Command::new("git").current_dir(directory).args(arguments).output().ok()?;
+    let mut command = std::process::Command::new("git");
+    // The time in a pseudo-version is UTC.
+    command.current_dir(directory).env("TZ", "UTC").args(arguments);
+    let output = command.output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
@@ -97,6 +103,24 @@ fn tree_hash(directory: &Path) -> String {
         git(directory, &["status", "--porcelain", "."]).is_some_and(|changes| !changes.is_empty());
     git(directory, &["rev-parse", "HEAD:./"])
         .map_or("latest".into(), |hash| hash + if is_dirty { "-dirty" } else { "" })
+}
+
+/// Returns the last version tag, followed by the commit's time and hash unless the commit has the tag.
+fn go_version(directory: &Path) -> Option<String> {
+    let describe =
+        |option| git(directory, &["describe", "--tags", "--match=v[0-9]*.[0-9]*.[0-9]*", option]);
+    describe("--exact-match").or_else(|| {
+        let tag = describe("--abbrev=0").unwrap_or_else(|| "v0.0.0".into());
+        let format = [
+            "show",
+            "--quiet",
+            "--abbrev=12",
+            "--date=format-local:%Y%m%d%H%M%S",
+            "--format=%cd-%h",
+            "HEAD",
+        ];
+        Some(format!("{tag}-{}", git(directory, &format)?))
+    })
 }
 
 /// Returns the arguments that LinuxKit passes to every build, and then the package's own, which win.
@@ -110,6 +134,7 @@ fn all_arguments(
     arguments.extend(package.fields["gitrepo"].as_str().map(|url| format!("SOURCE={url}")));
     arguments
         .extend(git(directory, &["rev-parse", "HEAD"]).map(|commit| format!("REVISION={commit}")));
+    arguments.extend(go_version(directory).map(|version| format!("GOPKGVERSION={version}")));
     for argument in package.texts("buildArgs") {
         arguments.extend(build_arguments::expand(argument, directory)?);
     }
@@ -119,7 +144,10 @@ fn all_arguments(
 fn build(directory: &Path, flags: &Parsed) -> Result<(), Error> {
     let (package, image) = describe(directory, &|name| flags.get(name))?;
     let name = image.to_string();
-    let arguments = all_arguments(directory, &package, &image)?;
+    let mut arguments = all_arguments(directory, &package, &image)?;
+    for file in flags.list("build-arg-file") {
+        arguments.extend(build_arguments::read(file.as_ref())?);
+    }
     if let Some(key) =
         ["extra-sources", "depends"].into_iter().find(|key| !package.fields[key].is_null())
     {
@@ -147,4 +175,27 @@ fn build(directory: &Path, flags: &Parsed) -> Result<(), Error> {
     }
     cache::import_from_engine(&cache, &name)?;
     print(&name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_go_version_is_a_tag_or_a_pseudo_version() {
+        let root = isopod_testkit::temp_dir("packages").unwrap();
+        let run = |line: &str| git(root.path(), &Vec::from_iter(line.split(' '))).expect(line);
+        let commit = || run("-c user.name=a -c user.email=a@example.org commit --allow-empty -m a");
+        let shape =
+            || go_version(root.path()).map(|it| Vec::from_iter(it.split('-').map(str::len)));
+        run("init");
+        assert_eq!(shape(), None);
+
+        commit();
+        assert!(go_version(root.path()).unwrap().starts_with("v0.0.0-20"));
+        run("tag v1.12.0");
+        assert_eq!(go_version(root.path()).unwrap(), "v1.12.0");
+        commit();
+        assert_eq!(shape().unwrap(), ["v1.12.0".len(), 14, 12]);
+    }
 }
