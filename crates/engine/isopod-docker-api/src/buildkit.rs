@@ -1,9 +1,10 @@
 //! BuildKit's protocol: what `docker build` speaks when the client has the buildx plugin.
 //!
 //! `POST /grpc` becomes a connection on which the client asks for builds, `POST /session` one on
-//! which the engine asks the client for files, passwords and secrets. Older clients ask for a build by
-//! `POST /build` and have a session all the same. The builder is the engine's:
-//! here its requests are made of attributes and directories, and its events become vertexes.
+//! which the engine asks the client for files, passwords and secrets. Since API 1.53 a client may
+//! instead speak gRPC on the socket at once. Older clients ask for a build by `POST /build` and have a
+//! session all the same. The builder is the engine's: here its requests are made of attributes and
+//! directories, and its events become vertexes.
 
 mod agents;
 mod builds;
@@ -25,11 +26,13 @@ mod report;
 mod rest;
 mod solve;
 
+use crate::api::Api;
 use crate::call::{Call, Reply};
 use crate::error::{ApiError, ApiResult};
-use crate::upgrade::Upgrade;
+use crate::upgrade::{Upgrade, Upgraded};
 use http::HeaderMap;
 use isopod_buildkit::{Offer, Sessions};
+use std::sync::Arc;
 
 pub(crate) use rest::{build, cancel};
 
@@ -43,14 +46,15 @@ pub(crate) struct BuildKit {
 /// `POST /grpc`
 pub(crate) async fn grpc(call: Call) -> ApiResult<Reply> {
     let api = call.api;
-    let upgrade = Upgrade::new(&call.headers, move |stream| async move {
-        let control = control::Server(api.clone());
-        let served = isopod_buildkit::serve(stream, control, gateway::Server(api)).await;
-        if let Err(error) = served {
-            tracing::debug!(error = %isopod_base::chain(&error), "a BuildKit client disconnected");
-        }
-    })?;
-    Ok(Reply::Upgrade(upgrade))
+    Ok(Reply::Upgrade(Upgrade::new(&call.headers, move |stream| serve(api, stream))?))
+}
+
+/// Answers BuildKit's calls on a connection that speaks HTTP/2.
+pub(crate) async fn serve(api: Arc<Api>, stream: Upgraded) {
+    let control = control::Server(api.clone());
+    if let Err(error) = isopod_buildkit::serve(stream, control, gateway::Server(api)).await {
+        tracing::debug!(error = %isopod_base::chain(&error), "a BuildKit client disconnected");
+    }
 }
 
 /// `POST /session`

@@ -1,4 +1,4 @@
-//! The Docker Engine API (1.24 to 1.51) over [`isopod_engine::Engine`]: wire format only.
+//! The Docker Engine API (1.24 to 1.53) over [`isopod_engine::Engine`]: wire format only.
 //!
 //! Requests become the engine's domain types at this edge and its answers become documents of
 //! `isopod_docker_types`; what a container *is* is decided below. The crate also holds the

@@ -1,4 +1,4 @@
-//! Accepts connections and speaks HTTP/1.1 on them, until one is hijacked.
+//! Accepts connections and speaks HTTP/1.1 on them, until one is hijacked or begins with HTTP/2.
 
 use crate::api::Api;
 use crate::body::Body;
@@ -8,7 +8,7 @@ use crate::extension::Extension;
 use crate::gate::{self, Gate, Pass, Peer};
 use crate::hijack::Hijack;
 use crate::listen::Listener;
-use crate::upgrade::Upgrade;
+use crate::upgrade::{self, Upgrade};
 use http::{HeaderValue, Response};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -165,6 +165,8 @@ async fn connection(stream: Connection, visitor: Visitor) {
     let Visitor { api, mut stopped, gate } = visitor;
     let peer = gate.is_some().then(|| Peer::of(&stream));
     let experimental = api.engine.config().experimental;
+    // A limited socket has no BuildKit, whose calls would pass no gate.
+    let for_grpc = gate.is_none().then(|| Arc::clone(&api));
     let (hijacker, mut hijacked) = mpsc::channel::<Leave>(1);
     let service = service_fn(move |request: http::Request<Incoming>| {
         let api = api.clone();
@@ -186,12 +188,13 @@ async fn connection(stream: Connection, visitor: Visitor) {
     let leave = loop {
         tokio::select! {
             biased;
-            Some(leave) = hijacked.recv() => break leave,
+            Some(leave) = hijacked.recv() => break Some(leave),
             result = &mut connection => {
-                if let Err(error) = result {
-                    tracing::debug!(error = %isopod_base::chain(&error), "a connection failed");
+                let Err(error) = result else { return };
+                if error.is_parse_version_h2() {
+                    break None;
                 }
-                return;
+                return tracing::debug!(error = %isopod_base::chain(&error), "a connection failed");
             }
             Ok(()) = stopped.changed() => std::pin::Pin::new(&mut connection).graceful_shutdown(),
         }
@@ -199,6 +202,12 @@ async fn connection(stream: Connection, visitor: Visitor) {
     let parts = connection.into_parts();
     let stream = parts.io.into_inner();
     let ahead = parts.read_buf;
+    let Some(leave) = leave else {
+        return match for_grpc {
+            Some(api) => crate::buildkit::serve(api, upgrade::rewind(stream, ahead)).await,
+            None => tracing::debug!("refusing HTTP/2 on a limited socket"),
+        };
+    };
     let ended = match leave {
         Leave::Hijack(hijack) => hijack.run(stream, ahead).await,
         Leave::Upgrade(upgrade) => upgrade.run(stream, ahead).await,

@@ -48,8 +48,13 @@ impl Upgrade {
     pub(crate) async fn run(self, mut stream: Connection, ahead: Bytes) -> io::Result<()> {
         stream.write_all(ANSWER).await?;
         stream.flush().await?;
-        let (from_client, to_client) = tokio::io::split(stream);
-        (self.0)(tokio::io::join(Cursor::new(ahead).chain(from_client), to_client)).await;
+        (self.0)(rewind(stream, ahead)).await;
         Ok(())
     }
+}
+
+/// Returns a connection from which `ahead`, which was read already, is read again.
+pub(crate) fn rewind(stream: Connection, ahead: Bytes) -> Upgraded {
+    let (from_client, to_client) = tokio::io::split(stream);
+    tokio::io::join(Cursor::new(ahead).chain(from_client), to_client)
 }

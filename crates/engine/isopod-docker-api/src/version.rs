@@ -48,7 +48,7 @@ pub(crate) fn split_path(path: &str) -> ApiResult<(ApiVersion, &str)> {
     let version: ApiVersion = text
         .parse()
         .map_err(|()| ApiError::bad_request(format!("invalid API version \"{text}\"")))?;
-    if version > newest && !is_served_ahead(version, rest) {
+    if version > newest {
         return Err(ApiError::bad_request(format!(
             "client version {text} is too new. Maximum supported API version is {API_VERSION}"
         )));
@@ -60,14 +60,6 @@ pub(crate) fn split_path(path: &str) -> ApiResult<(ApiVersion, &str)> {
         )));
     }
     Ok((version, rest))
-}
-
-/// Whether a request is served although its version is above the one that the engine announces.
-///
-/// Clients that negotiate get that one, since parts of 1.52 are missing. Others are fixed at 1.52,
-/// the first version of Docker 29. Services are excepted: their new limits would be ignored.
-fn is_served_ahead(version: ApiVersion, path: &str) -> bool {
-    version == ApiVersion::new(1, 52) && !path.starts_with("/services")
 }
 
 #[cfg(test)]
@@ -82,11 +74,10 @@ mod tests {
         let error = |path: &str| split_path(path).expect_err("refused").message;
         assert_eq!(
             error("/v1.99/info"),
-            "client version 1.99 is too new. Maximum supported API version is 1.51"
+            "client version 1.99 is too new. Maximum supported API version is 1.53"
         );
-        assert_eq!(split_path("/v1.52/info").expect("served").0, ApiVersion(1, 52));
-        assert!(error("/v1.52/services/create").contains("too new"));
-        assert!(error("/v1.53/info").contains("too new"));
+        assert_eq!(split_path("/v1.53/services").expect("served").0, ApiVersion(1, 53));
+        assert!(error("/v1.54/info").contains("too new"));
         assert!(error("/v1.12/info").starts_with("client version 1.12 is too old."));
         assert!(error("/v1.2.3/info").starts_with("invalid API version"));
         assert!(ApiVersion(1, 9) < ApiVersion(1, 10));

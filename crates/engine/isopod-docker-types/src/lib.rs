@@ -1,4 +1,4 @@
-//! The JSON documents of the Docker Engine API (1.24 to 1.51), shared by the server and the
+//! The JSON documents of the Docker Engine API (1.24 to 1.53), shared by the server and the
 //! command line: plain serde types, no behaviour beyond reading and writing them.
 //!
 //! They read as leniently as Go's decoder does (unknown fields are ignored, capitals in names do
@@ -88,11 +88,11 @@ pub use volume::{
 };
 
 /// The newest API version that these documents describe.
-pub const API_VERSION: &str = "1.51";
+pub const API_VERSION: &str = "1.53";
 
 /// The oldest API version that is served.
 pub const MIN_API_VERSION: &str = "1.24";
 
 /// The Docker Engine release that introduced [`API_VERSION`]. Clients check the server's version
 /// for features, so the engine reports this one, and its own as the component `isopod`.
-pub const SERVER_VERSION: &str = "28.3.0+isopod";
+pub const SERVER_VERSION: &str = "29.2.0+isopod";

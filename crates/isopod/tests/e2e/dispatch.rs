@@ -161,8 +161,8 @@ fn every_part_reports_the_same_version_and_commit() {
 #[test]
 fn installers_find_the_versions_of_docker_and_compose() {
     for (line, start) in [
-        ("--version", "Docker version 28."),
-        ("version -f {{.Client.Version}}", "28."),
+        ("--version", "Docker version 29."),
+        ("version -f {{.Client.Version}}", "29."),
         ("compose version", "Docker Compose version v5."),
         ("compose version --short", "5."),
         ("compose version --format json", r#"{"version":"v5."#),

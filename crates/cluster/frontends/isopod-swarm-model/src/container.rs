@@ -50,7 +50,8 @@ pub(crate) fn translate(
         ulimits,
         oom_score_adj,
     } = spec;
-    let Requirements { limits, reservations } = resources;
+    // Validation reports the settings for swap.
+    let Requirements { limits, reservations, swap_bytes: _, memory_swappiness: _ } = resources;
     let Limits { nano_cpus, memory_bytes, pids } = limits;
     let Reservations {
         nano_cpus: reserved_cpus,

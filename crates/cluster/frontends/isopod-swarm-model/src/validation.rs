@@ -167,7 +167,7 @@ fn check_mounts(mounts: &[Mount]) -> Result<()> {
     Ok(())
 }
 
-fn check_resources(Requirements { limits, reservations }: &Requirements) -> Result<()> {
+fn check_resources(Requirements { limits, reservations, .. }: &Requirements) -> Result<()> {
     let amounts = [
         (limits.nano_cpus, limits.memory_bytes),
         (reservations.nano_cpus, reservations.memory_bytes),
@@ -231,7 +231,7 @@ fn check_log_driver(Driver { name, options: _ }: &Driver) -> Result<()> {
 /// Reports the fields that are stored, but do not do all that they say.
 fn warnings(spec: &ServiceSpec, container: &ContainerSpec) -> Vec<String> {
     let task = &spec.task_template;
-    let Requirements { limits, reservations } = &task.resources;
+    let Requirements { limits, reservations, swap_bytes, memory_swappiness } = &task.resources;
     let exceeds = |reserved: i64, limit: i64| limit != 0 && reserved > limit;
     let has_log_file = ["", "json-file", "local"].contains(&task.log_driver.name.as_str());
     let mut modes = container.references().filter_map(|it| Some(it.file?.mode));
@@ -258,6 +258,10 @@ fn warnings(spec: &ServiceSpec, container: &ContainerSpec) -> Vec<String> {
             exceeds(reservations.nano_cpus, limits.nano_cpus)
                 || exceeds(reservations.memory_bytes, limits.memory_bytes),
             "Resources.Reservations exceeds the limit, so only the limit is reserved",
+        ),
+        (
+            swap_bytes.is_some() || memory_swappiness.is_some(),
+            "Resources.SwapBytes and Resources.MemorySwappiness have no effect: a pod has no such setting",
         ),
         (
             container.isolation != Isolation::Default,

@@ -1,10 +1,13 @@
 //! The documents that API 1.52 extends. Each holds the document of 1.51.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
 use isopod_docker_types as wire;
 use isopod_engine as domain;
 use serde::Serialize;
 
-use crate::convert::signed;
+use crate::convert::{network, signed};
 
 /// An entry of `GET /containers/json`.
 #[derive(Serialize)]
@@ -46,6 +49,71 @@ pub(crate) struct ContainerStats {
 impl ContainerStats {
     pub(crate) fn new(sample: wire::ContainerStats) -> Self {
         Self { sample, os_type: "linux" }
+    }
+}
+
+/// `GET /networks/{id}`.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct NetworkInspect {
+    #[serde(flatten)]
+    network: wire::NetworkInspect,
+    status: NetworkStatus,
+}
+
+#[derive(Serialize)]
+struct NetworkStatus {
+    #[serde(rename = "IPAM")]
+    ipam: IpamStatus,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct IpamStatus {
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    subnets: BTreeMap<String, SubnetStatus>,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+struct SubnetStatus {
+    /// The addresses that are used or reserved.
+    #[serde(rename = "IPsInUse")]
+    in_use: usize,
+    /// The addresses that can still be given out. It saturates.
+    #[serde(rename = "DynamicIPsAvailable")]
+    available: u64,
+}
+
+impl NetworkInspect {
+    pub(crate) fn new(details: domain::NetworkDetails) -> Self {
+        let endpoints = details.members.iter().filter_map(|member| member.endpoint.as_ref());
+        let addresses = endpoints.flat_map(|it| [it.address(false), it.address(true)]).flatten();
+        let assigned = Vec::from_iter(addresses.map(|address| address.address()));
+
+        let subnets = details.network.subnets.iter();
+        let subnets = subnets.map(|it| (it.subnet.to_string(), SubnetStatus::new(it, &assigned)));
+        let status = NetworkStatus { ipam: IpamStatus { subnets: subnets.collect() } };
+        Self { network: network::network(details, true), status }
+    }
+}
+
+impl SubnetStatus {
+    fn new(spec: &domain::NetworkSubnet, assigned: &[IpAddr]) -> Self {
+        let domain::NetworkSubnet { subnet, range, gateway, auxiliary } = spec;
+        let mut taken =
+            BTreeSet::from_iter(assigned.iter().chain(gateway).chain(auxiliary.values()).copied());
+        taken.retain(|&address| subnet.contains(address));
+
+        // A point-to-point subnet has no address of its own and none for broadcasts (RFC 3021).
+        if subnet.last() - subnet.first() > 1 {
+            taken.insert(subnet.with_bits(subnet.first()));
+            taken.extend((!subnet.is_v6()).then(|| subnet.with_bits(subnet.last())));
+        }
+
+        let range = range.unwrap_or(*subnet);
+        let size = (range.last() - range.first()).saturating_add(1);
+        let free = size - taken.iter().filter(|&&address| range.contains(address)).count() as u128;
+        Self { in_use: taken.len(), available: u64::try_from(free).unwrap_or(u64::MAX) }
     }
 }
 
@@ -132,6 +200,30 @@ mod tests {
     use serde_json::{json, to_value};
 
     use super::*;
+
+    #[test]
+    fn a_subnet_counts_its_reserved_and_assigned_addresses() {
+        let assigned = ["10.0.0.130", "10.9.0.2", "fd00::2"].map(|it| it.parse().unwrap());
+        for (subnet, range, gateway, in_use, available) in [
+            ("10.0.0.0/24", None, "10.0.0.1", 4, 252),
+            ("10.0.0.0/24", Some("10.0.0.128/25"), "10.0.0.1", 4, 126),
+            ("10.0.0.130/31", None, "10.0.0.131", 2, 0),
+            ("fd00::/64", None, "fd00::1", 3, u64::MAX - 2),
+            ("fd00::/48", None, "fd00::1", 3, u64::MAX),
+        ] {
+            let spec = domain::NetworkSubnet {
+                subnet: subnet.parse().unwrap(),
+                range: range.map(|it| it.parse().unwrap()),
+                gateway: gateway.parse().ok(),
+                auxiliary: BTreeMap::new(),
+            };
+            assert_eq!(
+                SubnetStatus::new(&spec, &assigned),
+                SubnetStatus { in_use, available },
+                "{subnet}"
+            );
+        }
+    }
 
     #[test]
     fn disk_usage_is_summed_by_kind() {

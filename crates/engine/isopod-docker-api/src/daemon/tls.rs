@@ -57,7 +57,8 @@ impl Tls {
             .files
             .server()
             .map_err(|source| DaemonError::Tls { host: host.to_owned(), source })?;
-        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+        // The first that a client offers is chosen, so only gRPC, which offers no other, gets HTTP/2.
+        tls.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
         Ok(Host::Tcp { address, tls: Arc::new(tls) })
     }
 }

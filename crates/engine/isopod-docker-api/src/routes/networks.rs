@@ -1,7 +1,7 @@
 //! Networks.
 
 use crate::call::{Call, Reply};
-use crate::convert::network;
+use crate::convert::{network, v1_52};
 use crate::error::{ApiError, ApiResult};
 use crate::version::ApiVersion;
 use http::StatusCode;
@@ -22,7 +22,12 @@ pub(crate) async fn inspect(call: Call) -> ApiResult<Reply> {
     if call.query.text("scope").is_some_and(|scope| !matches!(scope.as_str(), "" | "local")) {
         return Err(ApiError::not_found(format!("network {} not found", call.name)));
     }
-    Reply::ok(&network::network(call.api.engine.network(&call.name)?, true))
+
+    let details = call.api.engine.network(&call.name)?;
+    if call.version >= ApiVersion::new(1, 52) {
+        return Reply::ok(&v1_52::NetworkInspect::new(details));
+    }
+    Reply::ok(&network::network(details, true))
 }
 
 /// `POST /networks/create`.

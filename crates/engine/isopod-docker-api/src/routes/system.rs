@@ -6,10 +6,15 @@ use crate::convert::system::{self, Counted};
 use crate::convert::{event, registry, signed, v1_52};
 use crate::error::{ApiError, ApiResult};
 use crate::version::ApiVersion;
-use http::{HeaderValue, Response, header};
+use http::{HeaderMap, HeaderValue, Response, header};
 use isopod_docker_types as wire;
 use isopod_engine as domain;
 use serde::Serialize;
+
+const JSON_LINES: &str = "application/jsonl";
+/// RFC 7464: each document follows [`RECORD_SEPARATOR`].
+const JSON_SEQUENCE: &str = "application/json-seq";
+const RECORD_SEPARATOR: &[u8] = b"\x1e";
 
 /// `GET` and `HEAD /_ping`. The common headers tell the versions.
 pub(crate) async fn ping(call: Call) -> ApiResult<Reply> {
@@ -113,16 +118,40 @@ pub(crate) async fn events(call: Call) -> ApiResult<Reply> {
     }
     let mut events = call.api.engine.events(request).await?;
     let knows_image_create = call.version >= ApiVersion::new(1, 46);
-    Reply::stream("application/json", |output| async move {
+    let media_type = event_media_type(&call.headers, call.version);
+    Reply::stream(media_type, |output| async move {
         while let Some(happened) = events.recv().await {
             let is_image = matches!(happened.kind, domain::EventType::Image);
             if is_image && happened.action == "create" && !knows_image_create {
                 continue;
             }
+            if media_type == JSON_SEQUENCE {
+                output.send(RECORD_SEPARATOR).await?;
+            }
             output.send_line(&event::message(happened)).await?;
         }
         Ok(())
     })
+}
+
+/// Returns the form of a stream that the client prefers. A wildcard leaves the version's default.
+fn event_media_type(headers: &HeaderMap, version: ApiVersion) -> &'static str {
+    let lines = headers.get_all(header::ACCEPT).iter().filter_map(|line| line.to_str().ok());
+    let mut chosen =
+        if version >= ApiVersion::new(1, 52) { JSON_LINES } else { "application/json" };
+    let mut best = 0.0;
+    for item in lines.flat_map(|line| line.split(',')) {
+        let mut parts = item.split(';').map(str::trim);
+        let name = parts.next().unwrap_or_default();
+        let quality =
+            parts.find_map(|part| part.strip_prefix("q=")?.parse().ok()).unwrap_or(1.0_f32);
+
+        let mut offered = [JSON_LINES, "application/x-ndjson", JSON_SEQUENCE].into_iter();
+        if let Some(known) = offered.find(|known| *known == name).filter(|_| quality > best) {
+            (chosen, best) = (known, quality);
+        }
+    }
+    chosen
 }
 
 /// `GET /system/df`.

@@ -129,8 +129,12 @@ async fn build(
     name: &str,
     files: Directory,
 ) -> (Vec<String>, Result<String, Status>) {
-    let (caller, connection) =
-        Caller::begin(upgraded(socket, "/grpc", "").await).await.expect("HTTP/2");
+    // A client that opens its session within a call is new enough to need no upgrade either.
+    let stream = match name {
+        "within" => UnixStream::connect(socket).await.expect("the engine listens"),
+        _ => upgraded(socket, "/grpc", "").await,
+    };
+    let (caller, connection) = Caller::begin(stream).await.expect("HTTP/2");
     tokio::spawn(connection);
     if name == "within" {
         offer_within(caller.clone(), name, files).await;

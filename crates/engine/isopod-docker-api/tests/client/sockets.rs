@@ -126,6 +126,27 @@ fn nothing_is_permitted_but_what_is_named() {
 }
 
 #[test]
+fn grpc_is_not_served_on_a_limited_socket() {
+    use std::io::{Read, Write};
+
+    // HTTP/2's preface with empty settings. A server begins its answer with settings of its own.
+    const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    const SETTINGS: u8 = 4;
+
+    let Some(daemon) = daemon() else { return };
+    let limited = Limited::create(&daemon, "ci", ORDINARY);
+    for (socket, expected) in [(daemon.socket(), Some(SETTINGS)), (limited.path, None)] {
+        let mut stream = std::os::unix::net::UnixStream::connect(socket).expect("it listens");
+        stream.set_read_timeout(Some(COMMAND)).expect("a timeout");
+        stream.write_all(PREFACE).expect("it reads");
+
+        let mut head = Vec::new();
+        stream.take(4).read_to_end(&mut head).expect("an answer or the end");
+        assert_eq!(head.get(3).copied(), expected);
+    }
+}
+
+#[test]
 fn what_lacks_the_labels_does_not_exist() {
     let Some(daemon) = daemon() else { return };
     daemon.ok(&["run", "-d", "--name", "theirs", "-l", "team=b", "bb", "sleep", "1000"]);

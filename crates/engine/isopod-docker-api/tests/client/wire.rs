@@ -42,6 +42,25 @@ fn versions_and_unknown_paths() {
 }
 
 #[test]
+fn events_come_in_the_form_that_is_asked_for() {
+    let Some(daemon) = Daemon::start_empty().filter(|daemon| !daemon.is_peer()) else { return };
+    daemon.ok(&["volume", "create", "data"]);
+    let until = isopod_base::times::Timestamp::now().seconds() + 1;
+    for (version, accept, expected) in [
+        ("1.51", "*/*", "json"),
+        ("1.53", "*/*", "jsonl"),
+        ("1.53", "application/jsonl;q=0.5, application/x-ndjson", "x-ndjson"),
+        ("1.53", "application/json-seq", "json-seq"),
+    ] {
+        let request = get(&format!("/v{version}/events?since=1&until={until}"));
+        let answer = daemon.raw(&request.replace("Host:", &format!("Accept: {accept}\r\nHost:")));
+        assert!(answer.contains(&format!("Content-Type: application/{expected}\r\n")), "{answer}");
+        assert!(answer.contains(r#""Action":"create""#), "{answer}");
+        assert_eq!(answer.contains('\x1e'), expected == "json-seq", "{answer}");
+    }
+}
+
+#[test]
 fn older_clients_get_the_expected_commits() {
     let Some(daemon) = Daemon::start_empty().filter(|daemon| !daemon.is_peer()) else { return };
     assert_eq!(daemon.raw(&get("/v1.48/info")).matches("\"Expected\":\"").count(), 3);

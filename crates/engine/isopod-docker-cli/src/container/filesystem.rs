@@ -3,11 +3,11 @@
 use std::io::Write;
 use std::rc::Rc;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use http::Method;
 use isopod_docker_types::{FilesystemChange, IdResponse, change_kind};
 
-use crate::args::{Flag, Parsed, list, switch_on, text};
+use crate::args::{Flag, Parsed, boolean, list, switch_on, text};
 use crate::commands::{Command, Names, Operands};
 use crate::image::save_to;
 use crate::output::{Columns, Listing, format_flags, print_rows, stdout};
@@ -22,6 +22,7 @@ static COMMIT_FLAGS: &[Flag] = &[
     text("author", 'a', "Author of the image"),
     list("change", 'c', "Dockerfile instruction to apply, such as 'CMD [\"sh\"]'"),
     text("message", 'm', "Commit message"),
+    boolean("no-pause", ' ', "Let the container run during the commit"),
     switch_on("pause", 'p', "Pause the container during the commit"),
 ];
 
@@ -102,6 +103,9 @@ async fn diff(session: Rc<Session>, flags: Parsed) -> Result<i32> {
 }
 
 async fn commit(session: Rc<Session>, flags: Parsed) -> Result<i32> {
+    if flags.given("no-pause") && flags.given("pause") {
+        bail!("conflicting options: --no-pause and --pause cannot be used together");
+    }
     let name = flags.operands.get(1).map_or("", String::as_str);
     let (repository, tag) = split_tag(name);
     let message = flags.text("message");
@@ -112,7 +116,7 @@ async fn commit(session: Rc<Session>, flags: Parsed) -> Result<i32> {
         ("tag", tag),
         ("comment", &message),
         ("author", &author),
-        ("pause", if flags.off("pause") { "0" } else { "1" }),
+        ("pause", if flags.off("pause") || flags.on("no-pause") { "0" } else { "1" }),
     ];
     pairs.extend(flags.list("change").iter().map(|change| ("changes", change.as_str())));
     let path = format!("/commit{}", query(&pairs));

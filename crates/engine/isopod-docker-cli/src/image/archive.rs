@@ -18,13 +18,13 @@ use isopod_client::{Payload, next_piece, query};
 
 static LOAD_FLAGS: &[Flag] = &[
     text("input", 'i', "Read a file instead of standard input"),
-    text("platform", ' ', "Load only this platform, such as linux/amd64"),
+    list("platform", ' ', "Load only this platform, such as linux/amd64"),
     boolean("quiet", 'q', "Suppress progress output"),
 ];
 
 static SAVE_FLAGS: &[Flag] = &[
     text("output", 'o', "Write to a file instead of standard output"),
-    text("platform", ' ', "Save only this platform, such as linux/amd64"),
+    list("platform", ' ', "Save only this platform, such as linux/amd64"),
 ];
 
 static IMPORT_FLAGS: &[Flag] = &[
@@ -88,7 +88,10 @@ fn open(path: &str) -> Result<File> {
 
 /// `--platform` as the API takes it: a JSON document.
 fn platform_query(flags: &Parsed) -> Result<String> {
-    let text = flags.text("platform");
+    let text = flags.list("platform").join(",");
+    if text.contains(',') {
+        bail!("several platforms are not supported: give one, or leave --platform out");
+    }
     if text.is_empty() {
         return Ok(text);
     }

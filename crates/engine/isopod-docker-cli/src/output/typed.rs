@@ -31,16 +31,26 @@ const OMITTED: &[(&str, Zero, &[&str])] = &[
     ("HostConfig.Mounts.*", Zero::Text, &["Type", "Source", "Target", "Consistency"]),
     ("HostConfig.Mounts.*", Zero::False, &["ReadOnly"]),
     ("HostConfig.Mounts.*", Zero::Nil, &["BindOptions", "VolumeOptions", "TmpfsOptions"]),
+    ("HostConfig.Mounts.*", Zero::Nil, &["ImageOptions", "ClusterOptions"]),
+    ("HostConfig.Mounts.*.BindOptions", Zero::Text, &["Propagation"]),
+    ("HostConfig.Mounts.*.BindOptions", Zero::False, &["NonRecursive", "CreateMountpoint"]),
+    ("HostConfig.Mounts.*.VolumeOptions", Zero::Text, &["Subpath"]),
+    ("HostConfig.Mounts.*.VolumeOptions", Zero::False, &["NoCopy"]),
+    ("HostConfig.Mounts.*.VolumeOptions", Zero::Nil, &["Labels", "DriverConfig"]),
+    ("HostConfig.Mounts.*.TmpfsOptions", Zero::Number, &["SizeBytes", "Mode"]),
     ("Mounts.*", Zero::Text, &["Type", "Name", "Driver"]),
     ("NetworkSettings.Networks.*.IPAMConfig", Zero::Text, &["IPv4Address", "IPv6Address"]),
+    ("NetworkSettings.Networks.*.IPAMConfig", Zero::List, &["LinkLocalIPs"]),
     ("IPAM.Config.*", Zero::Text, &["Subnet", "IPRange", "Gateway"]),
 ];
 
 /// The same for a document's own fields. The first name is a member that only its kind has.
-const OMITTED_AT_TOP: [(&str, Zero, &[&str]); 3] = [
+const OMITTED_AT_TOP: [(&str, Zero, &[&str]); 5] = [
     ("HostConfig", Zero::Nil, &["SizeRw", "SizeRootFs"]),
     ("RootFS", Zero::Text, &["Variant", "OsVersion", "Created"]),
-    ("Mountpoint", Zero::Nil, &["Status", "UsageData"]),
+    ("RootFS", Zero::Nil, &["Descriptor", "Manifests", "Identity"]),
+    ("Mountpoint", Zero::Nil, &["Status", "UsageData", "ClusterVolume"]),
+    ("IPAM", Zero::Nil, &["Peers", "Services"]),
 ];
 
 /// The fields of a health check that are durations.
@@ -61,6 +71,13 @@ const GO_NAMES: [(&str, &str); 11] = [
     ("DNSSearch", "DnsSearch"),
 ];
 
+/// The same for other objects, by their path.
+const NESTED_GO_NAMES: [(&str, &str, &str); 3] = [
+    ("HostConfig.PortBindings.*.*", "HostIP", "HostIp"),
+    ("NetworkSettings.Ports.*.*", "HostIP", "HostIp"),
+    ("IPAM.Config.*", "AuxAddress", "AuxiliaryAddresses"),
+];
+
 type Members = Vec<(String, Value)>;
 
 /// Adds to a document what Docker's types have beyond it. Its JSON stays the same.
@@ -75,6 +92,9 @@ pub(super) fn complete(document: &mut Value) {
     }
     visit(document, "Config.Healthcheck", &mut mark_durations);
     visit(document, "HostConfig", &mut add_go_names);
+    for (path, go_name, json_name) in NESTED_GO_NAMES {
+        visit(document, path, &mut |members| add_go_name(members, go_name, json_name));
+    }
 }
 
 /// Calls `change` on each object at a path.
@@ -123,17 +143,21 @@ fn mark_durations(check: &mut Members) {
 
 fn add_go_names(host: &mut Members) {
     for (go_name, json_name) in GO_NAMES {
-        let value = match host.iter().find(|(name, _)| name == json_name) {
-            None => continue,
-            Some((_, Value::Null)) => Value::List(Vec::new()),
-            Some((_, value)) => value.clone(),
-        };
-        host.push((go_name.to_owned(), Value::Omitted(Box::new(value))));
+        add_go_name(host, go_name, json_name);
     }
 
     // Go embeds the limits as a structure, whose name a template may use.
     let resources = Value::Map(host.clone());
     host.push(("Resources".to_owned(), Value::Omitted(Box::new(resources))));
+}
+
+fn add_go_name(members: &mut Members, go_name: &str, json_name: &str) {
+    let value = match members.iter().find(|(name, _)| name == json_name) {
+        None => return,
+        Some((_, Value::Null)) => Value::List(Vec::new()),
+        Some((_, value)) => value.clone(),
+    };
+    members.push((go_name.to_owned(), Value::Omitted(Box::new(value))));
 }
 
 #[cfg(test)]
@@ -144,7 +168,8 @@ mod tests {
     #[test]
     fn templates_see_dockers_types() {
         let text = r#"{"State":{"Status":"running"},"Config":{"Healthcheck":{"Interval":90000000000}},
-            "HostConfig":{"NanoCpus":5,"Dns":null},"Mounts":[{"Type":"bind"},{"Name":"data"}]}"#;
+            "HostConfig":{"NanoCpus":5,"Dns":null,"PortBindings":{"80/tcp":[{"HostIp":"::1"}]}},
+            "Mounts":[{"Type":"bind"},{"Name":"data"}]}"#;
         let mut document: Value = serde_json::from_str(text).expect("JSON");
         complete(&mut document);
         let render = |source| Template::parse(source)?.render(&document, "", Mode::Data);
@@ -163,6 +188,10 @@ mod tests {
             (
                 "{{with .Config.Healthcheck}}{{.Interval}} {{.Timeout}} {{.Retries}}{{end}}",
                 "1m30s 0s 0",
+            ),
+            (
+                r#"{{range index .HostConfig.PortBindings "80/tcp"}}{{.HostIP}} {{.HostIp}}{{end}}"#,
+                "::1 ::1",
             ),
             ("{{range .Mounts}}<{{.Name}}>{{end}}", "<><data>"),
             ("{{range $name, $_ := .State}}{{$name}}{{end}}", "Status"),

@@ -202,6 +202,8 @@ structures! {
     struct Requirements {
         limits: Limits,
         reservations: Reservations,
+        swap_bytes: Option<i64>,
+        memory_swappiness: Option<i64>,
     }
 
     struct Limits {

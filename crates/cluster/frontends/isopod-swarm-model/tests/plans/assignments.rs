@@ -247,6 +247,8 @@ fn fields_without_effect_are_reported() {
             json!({"Resources": {"Limits": {"NanoCPUs": 1_000_000}, "Reservations": {"NanoCPUs": 2_000_000}}}),
             "exceeds",
         ),
+        (json!({"Resources": {"SwapBytes": 0}}), "SwapBytes"),
+        (json!({"Resources": {"MemorySwappiness": 10}}), "MemorySwappiness"),
         (json!({"LogDriver": {"Options": {"max-size": "1m"}}}), "LogDriver.Options"),
         (json!({"ContainerSpec": {"Isolation": "hyperv"}}), "Isolation"),
         (
