@@ -7,7 +7,7 @@ use isopod_kube_types::core::{
     Node, NodeSelectorOperator, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume,
     PersistentVolumeClaim, PersistentVolumeSpec, Secret, VolumePhase,
 };
-use isopod_kube_types::{Map, Meta};
+use isopod_kube_types::{Map, Meta, PartialObject};
 use serde_json::Value;
 
 use crate::kinds::{AddressedGateway, LoadBalanced, NodeSettings};
@@ -29,7 +29,7 @@ pub fn restrict_addons(request: &Request<'_>, node: &str, object: &Value) -> Res
             (adds_only_own_addresses(request, node, object)?, "add only that node's addresses")
         }
         // The request names no kind for a custom resource.
-        ("", _) if object["kind"] == "Gateway" => (
+        ("", _) if decode::<PartialObject>(object)?.kind == "Gateway" => (
             gives_gateway_only_own_addresses(request, node, object)?,
             "add only that node's addresses",
         ),

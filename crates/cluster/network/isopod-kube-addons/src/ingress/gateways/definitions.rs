@@ -21,7 +21,12 @@ const VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 /// The annotation of the definitions that the Gateway API's project publishes.
 const BUNDLE_VERSION: &str = "gateway.networking.k8s.io/bundle-version";
 
-/// An entry of `definitions.yaml`.
+/// `definitions.yaml`. Its `types` only hold anchors.
+#[derive(Deserialize)]
+struct File {
+    kinds: Vec<KindSchema>,
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct KindSchema {
@@ -90,20 +95,18 @@ async fn define_kinds(client: &Client) -> Result<()> {
 fn kinds() -> Vec<KindSchema> {
     let documents = isopod_yaml::parse(include_str!("definitions.yaml"));
     let file = documents.ok().and_then(|documents| documents.first()?.to_json().ok());
-    let kinds = file.and_then(|mut file| serde_json::from_value(file["kinds"].take()).ok());
-    kinds.expect("the file is a constant, and a test reads it")
+    let file: Option<File> = file.and_then(|file| serde_json::from_value(file).ok());
+    file.expect("the file is a constant, and a test reads it").kinds
 }
 
 impl KindSchema {
     fn definition(&self, name: &str) -> Value {
         let Self { names, scope, storage_version, columns, spec, status } = self;
-        let mut schema =
-            json!({"type": "object", "required": ["spec"], "properties": {"spec": spec}});
-        let mut subresources = json!({});
-        if let Some(status) = status {
-            schema["properties"]["status"] = status.clone();
-            subresources["status"] = json!({});
-        }
+        let (properties, subresources) = match status {
+            Some(status) => (json!({"spec": spec, "status": status}), json!({"status": {}})),
+            None => (json!({"spec": spec}), json!({})),
+        };
+        let schema = json!({"type": "object", "required": ["spec"], "properties": properties});
 
         let versions = VERSIONS.map(|version| {
             json!({
