@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 pub(crate) const NODE_IP: &str = "192.0.2.1";
+pub(crate) const GATEWAY_API: &str = "gateway.networking.k8s.io/v1";
 const INSIDE: &str = "ISOPOD_TEST_NODE";
 const DEADLINE: Duration = isopod_testkit::HANG;
 /// How long a connection may take before it counts as dropped.
@@ -197,6 +198,21 @@ impl Node {
         self.runtime.block_on(self.client.delete(&resource, &key, &Value::Null)).unwrap();
     }
 
+    /// Writes an object's status with the rights of this node's add-ons. A failure is its message.
+    pub(crate) fn update_status_as_node(&self, object: &Value) -> Result<(), String> {
+        let path = resource(object["kind"].text()).path(&object.key()) + "/status";
+        let headers = [
+            ("content-type", "application/json"),
+            ("impersonate-user", "system:isopod-network:node"),
+            ("impersonate-group", "system:isopod-network"),
+        ];
+        let headers = headers.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+        let headers = http::HeaderMap::from_iter(headers);
+        let request =
+            self.client.request(http::Method::PUT, &path, headers, object.to_string().into());
+        self.runtime.block_on(request).map(drop).map_err(|error| error.to_string())
+    }
+
     /// Waits for an Event whose message contains `text`.
     #[track_caller]
     pub(crate) fn expect_event(&self, text: &str) {
@@ -214,6 +230,8 @@ fn resource(kind: &str) -> Resource {
         "Middleware" => {
             return Resource::fixed("traefik.io/v1alpha1", "Middleware", "middlewares", true);
         }
+        "Gateway" => return Resource::fixed(GATEWAY_API, "Gateway", "gateways", true),
+        "HTTPRoute" => return Resource::fixed(GATEWAY_API, "HTTPRoute", "httproutes", true),
         _ => {}
     }
     let versions = ["v1", "discovery.k8s.io/v1", "networking.k8s.io/v1", "storage.k8s.io/v1"];
