@@ -8,25 +8,25 @@ use std::ops::Range;
 use serde_json::Value;
 
 /// A change to one field of a service.
-pub(super) struct Edit {
-    pub(super) service: String,
-    pub(super) field: &'static str,
+pub(crate) struct Edit {
+    pub(crate) service: String,
+    pub(crate) field: &'static str,
     /// The new field's value, as YAML of one line. Without one, the field is removed.
-    pub(super) value: Option<String>,
-    pub(super) reason: &'static str,
+    pub(crate) value: Option<String>,
+    pub(crate) reason: &'static str,
 }
 
 /// A text after an edit.
-pub(super) struct Edited {
-    pub(super) text: String,
+pub(crate) struct Edited {
+    pub(crate) text: String,
     /// The lines that have changed, each after `+` or `-`.
-    pub(super) difference: Vec<String>,
+    pub(crate) difference: Vec<String>,
 }
 
 impl Edit {
     /// Returns `None` if the layout of `text`, which is valid YAML, does not allow the edit, or if
     /// the field to add exists.
-    pub(super) fn apply(&self, text: &str) -> Option<Edited> {
+    pub(crate) fn apply(&self, text: &str) -> Option<Edited> {
         let ending = line_ending(text);
         let mut lines = Vec::from_iter(text.split_inclusive('\n').map(str::to_owned));
         let services = find_entry(&lines, 0..lines.len(), "services")?;
@@ -73,7 +73,7 @@ impl Edit {
 }
 
 /// Adds the top-level `name` before `services`. Returns `None` if the layout does not allow that.
-pub(super) fn add_name(text: &str, name: &str) -> Option<Edited> {
+pub(crate) fn add_name(text: &str, name: &str) -> Option<Edited> {
     let ending = line_ending(text);
     let mut lines = Vec::from_iter(text.split_inclusive('\n').map(str::to_owned));
     let services = find_entry(&lines, 0..lines.len(), "services")?;
@@ -89,7 +89,7 @@ pub(super) fn add_name(text: &str, name: &str) -> Option<Edited> {
 }
 
 /// Returns the lines of one entry of the block mapping that fills `within`.
-pub(super) fn find_entry(
+pub(crate) fn find_entry(
     lines: &[String],
     within: Range<usize>,
     key: &str,
@@ -111,7 +111,7 @@ pub(super) fn find_entry(
 /// Returns the place for a new entry of a mapping whose keys are at `depth`, and that ends at `end`.
 ///
 /// The comments that follow may be lines of the last entry, which the user is meant to uncomment.
-pub(super) fn skip_own_comments(lines: &[String], end: usize, depth: usize) -> usize {
+pub(crate) fn skip_own_comments(lines: &[String], end: usize, depth: usize) -> usize {
     let is_own_comment = |line: &str| {
         let Some(comment) = line.trim_start().strip_prefix('#') else { return false };
         let margin = line.len() - line.trim_start().len();
@@ -131,12 +131,12 @@ pub(super) fn skip_own_comments(lines: &[String], end: usize, depth: usize) -> u
     place
 }
 
-pub(super) fn line_ending(text: &str) -> &'static str {
+pub(crate) fn line_ending(text: &str) -> &'static str {
     if text.contains("\r\n") { "\r\n" } else { "\n" }
 }
 
 /// Returns `None` for a blank line or a comment.
-pub(super) fn indentation(line: &str) -> Option<usize> {
+pub(crate) fn indentation(line: &str) -> Option<usize> {
     let content = line.trim_start();
     (!content.is_empty() && !content.starts_with('#')).then(|| line.len() - content.len())
 }

@@ -1,32 +1,23 @@
-//! `isopod init`: shows the changes that make a project ready for a server, and writes them when told.
+//! The command: its flags and questions, and the changes that it shows and writes.
 
-mod draft;
-mod edit;
-mod merge;
-mod rules;
-
-use std::fs::OpenOptions;
-use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_client::Endpoint;
-use isopod_command::output::sanitize;
-use isopod_compose::{FILE_NAMES, normalize_name};
-use isopod_compose_executor::{ProjectLookup, find_project};
-use isopod_docker_cli::args::{Flag, Parsed, boolean, list, text};
-use isopod_docker_cli::commands::{Command, Operands};
-use isopod_docker_cli::output::{stderr, stdout};
-use isopod_docker_cli::terminal::stdin_is_terminal;
+use isopod_command::output::{sanitize, stderr, stdout};
+use isopod_command::{Command, Completer, Flag, Operands, Parsed, boolean, list, text};
+use isopod_compose::{FILE_NAMES, LoadOptions, normalize_name};
 
-use self::draft::Draft;
-use self::edit::{Edit, add_name};
-use self::rules::{Advice, File, Front, only};
+use crate::disk::{Overlay, mode_of_copy, write};
+use crate::draft::Draft;
+use crate::edit::{Edit, add_name};
+use crate::rules::{Advice, File, Front, only};
 
-pub(crate) const SERVERS_FILE: &str = ".isopod-servers";
+/// The file that names a project's servers.
+pub const SERVERS_FILE: &str = ".isopod-servers";
 
-static FLAGS: &[Flag] = &[
+const FLAG_TABLES: &[&[Flag]] = &[FLAGS];
+const FLAGS: &[Flag] = &[
     text("domain", ' ', "Domain at which visitors reach the application"),
     list("file", 'f', "Compose file of another name (repeatable; they become one)"),
     text("port", ' ', "Port on which that service's container speaks HTTP"),
@@ -35,28 +26,35 @@ static FLAGS: &[Flag] = &[
     boolean("write", ' ', "Write the changes without asking"),
 ];
 
-pub(super) static INIT: Command = Command {
-    names: &["init"],
-    usage: "[OPTIONS] [DIR]",
-    summary: "Prepare a compose file or a Dockerfile for a server",
-    details: "Shows the changes that the guides ask for: restart policies, the domain in place of \
+/// Returns the command for a program's table. Its action is to call [`run`].
+pub const fn command<C, O, N: Completer>(run: fn(C, Parsed) -> O) -> Command<C, O, N> {
+    Command {
+        names: &["init"],
+        usage: "[OPTIONS] [DIR]",
+        summary: "Prepare a compose file or a Dockerfile for a server",
+        details: "Shows the changes that the guides ask for: restart policies, the domain in place of \
               published ports, and a database's settings. On a terminal it asks for what the flags \
               leave open, and whether to write. Comments and layout stay as they are.",
-    examples: &[
-        ("init", "Answer a few questions, and see the changes"),
-        ("init -f app.yaml -f db.yaml", "Make one compose.yaml of these files"),
-        (
-            "init --domain shop.example.com --server ssh://me@a --write",
-            "Make them without a question",
-        ),
-    ],
-    flags: &[FLAGS],
-    operands: Operands::AtMost(1),
-    run: |_, flags| Box::pin(async move { run(&flags) }),
-    ..Command::DEFAULT
-};
+        examples: &[
+            ("init", "Answer a few questions, and see the changes"),
+            ("init -f app.yaml -f db.yaml", "Make one compose.yaml of these files"),
+            (
+                "init --domain shop.example.com --server ssh://me@a --write",
+                "Make them without a question",
+            ),
+        ],
+        flags: FLAG_TABLES,
+        operands: Operands::AtMost(1),
+        run,
+        ..Command::DEFAULT
+    }
+}
 
-fn run(flags: &Parsed) -> Result<i32> {
+/// Runs `init`, and returns its exit code.
+///
+/// # Errors
+/// The flags or the project are invalid, or a file cannot be read or written.
+pub fn run(flags: &Parsed) -> Result<i32> {
     let draft = Draft::new(flags)?;
     let directory = draft.directory().to_owned();
     let Draft { path, before, text, dockerfile, steps, absorbed } = draft;
@@ -90,7 +88,7 @@ fn run(flags: &Parsed) -> Result<i32> {
     if !notes.is_empty() {
         show("Left to you", &notes)?;
     }
-    conclude(flags, &files, new_file_mode(&absorbed)?)?;
+    conclude(flags, &files, mode_of_copy(&absorbed)?)?;
     Ok(i32::from(!refused.is_empty()))
 }
 
@@ -103,12 +101,16 @@ fn is_below_repository(file: &Path) -> bool {
 
 /// Returns a note for each override file, such as `compose.override.yaml`, that the draft leaves out.
 fn override_notes(directory: &Path, absorbed: &[PathBuf]) -> Vec<String> {
-    // Each name ends in `.yaml` or `.yml`, and `.override` goes before that.
-    let names = FILE_NAMES.iter().map(|name| name.replace(".y", ".override.y"));
     // A file that cannot be examined costs only its note.
     let is_absorbed = |name: &str| absorbed.iter().any(|file| file.ends_with(name));
-    let present = names.filter(|name| directory.join(name).exists() && !is_absorbed(name));
+    let present =
+        override_names().filter(|name| directory.join(name).exists() && !is_absorbed(name));
     present.map(|name| format!("{name} is deployed too, and was not examined")).collect()
+}
+
+fn override_names() -> impl Iterator<Item = String> {
+    // Each name ends in `.yaml` or `.yml`, and `.override` goes before that.
+    FILE_NAMES.iter().map(|name| name.replace(".y", ".override.y"))
 }
 
 /// Prints each edit, and returns the new text with the edits that its layout does not allow.
@@ -136,7 +138,7 @@ fn apply(path: &Path, text: &str, edits: Vec<Edit>) -> Result<(String, Vec<Edit>
 /// Writes the project's present name into the text of its file, or else leaves that as a note.
 fn pin_name(path: &Path, text: &mut String, notes: &mut Vec<String>) -> Result<()> {
     let reason = "be the same application in every clone, whatever its directory is called";
-    match present_name(path).and_then(|name| add_name(text, &name)) {
+    match present_name(path, text).and_then(|name| add_name(text, &name)) {
         Some(edited) => {
             show(&format!("{}: {reason}", path.display()), &edited.difference)?;
             *text = edited.text;
@@ -154,16 +156,26 @@ fn pin_name(path: &Path, text: &mut String, notes: &mut Vec<String>) -> Result<(
 }
 
 /// Returns the name that a project without `name` has from its directory, unless that is overridden.
-fn present_name(path: &Path) -> Option<String> {
+fn present_name(path: &Path, text: &str) -> Option<String> {
     let directory = std::path::absolute(path).ok()?.parent()?.canonicalize().ok()?;
-    let operands = vec![directory.display().to_string()];
-    let mut lookup = ProjectLookup { operands, no_interpolate: true, ..ProjectLookup::default() };
-    lookup.skip.env_files = true;
+    let file = directory.join(path.file_name()?);
+    let overrides = override_names().map(|name| directory.join(name)).find(|path| path.exists());
+    let options = LoadOptions {
+        directory: directory.clone(),
+        files: [file.clone()].into_iter().chain(overrides).collect(),
+        no_interpolate: true,
+        ..LoadOptions::default()
+    };
+    let variables = std::env::vars_os()
+        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    let source =
+        Overlay { files: [(file, text.to_owned())].into(), variables: variables.collect() };
 
     // A name from `.env`, a variable or an override may be only this checkout's. Written into the
     // file, it would rename the application for all others.
     let name = normalize_name(&directory.file_name()?.to_string_lossy());
-    let is_overridden = find_project(&lookup).is_ok_and(|found| found.project.name != name);
+    let is_overridden =
+        isopod_compose::load(&source, &options).is_ok_and(|(project, _)| project.name != name);
     (!name.is_empty() && !is_overridden).then_some(name)
 }
 
@@ -172,17 +184,6 @@ fn describe(Edit { service, field, value, reason }: &Edit) -> String {
         Some(value) => format!("{service}: give it `{field}: {value}` by hand: {reason}"),
         None => format!("{service}: remove `{field}` by hand: {reason}"),
     }
-}
-
-/// Returns the mode of new files before the umask. A copy must not disclose a private file's passwords.
-fn new_file_mode(absorbed: &[PathBuf]) -> Result<u32> {
-    let mut mode = 0o666;
-    for file in absorbed {
-        let metadata =
-            file.metadata().with_context(|| format!("cannot examine {}", file.display()))?;
-        mode &= metadata.mode() | 0o600;
-    }
-    Ok(mode)
 }
 
 /// Writes the files, if `--write` or the user's answer allows it.
@@ -264,12 +265,25 @@ fn choose_server(flags: &Parsed, path: &Path) -> Result<Option<String>> {
     let Some(server) = server else { return Ok(None) };
 
     let address = if server.contains("://") { server } else { format!("ssh://{server}") };
-    let is_one_word = !address.contains(|c: char| c.is_whitespace() || "#,".contains(c));
     ensure!(
-        is_one_word && Endpoint::parse(&address, 22)?.is_ssh(),
+        is_ssh_address(&address),
         "invalid server {address:?}: expected ssh://USER@HOST[:PORT]"
     );
     Ok(Some(address))
+}
+
+/// Reports whether a text has the form `ssh://[USER@]HOST[:PORT][/SOCKET]`.
+fn is_ssh_address(address: &str) -> bool {
+    let Some(rest) = address.strip_prefix("ssh://") else { return false };
+    let authority = rest.split('/').next().unwrap_or_default();
+    let (user, address) = authority.rsplit_once('@').unwrap_or(("", authority));
+    // The colons of an IPv6 address are in brackets.
+    let with_port = address.rsplit_once(':').filter(|_| !address.ends_with(']'));
+    let (host, port) = with_port.unwrap_or((address, "22"));
+
+    let is_plain = rest.chars().all(|c| c.is_alphanumeric() || "._-+@:%/[]\\".contains(c));
+    let has_host = !host.is_empty() && !host.starts_with('-');
+    is_plain && has_host && !user.contains(':') && port.parse::<u16>().is_ok()
 }
 
 /// Returns a flag's value, or else the guess, or else the user's answer.
@@ -282,7 +296,7 @@ fn required(flags: &Parsed, flag: &str, guess: Option<String>, question: &str) -
 
 /// Returns `None` for an empty answer, and without a terminal.
 fn ask(question: &str) -> Result<Option<String>> {
-    if !stdin_is_terminal() {
+    if !std::io::stdin().is_terminal() {
         return Ok(None);
     }
     write!(stderr(), "{question} ")?;
@@ -301,7 +315,7 @@ fn exposed_port(dockerfile: &str) -> Option<u16> {
         .ok()
 }
 
-fn added(text: &str) -> Vec<String> {
+pub(crate) fn added(text: &str) -> Vec<String> {
     text.lines().map(|line| format!("+{line}")).collect()
 }
 
@@ -309,29 +323,4 @@ fn show(heading: &str, lines: &[String]) -> std::io::Result<()> {
     writeln!(stdout(), "# {}", sanitize(heading))?;
     lines.iter().try_for_each(|line| writeln!(stdout(), "{}", sanitize(line)))?;
     writeln!(stdout())
-}
-
-fn read(path: &Path) -> Result<Option<String>> {
-    match isopod_base::text::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).with_context(|| format!("cannot read {}", path.display())),
-    }
-}
-
-/// Replaces a file in one step, so that a full disk leaves the old one. A link to it stays a link.
-fn write(path: &Path, text: &str, new_mode: u32) -> std::io::Result<()> {
-    // If the path only seems to be missing, `create_new` fails and overwrites nothing.
-    if !path.exists() {
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(new_mode).open(path)?;
-        return file.write_all(text.as_bytes());
-    }
-    let path = path.canonicalize()?;
-    let old = path.metadata()?;
-    let mut new = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(&path))?;
-    new.write_all(text.as_bytes())?;
-    fchown(new.as_file(), Some(old.uid()), Some(old.gid()))?;
-    new.as_file().set_permissions(old.permissions())?;
-    new.as_file().sync_all()?;
-    new.persist(path)?;
-    Ok(())
 }

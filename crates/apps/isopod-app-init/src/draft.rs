@@ -3,32 +3,33 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use isopod_command::Parsed;
 use isopod_compose::FILE_NAMES;
-use isopod_docker_cli::args::Parsed;
 
-use super::merge::merge;
-use super::{added, read};
+use crate::command::added;
+use crate::disk::read;
+use crate::merge::merge;
 
 /// The compose file of a directory that has only a Dockerfile.
 const NEW_FILE: &str = "services:\n  web:\n    build: .\n";
 
 /// A compose file before the guides' changes.
 #[derive(Default)]
-pub(super) struct Draft {
-    pub(super) path: PathBuf,
+pub(crate) struct Draft {
+    pub(crate) path: PathBuf,
     /// The file's present content, if it exists.
-    pub(super) before: Option<String>,
-    pub(super) text: String,
+    pub(crate) before: Option<String>,
+    pub(crate) text: String,
     /// The content of the Dockerfile, if the text is made for one.
-    pub(super) dockerfile: String,
+    pub(crate) dockerfile: String,
     /// The steps from `before` to `text`, each a heading with the changed lines.
-    pub(super) steps: Vec<(String, Vec<String>)>,
+    pub(crate) steps: Vec<(String, Vec<String>)>,
     /// The named files that `text` replaces.
-    pub(super) absorbed: Vec<PathBuf>,
+    pub(crate) absorbed: Vec<PathBuf>,
 }
 
 impl Draft {
-    pub(super) fn new(flags: &Parsed) -> Result<Self> {
+    pub(crate) fn new(flags: &Parsed) -> Result<Self> {
         let named = Vec::from_iter(flags.list("file").iter().map(Path::new));
         let directory = match (named.first(), flags.operands.first()) {
             (Some(first), operand) => {
@@ -61,7 +62,7 @@ impl Draft {
         Ok(draft)
     }
 
-    pub(super) fn directory(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         self.path.parent().unwrap_or(&self.path)
     }
 

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::edit::Edit;
+use crate::edit::Edit;
 
 /// The last part of the names of images that keep data.
 const DATABASES: [&str; 6] = ["mariadb", "mongo", "mysql", "postgres", "redis", "valkey"];
@@ -24,14 +24,14 @@ const DUMP_LABEL: &str = "isopod.io/backup-command";
 
 /// A compose file as it is written, before interpolation.
 #[derive(Deserialize)]
-pub(super) struct File {
-    pub(super) name: Option<Value>,
-    pub(super) services: BTreeMap<String, Service>,
+pub(crate) struct File {
+    pub(crate) name: Option<Value>,
+    pub(crate) services: BTreeMap<String, Service>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Service {
+pub(crate) struct Service {
     image: String,
     ports: Option<Vec<Value>>,
     expose: Option<Vec<Value>>,
@@ -43,21 +43,21 @@ pub(super) struct Service {
 }
 
 /// The service that visitors reach.
-pub(super) struct Front {
-    pub(super) service: String,
-    pub(super) domain: String,
-    pub(super) port: u16,
+pub(crate) struct Front {
+    pub(crate) service: String,
+    pub(crate) domain: String,
+    pub(crate) port: u16,
 }
 
 #[derive(Default)]
-pub(super) struct Advice {
-    pub(super) edits: Vec<Edit>,
+pub(crate) struct Advice {
+    pub(crate) edits: Vec<Edit>,
     /// The things that only a person can decide.
-    pub(super) notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 impl File {
-    pub(super) fn has_domain(&self) -> bool {
+    pub(crate) fn has_domain(&self) -> bool {
         self.services
             .values()
             .flat_map(|it| it.extension.keys())
@@ -65,13 +65,13 @@ impl File {
     }
 
     /// Returns the service that visitors reach, if only one can be meant.
-    pub(super) fn guess_front(&self) -> Option<&String> {
+    pub(crate) fn guess_front(&self) -> Option<&String> {
         let programs = || self.services.iter().filter(|(_, it)| it.database().is_none());
         let published = programs().filter(|(_, it)| it.ports.is_some());
         only(published).or_else(|| only(programs())).map(|(name, _)| name)
     }
 
-    pub(super) fn advise(&self, front: Option<&Front>) -> Advice {
+    pub(crate) fn advise(&self, front: Option<&Front>) -> Advice {
         let mut advice = Advice::default();
         for (name, service) in &self.services {
             let mut own = ServiceAdvice { name, service, advice: &mut advice };
@@ -112,7 +112,7 @@ impl File {
 
 impl Service {
     /// Returns the container's port for plain HTTP, if the service names exactly one port.
-    pub(super) fn guess_port(&self) -> Option<u16> {
+    pub(crate) fn guess_port(&self) -> Option<u16> {
         let all = self.ports.as_ref().or(self.expose.as_ref())?;
         // A service on port 443 terminates TLS itself, so it does not speak plain HTTP there.
         only(all.iter().map(container_port))?.filter(|port| *port != 443)
@@ -425,7 +425,7 @@ fn is_on_every_address(entry: &Value) -> bool {
 }
 
 /// Returns the item of an iterator that has exactly one.
-pub(super) fn only<T>(mut all: impl Iterator<Item = T>) -> Option<T> {
+pub(crate) fn only<T>(mut all: impl Iterator<Item = T>) -> Option<T> {
     let first = all.next()?;
     if all.next().is_some() { None } else { Some(first) }
 }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Map, Value};
 
-use super::edit::{Edited, find_entry, indentation, line_ending, skip_own_comments};
+use crate::edit::{Edited, find_entry, indentation, line_ending, skip_own_comments};
 
 /// The fields with rules of their own. Compose appends to most of them, even in the form of a scalar
 /// or a mapping, and drops the options of `logging` with its driver.
@@ -29,7 +29,7 @@ const TAGS: [&str; 2] = ["!reset", "!override"];
 type KeyPath = Vec<String>;
 
 /// Returns `base` with the settings of `other`.
-pub(super) fn merge(base: &str, other: &str) -> Result<Edited> {
+pub(crate) fn merge(base: &str, other: &str) -> Result<Edited> {
     for tag in TAGS {
         ensure!(!base.contains(tag) && !other.contains(tag), "one of them has {tag}");
     }
