@@ -24,6 +24,7 @@ pub(crate) fn services(project: &Project, context: &mut Context) -> Result<()> {
         check_build(service, project)?;
         crate::jobs::check(project, service)?;
     }
+    crate::stored::check(project)?;
     check_cycles(project)
 }
 

@@ -53,6 +53,7 @@ mod resolve;
 mod schema;
 mod shape;
 mod short;
+mod stored;
 mod yaml;
 
 pub use check::{MAX_SCALE, check_build_platform, check_deployable, check_runnable};

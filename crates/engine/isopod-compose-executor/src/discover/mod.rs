@@ -274,5 +274,7 @@ fn lone_dockerfile(directory: &Path) -> String {
     let name: String =
         name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect();
     let name = Some(name.trim_matches('-')).filter(|name| !name.is_empty()).unwrap_or("app");
-    format!("services:\n  {name}:\n    build: .\n    x-isopod-publish-all: true\n")
+    // The user has no file in which to write these.
+    let fields = "restart: unless-stopped, x-isopod-publish-all: true, x-stored-variables: true";
+    format!("services:\n  {name}: {{build: ., {fields}}}\n")
 }

@@ -138,6 +138,45 @@ mod tests {
     }
 
     #[test]
+    fn only_a_service_that_asks_gets_every_stored_variable() {
+        let root = tempfile::tempdir().unwrap();
+        let lookup = ProjectLookup {
+            operands: vec![root.path().display().to_string()],
+            name: Some("shop".to_owned()),
+            ..ProjectLookup::default()
+        };
+        let load = |file: &str, text: &str| {
+            std::fs::write(root.path().join(file), text).unwrap();
+            ProjectFiles::read(&lookup, None).load(stored(&[("KEY", "a$b"), ("MODE", "live")]))
+        };
+
+        let lone = load("Dockerfile", "FROM a").unwrap().found.project;
+        let service = lone.services.values().next().unwrap();
+        assert_eq!(service.pairs("environment")["KEY"], "a$b");
+        assert_eq!(service.text("restart"), Some("unless-stopped"));
+
+        let text = "services:\n  web: {build: ., x-stored-variables: true, environment: [MODE=test, A=1]}\n  \
+                    db: {image: a, x-stored-variables: false}";
+        let loaded = load("compose.yaml", text).unwrap();
+        assert_eq!(loaded.found.warnings, []);
+        for project in [&loaded.found.project, &load_source(&loaded.source).unwrap()] {
+            let environment =
+                |name: &str| format!("{:?}", project.services[name].pairs("environment"));
+            assert_eq!(environment("web"), r#"{"A": "1", "KEY": "a$b", "MODE": "live"}"#);
+            assert_eq!(environment("db"), "{}");
+        }
+
+        for (bad, cause) in [
+            (text.replace("true", "[KEY]"), "expected true or false"),
+            (format!("{text}\nx-isopod: {{generate: KEY}}"), "expected a list"),
+            (format!("{text}\nx-isopod: {{generate: [A=1]}}"), "expected a list"),
+        ] {
+            let error = load("compose.yaml", &bad).err().unwrap();
+            assert!(isopod_base::chain(&error).to_string().contains(cause), "{bad}");
+        }
+    }
+
+    #[test]
     fn a_source_loads_as_its_files_do_with_any_variables() {
         let root = tempfile::tempdir().unwrap();
         for (name, text) in [

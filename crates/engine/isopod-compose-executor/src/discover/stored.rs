@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use isopod_client::Client;
 use isopod_client::api::apps::{Source, StoredVariables};
-use isopod_compose::{Kind, Node, Project, Warning, normalize_name};
+use isopod_compose::{Kind, Node, Project, Service, Warning, normalize_name};
 
 use super::{FoundProject, Location, ProjectLookup, find_in, regular_files, source};
 use crate::disk::Disk;
@@ -100,7 +100,9 @@ impl ProjectFiles {
 
         let absent = isopod_base::lock(&disk.absent).clone();
         let source = source::capture(&found.project, location, &cache, absent, shell, stored);
-        found.warnings.extend(unused_variables(&source).map(|name| Warning {
+        let passes_all = found.project.services.values().any(Service::takes_stored_variables);
+        let unused = unused_variables(&source).filter(|_| !passes_all);
+        found.warnings.extend(unused.map(|name| Warning {
             place: None,
             message: format!(
                 "the stored variable {name} reaches no service: name it under `environment`"
@@ -123,7 +125,18 @@ fn unused_variables(source: &Source) -> impl Iterator<Item = &String> {
 /// same project with its services' `env_file` unread.
 pub(super) fn complete(project: &mut Project, without_files: &Project, stored: &StoredVariables) {
     replace_entries_of_files(project, without_files, stored);
+    pass_all(project, stored);
     add_revisions(project, stored);
+}
+
+/// Gives every variable to the services that ask for that. A variable replaces the file's value, or
+/// `env set` would succeed and change nothing.
+fn pass_all(project: &mut Project, stored: &StoredVariables) {
+    for service in project.services.values_mut().filter(|it| it.takes_stored_variables()) {
+        for (name, variable) in stored {
+            service.set_variable(name, &variable.value);
+        }
+    }
 }
 
 /// Replaces the values that services have from an `env_file`.

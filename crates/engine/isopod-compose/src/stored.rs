@@ -1,0 +1,57 @@
+//! The keys by which a project asks for the variables that its server stores.
+
+use crate::error::{ComposeError, Result};
+use crate::node::{Kind, Node};
+use crate::project::{Project, Service};
+
+const TAKES_ALL_FIELD: &str = "x-stored-variables";
+
+impl Service {
+    /// Reports whether every stored variable goes into the service's environment.
+    #[must_use]
+    pub fn takes_stored_variables(&self) -> bool {
+        self.at(TAKES_ALL_FIELD).and_then(Node::as_bool) == Some(true)
+    }
+
+    /// Sets a variable of the service's environment.
+    pub fn set_variable(&mut self, name: &str, value: &str) {
+        let value = Node::text(value, &self.node.place);
+        self.node.set_default("environment", Kind::Map(Vec::new()));
+        self.node.visit("environment", &mut |environment| environment.set(name, value.clone()));
+    }
+}
+
+impl Project {
+    /// Returns the names in the top-level `x-isopod.generate`: the passwords that the server is to
+    /// make. They are also known if the project was loaded without interpolation.
+    pub fn generated_variables(&self) -> Result<Vec<String>> {
+        let settings = self.extensions.iter().find(|(name, _)| name == "x-isopod");
+        let Some(list) = settings.and_then(|(_, node)| node.get("generate")) else {
+            return Ok(Vec::new());
+        };
+        let invalid = |node: &Node| {
+            let reason = "expected a list of variables' names, such as [DB_PASSWORD]";
+            ComposeError::field(&node.place, "x-isopod.generate", reason)
+        };
+        let Kind::List(items) = &list.kind else { return Err(invalid(list)) };
+
+        let is_name = |name: &&str| {
+            !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+        };
+        let name_of = |item: &Node| {
+            item.as_str().filter(is_name).map(str::to_owned).ok_or_else(|| invalid(item))
+        };
+        items.iter().map(name_of).collect()
+    }
+}
+
+/// Refuses a value of these keys that would count as none.
+pub(crate) fn check(project: &Project) -> Result<()> {
+    for service in project.services.values() {
+        if let Some(node) = service.at(TAKES_ALL_FIELD).filter(|node| node.as_bool().is_none()) {
+            let field = format!("services.{}.{TAKES_ALL_FIELD}", service.name);
+            return Err(ComposeError::field(&node.place, &field, "expected true or false"));
+        }
+    }
+    project.generated_variables().map(drop)
+}
