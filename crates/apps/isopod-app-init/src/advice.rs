@@ -10,14 +10,14 @@ use crate::edit::Edit;
 
 /// The last part of the names of images that keep data.
 const DATABASES: [&str; 6] = ["mariadb", "mongo", "mysql", "postgres", "redis", "valkey"];
-/// The official image's temporary first server has no TCP port, and it trusts its local socket.
-const POSTGRES_CHECK: &str = r#"{test: "pg_isready -h localhost", interval: 5s, start_period: 2m}"#;
+/// The official image's temporary first server has no TCP port, and it trusts its local socket. For a
+/// role or a database that does not exist, the server would log an error at each check.
+const POSTGRES_CHECK: &str = r#"{test: 'pg_isready -h localhost -U "$${POSTGRES_USER:-postgres}" -d postgres', interval: 5s, start_period: 2m}"#;
 const POSTGRES_DUMP: &str =
     r#"{isopod.io/backup-command: 'pg_dumpall -U "$${POSTGRES_USER:-postgres}"'}"#;
-/// MariaDB's temporary server has no TCP port either. `ping` succeeds even if the server refuses the login.
-const MARIADB_CHECK: &str =
-    r#"{test: "mariadb-admin -h 127.0.0.1 ping", interval: 5s, start_period: 2m}"#;
-/// The same holds for MySQL.
+/// The image's own script connects by TCP with an account of its own. MariaDB would log a refused login.
+const MARIADB_CHECK: &str = r#"{test: "healthcheck.sh --connect", interval: 5s, start_period: 2m}"#;
+/// MySQL's temporary server has no TCP port either. `ping` succeeds even if the server refuses the login.
 const MYSQL_CHECK: &str =
     r#"{test: "mysqladmin -h 127.0.0.1 ping", interval: 5s, start_period: 2m}"#;
 const DUMP_LABEL: &str = "isopod.io/backup-command";
@@ -62,6 +62,10 @@ impl File {
             .values()
             .flat_map(|it| it.extension.keys())
             .any(|key| key == "domain" || key == "routes")
+    }
+
+    pub(crate) fn has_only_databases(&self) -> bool {
+        self.services.values().all(|service| service.database().is_some())
     }
 
     /// Returns the service that visitors reach, if only one can be meant.
@@ -160,6 +164,14 @@ impl Service {
                 || check.contains("--host")
                 || self.environment().iter().any(|(name, _)| *name == "PGHOST");
         check.contains("pg_isready") && !names_host
+    }
+
+    /// Reports whether its health check runs `pg_isready` as root, a role that PostgreSQL lacks.
+    fn checks_postgres_as_root(&self) -> bool {
+        let check = self.health_check().map(Value::to_string).unwrap_or_default();
+        let names_role = ["-U", "--username", "user="].iter().any(|flag| check.contains(flag))
+            || self.environment().iter().any(|(name, _)| *name == "PGUSER");
+        check.contains("pg_isready") && !names_role && !self.has("user")
     }
 
     /// Reports whether it has no `command`, or only flags for the image's server that leave its port alone.
@@ -266,10 +278,16 @@ impl ServiceAdvice<'_> {
             "mysql" if is_stock => Some(MYSQL_CHECK),
             _ => None,
         };
+        // Only the image's entrypoint reads the role's name from that file.
+        let has_user_file = service.environment().iter().any(|it| it.0 == "POSTGRES_USER_FILE");
+        let with_user = |command: &str| match has_user_file {
+            true => command.replace("$${POSTGRES_USER:-postgres}", "$$(cat $$POSTGRES_USER_FILE)"),
+            false => command.to_owned(),
+        };
         match check {
             // A check that the user has disabled is not overwritten.
             Some(check) if !service.has("healthcheck") => {
-                self.add("healthcheck", check, "let releases wait for the database");
+                self.add("healthcheck", &with_user(check), "let releases wait for the database");
             }
             _ if service.health_check().is_none() => self.note("give it a health check over TCP"),
             _ => {}
@@ -279,7 +297,7 @@ impl ServiceAdvice<'_> {
         let has_dump = service.others.get("labels").is_some_and(|it| mentions(it, DUMP_LABEL));
         let is_cache = ["redis", "valkey"].contains(&database);
         if is_stock_postgres && !service.has("labels") {
-            self.add("labels", POSTGRES_DUMP, "put a dump into each backup");
+            self.add("labels", &with_user(POSTGRES_DUMP), "put a dump into each backup");
         } else if !has_dump && !is_cache {
             self.note(&format!("add `{DUMP_LABEL}` to its `labels`, as the guides show"));
         }
@@ -293,6 +311,14 @@ impl ServiceAdvice<'_> {
             &format!("{{domain: {domain:?}, port: {port}}}"),
             "serve the domain with HTTPS",
         );
+
+        let names_localhost = |(name, value): &&(&str, String)| {
+            (name.contains("HOSTS") || name.ends_with("URL") || *name == "ORIGIN")
+                && (value == "localhost" || value.starts_with("http://localhost"))
+        };
+        for (name, _) in service.environment().iter().filter(names_localhost) {
+            self.note(&format!("put {domain} into {name}, in place of localhost"));
+        }
 
         // The author of an image that is built here knows where it writes.
         let may_keep_files = !["build", "extends", "volumes"].iter().any(|it| service.has(it));
@@ -350,6 +376,9 @@ impl ServiceAdvice<'_> {
                      `isopod env set`"
                 ));
             }
+        }
+        if service.checks_postgres_as_root() {
+            self.note("add `-U ROLE -d postgres` to `pg_isready`, or each check logs an error");
         }
         if service.checks_postgres_socket() {
             self.note(
@@ -545,8 +574,9 @@ mod tests {
             ("environment: {POSTGRES_PASSWORD: $DB}", "POSTGRES_PASSWORD", false),
             ("environment: [POSTGRES_PASSWORD]", "POSTGRES_PASSWORD", false),
             ("healthcheck: {test: [CMD, pg_isready, -U, my-host]}", "pg_isready", true),
-            ("healthcheck: {test: [CMD, pg_isready, -h, localhost]}", "pg_isready", false),
-            ("healthcheck: {test: pg_isready --host=db}", "pg_isready", false),
+            ("healthcheck: {test: [CMD, pg_isready, -h, localhost]}", "-h localhost", false),
+            ("healthcheck: {test: pg_isready --host=db}", "-U ROLE", true),
+            ("healthcheck: {test: pg_isready --host=db -U a}", "pg_isready", false),
         ] {
             let text = format!("services:\n  db:\n    image: postgres:17\n    {field}\n");
             let file: File = isopod_yaml::from_str(&text).unwrap();

@@ -1,28 +1,35 @@
-//! The command: its flags and questions, and the changes that it shows and writes.
+//! The command: its flags and questions, and the order of its steps.
 
-use std::io::{IsTerminal, Write};
-use std::path::{Path, PathBuf};
+use std::io::{BufRead, IsTerminal};
+use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use isopod_command::output::{sanitize, stderr, stdout};
+use isopod_command::output::{stderr, stdout};
 use isopod_command::{Command, Completer, Flag, Operands, Parsed, boolean, list, text};
-use isopod_compose::{FILE_NAMES, LoadOptions, normalize_name};
 
-use crate::disk::{Overlay, mode_of_copy, write};
-use crate::draft::Draft;
-use crate::edit::{Edit, add_name};
-use crate::rules::{Advice, File, Front, only};
+use crate::add::add;
+use crate::advice::{File, Front};
+use crate::console::Console;
+use crate::draft::{Draft, no_project};
+use crate::generate::{self, Options, UnknownPort, check_domain};
+use crate::proposal::Proposal;
+use crate::template::convert;
+
+const DOMAIN_QUESTION: &str = "Domain, or nothing for none:";
 
 /// The file that names a project's servers.
 pub const SERVERS_FILE: &str = ".isopod-servers";
 
 const FLAG_TABLES: &[&[Flag]] = &[FLAGS];
 const FLAGS: &[Flag] = &[
+    list("add", ' ', "Database to add: postgres, mysql, mariadb, mongo or redis (repeatable)"),
+    list("catalog", ' ', "Where to find the template: a directory, a Git URL, coolify or dokploy"),
     text("domain", ' ', "Domain at which visitors reach the application"),
     list("file", 'f', "Compose file of another name (repeatable; they become one)"),
     text("port", ' ', "Port on which that service's container speaks HTTP"),
     text("server", ' ', "Server to deploy to, as ssh://USER@HOST"),
     text("service", ' ', "Service that gets the domain"),
+    text("template", ' ', "Start from this template of Coolify or Dokploy"),
     boolean("write", ' ', "Write the changes without asking"),
 ];
 
@@ -31,12 +38,16 @@ pub const fn command<C, O, N: Completer>(run: fn(C, Parsed) -> O) -> Command<C, 
     Command {
         names: &["init"],
         usage: "[OPTIONS] [DIR]",
-        summary: "Prepare a compose file or a Dockerfile for a server",
-        details: "Shows the changes that the guides ask for: restart policies, the domain in place of \
-              published ports, and a database's settings. On a terminal it asks for what the flags \
-              leave open, and whether to write. Comments and layout stay as they are.",
+        summary: "Prepare a repository, a compose file or a template for a server",
+        details: "For a repository in Node, Python, Ruby, PHP, Go, Rust or Java, or a static site, \
+                  proposes a Dockerfile and a compose file with its databases. For a compose file, \
+                  proposes what the guides ask for: restart policies, the domain in place of \
+                  published ports, and a database's settings. On a terminal it asks for what the \
+                  flags leave open, and whether to write. Comments and layout stay as they are.",
         examples: &[
             ("init", "Answer a few questions, and see the changes"),
+            ("init --add postgres", "Add a database, and connect the program to it"),
+            ("init --template ghost --domain blog.example.com blog", "Host a known program"),
             ("init -f app.yaml -f db.yaml", "Make one compose.yaml of these files"),
             (
                 "init --domain shop.example.com --server ssh://me@a --write",
@@ -55,165 +66,116 @@ pub const fn command<C, O, N: Completer>(run: fn(C, Parsed) -> O) -> Command<C, 
 /// # Errors
 /// The flags or the project are invalid, or a file cannot be read or written.
 pub fn run(flags: &Parsed) -> Result<i32> {
-    let draft = Draft::new(flags)?;
-    let directory = draft.directory().to_owned();
-    let Draft { path, before, text, dockerfile, steps, absorbed } = draft;
+    let mut input = std::io::stdin().lock();
+    let answers = input.is_terminal().then_some(&mut input as &mut dyn BufRead);
+    run_on(flags, &mut Console { output: &mut stdout(), messages: &mut stderr(), answers })
+}
 
-    let file: File = isopod_yaml::from_str(&text).with_context(|| path.display().to_string())?;
-    let front = choose_front(flags, &file, &dockerfile)?;
-    let servers_path = directory.join(SERVERS_FILE);
-    let server = choose_server(flags, &servers_path)?;
+/// Runs `init` with other streams than those of the process.
+///
+/// # Errors
+/// As for [`run`].
+pub fn run_on(flags: &Parsed, console: &mut Console<'_>) -> Result<i32> {
+    ensure!(flags.given("template") || !flags.given("catalog"), "--catalog needs --template");
+    let mut proposal = Proposal::new(Draft::new(flags)?);
+    let mut front = None;
+    if let Some(name) = flags.get("template") {
+        start_from_template(flags, console, name, &mut proposal)?;
+    } else if proposal.draft.has_text() {
+        front = choose_front(flags, console, &proposal.parse()?)?;
+        add_databases(flags, &mut proposal)?;
+    } else {
+        start_from_source(flags, console, &mut proposal)?;
+    }
+    proposal.follow_guides(front.as_ref())?;
 
-    steps.iter().try_for_each(|(heading, lines)| show(heading, lines))?;
-    let Advice { edits, mut notes } = file.advise(front.as_ref());
-    let (mut after, refused) = apply(&path, &text, edits)?;
-    if file.name.is_none() {
-        pin_name(&path, &mut after, &mut notes)?;
-    }
-    for file in &absorbed {
-        notes.push(format!("delete {} once {} has it", file.display(), path.display()));
-    }
-    let mut files = Vec::new();
-    if before.as_ref() != Some(&after) {
-        files.push((path, after));
-    }
-    if let Some(server) = server {
+    let servers_path = proposal.draft.directory().join(SERVERS_FILE);
+    if let Some(server) = choose_server(flags, console, &servers_path)? {
         let effect = "`up`, `down` and other commands go to this server";
-        show(&format!("{}: {effect}", servers_path.display()), &added(&server))?;
-        files.push((servers_path, format!("{server}\n")));
+        proposal.add_file(servers_path, format!("{server}\n"), effect);
     }
 
-    notes.extend(refused.iter().map(describe));
-    notes.extend(override_notes(&directory, &absorbed));
-    if !notes.is_empty() {
-        show("Left to you", &notes)?;
+    proposal.show(console)?;
+    let is_yes = |answer: String| ["y", "yes"].contains(&answer.to_lowercase().as_str());
+    if proposal.is_empty() {
+        console.say("There is nothing to write.")?;
+    } else if flags.on("write") || console.ask("Write these changes? [y/N]")?.is_some_and(is_yes) {
+        proposal.write(console)?;
+    } else {
+        console.say("Nothing was written. --write makes these changes.")?;
     }
-    conclude(flags, &files, mode_of_copy(&absorbed)?)?;
-    Ok(i32::from(!refused.is_empty()))
+    Ok(i32::from(proposal.is_incomplete))
 }
 
-/// Reports whether a file is in a subdirectory of a Git repository, such as `docker`.
-fn is_below_repository(file: &Path) -> bool {
-    let Ok(file) = std::path::absolute(file) else { return false };
-    let depth = file.ancestors().skip(1).position(|directory| directory.join(".git").exists());
-    depth.is_some_and(|depth| depth > 0)
+fn start_from_template(
+    flags: &Parsed,
+    console: &mut Console<'_>,
+    name: &str,
+    proposal: &mut Proposal,
+) -> Result<()> {
+    for flag in ["add", "file", "port", "service"] {
+        ensure!(!flags.given(flag), "--template and --{flag} are incompatible");
+    }
+    let path = proposal.draft.path.display();
+    ensure!(!proposal.draft.has_text(), "{path} exists already: name a new directory");
+
+    let domain = given_or_asked(flags, console, "domain", DOMAIN_QUESTION)?;
+    let directory = proposal.draft.directory();
+    proposal.start_from_template(convert(
+        name,
+        flags.list("catalog"),
+        domain.as_deref(),
+        directory,
+    )?)
 }
 
-/// Returns a note for each override file, such as `compose.override.yaml`, that the draft leaves out.
-fn override_notes(directory: &Path, absorbed: &[PathBuf]) -> Vec<String> {
-    // A file that cannot be examined costs only its note.
-    let is_absorbed = |name: &str| absorbed.iter().any(|file| file.ends_with(name));
-    let present =
-        override_names().filter(|name| directory.join(name).exists() && !is_absorbed(name));
-    present.map(|name| format!("{name} is deployed too, and was not examined")).collect()
-}
+fn start_from_source(
+    flags: &Parsed,
+    console: &mut Console<'_>,
+    proposal: &mut Proposal,
+) -> Result<()> {
+    if let Some(service) = flags.get("service").filter(|name| *name != "web") {
+        bail!("there is no service {service:?}: in a new project, `web` gets the domain");
+    }
+    let directory = proposal.draft.directory().to_owned();
+    let domain = given_or_asked(flags, console, "domain", DOMAIN_QUESTION)?;
 
-fn override_names() -> impl Iterator<Item = String> {
-    // Each name ends in `.yaml` or `.yml`, and `.override` goes before that.
-    FILE_NAMES.iter().map(|name| name.replace(".y", ".override.y"))
-}
+    let port = flags.get("port").map(parse_port).transpose()?;
+    let mut options = Options { domain, port, databases: flags.list("add").to_vec() };
 
-/// Prints each edit, and returns the new text with the edits that its layout does not allow.
-fn apply(path: &Path, text: &str, edits: Vec<Edit>) -> Result<(String, Vec<Edit>)> {
-    let mut text = text.to_owned();
-    let mut refused = Vec::<Edit>::new();
-    for edit in edits {
-        // A service's later edits may need its earlier ones: its ports go only if it has its domain.
-        let follows_refusal = refused.iter().any(|it| it.service == edit.service);
-        let edited = if follows_refusal { None } else { edit.apply(&text) };
-        match edited {
-            Some(edited) => {
-                show(
-                    &format!("{}, {}: {}", path.display(), edit.service, edit.reason),
-                    &edited.difference,
-                )?;
-                text = edited.text;
-            }
-            None => refused.push(edit),
+    let project = match generate::generate(&directory, &options) {
+        Err(error) if error.is::<UnknownPort>() => {
+            let answer = console.ask(&port_question("web"))?.ok_or(error)?;
+            options.port = Some(parse_port(&answer)?);
+            generate::generate(&directory, &options)?
         }
-    }
-    Ok((text, refused))
+        result => result?,
+    };
+    proposal.start_from(project.with_context(|| no_project(&directory))?)?;
+    proposal.notes.extend(proposal.draft.other_project());
+    Ok(())
 }
 
-/// Writes the project's present name into the text of its file, or else leaves that as a note.
-fn pin_name(path: &Path, text: &mut String, notes: &mut Vec<String>) -> Result<()> {
-    let reason = "be the same application in every clone, whatever its directory is called";
-    match present_name(path, text).and_then(|name| add_name(text, &name)) {
-        Some(edited) => {
-            show(&format!("{}: {reason}", path.display()), &edited.difference)?;
-            *text = edited.text;
-            if is_below_repository(path) {
-                notes.push(
-                    "`name` is that of a subdirectory: if it says little, change it before the first \
-                     deployment, since another name is another application"
-                        .to_owned(),
-                );
-            }
-        }
-        None => notes.push(format!("give the project a `name` by hand: {reason}")),
+fn add_databases(flags: &Parsed, proposal: &mut Proposal) -> Result<()> {
+    let Proposal { draft, notes, .. } = proposal;
+    for name in flags.list("add") {
+        let database = generate::database(draft.directory(), name)?;
+        let edited = add(&draft.text, name, &database, notes)
+            .with_context(|| format!("cannot add {name} to {}", draft.path.display()))?;
+        draft.change(None, &format!("add {name}"), edited);
+        notes.push(format!("{name} starts empty, and the program needs a driver for it"));
     }
     Ok(())
 }
 
-/// Returns the name that a project without `name` has from its directory, unless that is overridden.
-fn present_name(path: &Path, text: &str) -> Option<String> {
-    let directory = std::path::absolute(path).ok()?.parent()?.canonicalize().ok()?;
-    let file = directory.join(path.file_name()?);
-    let overrides = override_names().map(|name| directory.join(name)).find(|path| path.exists());
-    let options = LoadOptions {
-        directory: directory.clone(),
-        files: [file.clone()].into_iter().chain(overrides).collect(),
-        no_interpolate: true,
-        ..LoadOptions::default()
-    };
-    let variables = std::env::vars_os()
-        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    let source =
-        Overlay { files: [(file, text.to_owned())].into(), variables: variables.collect() };
-
-    // A name from `.env`, a variable or an override may be only this checkout's. Written into the
-    // file, it would rename the application for all others.
-    let name = normalize_name(&directory.file_name()?.to_string_lossy());
-    let is_overridden =
-        isopod_compose::load(&source, &options).is_ok_and(|(project, _)| project.name != name);
-    (!name.is_empty() && !is_overridden).then_some(name)
-}
-
-fn describe(Edit { service, field, value, reason }: &Edit) -> String {
-    match value {
-        Some(value) => format!("{service}: give it `{field}: {value}` by hand: {reason}"),
-        None => format!("{service}: remove `{field}` by hand: {reason}"),
-    }
-}
-
-/// Writes the files, if `--write` or the user's answer allows it.
-fn conclude(flags: &Parsed, files: &[(PathBuf, String)], new_mode: u32) -> Result<()> {
-    if files.is_empty() {
-        return Ok(writeln!(stderr(), "There is nothing to write.")?);
-    }
-    let is_yes = |answer: String| ["y", "yes"].contains(&answer.to_lowercase().as_str());
-    if !flags.on("write") && !ask("Write these changes? [y/N]")?.is_some_and(is_yes) {
-        return Ok(writeln!(stderr(), "Nothing was written. --write makes these changes.")?);
-    }
-
-    for (path, text) in files {
-        write(path, text, new_mode).with_context(|| format!("cannot write {}", path.display()))?;
-        writeln!(stderr(), "Wrote {}.", path.display())?;
-    }
-    Ok(writeln!(
-        stderr(),
-        "Store passwords with `isopod env set`, and deploy with `isopod up --acme-server letsencrypt`."
-    )?)
-}
-
-fn choose_front(flags: &Parsed, file: &File, dockerfile: &str) -> Result<Option<Front>> {
+fn choose_front(flags: &Parsed, console: &mut Console<'_>, file: &File) -> Result<Option<Front>> {
     let domain = match flags.get("domain") {
         Some(_) if file.has_domain() => {
             bail!("the compose file has a domain already: change its x-isopod")
         }
         Some(domain) => Some(domain.to_owned()),
         None if file.has_domain() => None,
-        None => ask("Domain, or nothing for none:")?,
+        None => console.ask(DOMAIN_QUESTION)?,
     };
     let Some(domain) = domain else {
         ensure!(
@@ -223,44 +185,44 @@ fn choose_front(flags: &Parsed, file: &File, dockerfile: &str) -> Result<Option<
         return Ok(None);
     };
     check_domain(&domain)?;
+    ensure!(
+        flags.given("service") || !file.has_only_databases(),
+        "the compose file runs only databases: if it is for development, rename it to \
+         compose.dev.yaml, and `init` proposes a new one"
+    );
 
     let service = required(
         flags,
+        console,
         "service",
         file.guess_front().cloned(),
         "Which service do visitors reach?",
     )?;
     let known =
         file.services.get(&service).with_context(|| format!("there is no service {service:?}"))?;
-    let guess =
-        known.guess_port().or_else(|| exposed_port(dockerfile)).map(|port| port.to_string());
-    let question = format!("On which port does the container of {service} speak HTTP?");
-    let port = required(flags, "port", guess, &question)?;
-    let number = port.parse().ok().filter(|port| *port != 0);
-    let port = number.with_context(|| format!("invalid port {port:?}: expected 1 to 65535"))?;
+    let guess = known.guess_port().map(|port| port.to_string());
+    let port = parse_port(&required(flags, console, "port", guess, &port_question(&service))?)?;
     Ok(Some(Front { service, domain: domain.to_lowercase(), port }))
 }
 
-fn check_domain(domain: &str) -> Result<()> {
-    let is_label = |label: &str| {
-        !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
-    };
-    ensure!(
-        domain.split('.').all(is_label),
-        "invalid domain {domain:?}: expected a name such as shop.example.com"
-    );
-    Ok(())
+fn port_question(service: &str) -> String {
+    format!("On which port does the container of {service} speak HTTP?")
+}
+
+fn parse_port(text: &str) -> Result<u16> {
+    let number = text.parse().ok().filter(|port| *port != 0);
+    number.with_context(|| format!("invalid port {text:?}: expected 1 to 65535"))
 }
 
 /// Returns the address to write to the servers file at `path`, if that file is to be created.
 ///
-/// A file that cannot be examined counts as missing. That is safe, since [`write()`] then refuses it.
-fn choose_server(flags: &Parsed, path: &Path) -> Result<Option<String>> {
+/// A file that cannot be examined counts as missing. That is safe, since writing then refuses it.
+fn choose_server(flags: &Parsed, console: &mut Console<'_>, path: &Path) -> Result<Option<String>> {
     let server = match flags.get("server") {
         Some(_) if path.exists() => bail!("{} exists already: edit that", path.display()),
         Some(server) => Some(server.to_owned()),
         None if path.exists() => None,
-        None => ask("Server as USER@HOST, or nothing for this machine:")?,
+        None => console.ask("Server as USER@HOST, or nothing for this machine:")?,
     };
     let Some(server) = server else { return Ok(None) };
 
@@ -286,41 +248,27 @@ fn is_ssh_address(address: &str) -> bool {
     is_plain && has_host && !user.contains(':') && port.parse::<u16>().is_ok()
 }
 
+fn given_or_asked(
+    flags: &Parsed,
+    console: &mut Console<'_>,
+    flag: &str,
+    question: &str,
+) -> Result<Option<String>> {
+    flags.get(flag).map_or_else(|| console.ask(question), |value| Ok(Some(value.to_owned())))
+}
+
 /// Returns a flag's value, or else the guess, or else the user's answer.
-fn required(flags: &Parsed, flag: &str, guess: Option<String>, question: &str) -> Result<String> {
+fn required(
+    flags: &Parsed,
+    console: &mut Console<'_>,
+    flag: &str,
+    guess: Option<String>,
+    question: &str,
+) -> Result<String> {
     match flags.get(flag).map(str::to_owned).or(guess) {
         Some(value) => Ok(value),
-        None => ask(question)?.with_context(|| format!("{question} Name it with --{flag}.")),
+        None => {
+            console.ask(question)?.with_context(|| format!("{question} Name it with --{flag}."))
+        }
     }
-}
-
-/// Returns `None` for an empty answer, and without a terminal.
-fn ask(question: &str) -> Result<Option<String>> {
-    if !std::io::stdin().is_terminal() {
-        return Ok(None);
-    }
-    write!(stderr(), "{question} ")?;
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).context("cannot read the answer")?;
-    Ok(Some(answer.trim().to_owned()).filter(|answer| !answer.is_empty()))
-}
-
-/// Returns the port of a Dockerfile that exposes exactly one.
-fn exposed_port(dockerfile: &str) -> Option<u16> {
-    let instructions = dockerfile.lines().filter_map(|line| line.trim().split_once(' '));
-    let exposing = instructions.filter(|(name, _)| name.eq_ignore_ascii_case("EXPOSE"));
-    only(exposing.flat_map(|(_, ports)| ports.split_whitespace()))?
-        .trim_end_matches("/tcp")
-        .parse()
-        .ok()
-}
-
-pub(crate) fn added(text: &str) -> Vec<String> {
-    text.lines().map(|line| format!("+{line}")).collect()
-}
-
-fn show(heading: &str, lines: &[String]) -> std::io::Result<()> {
-    writeln!(stdout(), "# {}", sanitize(heading))?;
-    lines.iter().try_for_each(|line| writeln!(stdout(), "{}", sanitize(line)))?;
-    writeln!(stdout())
 }

@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 
 /// The mode of a new file before the umask. Windows has none, and its files inherit their rights.
 pub(crate) const DEFAULT_MODE: u32 = 0o666;
+pub(crate) const PRIVATE_MODE: u32 = 0o600;
 
 /// The files on the disk, with some that are not written yet, as a source of compose projects.
 pub(crate) struct Overlay {
@@ -48,7 +49,7 @@ pub(crate) fn mode_of_copy(originals: &[PathBuf]) -> Result<u32> {
     for file in originals {
         let metadata =
             file.metadata().with_context(|| format!("cannot examine {}", file.display()))?;
-        mode &= system::mode(&metadata) | 0o600;
+        mode &= system::mode(&metadata) | PRIVATE_MODE;
     }
     Ok(mode)
 }

@@ -1,4 +1,4 @@
-//! Finds the compose file that `init` works on, or makes one from a Dockerfile or from `--file`.
+//! Finds the compose file that `init` works on, or makes one from those of `--file`.
 
 use std::path::{Path, PathBuf};
 
@@ -6,22 +6,17 @@ use anyhow::{Context, Result, ensure};
 use isopod_command::Parsed;
 use isopod_compose::FILE_NAMES;
 
-use crate::command::added;
 use crate::disk::read;
+use crate::edit::Edited;
 use crate::merge::merge;
 
-/// The compose file of a directory that has only a Dockerfile.
-const NEW_FILE: &str = "services:\n  web:\n    build: .\n";
-
-/// A compose file before the guides' changes.
+/// A compose file, and the changes to it so far.
 #[derive(Default)]
 pub(crate) struct Draft {
     pub(crate) path: PathBuf,
     /// The file's present content, if it exists.
     pub(crate) before: Option<String>,
     pub(crate) text: String,
-    /// The content of the Dockerfile, if the text is made for one.
-    pub(crate) dockerfile: String,
     /// The steps from `before` to `text`, each a heading with the changed lines.
     pub(crate) steps: Vec<(String, Vec<String>)>,
     /// The named files that `text` replaces.
@@ -56,14 +51,30 @@ impl Draft {
         if let Some((first, others)) = named.split_first() {
             draft.start_from(first)?;
             others.iter().try_for_each(|other| draft.take_in(other))?;
-        } else if draft.before.is_none() {
-            draft.build_dockerfile(directory)?;
         }
         Ok(draft)
     }
 
     pub(crate) fn directory(&self) -> &Path {
         self.path.parent().unwrap_or(&self.path)
+    }
+
+    /// Reports whether the project has a compose file, under any name.
+    pub(crate) fn has_text(&self) -> bool {
+        self.before.is_some() || !self.absorbed.is_empty()
+    }
+
+    /// Takes an edit of one service, or of the whole file.
+    pub(crate) fn change(&mut self, service: Option<&str>, reason: &str, edited: Edited) {
+        let service = service.map(|name| format!(", {name}")).unwrap_or_default();
+        self.steps.push((format!("{}{service}: {reason}", self.path.display()), edited.difference));
+        self.text = edited.text;
+    }
+
+    /// Returns a note if the directory has a compose file that commands do not find.
+    pub(crate) fn other_project(&self) -> Option<String> {
+        find_other_project(self.directory())
+            .map(|advice| format!("to use your own compose file, {advice}"))
     }
 
     fn start_from(&mut self, first: &Path) -> Result<()> {
@@ -94,14 +105,6 @@ impl Draft {
         self.text = merged.text;
         self.add_step(&format!("take in {}", other.display()), merged.difference);
         self.absorbed.push(other.to_owned());
-        Ok(())
-    }
-
-    fn build_dockerfile(&mut self, directory: &Path) -> Result<()> {
-        let dockerfile = read(&directory.join("Dockerfile"))?;
-        self.dockerfile = dockerfile.with_context(|| no_project(directory))?;
-        NEW_FILE.clone_into(&mut self.text);
-        self.add_step("build the Dockerfile", added(NEW_FILE));
         Ok(())
     }
 
@@ -139,8 +142,16 @@ fn find_compose_file(directory: &Path) -> PathBuf {
     paths.find(|path| path.exists()).unwrap_or_else(|| directory.join("compose.yaml"))
 }
 
-/// Returns the error for a directory without a project. It names a file or a subdirectory that may be meant.
-fn no_project(directory: &Path) -> String {
+/// Returns the error for a directory without a project.
+pub(crate) fn no_project(directory: &Path) -> String {
+    let advice = find_other_project(directory).unwrap_or_else(|| {
+        "run this in the project's directory, write a Dockerfile, or name a --template".to_owned()
+    });
+    format!("found no compose file, no Dockerfile and no language that `init` knows: {advice}")
+}
+
+/// Returns the way to a compose file of another name, or in a subdirectory, that may be meant.
+fn find_other_project(directory: &Path) -> Option<String> {
     // A directory that cannot be listed costs only the hint.
     let entries = std::fs::read_dir(directory.join(".")).into_iter().flatten().flatten();
     let mut names =
@@ -154,15 +165,15 @@ fn no_project(directory: &Path) -> String {
         is_yaml && name.contains("compose") && !name.contains(".override.")
     };
     let has_project = |name: &&String| find_compose_file(&directory.join(name)).exists();
-    let advice = if let Some(name) = names.iter().find(is_variant) {
+    if let Some(name) = names.iter().find(is_variant) {
         let path = directory.join(name);
-        format!("name the file that you want, as in `isopod init -f {}`", path.display())
-    } else if let Some(name) = names.iter().find(has_project) {
-        format!("run this in {}, which has a compose file", directory.join(name).display())
-    } else {
-        "run this in the project's directory".to_owned()
-    };
-    format!("found no compose.yaml, docker-compose.yml or Dockerfile: {advice}")
+        return Some(format!(
+            "name the file that you want, as in `isopod init -f {}`",
+            path.display()
+        ));
+    }
+    let name = names.iter().find(has_project)?;
+    Some(format!("run this in {}, which has a compose file", directory.join(name).display()))
 }
 
 /// Fails if a new compose file would hide the one that `up` finds in a parent directory.

@@ -6,7 +6,7 @@ use isopod_command::Program;
 type Lines = &'static [(&'static [&'static str], &'static str)];
 
 const APPLICATION: Lines = &[
-    (&["init"], "Prepare a compose file or a Dockerfile for a server"),
+    (&["init"], "Prepare a repository or a template for a server"),
     (&["env"], "Store variables and passwords on the server"),
     (&["up"], "Deploy; a release that fails is undone"),
     (&["deploy"], "Take deployments by git push and from CI"),

@@ -129,4 +129,5 @@ fn a_dockerfile_gets_a_compose_file() {
     assert!(run(directory.path(), "init --domain shop.test --write").0);
     let written = fs::read_to_string(directory.path().join("compose.yaml")).unwrap();
     assert!(written.contains("build: .") && written.contains("port: 3000"), "{written}");
+    assert!(run(directory.path(), "compose config").0);
 }

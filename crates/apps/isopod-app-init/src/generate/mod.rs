@@ -1,0 +1,285 @@
+//! Makes a project's files from a repository's source. It reads the directory, and writes nothing.
+
+mod dependencies;
+mod facts;
+mod heroku;
+mod rule;
+mod shell;
+mod table;
+mod version;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use isopod_dockerfile::IgnoreList;
+use regex_lite::Regex;
+
+use self::facts::Facts;
+pub(crate) use self::facts::yaml_scalar;
+use self::rule::Evidence;
+pub use self::table::DATABASES;
+use self::table::{COMMON_RULES, DATABASE_RULES, LANGUAGES, Language, PROCFILE_RULES, UNKNOWN};
+use crate::advice::only;
+use crate::project::NewProject;
+use crate::repository::Repository;
+
+const SQL_DATABASES: [&str; 3] = ["postgres", "mysql", "mariadb"];
+const DEFAULT_PORT: &str = "8000";
+
+/// The error for a domain if the repository's own Dockerfile does not say where to send its visitors.
+#[derive(Debug, thiserror::Error)]
+#[error("the Dockerfile does not expose exactly one port: name the one for HTTP with --port")]
+pub struct UnknownPort;
+
+/// The choices that a repository leaves open.
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    /// The domain of the service `web`. Without one, its port is published on 127.0.0.1.
+    pub domain: Option<String>,
+    /// The port on which that service speaks HTTP.
+    pub port: Option<u16>,
+    /// Entries of [`DATABASES`], beside those that the dependencies call for.
+    pub databases: Vec<String>,
+}
+
+/// A database for a project that has its compose file already.
+pub(crate) struct Database {
+    /// The entry of `services`, indented by two spaces.
+    pub(crate) service: String,
+    /// The variables by which the repository's program finds it.
+    pub(crate) environment: BTreeMap<String, String>,
+    pub(crate) passwords: Vec<String>,
+}
+
+/// Returns the files that make a directory a project, or `None` if its language is unknown and it
+/// has no Dockerfile. The files that it has are kept, apart from a compose file, which is not read.
+///
+/// # Errors
+/// A file is unreadable or invalid, the options are, or the source shows no way to start it.
+pub fn generate(directory: &Path, options: &Options) -> Result<Option<NewProject>> {
+    options.domain.as_deref().map_or(Ok(()), check_domain)?;
+    options.databases.iter().try_for_each(|name| check_database(name))?;
+    let sql = options.databases.iter().filter(|name| SQL_DATABASES.contains(&name.as_str()));
+    ensure!(sql.count() <= 1, "a project has one DATABASE_URL: add one SQL database");
+
+    let repository = Repository::open(directory)?;
+    let given = given_facts(&repository, options)?;
+    let Some((language, evidence, mut facts)) = identify(&repository, &given)? else {
+        return Ok(None);
+    };
+    let is_runnable = is_runnable(&facts) || !given.processes.is_empty();
+    ensure!(
+        is_runnable,
+        "this looks like {}, but nothing shows how it starts: write `web: COMMAND` into a file \
+         named Procfile, with $PORT as the port",
+        language.name
+    );
+
+    // The user's choice replaces the one that the dependencies suggest.
+    if let Some(chosen) = options.databases.iter().find(|it| SQL_DATABASES.contains(&it.as_str())) {
+        SQL_DATABASES.iter().for_each(|name| facts.replace(name, ""));
+        facts.mark(chosen);
+    }
+    rule::apply(COMMON_RULES, &evidence, &mut facts)?;
+    rule::apply(DATABASE_RULES, &evidence, &mut facts)?;
+    settle_processes(&repository, &given, &mut facts)?;
+    render(&repository, language, facts).map(Some)
+}
+
+/// Returns a database's service, and its variables in the form that the directory's framework reads.
+pub(crate) fn database(directory: &Path, name: &str) -> Result<Database> {
+    check_database(name)?;
+    let repository = Repository::open(directory)?;
+    // The project has its own way to build and start, so no rule may refuse it.
+    let mut given = Facts::new();
+    given.mark("own_dockerfile");
+    let (_, evidence, mut facts) = identify(&repository, &given)?.context("no language")?;
+
+    facts.environment.clear();
+    facts.passwords.clear();
+    DATABASES.iter().for_each(|name| facts.replace(name, ""));
+    facts.mark(name);
+    rule::apply(DATABASE_RULES, &evidence, &mut facts)?;
+    let service = facts.render_part(name)?;
+    Ok(Database { service, environment: facts.environment, passwords: facts.passwords })
+}
+
+/// Returns the facts that the user has stated: by flags, for Heroku, or in a Dockerfile.
+fn given_facts(repository: &Repository, options: &Options) -> Result<Facts> {
+    let mut facts = Facts::new();
+    heroku::read_procfile(repository, &mut facts)?;
+    heroku::read_manifest(repository, &mut facts)?;
+    options.databases.iter().for_each(|name| facts.mark(name));
+
+    let dockerfile = repository.text("Dockerfile")?;
+    let port = options.port.or_else(|| exposed_port(dockerfile.as_deref()?));
+    facts.set("port", &port.map(|port| port.to_string()).unwrap_or_default());
+    if dockerfile.is_some() {
+        facts.mark("own_dockerfile");
+    }
+    if let Some(domain) = &options.domain {
+        facts.set("domain", &domain.to_lowercase());
+    }
+    Ok(facts)
+}
+
+/// Returns the first language whose rules find a way to start the repository, or else the first
+/// that it has a file of.
+fn identify<'a>(
+    repository: &'a Repository,
+    given: &Facts,
+) -> Result<Option<(&'static Language, Evidence<'a>, Facts)>> {
+    let is_present = |language: &&Language| {
+        let marker = whole(language.marker);
+        repository.files.iter().any(|file| marker.is_match(file))
+    };
+    let mut languages = Vec::from_iter(LANGUAGES.iter().filter(is_present));
+    languages.sort_by_key(|it| {
+        !pattern(&format!(r"\b(?:{})\b", it.programs)).is_match(given.get("web"))
+    });
+    if languages.is_empty() && given.has("own_dockerfile") {
+        languages.push(&UNKNOWN);
+    }
+
+    let mut first = None;
+    for language in languages {
+        let evidence = Evidence { repository, dependencies: (language.dependencies)(repository)? };
+        let mut facts = given.clone();
+        facts.set("language", language.name);
+        for table in [PROCFILE_RULES].iter().chain(language.rules) {
+            rule::apply(table, &evidence, &mut facts)?;
+        }
+
+        // As a static site, a program's source would be public.
+        let would_publish_source =
+            facts.has("serves_source") && first.as_ref().is_some_and(is_program);
+        if (facts.has("web") || facts.has("site")) && !would_publish_source {
+            return Ok(Some((language, evidence, facts)));
+        }
+        first.get_or_insert((language, evidence, facts));
+    }
+    Ok(first)
+}
+
+/// Reports whether a language's files are more than the tools of a site's author, such as a linter.
+fn is_program((language, evidence, facts): &(&Language, Evidence<'_>, Facts)) -> bool {
+    let has_only_tools = evidence.dependencies.iter().all(|name| name.starts_with("dev:"));
+    language.name != "Node" || facts.has("js_build") || !has_only_tools
+}
+
+fn is_runnable(facts: &Facts) -> bool {
+    ["web", "site", "own_dockerfile"].iter().any(|name| facts.has(name))
+}
+
+/// Drops the guesses that a Procfile or the repository's own Dockerfile overrules.
+fn settle_processes(repository: &Repository, given: &Facts, facts: &mut Facts) -> Result<()> {
+    let dockerfile = repository.text("Dockerfile")?;
+    if repository.has("Procfile") || dockerfile.is_some() {
+        facts.processes.clone_from(&given.processes);
+    }
+    ensure!(
+        is_runnable(facts) || !facts.has("domain"),
+        "the Procfile has no `web` process to serve the domain"
+    );
+    if !facts.has("domain") && facts.replicas.remove("web").is_some() {
+        facts.notes.push("app.json: without a domain, `web` has one container".to_owned());
+    }
+
+    // The commands and paths in an image of the user's are unknown.
+    let Some(dockerfile) = dockerfile else { return Ok(()) };
+    facts.replace("release", given.get("release"));
+    facts.replace("port", given.get("port"));
+    facts.replace("site", "");
+    facts.replace("stop_signal", "");
+    facts.files.clear();
+    if !std::mem::take(&mut facts.volumes).is_empty() {
+        facts.notes.push("web: give it a volume for its uploads or SQLite files".to_owned());
+    }
+    if !pattern(r"(?im)^\s*(?:CMD|ENTRYPOINT)\s").is_match(&dockerfile) {
+        facts.replace("web_command", given.get("web"));
+    }
+    let has_entrypoint = pattern(r"(?im)^\s*ENTRYPOINT\s").is_match(&dockerfile);
+    if has_entrypoint && (facts.has("release") || !facts.processes.is_empty()) {
+        facts
+            .notes
+            .push("check that the Dockerfile's ENTRYPOINT runs the Procfile's commands".to_owned());
+    }
+    // A program with a Procfile listens on the port that it is told.
+    if given.has("web") {
+        facts.set("port", DEFAULT_PORT);
+        facts.environment.insert("PORT".to_owned(), facts.get("port").to_owned());
+    }
+    ensure!(facts.has("port") || !facts.has("domain"), UnknownPort);
+    Ok(())
+}
+
+fn render(repository: &Repository, language: &Language, facts: Facts) -> Result<NewProject> {
+    let mut others = BTreeMap::new();
+    for (path, part) in &facts.files {
+        others.insert(path.clone(), facts.render_part(part)?);
+    }
+    let is_own = facts.has("own_dockerfile");
+    if !is_own {
+        others.insert("Dockerfile".to_owned(), facts.render(language.dockerfile)?);
+        others.insert(".dockerignore".to_owned(), facts.render_part("dockerignore")?);
+    }
+    others.retain(|path, _| !repository.has(path));
+
+    let compose = facts.render_part("compose")?;
+    let mut notes = facts.notes;
+    if !others.contains_key(".dockerignore") {
+        notes.extend(check_ignored(repository)?);
+    }
+    let local = repository.text(".env")?.unwrap_or_default();
+    let is_local =
+        |name: &&String| pattern(&format!(r"(?m)^(?:export )?{name}=\S")).is_match(&local);
+    for name in facts.passwords.iter().filter(is_local) {
+        notes.push(format!("production gets {name} from .env until you have generated it"));
+    }
+
+    let origin = if is_own { UNKNOWN.name } else { language.name }.to_owned();
+    Ok(NewProject { origin, compose, others, notes })
+}
+
+/// Returns a note if the repository's own .dockerignore lets its `.env` into the image.
+fn check_ignored(repository: &Repository) -> Result<Option<String>> {
+    let text = repository.text(".dockerignore")?.unwrap_or_default();
+    let list = IgnoreList::parse(&text).context(".dockerignore")?;
+    let is_exposed = repository.has(".env") && !list.excludes(".env");
+    Ok(is_exposed.then(|| "if .env has secrets, add it to .dockerignore".to_owned()))
+}
+
+pub(crate) fn check_domain(domain: &str) -> Result<()> {
+    ensure!(
+        whole(r"[A-Za-z0-9-]+(?:\.[A-Za-z0-9-]+)*").is_match(domain),
+        "invalid domain {domain:?}: expected a name such as shop.example.com"
+    );
+    Ok(())
+}
+
+fn check_database(name: &str) -> Result<()> {
+    let known = DATABASES.join(", ");
+    ensure!(DATABASES.contains(&name), "cannot add {name:?}: expected one of {known}");
+    Ok(())
+}
+
+/// Returns the port of a Dockerfile that exposes exactly one.
+fn exposed_port(dockerfile: &str) -> Option<u16> {
+    let instructions = dockerfile.lines().filter_map(|line| line.trim().split_once(' '));
+    let exposing = instructions.filter(|(name, _)| name.eq_ignore_ascii_case("EXPOSE"));
+    only(exposing.flat_map(|(_, ports)| ports.split_whitespace()))?
+        .trim_end_matches("/tcp")
+        .parse()
+        .ok()
+}
+
+/// Compiles a regular expression that is part of the program.
+pub(crate) fn pattern(source: &str) -> Regex {
+    Regex::new(source).expect("the program's own patterns are tested")
+}
+
+/// Compiles one that must match a whole text.
+fn whole(source: &str) -> Regex {
+    pattern(&format!("^(?:{source})$"))
+}

@@ -1,0 +1,20 @@
+FROM golang:{{.version}} AS build
+WORKDIR /app
+{{if not .needs_source}}
+COPY go.mod go.su[m] ./
+RUN go mod download
+{{end}}
+COPY . .
+RUN --mount=type=cache,target=/root/.cache/go-build \
+    CGO_ENABLED={{if .cgo}}1{{else}}0{{end}} go build -trimpath -o {{.output}} {{.main}}
+
+FROM debian:trixie-slim
+{{part "packages"}}
+{{part "user"}}
+COPY --from=build /app/bin bin
+{{range .directories}}
+COPY --from=build /app/{{.}} {{.}}
+{{end}}
+USER app
+ENV PATH=/app/bin:$PATH
+{{part "start"}}

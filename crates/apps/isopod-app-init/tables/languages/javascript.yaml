@@ -1,0 +1,63 @@
+# Node's version and package manager, for a server or for the assets of another language.
+- {file: '\.nvmrc|\.node-version', match: '^\s*v?(\d+(?:\.\d+)*)', as: node}
+- {file: '\.tool-versions|\.?mise\.toml', match: '(?m)^node(?:js)?[ ="]+(\d+(?:\.\d+)*)', as: node}
+- {file: 'package\.json', key: /volta/node, match: '^(\d+(?:\.\d+)*)$', as: node}
+- {file: 'package\.json', key: /engines/node, choose: {node: ['24', '22', '26', '20', '18']}}
+# Webpack 4 needs a hash that the OpenSSL of Node 17 has dropped.
+- {file: 'package\.json', match: '"(?:react-scripts|@vue/cli-service|webpack)": *"[~^]?[1-4]\.', set: {node: '16'}}
+- {set: {node: '24'}}
+
+- {file: 'package\.json', key: /packageManager, match: '^(npm|pnpm|yarn|bun)@', as: js}
+- {file: 'package\.json', key: /packageManager, match: '@(\d+(?:\.\d+)*)', as: js_version}
+- {file: 'pnpm-lock\.yaml', set: {js: pnpm}}
+- {file: 'yarn\.lock', set: {js: yarn}}
+- {file: 'bun\.lockb?', set: {js: bun}}
+- {file: 'package\.json', set: {js: npm}, add: {js_manifests: package.json, ignored: '**/node_modules'}}
+
+- {if: eq .js "npm", file: 'package-lock\.json|npm-shrinkwrap\.json', add: {js_manifests: '{{.path}}'}, set: {js_install: npm ci}}
+- if: eq .js "npm"
+  set: {js_install: npm install, js_cache: /root/.npm, js_prune: npm prune --omit=dev}
+
+- {if: eq .js "pnpm", file: 'pnpm-lock\.yaml', match: '^lockfileVersion: .?5', set: {js_version: '7'}}
+- {if: eq .js "pnpm", file: 'pnpm-lock\.yaml', match: '^lockfileVersion: .?6', set: {js_version: '8'}}
+- {if: eq .js "pnpm", file: 'pnpm-lock\.yaml', add: {js_manifests: pnpm-lock.yaml}, set: {js_install: pnpm install --frozen-lockfile}}
+- if: eq .js "pnpm"
+  set:
+    js_setup: 'npm install --global pnpm@{{or .js_version "10"}}'
+    js_install: pnpm install
+    js_cache: /root/.local/share/pnpm
+    js_prune: CI=true pnpm prune --prod --ignore-scripts
+
+- {if: eq .js "yarn", file: 'yarn\.lock', add: {js_manifests: yarn.lock}}
+- {if: eq .js "yarn", file: 'yarn\.lock', match: '(?m)^__metadata:', mark: yarn_berry}
+- {if: eq .js "yarn", text: '{{.js_version}}', match: '^[2-9]', mark: yarn_berry}
+# Without node_modules, every command would have to run through Yarn.
+- if: .yarn_berry
+  mark: js_needs_source
+  set:
+    js_setup: 'npm install --global --force @yarnpkg/cli-dist@{{or .js_version "4"}}'
+    js_install: yarn config set nodeLinker node-modules && yarn install --immutable
+    js_cache: /root/.yarn/berry
+- if: and (eq .js "yarn") (not .yarn_berry)
+  set:
+    js_setup: 'npm install --global --force yarn@{{or .js_version "1"}}'
+    js_install: yarn install --frozen-lockfile
+    js_cache: /usr/local/share/.cache/yarn
+    js_prune: yarn install --frozen-lockfile --production --ignore-scripts
+
+- {if: eq .js "bun", file: 'bun\.lockb?', add: {js_manifests: '{{.path}}'}}
+- if: eq .js "bun"
+  set:
+    js_setup: 'npm install --global bun@{{or .js_version "1"}}'
+    js_install: bun install --frozen-lockfile
+    js_cache: /root/.bun/install/cache
+
+- {if: .js, file: '\.npmrc|\.yarnrc|bunfig\.toml|pnpm-workspace\.yaml', each: true, add: {js_manifests: '{{.path}}'}}
+# An installation that reads more than the manifests cannot come before the source.
+- {file: 'package\.json', match: '"(?:workspaces|preinstall|install|postinstall|prepare)" *:|"(?:file|link):', mark: js_needs_source}
+- {file: 'pnpm-workspace\.yaml', match: '(?m)^packages:', mark: js_workspaces}
+- {file: 'package\.json', key: /workspaces, mark: js_workspaces}
+- {if: .js_workspaces, mark: js_needs_source}
+- {file: 'patches/.*|\.yarn/.*', mark: js_needs_source}
+- {file: 'package\.json', key: /scripts/heroku-postbuild, set: {js_build: '{{.js}} run heroku-postbuild'}}
+- {file: 'package\.json', key: /scripts/build, set: {js_build: '{{.js}} run build'}}

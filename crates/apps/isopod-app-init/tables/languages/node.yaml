@@ -1,0 +1,86 @@
+- {uses: 'pg|postgres|pg-promise|pg-boss|slonik|@prisma/adapter-pg|@payloadcms/db-postgres', mark: postgres}
+- {uses: 'mysql2?|mariadb', mark: mysql}
+- {uses: 'mongodb|mongoose', mark: mongo}
+- {uses: 'redis|ioredis|bull|bullmq', mark: redis}
+- {uses: 'sqlite3|better-sqlite3', if: not (or .postgres .mysql), mark: unknown_sqlite}
+
+- {file: '(?:src/)?prisma/(?:schema/)?[\w-]+\.prisma', match: 'datasource[^}]*provider\s*=\s*"(\w+)"', as: prisma}
+- {if: .prisma, add: {packages: openssl}}
+- {if: eq .prisma "postgresql", mark: postgres}
+- {if: eq .prisma "mysql", mark: mysql}
+- {if: eq .prisma "sqlite", mark: sqlite, volumes: {data: /data}, environment: {DATABASE_URL: 'file:/data/app.db'}}
+- {if: .prisma, file: '(?:src/)?prisma/migrations/.*', set: {migrate: prisma migrate deploy}}
+- {uses: '(?:dev:)?drizzle-kit', file: '.*/meta/_journal\.json', set: {migrate: drizzle-kit migrate}}
+- {uses: knex, file: 'knexfile\.[cm]?js', set: {migrate: 'knex migrate:latest'}}
+- {uses: '(?:dev:)?sequelize-cli', file: '.*migrations/.*', set: {migrate: 'sequelize-cli db:migrate'}}
+- if: .postgres
+  file: 'drizzle\.config\.\w+'
+  match: 'process\.env\.POSTGRES_URL'
+  environment: {POSTGRES_URL: 'postgresql://app:${POSTGRES_PASSWORD:?}@postgres:5432/app'}
+
+- {file: 'package\.json', key: /scripts/start, as: start}
+- {file: 'package\.json', key: /scripts/prestart, replace: {start: '{{.js}} run start'}}
+- {text: '{{.start}}', match: 'npm_|\n', replace: {start: '{{.js}} run start'}}
+- {text: '{{.start}}', match: 'migrat', mark: migrates_at_start}
+# A server for development gives way to the build that it previews.
+- if: .js_build
+  text: '{{.start}}'
+  match: '\b(?:(?:react-scripts|craco|react-app-rewired|docusaurus) start|(?:ng|vue-cli-service) serve|(?:astro|gatsby|next|nuxt|vitepress) dev|webpack[ -](?:serve|dev-server)|vite|parcel|eleventy|run dev)\b'
+  replace: {start: ''}
+
+# Frameworks that build a server
+- {uses: '(?:dev:)?next', mark: next, add: {ignored: .next}}
+- {if: and .next (not .web), file: 'next\.config\.\w+', match: '(?m)^\s*output\s*:\s*.export.', set: {site: out}}
+- {if: and .next (not .web), file: 'next\.config\.\w+', match: '(?m)^\s*output\s*:\s*.standalone.', mark: standalone}
+# Migrations and workers need the packages that a standalone build leaves out.
+- {if: or .migrate .commands .js_workspaces, replace: {standalone: ''}}
+- {if: .standalone, set: {web: HOSTNAME=0.0.0.0 node server.js}}
+- {if: and .next (not .site), set: {web: '{{or .start "next start"}}'}}
+- {uses: '(?:dev:)?next-auth', passwords: [AUTH_SECRET], environment: {AUTH_SECRET: '${AUTH_SECRET:?}', NEXTAUTH_SECRET: '${AUTH_SECRET:?}'}, add: {url_variables: NEXTAUTH_URL}}
+- {uses: '(?:dev:)?nuxt', set: {web: node .output/server/index.mjs}, add: {ignored: .nuxt .output}}
+- {uses: '(?:dev:)?@sveltejs/adapter-node', set: {web: node build}, add: {url_variables: ORIGIN}}
+- {uses: '(?:dev:)?@astrojs/node', set: {web: node dist/server/entry.mjs}}
+- {uses: '@nestjs/core', file: 'package\.json', key: '/scripts/start:prod', as: web}
+- {if: not .site, set: {web: '{{.start}}'}}
+
+- {uses: 'express|fastify|koa|hono|@hapi/hapi|restify|socket\.io', mark: has_server}
+- {if: .has_server, file: 'package\.json', key: /main, match: '^([\w./-]+\.[cm]?js)$', as: entry}
+- {if: and .entry .js_build, set: {web: 'node {{.entry}}'}}
+- {if: .has_server, file: '(?:src/)?(?:server|index|app|main)\.[cm]?js', match: '\.listen\(|serve\(', set: {web: 'node {{.path}}'}}
+- {file: 'server\.js', set: {web: node server.js}}
+
+# Tools that build a static site
+- {if: and .js_build (not .web), mark: builds_site}
+- {if: .builds_site, uses: '(?:dev:)?@sveltejs/adapter-static', set: {site: build}}
+- if: and .builds_site (not .site) (not .own_dockerfile)
+  uses: '(?:dev:)?(@sveltejs/kit|@astrojs/(?:vercel|netlify|cloudflare))'
+  refuse: '{{.it}} builds for another host here: install the adapter for Node'
+- {if: .builds_site, uses: '(?:dev:)?astro', set: {site: dist}}
+- {if: .builds_site, uses: '(?:dev:)?gatsby', set: {site: public}}
+- {if: .builds_site, uses: '(?:dev:)?@docusaurus/core', set: {site: build}}
+- {if: .builds_site, uses: '(?:dev:)?@11ty/eleventy', set: {site: _site}}
+- {if: .builds_site, file: '((?:[\w-]+/)?\.vitepress)/config\.\w+', set: {site: '{{.it}}/dist'}}
+- {if: and .builds_site (not .site), mark: single_page}
+- {if: .builds_site, uses: '(?:dev:)?react-scripts', set: {site: build}}
+- {if: .builds_site, file: 'angular\.json', match: '"@angular[\w/-]*:application"', set: {site: dist/*/browser}}
+- {if: .builds_site, file: 'angular\.json', match: '"outputPath": *"([\w./-]+)"', as: site}
+- {if: .builds_site, file: 'vite\.config\.\w+', match: 'outDir:\s*.(\w[\w./-]*).', as: site}
+- {if: .builds_site, uses: '(?:dev:)?(?:vite|@vue/cli-service|parcel|webpack|@rsbuild/core)', set: {site: dist}}
+
+- {if: and .migrate (not .site) (not .migrates_at_start), set: {release: '{{.migrate}}'}}
+- {text: '{{.web}}', match: '(?:--port[ =]|\s-p ?|PORT=)(\d{2,5})\b', as: port}
+- {if: not .site, file: '(?:src/)?(?:server|index|app|main)\.[cm]?[jt]s', match: '(?:\.listen\(\s*|(?i:port)\s*=\s*)(\d{2,5})\b', as: port}
+- {if: not .own_dockerfile, set: {port: '3000'}}
+- {text: '{{.commands}}', match: '\b(?:pnpm|yarn|bun|bunx)\b', mark: js_at_run_time}
+# The commands may need a development dependency. `next start` compiles next.config.ts.
+- text: '{{.commands}}'
+  match: '\b(?:run|npx|pnpm|yarn|nest|ts-node|tsx|nodemon|babel-node|cross-env|dotenv|concurrently|prisma|drizzle-kit|sequelize-cli|typeorm|vite)\b'
+  replace: {js_prune: ''}
+- {if: or .js_workspaces .prisma, replace: {js_prune: ''}}
+- {file: 'next\.config\.m?ts', replace: {js_prune: ''}}
+- {file: '\.env\.production', add: {ignored: '!.env.production'}}
+- if: and (or .next .site) (not .own_dockerfile)
+  file: '\.env(?:\.[\w.]+)?'
+  match: '(?m)^(NEXT_PUBLIC|VITE|REACT_APP|PUBLIC)_'
+  note: 'the build reads {{.it}}_* variables, and stored ones come too late: commit them in .env.production'
+  add: {ignored: '!.env.production'}

@@ -1,0 +1,78 @@
+- {file: '\.python-version|runtime\.txt', match: '(?m)^(?:python-)?(3\.\d+)', as: version}
+- {file: '\.tool-versions|\.?mise\.toml', match: '(?m)^python[ ="]+(3\.\d+)', as: version}
+- {file: Pipfile, key: /requires/python_version, match: '^(3\.\d+)', as: version}
+- {file: 'pyproject\.toml', key: /project/requires-python, choose: &versions {version: ['3.13', '3.12', '3.14', '3.11', '3.10', '3.9']}}
+- {file: 'pyproject\.toml', key: /tool/poetry/dependencies/python, choose: *versions}
+- {set: {version: '3.13'}, add: {ignored: '**/__pycache__ .venv venv'}}
+
+- {file: 'uv\.lock', set: {manager: uv}}
+- {file: 'poetry\.lock', set: {manager: poetry}}
+- {file: 'Pipfile\.lock', set: {manager: pipenv, pipenv: sync}}
+- {file: 'requirements/prod(?:uction)?\.txt', set: {manager: pip, requirements: '{{.path}}'}}
+- {file: 'requirements\.txt', set: {manager: pip, requirements: requirements.txt}}
+- {file: Pipfile, set: {manager: pipenv, pipenv: install}}
+- {file: 'pyproject\.toml', key: /tool/poetry, set: {manager: poetry}}
+- {file: 'pyproject\.toml|setup\.py', set: {manager: pip}, mark: has_package}
+- {if: not .requirements, mark: needs_source}
+- {file: 'requirements(?:/.*)?\.txt', match: '(?m)^\s*(?:-[erc]|--(?:editable|requirement|constraint)|\.)', mark: needs_source}
+- {file: 'pyproject\.toml', match: 'tool\.uv\.workspace|\bpath\s*=', mark: local_packages}
+- {file: 'src/.*\.py', add: {python_path: /app/src}}
+
+- {uses: 'psycopg2?(?:-binary)?|asyncpg|pg8000', mark: postgres}
+- {uses: 'psycopg2?', add: {packages: libpq5}}
+- {uses: 'mysqlclient|pymysql|aiomysql|mysql-connector-python', mark: mysql}
+- {uses: mysqlclient, add: {packages: libmariadb3}}
+- {uses: 'pymongo|motor|mongoengine|beanie', mark: mongo}
+- {uses: 'redis|django-redis|rq|django-rq|channels-redis|.*\[redis\]', mark: redis}
+
+# Django
+- {file: '((?:[\w-]+/)?)manage\.py', match: DJANGO_SETTINGS_MODULE, mark: django, set: {manage: '{{.path}}'}}
+- {if: .django, text: '{{.manage}}', match: '^(.*/)', as: root}
+- {if: .root, text: '{{.root}}', match: '^(.*)/', add: {python_path: '/app/{{.it}}'}}
+- {if: .django, file: '(?:[\w-]+/)?(\w+/settings/prod(?:uction)?)\.py', set: {settings: '{{module .it}}'}}
+- {if: .django, file: '(?:[\w-]+/)?manage\.py', match: 'DJANGO_SETTINGS_MODULE.\s*,\s*.([\w.]+)', as: settings}
+- if: and .django (not .settings) (not .own_dockerfile)
+  refuse: '{{.manage}} sets no default for DJANGO_SETTINGS_MODULE: add one'
+- {if: .django, file: '(?:[\w-]+/)?(\w+)/wsgi\.py', set: {wsgi: '{{.it}}.wsgi'}}
+- if: .django
+  passwords: [DJANGO_SECRET_KEY]
+  environment: {DJANGO_SECRET_KEY: '${DJANGO_SECRET_KEY:?}', DJANGO_ALLOWED_HOSTS: '{{or .domain "localhost"}}'}
+  files: {'{{.root}}production_settings.py': django}
+  set: {migrate: 'python {{.manage}} migrate --no-input'}
+  add: {ignored: staticfiles}
+- {if: and .django .own_dockerfile, note: "check that Django's settings read DJANGO_SECRET_KEY, DJANGO_ALLOWED_HOSTS and any DATABASE_URL"}
+- {if: .django, file: '(?:.*/)?settings(?:/\w+)?\.py', match: '(?m)^[^#\n]*django\.contrib\.staticfiles', mark: static_files}
+- {uses: whitenoise, mark: has_whitenoise}
+- {if: and .django (not .has_whitenoise), add: {tools: whitenoise}}
+- {if: and .django (not .postgres) (not .mysql), mark: sqlite, volumes: {data: /data}}
+- if: and .django (not .own_dockerfile)
+  file: '(?:.*/)?settings(?:/\w+)?\.py'
+  match: '(?m)^MEDIA_ROOT\b'
+  mark: media
+  volumes: {media: /media}
+  note: uploads are kept in the volume `media`, and Django does not serve them without DEBUG
+- {if: .django, uses: celery, file: '(?:[\w-]+/)?(\w+)/celery\.py', processes: {worker: 'celery -A {{.it}} worker --concurrency 2'}}
+- {if: .django, uses: daphne, file: '(?:[\w-]+/)?(\w+)/asgi\.py', set: {web: 'daphne -b 0.0.0.0 -p $PORT {{.it}}.asgi:application'}}
+
+# Other frameworks
+- if: not .django
+  file: &modules '(?:\w+/){0,2}(?:app|main|wsgi|asgi|server|application|api|run|index|__init__)\.py|\w+\.py'
+  match: '(?m)^(\w+)(?:\s*:\s*\w+)?\s*=\s*(?:\w+\.)?(?:FastAPI|Starlette|Litestar|Quart)\('
+  set: {asgi: '{{module .path}}:{{.it}}'}
+- {uses: 'fastapi|starlette|litestar|quart', file: *modules, match: '(?m)^(app|application)\s*=\s*\w+\(', set: {asgi: '{{module .path}}:{{.it}}'}}
+- {uses: 'flask|bottle|falcon', file: *modules, match: '(?m)^(\w+)\s*=\s*(?:\w+\.)?(?:Flask|Bottle|App|create_app)\(', set: {wsgi: '{{module .path}}:{{.it}}'}}
+- {uses: flask, file: *modules, match: '(?m)^def create_app\(', set: {wsgi: '{{module .path}}:create_app()'}}
+- {if: .asgi, set: {web: 'uvicorn {{.asgi}} --host 0.0.0.0 --port $PORT'}}
+- {if: .wsgi, set: {web: "gunicorn --workers 2 --threads 4 --access-logfile - '{{.wsgi}}'"}}
+- {uses: streamlit, file: '[\w-]+\.py', match: 'import streamlit', set: {web: 'streamlit run {{.path}} --server.port $PORT --server.headless true'}}
+- {uses: flask, passwords: [SECRET_KEY], environment: {SECRET_KEY: '${SECRET_KEY:?}'}}
+- {if: .wsgi, uses: flask-migrate, file: 'migrations/env\.py', set: {migrate: "FLASK_APP='{{.wsgi}}' flask db upgrade"}}
+- {if: or .postgres .mysql, file: 'alembic\.ini', set: {migrate: alembic upgrade head}}
+- {if: not (or .postgres .mysql .django), uses: '(?:flask-)?sqlalchemy|sqlmodel|peewee', mark: unknown_sqlite}
+- {if: and .migrate (not .migrates_at_start) (not .unknown_sqlite), set: {release: '{{.migrate}}'}}
+
+# A server that the commands need and the dependencies lack
+- {uses: gunicorn, mark: has_gunicorn}
+- {uses: 'uvicorn|fastapi\[(?:standard|all)\]', mark: has_uvicorn}
+- {if: not .has_gunicorn, text: '{{.commands}}', match: gunicorn, add: {tools: gunicorn}}
+- {if: not .has_uvicorn, text: '{{.commands}}', match: uvicorn, add: {tools: uvicorn}}

@@ -1,0 +1,51 @@
+FROM ruby:{{.version}} AS build
+WORKDIR /app
+ENV RAILS_ENV=production RACK_ENV=production BUNDLE_PATH=/usr/local/bundle BUNDLE_WITHOUT=development:test
+COPY {{if .needs_source}}. .{{else}}{{join .manifests " "}} ./{{end}}
+{{if and .locked (not .locked_for_linux)}}
+RUN bundle lock --add-platform x86_64-linux aarch64-linux && cp Gemfile.lock /tmp/
+{{end}}
+RUN {{if .locked}}BUNDLE_FROZEN=true {{end}}bundle install && rm -rf /usr/local/bundle/ruby/*/cache
+{{if or .needs_node (and .assets .js)}}
+COPY --from=node:{{.node}}-slim /usr/local/bin/node /usr/local/bin/
+{{end}}
+{{if and .assets .js}}
+COPY --from=node:{{.node}}-slim /usr/local/lib/node_modules /usr/local/lib/node_modules
+RUN ln -s ../lib/node_modules/npm/bin/npm-cli.js /usr/local/bin/npm \
+    && ln -s ../lib/node_modules/npm/bin/npx-cli.js /usr/local/bin/npx
+{{part "javascript"}}
+{{else if not .needs_source}}
+COPY . .
+{{end}}
+{{if and .locked (not .locked_for_linux)}}
+RUN cp /tmp/Gemfile.lock .
+{{end}}
+{{if .site}}
+RUN JEKYLL_ENV=production bundle exec jekyll build
+
+{{part "nginx"}}
+{{else}}
+{{if .assets}}
+RUN SECRET_KEY_BASE=build bundle exec rails assets:precompile && rm -rf node_modules tmp/cache
+{{end}}
+{{if .rails}}
+RUN mkdir -p log storage tmp/pids
+{{end}}
+
+FROM ruby:{{.version}}-slim
+{{if .packages}}
+{{part "packages"}}
+{{end}}
+{{if .needs_node}}
+COPY --from=build /usr/local/bin/node /usr/local/bin/
+{{end}}
+{{part "user"}}
+COPY --from=build /usr/local/bundle /usr/local/bundle
+COPY --from=build --chown=app:app /app ./
+USER app
+ENV RAILS_ENV=production RACK_ENV=production BUNDLE_PATH=/usr/local/bundle BUNDLE_WITHOUT=development:test
+{{if .rails}}
+ENV RAILS_LOG_TO_STDOUT=1 RAILS_SERVE_STATIC_FILES=1
+{{end}}
+{{part "start"}}
+{{end}}

@@ -1,0 +1,3 @@
+- {if: not .web, file: 'index\.html', set: {site: .}, mark: serves_source}
+- {if: not .web, file: '(public|dist|site|www|html|docs|src)/index\.html', as: site, mark: serves_source}
+- {add: {ignored: 'README* **/node_modules'}}

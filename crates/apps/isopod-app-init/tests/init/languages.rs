@@ -1,0 +1,338 @@
+//! The files for each language and framework.
+
+use isopod_dockerfile::{Dockerfile, IgnoreList};
+
+use crate::{Directory, Files, assert_has};
+
+const DJANGO: Files<'_> = &[
+    ("manage.py", "os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')"),
+    ("shop/settings.py", "INSTALLED_APPS = ['django.contrib.staticfiles']"),
+    ("shop/wsgi.py", ""),
+];
+const RAILS: Files<'_> = &[
+    ("config/application.rb", "class Application < Rails::Application"),
+    ("config/database.yml", "migrations_paths: db/queue_migrate"),
+    ("app/assets/a.css", ""),
+];
+const LARAVEL: Files<'_> = &[
+    ("artisan", ""),
+    ("public/index.php", ""),
+    (
+        "composer.json",
+        r#"{"require": {"php": "~8.3.0", "laravel/framework": "*", "ext-gd": "*", "ext-json": "*"}}"#,
+    ),
+];
+
+/// Checks what holds for every generated project, and that its files or notes have these parts.
+#[track_caller]
+fn check(files: Files<'_>, services: &str, parts: &[&str]) {
+    let directory = Directory::with(files);
+    let shown = directory.init("--domain shop.test --write").expect("a proposal");
+    assert_has(&shown, parts);
+
+    let project = directory.project();
+    assert_eq!(Vec::from_iter(project.services.keys().cloned()).join(" "), services);
+    assert!(project.services["web"].at("healthcheck").is_some());
+    let dockerfile = directory.read("Dockerfile");
+    Dockerfile::parse("Dockerfile", &dockerfile).expect("a valid Dockerfile");
+    let last_stage = dockerfile.rsplit("FROM ").next().unwrap_or_default();
+    assert!(last_stage.contains("\nUSER ") || last_stage.contains("unprivileged"), "{dockerfile}");
+    let port = project.services["web"].at("x-isopod.port").and_then(|it| it.as_int());
+    assert_has(last_stage, &[&format!("EXPOSE {}\n", port.expect("a port")), "!\n\n\n"]);
+
+    let ignored = IgnoreList::parse(&directory.read(".dockerignore")).expect("a valid list");
+    assert!(ignored.excludes(".git") && ignored.excludes(".env.local"));
+    // The guides have nothing to add to these files.
+    assert_has(&directory.init("").expect("a second run"), &["nothing to write", "!Left to you"]);
+}
+
+#[test]
+fn node() {
+    let server = r#"{"scripts": {"start": "node a.js"}, "engines": {"node": "^20.1"},
+        "dependencies": {"pg": "8", "ioredis": "5"}, "devDependencies": {"mysql2": "3"}}"#;
+    check(
+        &[("package.json", server), ("package-lock.json", "{}")],
+        "postgres redis web",
+        &[
+            "FROM node:20-slim",
+            "npm ci",
+            "npm prune",
+            r#"CMD ["node", "a.js"]"#,
+            "REDIS_URL: redis://:",
+        ],
+    );
+    for (lock, text, install) in [
+        ("pnpm-lock.yaml", "lockfileVersion: '6.0'", "pnpm@8"),
+        ("yarn.lock", "# yarn lockfile v1", "yarn install --frozen-lockfile"),
+        ("yarn.lock", "__metadata:", "yarn install --immutable"),
+        ("bun.lock", "", "bun install"),
+    ] {
+        let files = [("package.json", server), (lock, text), (".nvmrc", "v22.1.0\n")];
+        check(&files, "postgres redis web", &[install, "node:22.1.0", "!npm ci"]);
+    }
+    check(
+        &[
+            ("package.json", r#"{"dependencies": {"express": "5"}}"#),
+            ("index.js", "app.listen(4000)"),
+        ],
+        "web",
+        &["port: 4000", r#"CMD ["node", "index.js"]"#],
+    );
+}
+
+#[test]
+fn next() {
+    let manifest =
+        ("package.json", r#"{"scripts": {"build": "next build"}, "dependencies": {"next": "15"}}"#);
+    let standalone = ("next.config.js", "export default {\n  output: 'standalone'\n}");
+    check(&[manifest], "web", &[r#"CMD ["next", "start"]"#]);
+    check(&[manifest, standalone], "web", &[".next/standalone ./", "exec node server.js"]);
+    check(&[manifest, ("next.config.js", "output: \"export\"")], "web", &["/app/out /srv/site"]);
+    check(
+        &[
+            manifest,
+            standalone,
+            ("prisma/schema.prisma", "datasource db {\n provider = \"postgresql\"\n}"),
+            ("prisma/migrations/1/migration.sql", ""),
+        ],
+        "postgres release web",
+        &[r#"["prisma", "migrate", "deploy"]"#, "prisma generate", "!standalone", "!prune"],
+    );
+}
+
+#[test]
+fn static_sites() {
+    let vite = r#"{"scripts": {"start": "vite", "build": "vite build"}, "devDependencies": {"vite": "6"}}"#;
+    check(
+        &[("package.json", vite), ("index.html", "")],
+        "web",
+        &["/app/dist /srv/site", "$uri/ /index.html"],
+    );
+    check(&[("public/index.html", "")], "web", &[" public /srv/site", "=404", "!x-stored"]);
+    let linter = r#"{"devDependencies": {"prettier": "3"}}"#;
+    check(&[("package.json", linter), ("index.html", "")], "web", &[" . /srv/site"]);
+    check(
+        &[("Gemfile", "gem 'jekyll'"), ("_config.yml", "")],
+        "web",
+        &["jekyll build", "/app/_site"],
+    );
+}
+
+#[test]
+fn a_programs_source_is_never_served_as_a_site() {
+    for manifest in
+        [("requirements.txt", "requests"), ("package.json", r#"{"dependencies": {"a": "1"}}"#)]
+    {
+        let error = Directory::with(&[manifest, ("index.html", "")]).init("--write").unwrap_err();
+        assert_has(&error, &["nothing shows how it starts", "Procfile"]);
+    }
+}
+
+#[test]
+fn django() {
+    check(
+        &[DJANGO, &[("requirements.txt", "-r base.txt"), ("base.txt", "Django\npsycopg2==2.9")]]
+            .concat(),
+        "postgres release web",
+        &[
+            "from shop.settings import *",
+            "DJANGO_ALLOWED_HOSTS: shop.test",
+            "collectstatic",
+            "pip install whitenoise gunicorn",
+            "libpq5",
+            "start-first",
+            "--generate DJANGO_SECRET_KEY",
+            "--generate POSTGRES_PASSWORD",
+        ],
+    );
+    let project =
+        "[project]\nrequires-python = '>=3.10,<3.13'\ndependencies = ['django', 'gunicorn']";
+    check(
+        &[DJANGO, &[("pyproject.toml", project), ("uv.lock", "")]].concat(),
+        "release web",
+        &["python:3.12-slim", "uv sync", "/data/db.sqlite3", "- data:/data", "!start-first"],
+    );
+}
+
+#[test]
+fn other_python() {
+    let poetry = "[tool.poetry.dependencies]\npython = '^3.11'\nfastapi = '*'\nasyncpg = '*'\nsqlalchemy = '*'";
+    check(
+        &[("pyproject.toml", poetry), ("app/main.py", "api = FastAPI()"), ("alembic.ini", "")],
+        "postgres release web",
+        &[
+            "poetry install",
+            "exec uvicorn app.main:api",
+            "postgresql+asyncpg://",
+            "pip install uvicorn",
+        ],
+    );
+    check(
+        &[("Pipfile", "[packages]\nFlask = '*'"), ("blog/__init__.py", "def create_app():")],
+        "web",
+        &["pipenv install", r#""blog:create_app()"]"#],
+    );
+}
+
+#[test]
+fn ruby() {
+    let gems = "ruby '3.3.5'\ngem 'propshaft'\ngem 'sidekiq'\ngroup :development, :test do\n  gem 'mysql2'\nend\n\
+                gem 'pg', group: :production\n";
+    check(
+        &[
+            RAILS,
+            &[("Gemfile", gems), ("Gemfile.lock", "PLATFORMS\n  arm64-darwin\n\nDEPENDENCIES")],
+        ]
+        .concat(),
+        "postgres redis release web worker",
+        &[
+            "ruby:3.3.5-slim",
+            "db:prepare",
+            "assets:precompile",
+            "--add-platform",
+            "QUEUE_DATABASE_URL",
+            "!mysql",
+        ],
+    );
+    check(
+        &[
+            RAILS,
+            &[
+                ("Gemfile", "gem 'sqlite3'\ngem 'propshaft'"),
+                ("package.json", "{}"),
+                ("yarn.lock", ""),
+            ],
+        ]
+        .concat(),
+        "release web",
+        &["sqlite3:/app/storage/", "- storage:/app/storage", "yarn install", "!start-first"],
+    );
+    check(
+        &[("Gemfile", "gem 'puma'"), ("config.ru", "")],
+        "web",
+        &["exec bundle exec puma --port $PORT"],
+    );
+}
+
+#[test]
+fn php() {
+    check(
+        &[
+            LARAVEL,
+            &[(".env.example", "DB_CONNECTION=mysql\nCACHE_STORE=redis\n"), ("app/Jobs/A.php", "")],
+        ]
+        .concat(),
+        "mysql redis release web worker",
+        &[
+            "php:8.3-apache",
+            " gd ",
+            "!json opcache",
+            "pdo_mysql",
+            "DB_HOST: mysql",
+            "APP_URL: https://shop.test",
+            "CACHE_STORE: redis",
+        ],
+    );
+    check(
+        LARAVEL,
+        "release web",
+        &["DB_DATABASE: /data/database.sqlite", "DocumentRoot /app/public"],
+    );
+    check(&[("index.php", "")], "web", &["RedirectMatch 404", "!composer install"]);
+    check(
+        &[("composer.json", "{}"), ("Procfile", "web: heroku-php-nginx site/")],
+        "web",
+        &["/app/site\n", "apache2-foreground"],
+    );
+}
+
+#[test]
+fn compiled_languages() {
+    check(
+        &[
+            (
+                "go.mod",
+                "go 1.24.2\nrequire (\n\tgithub.com/lib/pq v1.1.0\n\tgithub.com/go-sql-driver/mysql v1.0.0 // indirect\n)",
+            ),
+            ("cmd/admin/main.go", "func main() {}"),
+            ("cmd/server/main.go", "func main() {\n\thttp.ListenAndServe(\":9000\", nil)"),
+            ("templates/a.html", ""),
+        ],
+        "postgres web",
+        &[
+            "golang:1.24 ",
+            "./cmd/server",
+            "port: 9000",
+            "sslmode=disable",
+            "/app/templates",
+            "!mysql",
+        ],
+    );
+    check(
+        &[
+            (
+                "Cargo.toml",
+                "[package]\nname = 'shop'\n[dependencies]\ndiesel = {features = ['postgres']}",
+            ),
+            ("rust-toolchain.toml", "[toolchain]\nchannel = \"1.85\""),
+            ("src/main.rs", "bind(\"0.0.0.0:3000\")"),
+        ],
+        "postgres web",
+        &["rust:1.85 ", "libpq5", "port: 3000", r#"CMD ["target/release/shop"]"#],
+    );
+    let pom = "<java.version>16</java.version><artifactId>spring-boot-starter-parent</artifactId>\
+               <dependency><artifactId>postgresql</artifactId></dependency>\
+               <dependency><artifactId>h2</artifactId><scope>test</scope></dependency>";
+    check(
+        &[("pom.xml", pom)],
+        "postgres web",
+        &["temurin:17-jre", "mvn ", "SPRING_DATASOURCE_URL: jdbc:postgresql:"],
+    );
+    let script = "implementation(\"io.ktor:ktor-server-netty\")";
+    check(&[("build.gradle.kts", script), ("gradlew", "")], "web", &["sh gradlew", "app.jar"]);
+}
+
+#[test]
+fn existing_files_stay() {
+    let directory = Directory::with(&[
+        ("package.json", r#"{"scripts": {"start": "node ."}, "dependencies": {"pg": "8"}}"#),
+        (".dockerignore", "node_modules"),
+        (".env", "POSTGRES_PASSWORD=dev"),
+    ]);
+    let shown = directory.init("").unwrap();
+    assert_has(
+        &shown,
+        &["add it to .dockerignore", "gets POSTGRES_PASSWORD from .env", "127.0.0.1:3000:3000"],
+    );
+    assert_eq!(directory.read("Dockerfile"), "");
+
+    directory.write("Dockerfile", "FROM node\nCMD node .");
+    assert_has(&directory.init("--domain a.test").unwrap_err(), &["--port"]);
+    directory.answer("", Some("a.test\n81\n\nyes\n")).unwrap();
+    assert_has(
+        &directory.read("compose.yaml"),
+        &["port: 81", "DATABASE_URL", "x-stored-variables: true"],
+    );
+    assert_eq!(directory.read("Dockerfile"), "FROM node\nCMD node .");
+    assert_eq!(directory.read(".dockerignore"), "node_modules");
+}
+
+#[test]
+fn a_broken_manifest_is_named() {
+    for (file, text, cause) in
+        [("package.json", "{\n,", "line 2"), ("pyproject.toml", "\n[", "line 2")]
+    {
+        assert_has(&Directory::with(&[(file, text)]).init("").unwrap_err(), &[file, cause]);
+    }
+    assert_has(&Directory::with(&[("a.c", "")]).init("").unwrap_err(), &["no language"]);
+}
+
+#[cfg(unix)]
+#[test]
+fn no_link_is_followed() {
+    let outside = Directory::with(&[("Procfile", "web: private")]);
+    let directory = Directory::with(&[("go.mod", ""), ("main.go", "func main() {}")]);
+    std::os::unix::fs::symlink(outside.path.join("Procfile"), directory.path.join("Procfile"))
+        .unwrap();
+    assert_has(&directory.init("").unwrap(), &["!private"]);
+}
