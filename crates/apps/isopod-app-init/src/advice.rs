@@ -377,6 +377,14 @@ impl ServiceAdvice<'_> {
                 ));
             }
         }
+        let mounts = service.others.get("volumes").and_then(Value::as_array).into_iter().flatten();
+        if mounts.filter_map(Value::as_str).any(|it| it.starts_with(".:") || it.starts_with("./:"))
+        {
+            self.note(
+                "it mounts the source, as for development: rename this file to compose.dev.yaml, \
+                 and `init` proposes one for production",
+            );
+        }
         if service.checks_postgres_as_root() {
             self.note("add `-U ROLE -d postgres` to `pg_isready`, or each check logs an error");
         }
@@ -569,6 +577,8 @@ mod tests {
     fn pitfalls_get_a_note() {
         for (field, subject, expected) in [
             ("container_name: db", "container_name", true),
+            ("volumes: ['.:/code']", "for development", true),
+            ("volumes: ['./data:/data']", "for development", false),
             ("environment: [POSTGRES_PASSWORD=secret]", "POSTGRES_PASSWORD", true),
             ("environment: {POSTGRES_PASSWORD: 1234}", "POSTGRES_PASSWORD", true),
             ("environment: {POSTGRES_PASSWORD: $DB}", "POSTGRES_PASSWORD", false),

@@ -264,14 +264,15 @@ fn check_database(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns the port of a Dockerfile that exposes exactly one.
+/// Returns the port of a Dockerfile that exposes exactly one, or else sets `PORT`.
 fn exposed_port(dockerfile: &str) -> Option<u16> {
     let instructions = dockerfile.lines().filter_map(|line| line.trim().split_once(' '));
     let exposing = instructions.filter(|(name, _)| name.eq_ignore_ascii_case("EXPOSE"));
-    only(exposing.flat_map(|(_, ports)| ports.split_whitespace()))?
-        .trim_end_matches("/tcp")
-        .parse()
-        .ok()
+    let exposed = only(exposing.flat_map(|(_, ports)| ports.split_whitespace()));
+    let number = exposed.and_then(|port| port.trim_end_matches("/tcp").parse().ok());
+
+    let variable = pattern(r#"(?m)^ENV\s+(?:.*\s)?PORT[= ]"?(\d+)"#);
+    number.or_else(|| variable.captures(dockerfile)?[1].parse().ok())
 }
 
 /// Compiles a regular expression that is part of the program.

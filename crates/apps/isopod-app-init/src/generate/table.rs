@@ -111,12 +111,13 @@ pub(super) const UNKNOWN: Language = Language {
 pub const DATABASES: [&str; 5] = ["postgres", "mysql", "mariadb", "mongo", "redis"];
 
 /// The templates that rules and other templates refer to by name.
-pub(super) const PARTS: [(&str, &str); 13] = [
+pub(super) const PARTS: [(&str, &str); 14] = [
     ("compose", table!("parts/compose.yaml")),
     ("django", table!("parts/production_settings.py")),
     ("dockerignore", table!("parts/dockerignore")),
     ("javascript", table!("parts/javascript.Dockerfile")),
     ("nginx", table!("parts/nginx.Dockerfile")),
+    ("node", table!("parts/node.Dockerfile")),
     ("packages", table!("parts/packages.Dockerfile")),
     ("start", table!("parts/start.Dockerfile")),
     ("user", table!("parts/user.Dockerfile")),

@@ -97,10 +97,18 @@ fn add_routes(template: &mut Template, main_port: Option<u16>) -> Result<()> {
     let domain = template.domain()?;
 
     for Claim { name, service, port, path } in &claims {
-        let is_main = *name == main.name;
+        // One name with two ports stands for two sites.
+        let same_site = |it: &&Claim| it.name == *name && it.path == *path;
+        let first = [main].into_iter().chain(&claims).find(same_site).unwrap_or(main);
+        let other_port = port.filter(|port| first.port.is_some_and(|first| first != *port));
         let label = name.to_lowercase().replace('_', "-");
-        let host = if is_main { domain.clone() } else { format!("{label}.{domain}") };
-        let suffixes = [Some(String::new()), port.map(|port| format!("_{port}"))];
+        let host = match other_port {
+            Some(port) => format!("{label}-{port}.{domain}"),
+            None if *name == main.name => domain.clone(),
+            None => format!("{label}.{domain}"),
+        };
+
+        let suffixes = [other_port.is_none().then(String::new), port.map(|it| format!("_{it}"))];
         for suffix in suffixes.into_iter().flatten() {
             let url = format!("https://{host}{}", path.trim_end_matches('/'));
             template.values.entry(format!("SERVICE_URL_{name}{suffix}")).or_insert(url);

@@ -72,6 +72,10 @@ impl Variables<'_> {
             let Some(service) = entry["serviceName"].as_str() else { continue };
             let domain = self.template.domain()?;
             let mut host = self.expand(entry["host"].as_str().unwrap_or_default(), "host")?;
+            // A generated domain may get a prefix. For the user's, that would be another's domain.
+            if let Some(prefix) = host.strip_suffix(&format!("-{domain}")) {
+                host = format!("{prefix}.{domain}");
+            }
             // Any other name is a placeholder, or somebody else's.
             if host != domain && !host.ends_with(&format!(".{domain}")) {
                 let is_first = self.template.routes.is_empty();

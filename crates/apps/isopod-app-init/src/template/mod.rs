@@ -21,7 +21,7 @@ use isopod_yaml::{Node, Options, Style, Value};
 use self::catalog::Source;
 use self::tree::{children, entry};
 use crate::disk::Overlay;
-use crate::generate::check_domain;
+use crate::generate::{check_domain, pattern};
 use crate::project::NewProject;
 
 /// The file with a template's generated secrets, in the form that `isopod env set` reads.
@@ -171,8 +171,11 @@ impl Template {
                 keys = entry(entry(keys, "routes"), &format!("route{}", earlier + 1));
             }
             *entry(keys, "domain") = host.as_str().into();
-            if let Some(port) = port {
-                *entry(keys, "port") = Value::Int((*port).into()).into();
+            match port {
+                Some(port) => *entry(keys, "port") = Value::Int((*port).into()).into(),
+                None => self.notes.push(format!(
+                    "{service}: give `x-isopod` a `port`, unless its image exposes only one"
+                )),
             }
             if earlier > 0 || path != "/" {
                 *entry(keys, "path") = path.into();
@@ -235,18 +238,20 @@ impl Template {
 /// Closes the ports that pass by the proxy: those that it serves, and those that name no port of the
 /// host. Templates use the latter to tell their proxy a port, and Compose would open a random one.
 fn close_ports(service: &mut Node, served: &[u16]) {
+    let bare = pattern(r"^(?:\d+|\$\{\w+(?::-\d+)?\})$");
     for port in tree::take_items(service, "ports") {
         let text = tree::text(&port);
         let text = text.trim_end_matches("/tcp");
-        let inner = text.rsplit(':').next().and_then(|number| number.parse::<u16>().ok());
-        match inner {
-            Some(number) if served.contains(&number) || !text.contains(':') => {
-                let mut exposed = service.get("expose").into_iter().flat_map(Node::items);
-                if exposed.all(|known| tree::text(known) != number.to_string()) {
-                    tree::push(service, "expose", number.to_string().as_str().into());
-                }
-            }
-            _ => tree::push(service, "ports", port),
+        let is_bare = bare.is_match(text);
+        let inner = if is_bare { text } else { text.rsplit(':').next().unwrap_or_default() };
+        if !is_bare && !inner.parse().is_ok_and(|number| served.contains(&number)) {
+            tree::push(service, "ports", port);
+            continue;
+        }
+
+        let mut exposed = service.get("expose").into_iter().flat_map(Node::items);
+        if exposed.all(|known| tree::text(known) != inner) {
+            tree::push(service, "expose", inner.into());
         }
     }
 }

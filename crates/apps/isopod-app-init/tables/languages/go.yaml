@@ -23,5 +23,3 @@
 - {file: &sources '(?:[\w-]+/){0,2}\w+\.go', match: '"PORT"', mark: reads_port}
 - {if: not .reads_port, file: *sources, match: '(?:Listen\w*|Run|Start|Addr:|"addr",)[( ]*"(?:0\.0\.0\.0)?:(\d{2,5})"', as: port}
 - {if: not .own_dockerfile, set: {port: '8080'}}
-- {file: '(assets|configs?|locales|migrations|public|static|templates|ui|views|web)/.*', each: true, add: {directories: '{{.it}}'}}
-- {file: 'config\.(?:ya?ml|toml|json)|[\w-]+\.html', each: true, add: {directories: '{{.path}}'}}

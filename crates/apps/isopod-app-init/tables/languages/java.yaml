@@ -13,6 +13,7 @@
 - {uses: 'spring-boot.*', mark: spring}
 - {uses: 'quarkus-.*', mark: quarkus}
 # A project with an embedded database chooses another by a profile, which only its author knows.
+- {uses: sqlite-jdbc, mark: unknown_sqlite}
 - {uses: 'h2|hsqldb|derby', mark: embedded}
 - {uses: 'postgresql|quarkus-jdbc-postgresql', if: not .embedded, mark: postgres}
 - {uses: 'mysql-connector-j(?:ava)?|quarkus-jdbc-mysql', if: not .embedded, mark: mysql}

@@ -28,6 +28,12 @@
   match: '\b(?:(?:react-scripts|craco|react-app-rewired|docusaurus) start|(?:ng|vue-cli-service) serve|(?:astro|gatsby|next|nuxt|vitepress) dev|webpack[ -](?:serve|dev-server)|vite|parcel|eleventy|run dev)\b'
   replace: {start: ''}
 
+- if: .js_build
+  uses: 'dev:(?:browser-sync|live-server|lite-server)'
+  file: '(dist|build)/index\.html'
+  set: {built_site: '{{.it}}'}
+  replace: {start: ''}
+
 # Frameworks that build a server
 - {uses: '(?:dev:)?next', mark: next, add: {ignored: .next}}
 - {if: and .next (not .web), file: 'next\.config\.\w+', match: '(?m)^\s*output\s*:\s*.export.', set: {site: out}}
@@ -60,6 +66,7 @@
 - {if: .builds_site, uses: '(?:dev:)?@docusaurus/core', set: {site: build}}
 - {if: .builds_site, uses: '(?:dev:)?@11ty/eleventy', set: {site: _site}}
 - {if: .builds_site, file: '((?:[\w-]+/)?\.vitepress)/config\.\w+', set: {site: '{{.it}}/dist'}}
+- {if: .builds_site, set: {site: '{{.built_site}}'}}
 - {if: and .builds_site (not .site), mark: single_page}
 - {if: .builds_site, uses: '(?:dev:)?react-scripts', set: {site: build}}
 - {if: .builds_site, file: 'angular\.json', match: '"@angular[\w/-]*:application"', set: {site: dist/*/browser}}

@@ -29,11 +29,9 @@ RUN php bin/console {{.}}
 {{end}}
 {{if .js_build}}
 
-FROM node:{{.node}} AS assets
-WORKDIR /app
-{{if .composer}}
-COPY --from=build /app/vendor vendor
-{{end}}
+# Plugins of the bundler may run PHP.
+FROM {{if .composer}}build{{else}}base{{end}} AS assets
+{{part "node"}}
 {{part "javascript"}}
 RUN {{.js_build}} && rm -rf node_modules
 {{end}}

@@ -3,6 +3,9 @@
 - {file: Pipfile, key: /requires/python_version, match: '^(3\.\d+)', as: version}
 - {file: 'pyproject\.toml', key: /project/requires-python, choose: &versions {version: ['3.13', '3.12', '3.14', '3.11', '3.10', '3.9']}}
 - {file: 'pyproject\.toml', key: /tool/poetry/dependencies/python, choose: *versions}
+# These releases of Django import modules that later ones of Python have dropped.
+- {file: 'requirements\.txt', match: '(?im)^django[=~]=[1-3]\.', set: {version: '3.9'}}
+- {file: 'requirements\.txt', match: '(?im)^django[=~]=4\.[01]\b', set: {version: '3.11'}}
 - {set: {version: '3.13'}, add: {ignored: '**/__pycache__ .venv venv'}}
 
 - {file: 'uv\.lock', set: {manager: uv}}

@@ -7,12 +7,9 @@ RUN bundle lock --add-platform x86_64-linux aarch64-linux && cp Gemfile.lock /tm
 {{end}}
 RUN {{if .locked}}BUNDLE_FROZEN=true {{end}}bundle install && rm -rf /usr/local/bundle/ruby/*/cache
 {{if or .needs_node (and .assets .js)}}
-COPY --from=node:{{.node}}-slim /usr/local/bin/node /usr/local/bin/
+{{part "node"}}
 {{end}}
 {{if and .assets .js}}
-COPY --from=node:{{.node}}-slim /usr/local/lib/node_modules /usr/local/lib/node_modules
-RUN ln -s ../lib/node_modules/npm/bin/npm-cli.js /usr/local/bin/npm \
-    && ln -s ../lib/node_modules/npm/bin/npx-cli.js /usr/local/bin/npx
 {{part "javascript"}}
 {{else if not .needs_source}}
 COPY . .

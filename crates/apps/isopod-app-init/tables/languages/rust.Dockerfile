@@ -12,14 +12,13 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     && cargo build --release{{if .locked}} --locked{{end}} \
     && mkdir /programs \
     && find target/release -maxdepth 1 -type f -executable -exec cp {} /programs \;
+# The program may read any other file, such as a template.
+RUN find . -name '*.rs' -delete && mkdir -p target && mv /programs target/release
 
 FROM debian:trixie-slim
 {{part "packages"}}
 {{part "user"}}
-COPY --from=build /programs target/release
-{{range .directories}}
-COPY --from=build /app/{{.}} {{.}}
-{{end}}
+COPY --from=build --chown=app:app /app ./
 USER app
 {{if .rocket}}
 ENV ROCKET_ADDRESS=0.0.0.0 ROCKET_PORT={{.port}}

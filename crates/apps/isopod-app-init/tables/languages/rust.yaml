@@ -32,5 +32,3 @@
   file: *sources
   match: '(?:bind|from|run)\(+(?:"(?:127\.0\.0\.1|localhost)|\[127, 0, 0, 1\])'
   note: '{{.path}} listens on 127.0.0.1, which the proxy cannot reach: listen on 0.0.0.0, at the port in $PORT'
-- {file: '(assets|config|configuration|migrations|public|static|templates)/.*', each: true, add: {directories: '{{.it}}'}}
-- {file: 'Rocket\.toml', add: {directories: Rocket.toml}}

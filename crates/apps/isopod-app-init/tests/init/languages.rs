@@ -256,17 +256,9 @@ fn compiled_languages() {
             ),
             ("cmd/admin/main.go", "func main() {}"),
             ("cmd/server/main.go", "func main() {\n\thttp.ListenAndServe(\":9000\", nil)"),
-            ("templates/a.html", ""),
         ],
         "postgres web",
-        &[
-            "golang:1.24 ",
-            "./cmd/server",
-            "port: 9000",
-            "sslmode=disable",
-            "/app/templates",
-            "!mysql",
-        ],
+        &["golang:1.24 ", "./cmd/server", "port: 9000", "sslmode=disable", "!mysql"],
     );
     check(
         &[

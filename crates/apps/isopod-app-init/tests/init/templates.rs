@@ -24,6 +24,7 @@ services:
     ports: ["3000:3000", "2222:22"]
     environment:
       - SERVICE_URL_WIKI_3000
+      - SERVICE_URL_WIKI_3001
       - URLS=$SERVICE_URL_WIKI ${SERVICE_URL_API}
       - DB=pg://$SERVICE_USER_DB:${SERVICE_PASSWORD_DB:-weak}@db/$DB_NAME
     volumes:
@@ -40,7 +41,7 @@ services:
   app:
     image: app
     env_file: .env
-    ports: [8000]
+    ports: [8000, "${PORT:-9000}"]
     networks: [dokploy-network]
     volumes: ["../files/conf:/etc/app:ro", "../files/uploads:/uploads"]
   db:
@@ -122,7 +123,11 @@ fn coolify() {
     let [api, db, wiki] = ["api", "db", "wiki"].map(|name| &project.services[name]);
 
     let route = |service: &isopod_compose::Service| service.at("x-isopod").unwrap().to_json();
-    assert_eq!(route(wiki), json!({"domain": "a.test", "port": 3000}));
+    let second = json!({"domain": "wiki-3001.a.test", "port": 3001, "path": "/"});
+    assert_eq!(
+        route(wiki),
+        json!({"domain": "a.test", "port": 3000, "routes": {"route2": second}})
+    );
     assert_eq!(route(api), json!({"domain": "api.a.test", "port": 9000, "path": "/v1"}));
     let user = &secrets["SERVICE_USER_DB"];
     let environment = wiki.pairs("environment");
