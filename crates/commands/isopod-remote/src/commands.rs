@@ -19,6 +19,7 @@ pub(crate) type Host = Option<String>;
 pub(crate) type Command = isopod_command::Command<Host, Pin<Box<dyn Future<Output = Result<i32>>>>>;
 
 pub(crate) static ALL: &[&Command] = &[
+    &isopod_app_init::command(|_, flags| Box::pin(async move { isopod_app_init::run(&flags) })),
     &up::UP,
     &apps::APPS.with_action(|host, flags| {
         Box::pin(async move { apps::list(&Api::new(host, &flags)?, &flags).await })

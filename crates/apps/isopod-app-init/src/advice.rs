@@ -6,32 +6,32 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::edit::Edit;
+use crate::edit::Edit;
 
 /// The last part of the names of images that keep data.
 const DATABASES: [&str; 6] = ["mariadb", "mongo", "mysql", "postgres", "redis", "valkey"];
-/// The official image's temporary first server has no TCP port, and it trusts its local socket.
-const POSTGRES_CHECK: &str = r#"{test: "pg_isready -h localhost", interval: 5s, start_period: 2m}"#;
+/// The official image's temporary first server has no TCP port, and it trusts its local socket. For a
+/// role or a database that does not exist, the server would log an error at each check.
+const POSTGRES_CHECK: &str = r#"{test: 'pg_isready -h localhost -U "$${POSTGRES_USER:-postgres}" -d postgres', interval: 5s, start_period: 2m}"#;
 const POSTGRES_DUMP: &str =
     r#"{isopod.io/backup-command: 'pg_dumpall -U "$${POSTGRES_USER:-postgres}"'}"#;
-/// MariaDB's temporary server has no TCP port either. `ping` succeeds even if the server refuses the login.
-const MARIADB_CHECK: &str =
-    r#"{test: "mariadb-admin -h 127.0.0.1 ping", interval: 5s, start_period: 2m}"#;
-/// The same holds for MySQL.
+/// The image's own script connects by TCP with an account of its own. MariaDB would log a refused login.
+const MARIADB_CHECK: &str = r#"{test: "healthcheck.sh --connect", interval: 5s, start_period: 2m}"#;
+/// MySQL's temporary server has no TCP port either. `ping` succeeds even if the server refuses the login.
 const MYSQL_CHECK: &str =
     r#"{test: "mysqladmin -h 127.0.0.1 ping", interval: 5s, start_period: 2m}"#;
 const DUMP_LABEL: &str = "isopod.io/backup-command";
 
 /// A compose file as it is written, before interpolation.
 #[derive(Deserialize)]
-pub(super) struct File {
-    pub(super) name: Option<Value>,
-    pub(super) services: BTreeMap<String, Service>,
+pub(crate) struct File {
+    pub(crate) name: Option<Value>,
+    pub(crate) services: BTreeMap<String, Service>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Service {
+pub(crate) struct Service {
     image: String,
     ports: Option<Vec<Value>>,
     expose: Option<Vec<Value>>,
@@ -43,35 +43,39 @@ pub(super) struct Service {
 }
 
 /// The service that visitors reach.
-pub(super) struct Front {
-    pub(super) service: String,
-    pub(super) domain: String,
-    pub(super) port: u16,
+pub(crate) struct Front {
+    pub(crate) service: String,
+    pub(crate) domain: String,
+    pub(crate) port: u16,
 }
 
 #[derive(Default)]
-pub(super) struct Advice {
-    pub(super) edits: Vec<Edit>,
+pub(crate) struct Advice {
+    pub(crate) edits: Vec<Edit>,
     /// The things that only a person can decide.
-    pub(super) notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 impl File {
-    pub(super) fn has_domain(&self) -> bool {
+    pub(crate) fn has_domain(&self) -> bool {
         self.services
             .values()
             .flat_map(|it| it.extension.keys())
             .any(|key| key == "domain" || key == "routes")
     }
 
+    pub(crate) fn has_only_databases(&self) -> bool {
+        self.services.values().all(|service| service.database().is_some())
+    }
+
     /// Returns the service that visitors reach, if only one can be meant.
-    pub(super) fn guess_front(&self) -> Option<&String> {
+    pub(crate) fn guess_front(&self) -> Option<&String> {
         let programs = || self.services.iter().filter(|(_, it)| it.database().is_none());
         let published = programs().filter(|(_, it)| it.ports.is_some());
         only(published).or_else(|| only(programs())).map(|(name, _)| name)
     }
 
-    pub(super) fn advise(&self, front: Option<&Front>) -> Advice {
+    pub(crate) fn advise(&self, front: Option<&Front>) -> Advice {
         let mut advice = Advice::default();
         for (name, service) in &self.services {
             let mut own = ServiceAdvice { name, service, advice: &mut advice };
@@ -112,7 +116,7 @@ impl File {
 
 impl Service {
     /// Returns the container's port for plain HTTP, if the service names exactly one port.
-    pub(super) fn guess_port(&self) -> Option<u16> {
+    pub(crate) fn guess_port(&self) -> Option<u16> {
         let all = self.ports.as_ref().or(self.expose.as_ref())?;
         // A service on port 443 terminates TLS itself, so it does not speak plain HTTP there.
         only(all.iter().map(container_port))?.filter(|port| *port != 443)
@@ -160,6 +164,14 @@ impl Service {
                 || check.contains("--host")
                 || self.environment().iter().any(|(name, _)| *name == "PGHOST");
         check.contains("pg_isready") && !names_host
+    }
+
+    /// Reports whether its health check runs `pg_isready` as root, a role that PostgreSQL lacks.
+    fn checks_postgres_as_root(&self) -> bool {
+        let check = self.health_check().map(Value::to_string).unwrap_or_default();
+        let names_role = ["-U", "--username", "user="].iter().any(|flag| check.contains(flag))
+            || self.environment().iter().any(|(name, _)| *name == "PGUSER");
+        check.contains("pg_isready") && !names_role && !self.has("user")
     }
 
     /// Reports whether it has no `command`, or only flags for the image's server that leave its port alone.
@@ -266,10 +278,16 @@ impl ServiceAdvice<'_> {
             "mysql" if is_stock => Some(MYSQL_CHECK),
             _ => None,
         };
+        // Only the image's entrypoint reads the role's name from that file.
+        let has_user_file = service.environment().iter().any(|it| it.0 == "POSTGRES_USER_FILE");
+        let with_user = |command: &str| match has_user_file {
+            true => command.replace("$${POSTGRES_USER:-postgres}", "$$(cat $$POSTGRES_USER_FILE)"),
+            false => command.to_owned(),
+        };
         match check {
             // A check that the user has disabled is not overwritten.
             Some(check) if !service.has("healthcheck") => {
-                self.add("healthcheck", check, "let releases wait for the database");
+                self.add("healthcheck", &with_user(check), "let releases wait for the database");
             }
             _ if service.health_check().is_none() => self.note("give it a health check over TCP"),
             _ => {}
@@ -279,7 +297,7 @@ impl ServiceAdvice<'_> {
         let has_dump = service.others.get("labels").is_some_and(|it| mentions(it, DUMP_LABEL));
         let is_cache = ["redis", "valkey"].contains(&database);
         if is_stock_postgres && !service.has("labels") {
-            self.add("labels", POSTGRES_DUMP, "put a dump into each backup");
+            self.add("labels", &with_user(POSTGRES_DUMP), "put a dump into each backup");
         } else if !has_dump && !is_cache {
             self.note(&format!("add `{DUMP_LABEL}` to its `labels`, as the guides show"));
         }
@@ -293,6 +311,14 @@ impl ServiceAdvice<'_> {
             &format!("{{domain: {domain:?}, port: {port}}}"),
             "serve the domain with HTTPS",
         );
+
+        let names_localhost = |(name, value): &&(&str, String)| {
+            (name.contains("HOSTS") || name.ends_with("URL") || *name == "ORIGIN")
+                && (value == "localhost" || value.starts_with("http://localhost"))
+        };
+        for (name, _) in service.environment().iter().filter(names_localhost) {
+            self.note(&format!("put {domain} into {name}, in place of localhost"));
+        }
 
         // The author of an image that is built here knows where it writes.
         let may_keep_files = !["build", "extends", "volumes"].iter().any(|it| service.has(it));
@@ -350,6 +376,17 @@ impl ServiceAdvice<'_> {
                      `isopod env set`"
                 ));
             }
+        }
+        let mounts = service.others.get("volumes").and_then(Value::as_array).into_iter().flatten();
+        if mounts.filter_map(Value::as_str).any(|it| it.starts_with(".:") || it.starts_with("./:"))
+        {
+            self.note(
+                "it mounts the source, as for development: rename this file to compose.dev.yaml, \
+                 and `init` proposes one for production",
+            );
+        }
+        if service.checks_postgres_as_root() {
+            self.note("add `-U ROLE -d postgres` to `pg_isready`, or each check logs an error");
         }
         if service.checks_postgres_socket() {
             self.note(
@@ -425,7 +462,7 @@ fn is_on_every_address(entry: &Value) -> bool {
 }
 
 /// Returns the item of an iterator that has exactly one.
-pub(super) fn only<T>(mut all: impl Iterator<Item = T>) -> Option<T> {
+pub(crate) fn only<T>(mut all: impl Iterator<Item = T>) -> Option<T> {
     let first = all.next()?;
     if all.next().is_some() { None } else { Some(first) }
 }
@@ -540,13 +577,16 @@ mod tests {
     fn pitfalls_get_a_note() {
         for (field, subject, expected) in [
             ("container_name: db", "container_name", true),
+            ("volumes: ['.:/code']", "for development", true),
+            ("volumes: ['./data:/data']", "for development", false),
             ("environment: [POSTGRES_PASSWORD=secret]", "POSTGRES_PASSWORD", true),
             ("environment: {POSTGRES_PASSWORD: 1234}", "POSTGRES_PASSWORD", true),
             ("environment: {POSTGRES_PASSWORD: $DB}", "POSTGRES_PASSWORD", false),
             ("environment: [POSTGRES_PASSWORD]", "POSTGRES_PASSWORD", false),
             ("healthcheck: {test: [CMD, pg_isready, -U, my-host]}", "pg_isready", true),
-            ("healthcheck: {test: [CMD, pg_isready, -h, localhost]}", "pg_isready", false),
-            ("healthcheck: {test: pg_isready --host=db}", "pg_isready", false),
+            ("healthcheck: {test: [CMD, pg_isready, -h, localhost]}", "-h localhost", false),
+            ("healthcheck: {test: pg_isready --host=db}", "-U ROLE", true),
+            ("healthcheck: {test: pg_isready --host=db -U a}", "pg_isready", false),
         ] {
             let text = format!("services:\n  db:\n    image: postgres:17\n    {field}\n");
             let file: File = isopod_yaml::from_str(&text).unwrap();
