@@ -139,9 +139,9 @@ impl<'a> Rollouts<'a> {
         lock(&self.begun).insert(service.name.clone());
         lock(&self.started).insert(name.to_owned());
         // The proxy follows events, and must have let go of the old container before that stops.
-        // Its status call returns once it has. If the call fails, as on a limited socket, the
+        // This call returns once it has. If it fails, as on a limited socket, the
         // proxy's own retries cover the gap.
-        executor.client.proxy().status().await.ok();
+        executor.client.proxy().settle().await.ok();
         executor.stop(id).await?;
         containers.remove(id, DISCARD).await?;
         if needs_rename {
@@ -402,7 +402,7 @@ pub(crate) async fn drain_surplus(executor: &Executor<'_>, name: &str) -> Result
     }
     // The proxy answers once it has let go of the container. Only isopod has one, so an error is
     // ignored.
-    executor.client.proxy().status().await.ok();
+    executor.client.proxy().settle().await.ok();
 
     let path = format!("/containers/{}/drain", segment(&container.id));
     let request = Drain { drain_seconds: drain_timeout(executor, service).as_secs() };

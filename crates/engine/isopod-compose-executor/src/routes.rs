@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use isopod_client::Client;
 use isopod_client::api::ProxyRoute;
-use isopod_client::api::proxy::ProxyReport;
+use isopod_client::api::proxy::{ProxyQuery, ProxyReport};
 use isopod_compose::{Kind, Node, Place, Project, Service};
 use isopod_proxy::settings::{self, KeyError, RouteSpec};
 
@@ -62,10 +62,11 @@ pub fn domains(project: &Project) -> Result<BTreeSet<String>> {
 
 /// Fails if one of the project's domains or paths belongs to another project. It changes nothing.
 pub async fn check_domains(client: &Client, project: &Project) -> Result<()> {
-    if domains(project)?.is_empty() {
+    let domains = Vec::from_iter(domains(project)?);
+    if domains.is_empty() {
         return Ok(());
     }
-    match client.proxy().report().await {
+    match client.proxy().select(&ProxyQuery { names: Some(domains), health: false }).await {
         Ok(report) => check_claims(project, &report),
         // Docker has no proxy, and a limited socket cannot see it. The proxy itself still refuses.
         Err(error) if matches!(error.status(), Some(403 | 404)) => Ok(()),

@@ -58,12 +58,24 @@ enum Answer {
     Conflict(String),
 }
 
-/// `GET /isopod/proxy`: the state of a proxy that runs.
+/// `GET /isopod/proxy`: the state of a proxy that runs. `names` is a JSON list that selects routes,
+/// and `health` adds their health.
 pub(crate) async fn status(call: Call) -> ApiResult<Reply> {
+    let mut request = Map::new();
+    if let Some(names) = call.query.get("names") {
+        let names: Vec<String> = serde_json::from_str(names).map_err(|error| {
+            ApiError::bad_request(format!("invalid names: expected a JSON list: {error}"))
+        })?;
+        request.insert("Names".to_owned(), names.into());
+    }
+    if call.query.switch("health") {
+        request.insert("Action".to_owned(), "Health".into());
+    }
+
     if !has_socket(call.api.engine.config()) {
         return Reply::ok(&Map::new());
     }
-    relay(&call.api, b"{}").await
+    relay(&call.api, Value::Object(request).to_string().as_bytes()).await
 }
 
 /// `POST /isopod/proxy`: starts the proxy, changes its settings, and brings its routes up to date.

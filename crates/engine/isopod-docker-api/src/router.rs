@@ -73,6 +73,7 @@ const ROUTES: &[Route] = routes! {
     POST "/isopod/sockets/create" sockets::create => Closed;
     GET "/isopod/sockets/{name}" sockets::inspect => Closed;
     DELETE "/isopod/sockets/{name}" sockets::remove => Closed;
+    GET "/isopod/containers" containers::list_changes => Closed;
     GET "/isopod/proxy" proxy::status => Closed;
     POST "/isopod/proxy" proxy::update => Closed;
     GET "/isopod/service" apps::refuse_old_client => Closed;

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{Buf, Bytes};
 use http::Method;
-use isopod_client::api::OutputStream;
+use isopod_client::api::{ContainerList, OutputStream};
 use isopod_client::{Client, Endpoint, Frames, JsonLines, PLAIN_PORT, Payload, next_piece};
 use isopod_docker_types::{
     ContainerInspect, ContainerSummary, ExecCreateRequest, ExecStartRequest, Info, JsonMessage,
@@ -62,6 +62,7 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct Engine {
     pub(crate) client: Arc<Client>,
     pub(crate) runtime: Arc<Runtime>,
+    containers: Arc<Mutex<ContainerList>>,
 }
 
 /// The place of a volume's data.
@@ -112,7 +113,8 @@ impl Engine {
         // A worker thread keeps the connections going while other threads read from them.
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        Ok(Self { client: Client::new(endpoint, may_start, None).into(), runtime: runtime.into() })
+        let client = Client::new(endpoint, may_start, None).into();
+        Ok(Self { client, runtime: runtime.into(), containers: Arc::default() })
     }
 
     /// Returns whether this is the engine on the default socket, which the machine's settings configure.
@@ -130,6 +132,17 @@ impl Engine {
 
     pub(crate) fn data_root(&self) -> Result<PathBuf> {
         Ok(resolved(self.info()?.docker_root_dir))
+    }
+
+    /// Returns those of the present containers that pass a test. Only the changes since the last call
+    /// are transferred, since a backup asks several times for each application.
+    pub(crate) fn select_containers(
+        &self,
+        is_wanted: impl Fn(&ContainerSummary) -> bool,
+    ) -> Result<Vec<ContainerSummary>> {
+        let mut list = isopod_base::lock(&self.containers);
+        self.run(list.refresh(&self.client))?;
+        Ok(list.all().iter().filter(|it| is_wanted(it)).cloned().collect())
     }
 
     pub(crate) fn find_container(&self, name: &str) -> Result<Option<ContainerInspect>> {

@@ -4,6 +4,7 @@
 //! tells a missing object from other failures.
 
 pub mod apps;
+mod container_list;
 mod containers;
 mod exec;
 mod images;
@@ -15,6 +16,7 @@ mod volumes;
 use http::Method;
 use isopod_docker_types::{EventMessage, Filters, Info, Version};
 
+pub use container_list::ContainerList;
 pub use containers::{Containers, LogOptions, RemoveOptions};
 pub use exec::Execs;
 pub use images::{BuildOptions, Images};

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Client, Result};
+use crate::{Client, Result, query};
 
 const PATH: &str = "/isopod/proxy";
 
@@ -120,6 +120,20 @@ pub struct ProxyCall {
     /// An operation to perform in addition to the change of settings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub action: Option<ProxyAction>,
+    /// The routes of the answer, as in [`ProxyQuery::names`]. The default is those of `project`, or
+    /// else all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub names: Option<Vec<String>>,
+}
+
+/// The parts of a [`ProxyReport`] to ask for.
+#[derive(Clone, Debug, Default)]
+pub struct ProxyQuery {
+    /// The domains, projects and services whose routes are reported. `None` selects all, whose cost
+    /// grows with the site.
+    pub names: Option<Vec<String>>,
+    /// Whether to fill what [`ProxyAction::Health`] does.
+    pub health: bool,
 }
 
 /// The credentials of an external account binding (RFC 8555, section 7.3.4).
@@ -241,10 +255,16 @@ pub struct ProxyHealth {
     pub errors: u64,
     /// The reason why the route is down, if it is.
     pub fault: Option<String>,
+    /// A path that keeps failing, as a sentence. The route's other paths may work.
+    pub failing_path: Option<String>,
     /// The URL that it sends all requests to, in place of a backend.
     pub redirect: Option<String>,
     /// Whether it shows the maintenance page.
     pub is_in_maintenance: bool,
+    /// The name under which that page was turned on.
+    pub maintenance_target: Option<String>,
+    /// The time of that in RFC 3339, if it is known.
+    pub maintenance_since: Option<String>,
     /// The path and query that a release requests through the proxy, or empty if it requests none.
     /// `None` if the proxy is too old to report it.
     pub probe_target: Option<String>,
@@ -332,17 +352,10 @@ impl Proxy<'_> {
     /// Returns the ports that the firewall of the engine's machine closes, if a site needs one. A
     /// proxy that does not run is not started.
     pub async fn firewall(self) -> Result<Option<ProxyFirewall>> {
-        let ask = async {
-            if self.status().await?.routes.is_empty() {
-                return Result::Ok(None);
-            }
-            let call = ProxyCall { action: Some(ProxyAction::Health), ..ProxyCall::default() };
-            Ok(self.call(&call).await?.firewall)
-        };
-        match ask.await {
+        match self.select(&ProxyQuery { names: Some(Vec::new()), health: true }).await {
             // A limited socket refuses the route, and dockerd lacks it.
             Err(error) if matches!(error.status(), Some(403 | 404)) => Ok(None),
-            result => result,
+            report => Ok(report?.firewall),
         }
     }
 
@@ -353,6 +366,19 @@ impl Proxy<'_> {
 
     /// Like [`Self::status`], with the rest of the report.
     pub async fn report(self) -> Result<ProxyReport> {
-        self.0.get(PATH).await
+        self.select(&ProxyQuery::default()).await
+    }
+
+    /// Returns some parts of the report of a proxy that runs.
+    pub async fn select(self, parts: &ProxyQuery) -> Result<ProxyReport> {
+        let names = parts.names.as_deref().map(|it| serde_json::Value::from(it).to_string());
+        let health = if parts.health { "1" } else { "" };
+        let query = query(&[("names", &names.unwrap_or_default()), ("health", health)]);
+        self.0.get(&format!("{PATH}{query}")).await
+    }
+
+    /// Waits until the routes of a proxy that runs match the containers as they are now.
+    pub async fn settle(self) -> Result<()> {
+        self.select(&ProxyQuery { names: Some(Vec::new()), health: false }).await.map(drop)
     }
 }

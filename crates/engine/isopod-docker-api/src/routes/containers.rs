@@ -31,6 +31,23 @@ const LIST_FILTERS: [&str; 14] = [
     "status",
 ];
 
+/// `GET /isopod/containers`: the changes of the list of all containers after the revision `since`.
+pub(crate) async fn list_changes(call: Call) -> ApiResult<Reply> {
+    #[derive(serde::Serialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Changes {
+        revision: u64,
+        changed: Vec<wire::ContainerSummary>,
+        order: Option<Vec<String>>,
+    }
+
+    let since = call.query.number("since")?.unwrap_or(0);
+    let domain::ListChanges { revision, changed, order } = call.api.engine.list_changes(since);
+    let now = Timestamp::now();
+    let changed = changed.iter().map(|details| container::summary(details, now)).collect();
+    Reply::ok(&Changes { revision, changed, order })
+}
+
 /// `GET /containers/json`.
 pub(crate) async fn list(call: Call) -> ApiResult<Reply> {
     let known: Vec<&str> = LIST_FILTERS.iter().copied().chain(["volume"]).collect();

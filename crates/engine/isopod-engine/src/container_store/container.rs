@@ -1,11 +1,12 @@
 //! A container in memory: its record, its locks, and the state of its current run.
 
 use super::Record;
+use super::revisions::Stamp;
 use crate::error::{Error, Result};
 use crate::supervision::Link;
 use crate::{Health, Status};
 use isopod_base::lock;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
@@ -16,6 +17,8 @@ use tracing::Span;
 pub(crate) struct Container {
     pub(crate) id: String,
     record: Mutex<Record>,
+    /// The number of changes of the record. It rises while that is locked.
+    edits: AtomicU64,
     /// Held by whoever changes its state; everything else only reads.
     pub(crate) operation: tokio::sync::Mutex<()>,
     /// Held from sending a signal until its `kill` event, which must precede the `die` event.
@@ -91,6 +94,7 @@ impl Container {
         Arc::new(Self {
             id: record.id.clone(),
             record: Mutex::new(record),
+            edits: AtomicU64::new(0),
             operation: tokio::sync::Mutex::new(()),
             signalling: tokio::sync::Mutex::new(()),
             life: watch::channel(life).0,
@@ -127,7 +131,13 @@ impl Container {
     pub(crate) fn change(&self, change: impl FnOnce(&mut Record)) -> Record {
         let mut record = self.lock();
         change(&mut record);
+        self.edits.fetch_add(1, Ordering::SeqCst);
         record.clone()
+    }
+
+    pub(super) fn stamp(&self) -> Stamp {
+        let health = lock(&self.health).as_ref().map(|monitor| monitor.health.status);
+        Stamp { edits: self.edits.load(Ordering::SeqCst), health }
     }
 
     /// Suspends `--rm` for an operation that ends the container and then goes on with it. The record

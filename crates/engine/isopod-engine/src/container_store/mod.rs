@@ -5,16 +5,20 @@
 
 mod container;
 mod record;
+mod revisions;
 
 pub(crate) use container::{Container, HealthMonitor, Life, Restarts};
 pub(crate) use record::{Record, running_root, split_link};
 
+use self::revisions::{Delta, Revisions};
 use crate::error::{Error, Result};
 use crate::events::EventService;
 use crate::{EventType, NetworkMode, Volume, journal};
+use isopod_base::lock;
+use isopod_base::times::Timestamp;
 use isopod_journal::{Batch, Journal};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 /// All containers.
 #[derive(Debug)]
@@ -23,6 +27,7 @@ pub(crate) struct ContainerStore {
     events: Arc<EventService>,
 
     index: RwLock<Index>,
+    revisions: Mutex<Revisions>,
 }
 
 #[derive(Debug, Default)]
@@ -71,10 +76,14 @@ impl ContainerStore {
             index.by_name.insert(record.name.clone(), record.id.clone());
             index.by_id.insert(record.id.clone(), Container::new(record));
         }
+
+        // No run has as many changes as nanoseconds, so two runs share no revision.
+        let first_revision = u64::try_from(Timestamp::now().nanos()).unwrap_or(0).max(1);
         Ok(Arc::new(Self {
             journal: Arc::clone(journal),
             events: Arc::clone(events),
             index: RwLock::new(index),
+            revisions: Mutex::new(Revisions::new(first_revision)),
         }))
     }
 
@@ -125,6 +134,16 @@ impl ContainerStore {
         let mut all = self.all();
         all.retain(|one| one.look(|record| record.pod.as_ref().is_none_or(|pod| pod.is_task)));
         all
+    }
+
+    /// Returns the [listed](Self::listed) containers, and their changes after a revision.
+    pub(crate) fn changes_since(&self, since: u64) -> (Vec<Arc<Container>>, Delta) {
+        // The lock comes first, so that an older list is never noted after a newer one.
+        let mut revisions = lock(&self.revisions);
+        let listed = self.listed();
+        let stamps = Vec::from_iter(listed.iter().map(|it| (it.id.as_str(), it.stamp())));
+        let delta = revisions.observe(&stamps, since);
+        (listed, delta)
     }
 
     /// Reserves a name for a container. The error names the container that has it.

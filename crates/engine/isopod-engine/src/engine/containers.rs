@@ -4,7 +4,7 @@ use super::Engine;
 use crate::error::Result;
 use crate::{
     ByteStream, Change, CommitContainer, ContainerDetails, CreateContainer, CreatedContainer,
-    Filters, ListContainers, PathStat, PodContainer, PodMember, Pruned, PutArchive,
+    Filters, ListChanges, ListContainers, PathStat, PodContainer, PodMember, Pruned, PutArchive,
     RemoveContainer, Stats, TaskContainer, Top, UpdateContainer,
 };
 use isopod_oci::runtime::LinuxResources;
@@ -108,6 +108,12 @@ impl Engine {
     /// Lists containers, the newest first.
     pub async fn containers(&self, options: ListContainers) -> Result<Vec<ContainerDetails>> {
         self.inspector.containers(options).await
+    }
+
+    /// Returns the changes of that list after a revision. Revision 0 gets every container.
+    #[must_use]
+    pub fn list_changes(&self, since: u64) -> ListChanges {
+        self.inspector.list_changes(since)
     }
 
     /// Samples a container's resource usage. With `stream` there is a sample each second until it

@@ -1,17 +1,60 @@
 //! Lists of containers.
 
 use super::InspectService;
-use crate::container_store::split_link;
+use crate::container_store::{Container, split_link};
 use crate::error::{Error, Result};
 use crate::filters::{check_filters, has_label};
 use crate::images::find_image;
-use crate::{ContainerDetails, Filters, HealthStatus, ListContainers, Status};
+use crate::{
+    ContainerDetails, ContainerNetworks, Filters, HealthStatus, HostConfig, ListChanges,
+    ListContainers, Status,
+};
+use regex_lite::Regex;
+use std::cmp::Reverse;
 use std::collections::HashMap;
 
 const FILTERS: [&str; 14] = [
     "ancestor", "before", "exited", "expose", "health", "id", "is-task", "label", "name",
     "network", "publish", "since", "status", "volume",
 ];
+
+/// The filters that need only a container's record. They come first, since a container's details cost
+/// far more, and a list of one application's containers must not pay for those of all.
+struct Preselection<'a> {
+    labels: &'a [String],
+    ids: &'a [String],
+    names: Vec<Regex>,
+    networks: &'a [String],
+}
+
+impl<'a> Preselection<'a> {
+    fn new(filters: &'a Filters) -> Result<Self> {
+        let values = |key: &str| filters.get(key).map_or(&[][..], Vec::as_slice);
+        let names = values("name").iter().map(|value| crate::pattern::read("name", value));
+        Ok(Self {
+            labels: values("label"),
+            ids: values("id"),
+            names: names.collect::<Result<_>>()?,
+            networks: values("network"),
+        })
+    }
+
+    fn admits(&self, container: &Container) -> bool {
+        container.look(|record| {
+            let name = &record.name;
+            let is_named = |it: &Regex| it.is_match(name) || it.is_match(&format!("/{name}"));
+            let is_on = |network: &String| is_on(&record.host, &record.networks, network);
+            // Only the details show the networks of a swarm's task, and the overlay networks.
+            let may_be_on = record.pod.is_some() || !record.overlay.networks.is_empty();
+
+            // Labels must all be there; of the others any one will do.
+            self.labels.iter().all(|value| has_label(&record.config.labels, value))
+                && (self.ids.is_empty() || self.ids.iter().any(|it| record.id.starts_with(it)))
+                && (self.names.is_empty() || self.names.iter().any(is_named))
+                && (self.networks.is_empty() || may_be_on || self.networks.iter().any(is_on))
+        })
+    }
+}
 
 impl InspectService {
     /// Lists containers, the newest first.
@@ -25,10 +68,12 @@ impl InspectService {
         // As in Docker, a limit or a filter by state implies `all`.
         let by_state = ["status", "exited"].iter().any(|key| options.filters.contains_key(*key));
         let all = options.all || options.limit.is_some() || by_state;
+        let preselection = Preselection::new(&options.filters)?;
         let mut list: Vec<_> = self
             .containers
             .listed()
             .iter()
+            .filter(|container| preselection.admits(container))
             .map(|container| self.details(container))
             .filter(|details| {
                 all || matches!(
@@ -38,7 +83,7 @@ impl InspectService {
             })
             .collect();
         self.name_linked(&mut list);
-        list.sort_by_key(|details| std::cmp::Reverse(details.created));
+        list.sort_by_key(|details| Reverse(details.created));
 
         let mut selected = Vec::new();
         for details in list {
@@ -60,16 +105,27 @@ impl InspectService {
         Ok(selected)
     }
 
+    /// Returns the changes of the list of all containers after a revision.
+    pub(crate) fn list_changes(&self, since: u64) -> ListChanges {
+        let (mut listed, delta) = self.containers.changes_since(since);
+        let mut changed = Vec::from_iter(delta.changed.iter().map(|&it| self.details(&listed[it])));
+        self.name_images(&mut changed);
+
+        let order = delta.has_other_members.then(|| {
+            listed.sort_by_cached_key(|it| Reverse(it.look(|record| record.created)));
+            listed.iter().map(|container| container.id.clone()).collect()
+        });
+        ListChanges { revision: delta.revision, changed, order }
+    }
+
     /// Adds what others call containers that they have links to.
     fn name_linked(&self, list: &mut [ContainerDetails]) {
         for parent in self.containers.all() {
-            let (name, links) =
-                parent.look(|record| (record.name.clone(), record.host.links.clone()));
-            for link in &links {
+            for link in &parent.look(|record| record.host.links.clone()) {
                 let (child, alias) = split_link(link);
                 let Ok(child) = self.containers.find(child) else { continue };
                 if let Some(details) = list.iter_mut().find(|details| details.id == child.id) {
-                    details.linked_names.push(format!("{name}/{alias}"));
+                    details.linked_names.push(format!("{}/{alias}", parent.name()));
                 }
             }
         }
@@ -91,16 +147,10 @@ impl InspectService {
 
     fn matches(&self, details: &ContainerDetails, filters: &Filters) -> Result<bool> {
         for (key, values) in filters {
-            // Labels must all be there; of the others any one will do.
-            let matches = if key == "label" {
-                values.iter().all(|value| has_label(&details.config.labels, value))
-            } else {
-                let mut any = values.is_empty();
-                for value in values {
-                    any |= self.matches_one(details, key, value)?;
-                }
-                any
-            };
+            let mut matches = values.is_empty();
+            for value in values {
+                matches |= self.matches_one(details, key, value)?;
+            }
             if !matches {
                 return Ok(false);
             }
@@ -115,11 +165,8 @@ impl InspectService {
                 .map(|container| container.record().created.unwrap_or_default())
         };
         Ok(match key {
-            "id" => details.id.starts_with(value),
-            "name" => {
-                let pattern = crate::pattern::read("name", value)?;
-                pattern.is_match(&details.name) || pattern.is_match(&format!("/{}", details.name))
-            }
+            // The preselection has decided these.
+            "id" | "label" | "name" => true,
             "status" => details.state.status.as_str() == value,
             "exited" => {
                 let code: i32 = value
@@ -132,12 +179,7 @@ impl InspectService {
                 (None, value) => value == "none",
                 (Some(health), value) => health.status.as_str() == value,
             },
-            "network" => {
-                details.host.network_mode.to_string() == value
-                    || details.networks.endpoints.iter().any(|(name, endpoint)| {
-                        name == value || endpoint.network_id.starts_with(value)
-                    })
-            }
+            "network" => is_on(&details.host, &details.networks, value),
             "publish" => details.networks.published.iter().any(|one| {
                 value == one.host_port.to_string()
                     || value == one.container_port.to_string()
@@ -176,6 +218,13 @@ impl InspectService {
                     && !ancestor.config.history.is_empty()
             })
     }
+}
+
+/// Returns whether a container is on the network with a name, or with an ID that starts so.
+fn is_on(host: &HostConfig, networks: &ContainerNetworks, network: &str) -> bool {
+    let mut endpoints = networks.endpoints.iter();
+    endpoints.any(|(name, endpoint)| name == network || endpoint.network_id.starts_with(network))
+        || host.network_mode.to_string() == network
 }
 
 /// `80`, `80/udp`, `80-90/tcp`: first and last port, and the protocol.

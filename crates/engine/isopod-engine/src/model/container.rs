@@ -292,6 +292,17 @@ pub struct ListContainers {
     pub filters: super::Filters,
 }
 
+/// The changes of the list of all containers after a revision.
+#[derive(Clone, Debug)]
+pub struct ListChanges {
+    /// The revision that these changes lead to.
+    pub revision: u64,
+    /// The containers that are new or have changed.
+    pub changed: Vec<ContainerDetails>,
+    /// The IDs of all containers, the newest first, if any was added or removed.
+    pub order: Option<Vec<String>>,
+}
+
 /// The condition that ends a wait.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WaitCondition {

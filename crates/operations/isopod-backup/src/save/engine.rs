@@ -41,11 +41,9 @@ impl Inventory {
     /// with them, apart from the volumes that a saved container mounts too.
     fn add_containers(&mut self, engine: &Engine) -> Result<BTreeSet<String>> {
         let mut transient_volumes = BTreeSet::new();
-        for summary in engine.run(engine.client.containers().list(true, &Filters::default()))? {
-            // The backup of one application must not cost more with each other one.
-            if self.manifest.scope.is_some() && !self.is_in_scope(&summary.labels) {
-                continue;
-            }
+        // The backup of one application must not cost more with each other one.
+        let is_whole = self.manifest.scope.is_none();
+        for summary in engine.select_containers(|it| is_whole || self.is_in_scope(&it.labels))? {
             let Some(container) = engine.find_container(&summary.id)? else { continue };
             // With `--volumes-from`, a volume that it does not name may be another container's.
             if container.host_config.auto_remove && container.host_config.volumes_from.is_empty() {

@@ -11,6 +11,7 @@ use isopod_client::api::apps::Lookup;
 use super::nodes::Elsewhere;
 use super::pod_binds::DeclaredBind;
 use super::units;
+use super::writers::BindSources;
 use crate::cluster::Cluster;
 use crate::engine::{Engine, is_system_path, resolved};
 use crate::hooks::{COMMAND_KEY, parse_command};
@@ -44,6 +45,7 @@ pub(super) struct Inventory {
     pub(super) binds: BTreeMap<PathBuf, Bind>,
     /// The real paths of the writable bind mounts of compose projects on the cluster.
     pub(super) pod_binds: BTreeSet<PathBuf>,
+    pub(super) bind_sources: BindSources,
     /// The bind mounts that a server has found in the cluster's controllers.
     pub(super) declared_binds: Vec<DeclaredBind>,
     /// The ID of the cluster whose server has started this backup from another machine.

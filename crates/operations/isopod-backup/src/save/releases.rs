@@ -83,7 +83,7 @@ impl Releases {
     /// Returns the present facts of the whole engine.
     fn observe(engine: &Engine) -> Result<Self> {
         let mut releases = Self::default();
-        for container in engine.run(engine.client.containers().list(true, &Filters::default()))? {
+        for container in engine.select_containers(|_| true)? {
             releases.add_container(&container);
         }
 

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use isopod_docker_types::ContainerInspect;
 
 use super::inventory::{DumpCommand, Inventory};
-use super::writers::{Writer, writes};
+use super::writers::{BindSources, Targets, Writer};
 use crate::engine::{COPY_LABEL, PROJECT_LABEL, name_of};
 use crate::manifest::{Data, Manifest, Outcome, Owner};
 
@@ -139,10 +139,10 @@ fn pieces(
             pieces.push(Unit { scopes, data: [*index].into(), ..Unit::default() });
         }
     }
+    let sources = BindSources::default();
+    let targets = Targets::new(&manifest.data, wanted, &sources);
     for container in &manifest.containers {
-        let is_written =
-            |index: &usize| container.mounts.iter().any(|it| writes(it, &manifest.data, *index));
-        let data = wanted.iter().copied().filter(is_written).collect();
+        let data = targets.of(&container.mounts);
         pieces.push(Unit { scopes: Scope::of_container(container), data, ..Unit::default() });
     }
     for bind in manifest.pod_binds.iter().filter(|bind| bind.is_writable) {

@@ -1,18 +1,19 @@
 //! Finds the running containers that can write to saved data.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use isopod_base::times::Timestamp;
-use isopod_docker_types::{Filters, MountPoint};
+use isopod_docker_types::MountPoint;
 use isopod_kube_client::{Query, Resource};
 
 use super::inventory::{Inventory, PAUSE_KEY, switch};
 use super::units::Scope;
 use crate::cluster::{Cluster, Pod, PodVolume};
-use crate::engine::{Engine, reaches, resolved, summary_name, surrounds};
+use crate::engine::{Engine, resolved, summary_name};
 use crate::manifest::{Data, Owner};
 
 /// A running container, with the indexes of the data that it can write to.
@@ -25,17 +26,37 @@ pub(super) struct Writer {
     pub(super) scopes: BTreeSet<Scope>,
 }
 
+/// Finds the data that mounts can change.
+pub(super) struct Targets<'a> {
+    all: &'a [Data],
+    among: &'a BTreeSet<usize>,
+    /// The indexes that each saved volume can change.
+    by_volume: BTreeMap<&'a str, BTreeSet<usize>>,
+    sources: &'a BindSources,
+}
+
+/// The sources of bind mounts, without symbolic links. Each is resolved once for an inventory, since
+/// every application is compared with the mounts of all others.
+#[derive(Debug, Default)]
+pub(super) struct BindSources(RefCell<HashMap<String, PathBuf>>);
+
 /// Looks at the engine and at the pods of one node.
 pub(super) struct Survey<'a> {
     engine: &'a Engine,
     node: Option<(&'a Cluster, &'a str)>,
     pod_binds: &'a BTreeSet<PathBuf>,
+    bind_sources: &'a BindSources,
 }
 
 impl<'a> Survey<'a> {
     pub(super) fn new(engine: &'a Engine, inventory: &'a Inventory) -> Self {
         let node = inventory.manifest.cluster.as_ref().and_then(|cluster| cluster.node.as_deref());
-        Self { engine, node: inventory.cluster.as_ref().zip(node), pod_binds: &inventory.pod_binds }
+        Self {
+            engine,
+            node: inventory.cluster.as_ref().zip(node),
+            pod_binds: &inventory.pod_binds,
+            bind_sources: &inventory.bind_sources,
+        }
     }
 
     /// Returns the containers that may change the data with these indexes now, and allow a pause.
@@ -60,16 +81,12 @@ impl<'a> Survey<'a> {
         among: &BTreeSet<usize>,
         time: Range<Timestamp>,
     ) -> Result<Option<String>> {
-        let containers = self.engine.client.containers();
-        for container in self.engine.run(containers.list(true, &Filters::default()))? {
-            let is_writer = container
-                .mounts
-                .iter()
-                .any(|it| among.iter().any(|index| writes(it, data, *index)));
-            if !is_writer || !allows_pause(&container.labels) {
-                continue;
-            }
+        let targets = Targets::new(data, among, self.bind_sources);
+        let writers = self.engine.select_containers(|container| {
+            !targets.of(&container.mounts).is_empty() && allows_pause(&container.labels)
+        })?;
 
+        for container in writers {
             let Some(details) = self.engine.find_container(&container.id)? else { continue };
             // A container without a valid start time has never been started.
             if Timestamp::parse(&details.state.started_at).is_ok_and(|it| time.contains(&it)) {
@@ -81,22 +98,23 @@ impl<'a> Survey<'a> {
 
     /// Returns the writers among the containers that the engine lists, which are not those of pods.
     fn containers(&self, data: &[Data], among: &BTreeSet<usize>) -> Result<Vec<Writer>> {
-        let mut writers = Vec::new();
-        let api = self.engine.client.containers();
-        for container in self.engine.run(api.list(false, &Filters::default()))? {
-            let is_written =
-                |index: &usize| container.mounts.iter().any(|mount| writes(mount, data, *index));
-            let written: BTreeSet<_> = among.iter().copied().filter(is_written).collect();
+        let targets = Targets::new(data, among, self.bind_sources);
+        let containers = self.engine.select_containers(|container| {
+            container.state == "running"
+                && !targets.of(&container.mounts).is_empty()
+                && allows_pause(&container.labels)
+        })?;
 
-            let is_writer = container.state == "running" && !written.is_empty();
-            if is_writer && allows_pause(&container.labels) {
-                let name = summary_name(&container).to_owned();
-                let networks = container.network_settings.networks.keys();
-                let scopes = Scope::of_application(&container.labels, networks);
-                writers.push(Writer { id: container.id, name, data: written, scopes });
+        let writers = containers.iter().map(|container| {
+            let networks = container.network_settings.networks.keys();
+            Writer {
+                id: container.id.clone(),
+                name: summary_name(container).to_owned(),
+                data: targets.of(&container.mounts),
+                scopes: Scope::of_application(&container.labels, networks),
             }
-        }
-        Ok(writers)
+        });
+        Ok(writers.collect())
     }
 
     /// Returns the writers among the containers of a node's pods. The server is asked only if a pod
@@ -195,18 +213,54 @@ fn pod_writes(pod: &Pod, data: &Data) -> bool {
     claim.namespace == pod.metadata.namespace && pod.spec.volumes.iter().any(uses)
 }
 
-/// Returns whether a mount can change the data with an index.
-pub(super) fn writes(mount: &MountPoint, all: &[Data], index: usize) -> bool {
-    let path = &all[index].path;
-    let is_mounted_volume = |data: &Data| match &data.owner {
-        Owner::Volume { name } => mount.kind == "volume" && *name == mount.name,
-        _ => false,
-    };
-    // Two volumes can bind the same directory, so paths are compared, and not names.
-    let is_overlapping_volume = |other: &Data| {
-        is_mounted_volume(other) && (other.path.starts_with(path) || path.starts_with(&other.path))
-    };
-    let binds_parent = matches!(all[index].owner, Owner::Host { .. }) && surrounds(mount, path);
-    mount.rw
-        && (binds_parent || reaches(mount, path, None) || all.iter().any(is_overlapping_volume))
+impl<'a> Targets<'a> {
+    /// Prepares the search for the data with the indexes `among`.
+    pub(super) fn new(
+        all: &'a [Data],
+        among: &'a BTreeSet<usize>,
+        sources: &'a BindSources,
+    ) -> Self {
+        let mut by_volume = BTreeMap::<_, BTreeSet<_>>::new();
+        for volume in all {
+            let Owner::Volume { name } = &volume.owner else { continue };
+            // Two volumes can bind the same directory, so paths are compared, and not names.
+            let overlaps = |index: &usize| {
+                let path = &all[*index].path;
+                volume.path.starts_with(path) || path.starts_with(&volume.path)
+            };
+            by_volume
+                .entry(name.as_str())
+                .or_default()
+                .extend(among.iter().copied().filter(overlaps));
+        }
+        Self { all, among, by_volume, sources }
+    }
+
+    /// Returns the indexes of the data that a container with these mounts can change.
+    pub(super) fn of(&self, mounts: &[MountPoint]) -> BTreeSet<usize> {
+        let mut written = BTreeSet::new();
+        for mount in mounts.iter().filter(|mount| mount.rw) {
+            match mount.kind.as_str() {
+                "volume" => {
+                    written.extend(self.by_volume.get(mount.name.as_str()).into_iter().flatten())
+                }
+                "bind" => written.extend(self.of_bind(&mount.source)),
+                _ => {}
+            }
+        }
+        written
+    }
+
+    fn of_bind(&self, source: &str) -> Vec<usize> {
+        let mut sources = self.sources.0.borrow_mut();
+        let source = sources.entry(source.to_owned()).or_insert_with(|| resolved(source));
+
+        let is_written = |index: &usize| {
+            let Data { path, owner, .. } = &self.all[*index];
+            // A monitor that binds `/` does not count.
+            let surrounds = source.parent().is_some() && path.starts_with(&*source);
+            source.starts_with(path) || surrounds && matches!(owner, Owner::Host { .. })
+        };
+        self.among.iter().copied().filter(is_written).collect()
+    }
 }
